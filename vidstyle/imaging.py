@@ -61,7 +61,7 @@ def size_of(image: torch.Tensor) -> tuple[int, int]:
 def has_all_operators(device: torch.device) -> bool:
     """Whether a device supports every operator used here.
 
-    MPS lacks float64, bicubic sampling, and area averages of any size.
+    MPS lacks float64, and cannot always resize without aliasing.
     """
     return device.type in ("cpu", "cuda")
 
@@ -72,19 +72,18 @@ def fitted_size(height: int, width: int, longest: int, least: int = 16) -> tuple
     return max(least, round(height * scale)), max(least, round(width * scale))
 
 
-def resize(image: torch.Tensor, size: tuple[int, int]) -> torch.Tensor:
-    """Resizes (1, C, H, W) to `size` (height, width).
-
-    Takes area averages if it shrinks, else bicubic sampling, which can overshoot [0, 1].
-    """
-    height, width = size_of(image)
-    if (height, width) == size:
+def resize(image: torch.Tensor, size: tuple[int, int], mode: str = "bicubic") -> torch.Tensor:
+    """Resizes (N, C, H, W) to `size` (height, width). It stays sharp, and can overshoot [0, 1]."""
+    if size_of(image) == size:
         return image
     if not has_all_operators(image.device):
-        return resize(image.cpu(), size).to(image.device)
-    if size[0] * size[1] < height * width:
-        return functional.interpolate(image, size, mode="area")
-    return functional.interpolate(image, size, mode="bicubic", align_corners=False)
+        return resize(image.cpu(), size, mode).to(image.device)
+    return functional.interpolate(image, size, mode=mode, antialias=True)
+
+
+def resize_mask(mask: torch.Tensor, size: tuple[int, int]) -> torch.Tensor:
+    """Resizes (N, C, H, W) softly, so that values stay in their range."""
+    return resize(mask, size, "bilinear")
 
 
 def match_colors(image: torch.Tensor, target: torch.Tensor) -> torch.Tensor:

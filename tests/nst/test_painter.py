@@ -11,7 +11,7 @@ from vidstyle.media.images import read_style
 from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest, relative_error, saliency
 from vidstyle.nst.optimizers import OPTIMIZERS
 from vidstyle.nst.painter import Painter, resolve_device
-from vidstyle.nst.styles import Blend
+from vidstyle.nst.target import Blend
 from vidstyle.nst.tiles import boxes, soft_edge
 from vidstyle.settings import Settings
 

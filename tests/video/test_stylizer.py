@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from vidstyle.errors import UsageError
-from vidstyle.nst.styles import Blend
+from vidstyle.nst.target import Blend
 from vidstyle.settings import Settings
 from vidstyle.types import Frame, Picture
 from vidstyle.video.stylizer import Step, Stylized, Stylizer

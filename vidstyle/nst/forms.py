@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
-from typing import NamedTuple
 
 import torch
 from torch.nn import functional
 
-from vidstyle.imaging import resize, size_of
+from vidstyle.imaging import resize, resize_mask, size_of
 from vidstyle.nst.losses import (
     laplacian,
     laplacian_error,
@@ -20,7 +18,8 @@ from vidstyle.nst.losses import (
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.progress import Tell, by_pixels, part_of
-from vidstyle.nst.styles import Blend, Styles, total
+from vidstyle.nst.styles import Styles, total
+from vidstyle.nst.target import Blend, Steps, Target
 from vidstyle.nst.tiles import boxes, cut, soft_edge
 from vidstyle.nst.vgg import VGG19, Features
 from vidstyle.settings import Settings
@@ -29,6 +28,8 @@ _SALIENT_LAYERS = ("relu5_2", "relu5_4")
 """Layers that show where faces and things are; see `saliency`."""
 _BLUR = 3.0
 """Standard deviation in pixels of the blur on steps."""
+_RIPPLES = 0.7
+"""Share of the network's fine ripples that is removed. Enlarged, they would be a woven grid."""
 _COARSEST = 80
 """Smallest longest side in pixels at which a picture is painted."""
 _BORDER = 16
@@ -39,23 +40,6 @@ Size = tuple[int, int]
 """Height and width."""
 
 
-class Target(NamedTuple):
-    """What the optimiser aims at. All parts have the same size."""
-
-    source: torch.Tensor
-    """(1, 3, H, W): the toned frame."""
-    old: torch.Tensor
-    """(1, 3, H, W): paint of other frames, warped to this one."""
-    new: torch.Tensor
-    """(1, 1, H, W) in [0, 1]: where to paint. The rest stays close to the old paint."""
-    blend: Blend
-
-    def mapped(self, change: Callable[[torch.Tensor], torch.Tensor]) -> Target:
-        """Returns a target whose parts are all changed in the same way, such as resized."""
-        source = change(self.source)
-        return Target(source, change(self.old), change(self.new), self.blend.mapped(change))
-
-
 class Forms:
     """Paints the forms of the pictures of a shot.
 
@@ -64,7 +48,7 @@ class Forms:
         styles: the style pictures.
         settings: all that users can set.
         minimize: optimises pictures.
-        tone_frame: returns the frame that gives the shot its colours, (1, 3, H, W), toned.
+        tone_frame: (1, 3, h, w): the frame that gives the shot its colours.
     """
 
     def __init__(
@@ -73,7 +57,7 @@ class Forms:
         styles: Styles,
         settings: Settings,
         minimize: Minimizer,
-        tone_frame: Callable[[Size, Blend], torch.Tensor],
+        tone_frame: torch.Tensor,
     ) -> None:
         self._network = network
         self._styles = styles
@@ -83,15 +67,28 @@ class Forms:
         self._content_layers: tuple[str, ...] = ()
         if settings.content.weight:
             self._content_layers = settings.content.layers
+        self._content_weight = settings.content.weight
         self._weights = {
-            "content": 3.5 * settings.content.weight,
+            "content": 3.5,
             "laplacian": 10.0 * settings.content.weight,
             "style": 3.0 * settings.style.weight,
             "nearest": 10.0 * settings.style.weight,
             "temporal": 1000.0 * settings.temporal.weight,
         }
 
-    def paint(self, start: torch.Tensor, target: Target, steps: int, tell: Tell) -> torch.Tensor:
+    def saliency(self, target: Target) -> torch.Tensor:
+        """Returns how closely the new places keep the frame; see `Target`."""
+        found = torch.zeros_like(target.new)
+        energies = self._energies(size_of(found), target.blend)
+        for place in boxes(target.new):
+            source = cut(target.source, place)
+            activations = self._network(_padded(source), _SALIENT_LAYERS)
+            layers = [saliency(activations[name], energies[name]) for name in _SALIENT_LAYERS]
+            padded = resize_mask(total(layers) / len(layers), size_of(_padded(source)))
+            cut(found, place).copy_(_unpadded(padded, size_of(source)))
+        return self._content_weight * found
+
+    def paint(self, start: torch.Tensor, target: Target, steps: Steps, tell: Tell) -> torch.Tensor:
         """Paints what is new, coarse to fine. The result has the size of `start`."""
         size = size_of(start)
         image = _padded(start)
@@ -105,12 +102,16 @@ class Forms:
             tell(fraction, picture)
 
         for size_here, tell_part in zip(sizes, by_pixels(show, sizes), strict=True):
-            steps_here = steps
+            steps_here = steps.forms
             if len(sizes) > 1 and size_here == whole:  # it costs most, and the forms are there
-                steps_here = max(steps // 3, 1)
+                steps_here = max(steps.forms // 3, 1)
             before = resize(image, size_here)
-            target_here = padded.mapped(partial(resize, size=size_here))
+            target_here = padded.resized(size_here)
             after = self._paint_new_parts(before, target_here, steps_here, tell_part)
+            if size_here != whole:
+                after = after - _RIPPLES * target_here.freedom * _ripples(after - before)
+            if steps.is_bold and size_here != sizes[0]:  # the largest forms stay those of the frame
+                after = self._styles.with_patches(after, target_here)
             image = image + resize(after - before, whole)  # keeps finer detail
         return _unpadded(image, size).clamp(0, 1)
 
@@ -141,10 +142,6 @@ class Forms:
         """
         layers = self._styles.layers
         everywhere = torch.ones_like(part.new)
-        style = self._styles.statistics_loss(whole, layers, part.blend, everywhere)
-        if style is not None:  # a small part does not get all that the style shows
-            height, width = size_of(part.source)
-            style = _scaled(style, height * width / (whole[0] * whole[1]))
 
         def detail(found: Features) -> torch.Tensor:
             return laplacian_error(found["input"], part.source, energies["input"])
@@ -155,23 +152,18 @@ class Forms:
         return {
             "nearest": self._styles.nearest_loss(whole, layers, part.blend),
             "laplacian": detail,
-            "style": style,
-            "content": self._content_loss(part.source, energies),
+            "style": self._styles.statistics_loss(whole, layers, part, everywhere),
+            "content": self._content_loss(part, energies),
             "temporal": temporal,
         }
 
-    def _content_loss(self, source: torch.Tensor, energies: Features) -> Loss | None:
+    def _content_loss(self, part: Target, energies: Features) -> Loss | None:
         """Returns the content loss, weighted by saliency, or None if the content is free."""
         layers = self._content_layers
         if not layers:
             return None
-        wanted = self._network(source, {*layers, *_SALIENT_LAYERS})
-        found = [saliency(wanted[name], energies[name]) for name in _SALIENT_LAYERS]
-        salient = total(found) / len(found)
-        weights = {}
-        for name in layers:
-            size = size_of(wanted[name])
-            weights[name] = functional.interpolate(salient, size, mode="bilinear")
+        wanted = self._network(part.source, layers)
+        weights = {name: resize_mask(part.saliency, size_of(wanted[name])) for name in layers}
 
         def loss(found: Features) -> torch.Tensor:
             return total(
@@ -189,12 +181,11 @@ class Forms:
         """
         key = size, blend.weights
         if key not in self._energies_of_shot:
-            tone_frame = self._tone_frame(size, Blend(blend.weights))
+            tone_frame = self._styles.toned(resize(self._tone_frame, size), Blend(blend.weights))
             energies = {"input": (laplacian(tone_frame).abs() ** 3).mean()}
-            if self._content_layers:
-                layers = {*self._content_layers, *_SALIENT_LAYERS}
-                for name, found in self._network(tone_frame, layers).items():
-                    energies[name] = found.square().mean()
+            layers = {*self._content_layers, *_SALIENT_LAYERS}
+            for name, found in self._network(tone_frame, layers).items():
+                energies[name] = found.square().mean()
             self._energies_of_shot[key] = energies
         return self._energies_of_shot[key]
 
@@ -213,8 +204,9 @@ def without_detail(picture: torch.Tensor) -> torch.Tensor:
     return resize(resize(picture, coarse_to_fine(size)[0]), size)
 
 
-def _scaled(loss: Loss, factor: float) -> Loss:
-    return lambda found: factor * loss(found)
+def _ripples(change: torch.Tensor) -> torch.Tensor:
+    """Returns the details of (1, 3, H, W) that repeat every three pixels or less."""
+    return change - functional.avg_pool2d(change, 3, stride=1, padding=1, count_include_pad=False)
 
 
 def _padded(picture: torch.Tensor) -> torch.Tensor:

@@ -5,37 +5,24 @@ Every source is toned first (see `nst.tone`): it has the colours of the styles.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from functools import partial
-from typing import NamedTuple
+from collections.abc import Sequence
 
 import torch
-from torch.nn import functional
 
 from vidstyle.errors import UsageError
 from vidstyle.imaging import fitted_size, resize, size_of
-from vidstyle.nst.colors import extend_colors
-from vidstyle.nst.forms import Forms, Target, coarse_to_fine, without_detail
+from vidstyle.nst.forms import Forms, coarse_to_fine, without_detail
 from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.progress import Tell, nothing, part_of
 from vidstyle.nst.strokes import Strokes
-from vidstyle.nst.styles import Blend, Styles
-from vidstyle.nst.tone import Tone
+from vidstyle.nst.styles import Styles
+from vidstyle.nst.target import Blend, Steps, Target
+from vidstyle.nst.tone import extend_colors
 from vidstyle.nst.vgg import load_vgg19
 from vidstyle.settings import Settings
 
 _FORMS_SHARE = 0.6
 """Approximate share of the time that forms take, for progress."""
-
-
-class Steps(NamedTuple):
-    """How many steps the optimiser takes."""
-
-    forms: int
-    """At each size. With 0, the new parts of a frame are the frame itself with strokes."""
-    strokes: int
-    drops_detail: bool
-    """Whether new forms start without the frame's detail, as those of a first frame do."""
 
 
 class Painter:
@@ -72,9 +59,9 @@ class Painter:
         self._minimize = Minimizer(self._network, settings.optimize.optimizer)
         self._strokes = Strokes(self._styles, settings, self._minimize)
         first = settings.optimize.first_iterations
-        self.steps = Steps(first, max(first // 2, 1), drops_detail=True)
+        self.steps = Steps(first, max(first // 2, 1), is_bold=True)
         later = settings.optimize.iterations
-        self.few_steps = Steps(later, later, drops_detail=False)
+        self.few_steps = Steps(later, later, is_bold=False)
 
     @property
     def mpx_steps(self) -> float:
@@ -83,38 +70,20 @@ class Painter:
 
     def start_shot(self, tone_frame: torch.Tensor) -> None:
         """Sets the frame, (1, 3, h, w), that gives a shot its colours; see `nst.tone`."""
-        self._tones = [Tone(style, tone_frame) for style in self._styles.pictures]
-
-        def toned_frame(size: tuple[int, int], blend: Blend) -> torch.Tensor:
-            return self.toned(resize(tone_frame, size), blend)
-
-        self._forms = Forms(
-            self._network, self._styles, self._settings, self._minimize, toned_frame
-        )
+        self._styles.start_shot(tone_frame)
+        self._forms = Forms(self._network, self._styles, self._settings, self._minimize, tone_frame)
 
     def toned(self, image: torch.Tensor, blend: Blend) -> torch.Tensor:
         """Gives a frame the colours of the styles, by the map of the shot."""
-        return self._like_styles(Tone.toned, image, blend)
+        return self._styles.toned(image, blend)
 
     def paint(self, source: torch.Tensor, blend: Blend, tell: Tell = nothing) -> torch.Tensor:
-        """Paints a toned picture: its forms at a small size, then strokes as bold as the style's.
-
-        The result has the size of `source`.
-        """
+        """Paints a toned picture. The result has its size."""
         size = fitted_size(*size_of(source), self._settings.run.paint_size)
-        small = resize(source, size)
-        start = resize(self._begin(small, coarse_to_fine(size)[0], blend), size)
-        target = Target(small, small, torch.ones_like(small[:, :1]), blend)
-        tell_part = part_of(tell, 0, _FORMS_SHARE)
-        forms = self._forms.paint(start, target, self.steps.forms, tell_part)
-        forms = self._like_styles(Tone.match_lightness, forms, blend)
-        tell_part = part_of(tell, _FORMS_SHARE, 1 - _FORMS_SHARE)
-        everywhere = torch.ones_like(source[:, :1])
-        finished = self._strokes.add(
-            forms, source, everywhere, blend, self.steps.strokes, tell_part
-        )
-        match_contrast = partial(Tone.match_contrast, source=source)
-        return self._like_styles(match_contrast, finished, blend)
+        start = resize(self._begin(source, coarse_to_fine(size)[0], blend), size)
+        everywhere = torch.ones_like(start[:, :1])
+        target = Target(source, source, everywhere, everywhere, blend)
+        return self._paint(start, target, self.steps, tell)
 
     def repaint(
         self,
@@ -138,30 +107,37 @@ class Painter:
                 starts from half of the old paint, so that strokes stay near their places.
             tell: see `Tell`.
         """
-        small = resize(source, size_of(new))
-        warped = resize(painting, size_of(new))
         dropped = new  # share of the old paint that is given up
         if is_bent:
             dropped = new.clamp_min(0.5)
             new = torch.ones_like(new)
-        forms = extend_colors(small, warped, dropped)
-        if steps.forms:
-            if steps.drops_detail:
-                forms = torch.lerp(forms, without_detail(forms), dropped)
-            target = Target(small, warped, new, blend)
-            tell_part = part_of(tell, 0, _FORMS_SHARE, shows=False)
-            forms = self._forms.paint(forms, target, steps.forms, tell_part)
-            forms = torch.lerp(
-                forms, self._like_styles(Tone.match_lightness, forms, blend), dropped
-            )
-        large_new = functional.interpolate(new, size_of(painting), mode="bilinear")
-        start = torch.lerp(painting, self._strokes.enlarge(forms, source), large_new)
-        tell_part = part_of(tell, _FORMS_SHARE, 1 - _FORMS_SHARE, shows=False)
-        finished = self._strokes.add(start, source, large_new, blend, steps.strokes, tell_part)
-        if steps.forms:  # else it is seen too briefly, and would flicker
-            match_contrast = partial(Tone.match_contrast, source=source)
-            finished = self._like_styles(match_contrast, finished, blend)
-        return torch.lerp(painting, finished, large_new)
+        size = size_of(new)
+        start = extend_colors(resize(source, size), resize(painting, size), dropped)
+        if steps.is_bold:
+            start = torch.lerp(start, without_detail(start), dropped)
+        target = Target(source, painting, new, torch.ones_like(new), blend)
+        return self._paint(start, target, steps, part_of(tell, 0, 1, shows=False))
+
+    def _paint(self, start: torch.Tensor, target: Target, steps: Steps, tell: Tell) -> torch.Tensor:
+        """Paints what is new: its forms at the size of `start`, then strokes at full size."""
+        if not steps.forms:
+            return self._strokes.add(start, target, steps.strokes, tell)
+        size = size_of(start)
+        target = target._replace(saliency=self._forms.saliency(target.resized(size)))
+        tell_part = part_of(tell, 0, _FORMS_SHARE)
+        forms = self._forms.paint(start, target.resized(size), steps, tell_part)
+        tell_part = part_of(tell, _FORMS_SHARE, 1 - _FORMS_SHARE)
+        painting = self._strokes.add(forms, target, steps.strokes, tell_part)
+        if not steps.is_bold:
+            return painting
+        return self._with_patches(painting, target)
+
+    def _with_patches(self, painting: torch.Tensor, target: Target) -> torch.Tensor:
+        """Gives strokes the colours and the contrast of the styles', but for the finest ones."""
+        size = fitted_size(*size_of(painting), 2 * self._settings.run.paint_size, least=1)
+        before = resize(painting, size)
+        after = self._styles.with_patches(before, target.resized(size))
+        return (painting + resize(after - before, size_of(painting))).clamp(0, 1)
 
     def _begin(self, source: torch.Tensor, size: tuple[int, int], blend: Blend) -> torch.Tensor:
         """Returns the start for the optimiser, at the coarsest size."""
@@ -176,23 +152,6 @@ class Painter:
             strongest = blend.weights.index(max(blend.weights))
             return resize(self._styles.pictures[strongest], size)
         return resize(source, size)
-
-    def _like_styles(
-        self,
-        change: Callable[[Tone, torch.Tensor], torch.Tensor],
-        picture: torch.Tensor,
-        blend: Blend,
-    ) -> torch.Tensor:
-        """Changes a picture as its styles ask for, and mixes the results by their shares.
-
-        The rest is the picture as it was.
-        """
-        if not self._styles.layers:
-            return picture
-        changed = torch.cat([change(one, picture) for one in self._tones])
-        shares = blend.shares(picture) * min(self._settings.style.weight, 1.0)
-        mixed = (shares * changed).sum(dim=0, keepdim=True)
-        return mixed + (1 - shares.sum(dim=0, keepdim=True)) * picture
 
 
 def resolve_device(name: str) -> torch.device:

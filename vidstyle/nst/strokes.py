@@ -12,7 +12,8 @@ from vidstyle.nst.losses import total_variation
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.progress import Tell, by_pixels, part_of
-from vidstyle.nst.styles import Blend, Styles
+from vidstyle.nst.styles import Styles
+from vidstyle.nst.target import Target
 from vidstyle.nst.tiles import boxes, cut, soft_edge
 from vidstyle.settings import Settings
 
@@ -54,73 +55,57 @@ class Strokes:
             "smoothness": 6.0 * settings.optimize.tv_weight,
         }
 
-    def enlarge(self, painting: torch.Tensor, source: torch.Tensor) -> torch.Tensor:
+    def add(self, forms: torch.Tensor, target: Target, steps: int, tell: Tell) -> torch.Tensor:
+        """Enlarges `forms` to the size of the frame by and by, and adds strokes at each size."""
+        painting = forms
+        sizes = _steps_up(size_of(forms), size_of(target.source))
+        for size, tell_part in zip(sizes, by_pixels(tell, sizes), strict=True):
+            target_here = target.resized(size)
+            enlarged = self._enlarged(painting, target_here.source)
+            painting = torch.lerp(target_here.old, enlarged, target_here.new)
+            painting = self._add_to(painting, target_here, steps, tell_part)
+        return painting
+
+    def _enlarged(self, painting: torch.Tensor, source: torch.Tensor) -> torch.Tensor:
         """Enlarges `painting` to the size of `source`, and adds some of its fine detail."""
         size = size_of(source)
-        if size == size_of(painting):
-            return painting
         lost = source - resize(resize(source, size_of(painting)), size)
         return (resize(painting, size) + self._detail * lost.mean(dim=1, keepdim=True)).clamp(0, 1)
 
-    def add(
-        self,
-        painting: torch.Tensor,
-        source: torch.Tensor,
-        new: torch.Tensor,
-        blend: Blend,
-        steps: int,
-        tell: Tell,
-    ) -> torch.Tensor:
-        """Enlarges `painting` to the size of `source` by and by, and adds strokes at each size.
-
-        `new`, (1, 1, H, W) in [0, 1], is what gets strokes.
-        """
-        if not self._layers:
-            return self.enlarge(painting, source)
-        sizes = _steps_up(size_of(painting), size_of(source))
-        for size, tell_part in zip(sizes, by_pixels(tell, sizes), strict=True):
-            forms = self.enlarge(painting, resize(source, size))
-            painting = self._add_to(forms, resize(new, size), blend, steps, tell_part)
-        return painting
-
-    def _add_to(
-        self, forms: torch.Tensor, new: torch.Tensor, blend: Blend, steps: int, tell: Tell
-    ) -> torch.Tensor:
-        """Adds strokes to the `new` parts of some forms, (1, 3, H, W), tile by tile."""
+    def _add_to(self, forms: torch.Tensor, target: Target, steps: int, tell: Tell) -> torch.Tensor:
+        """Adds strokes to the new parts of some forms, (1, 3, H, W), tile by tile."""
         size = size_of(forms)
-        places = boxes(new, _TILE)
-        blend = blend.mapped(partial(resize, size=size))
+        places = boxes(target.new, _TILE)
         painting = forms.clone()
         for number, place in enumerate(places):
-            importance = _SETTLED + (1 - _SETTLED) * cut(new, place)
+            part = target.mapped(partial(cut, place=place))
             edge = soft_edge(place, size).to(forms.device)
-            mask = importance * edge
+            mask = edge * (_SETTLED + (1 - _SETTLED) * part.new)
             tile = cut(painting, place)  # includes finished strokes where tiles overlap
             tell_part = part_of(tell, number / len(places), 1 / len(places), shows=len(places) == 1)
-            here = blend.mapped(partial(cut, place=place))
-            losses = self._losses(cut(forms, place), here, mask, size)
+            losses = self._losses(cut(forms, place), part, mask, size)
             if losses:
                 finished = self._minimize(
                     losses, self._weights, self._layers, tile, steps, _BLUR, tell_part
                 )
-                painting[(..., *place)] = torch.lerp(tile, finished, edge)
+                painting[(..., *place)] = torch.lerp(tile, finished, edge * part.new)
         return painting
 
     def _losses(
-        self, forms: torch.Tensor, blend: Blend, mask: torch.Tensor, whole: tuple[int, int]
+        self, forms: torch.Tensor, part: Target, mask: torch.Tensor, whole: tuple[int, int]
     ) -> dict[str, Loss | None]:
         """Returns the losses for adding strokes to `forms`, a tile of a picture of size `whole`.
 
         There are none if no style is wanted in the `mask`.
         """
         layers = self._layers
-        style = self._styles.statistics_loss(whole, layers, blend, mask, forms)
+        style = self._styles.statistics_loss(whole, layers, part, mask)
         if style is None:
             return {}
         wanted = _forms_of(forms)
         return {
             "style": style,
-            "nearest": self._styles.nearest_loss(whole, layers, blend),
+            "nearest": self._styles.nearest_loss(whole, layers, part.blend),
             "keep_forms": lambda found: (_forms_of(found["input"]) - wanted).square().mean(),
             "smoothness": lambda found: total_variation(found["input"]),
         }

@@ -1,17 +1,19 @@
-"""The style pictures, and the losses that compare a painting with them."""
+"""The style pictures, and all that makes a painting like them."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
-from typing import NamedTuple
+from collections.abc import Iterable, Sequence
+from functools import partial
 
 import torch
 
-from vidstyle.imaging import resize, size_of
-from vidstyle.nst.colors import color_similarity
+from vidstyle.imaging import clamp_colors, resize, size_of
 from vidstyle.nst.losses import STYLE_LOSSES, nearest, relative_error
 from vidstyle.nst.objective import Loss
+from vidstyle.nst.patches import match_patches
+from vidstyle.nst.target import Blend, Target
+from vidstyle.nst.tiles import boxes, cut, soft_edge
+from vidstyle.nst.tone import Tone
 from vidstyle.nst.vgg import VGG19, Features
 from vidstyle.settings import StyleSettings
 
@@ -22,51 +24,12 @@ _LARGEST = 1 << 20
 for each."""
 _POSITIONS = 1 << 12
 """Approximate number of positions that are sampled from a style's activations."""
-
-
-@dataclass(frozen=True, slots=True)
-class Blend:
-    """Which style goes where."""
-
-    weights: tuple[float, ...]
-    """One per style, with a sum of 1."""
-    masks: torch.Tensor | None = None
-    """(styles, 1, H, W) in [0, 1], used instead of the weights. Where their sum is below 1, the
-    source shows."""
-
-    def shares(self, picture: torch.Tensor) -> torch.Tensor:
-        """Returns the share of each style at each place of a picture, (styles, 1, H, W)."""
-        if self.masks is not None:
-            return resize(self.masks.to(picture.device), size_of(picture))
-        weights = torch.tensor(self.weights, device=picture.device)
-        return weights.view(-1, 1, 1, 1).expand(-1, 1, *size_of(picture))
-
-    def parts(self, region: torch.Tensor) -> list[tuple[Sequence[float], torch.Tensor]]:
-        """Splits a region, (1, 1, H, W), into parts with the same weights of the styles."""
-        if self.masks is None:
-            return [(self.weights, region)]
-        masks = resize(self.masks, size_of(region)) * region
-        alone = torch.eye(len(masks)).tolist()
-        return [*zip(alone, masks[:, None], strict=True)]
-
-    def mapped(self, change: Callable[[torch.Tensor], torch.Tensor]) -> Blend:
-        """Returns a blend with changed masks, such as resized ones."""
-        if self.masks is None:
-            return self
-        return Blend(self.weights, change(self.masks))
-
-
-class Shown(NamedTuple):
-    """A style at the scale for a picture of a certain size."""
-
-    picture: torch.Tensor
-    """(1, 3, h, w)."""
-    activations: Features
-    """Sampled at some positions, which is enough for statistics."""
+_NOWHERE = 1e-3
+"""Share of a box below which a style is left out."""
 
 
 class Styles:
-    """The style pictures, (1, 3, H, W), on the network's device.
+    """The style pictures, (1, 3, H, W), on the network's device. Call `start_shot` first.
 
     Attributes:
         layers: those that are compared with the styles; none if no style is wanted.
@@ -79,54 +42,84 @@ class Styles:
         self.layers: tuple[str, ...] = ()
         if pictures and settings.weight:
             self.layers = settings.layers
+        self._strength = min(settings.weight, 1.0)
         self._scale = settings.scale
         self._loss = STYLE_LOSSES[settings.loss]
         self._network = network
-        self._shown: dict[object, list[Shown]] = {}
+        self._activations: dict[object, list[Features]] = {}
 
-    def _at(self, size: tuple[int, int], layers: tuple[str, ...]) -> list[Shown]:
-        """Returns every style at the scale for a picture of `size` (height, width). Cached."""
+    def start_shot(self, tone_frame: torch.Tensor) -> None:
+        """Sets the frame, (1, 3, h, w), that gives a shot its colours; see `Tone`."""
+        self._tones = [Tone(picture, tone_frame) for picture in self.pictures]
+
+    def toned(self, image: torch.Tensor, blend: Blend) -> torch.Tensor:
+        """Gives a frame, (1, 3, H, W), the colours of the styles, each by its share."""
+        toned = image
+        for tone, share in zip(self._tones, blend.shares(image), strict=False):
+            toned = toned + self._strength * share * (tone.toned(image) - image)
+        return toned
+
+    def with_patches(self, painting: torch.Tensor, target: Target) -> torch.Tensor:
+        """Gives the new parts of a painting the patches of the styles; see `nst.patches`.
+
+        Faces and other salient things stay nearly as they are. `target` has the painting's size.
+        """
+        if not self.layers:
+            return painting
+        size = size_of(painting)
+        result = painting.clone()
+        for place in boxes(target.new):
+            part = target.mapped(partial(cut, place=place))
+            before = cut(painting, place)
+            regions = part.blend.shares(before) * part.new
+            for number, region in enumerate(regions.split(1)):
+                if region.mean() > _NOWHERE:
+                    style = self._scaled(self.pictures[number], size)
+                    places = self._tones[number].places(part.source, region)
+                    matched = match_patches(before, region, style, places)
+                    after = clamp_colors(torch.lerp(before, matched, part.freedom), style)
+                    share = self._strength * region * soft_edge(place, size).to(after)
+                    cut(result, place).lerp_(after, share)
+        return result
+
+    def _at(self, size: tuple[int, int], layers: tuple[str, ...]) -> list[Features]:
+        """Returns some activations of every style, for a picture of this `size`. Cached."""
         key = size, layers
-        if key not in self._shown:
-            self._shown[key] = [self._show(picture, size, layers) for picture in self.pictures]
-        return self._shown[key]
+        if key not in self._activations:
+            found = [
+                self._network(self._scaled(picture, size), layers) for picture in self.pictures
+            ]
+            self._activations[key] = [_thinned(activations) for activations in found]
+        return self._activations[key]
 
-    def _show(self, picture: torch.Tensor, size: tuple[int, int], layers: tuple[str, ...]) -> Shown:
+    def _scaled(self, picture: torch.Tensor, size: tuple[int, int]) -> torch.Tensor:
+        """Returns a style at the scale for a picture of `size` (height, width)."""
         height, width = size_of(picture)
         same_area = (size[0] * size[1] / (height * width)) ** 0.5
         largest = (_LARGEST / (height * width)) ** 0.5
         scale = min(min(same_area, 1.0) * self._scale, largest)
         new_size = max(16, round(height * scale)), max(16, round(width * scale))
-        shown = resize(picture, new_size).clamp(0, 1)
-        activations = self._network(shown, layers)
-        return Shown(shown, {name: _thinned(found) for name, found in activations.items()})
+        return resize(picture, new_size).clamp(0, 1)
 
     def statistics_loss(
-        self,
-        size: tuple[int, int],
-        layers: tuple[str, ...],
-        blend: Blend,
-        region: torch.Tensor,
-        colors: torch.Tensor | None = None,
+        self, size: tuple[int, int], layers: tuple[str, ...], part: Target, region: torch.Tensor
     ) -> Loss | None:
         """Returns the loss on the statistics of the layers, or None if no style is wanted.
 
         Args:
             size: (height, width) of the whole picture.
             layers: of the network.
-            blend: the styles.
+            part: the box of it that is painted.
             region: (1, 1, h, w): weights of the positions that are compared.
-            colors: (1, 3, h, w). If given, parts of a style with similar colours count most, so
-                that a sky gets the strokes of a sky.
         """
         if not layers:
             return None
         styles = self._at(size, layers)
         parts = []
-        for weights, mask in blend.parts(region):
+        for weights, mask in part.blend.parts(region):
             area = float(mask.mean())
-            if area > 1e-3:
-                target = self._statistics(styles, weights, mask, colors)
+            if area > _NOWHERE:
+                target = self._statistics(styles, weights, part.source, mask)
                 parts.append((area, mask, target))
         if not parts:
             return None
@@ -141,21 +134,19 @@ class Styles:
 
     def _statistics(
         self,
-        styles: Sequence[Shown],
+        styles: Sequence[Features],
         weights: Sequence[float],
+        source: torch.Tensor,
         mask: torch.Tensor,
-        colors: torch.Tensor | None,
     ) -> Features:
         """Returns the statistic that each layer of a painting should have: the styles' mean."""
         mean: Features = {}
-        for style, weight in zip(styles, weights, strict=True):
+        for style, tone, weight in zip(styles, self._tones, weights, strict=True):
             if not weight:
                 continue
-            similar = None
-            if colors is not None:
-                similar = color_similarity(style.picture, colors, mask)
-            for name, activations in style.activations.items():
-                statistic = self._loss.statistic(activations, similar)
+            places = tone.places(source, mask)
+            for name, activations in style.items():
+                statistic = self._loss.statistic(activations, places)
                 mean[name] = mean.get(name, 0) + weight * statistic
         return mean
 
@@ -203,16 +194,19 @@ def total(values: Iterable[torch.Tensor]) -> torch.Tensor:
 
 
 def _neighbours(
-    activations: torch.Tensor, name: str, styles: Sequence[Shown], blend: Blend
+    activations: torch.Tensor, name: str, styles: Sequence[Features], blend: Blend
 ) -> tuple[torch.Tensor, torch.Tensor]:
     """Returns the painted share of each position, and the neighbours of all styles, mixed."""
     shares = blend.shares(activations)
-    found = torch.cat([nearest(activations, style.activations[name]) for style in styles])
+    found = torch.cat([nearest(activations, style[name]) for style in styles])
     return shares.sum(dim=0), (shares * found).sum(dim=0, keepdim=True)
 
 
-def _thinned(activations: torch.Tensor) -> torch.Tensor:
-    """Samples about `_POSITIONS` positions."""
-    height, width = size_of(activations)
-    step = max(round((height * width / _POSITIONS) ** 0.5), 1)
-    return activations[..., ::step, ::step].contiguous()
+def _thinned(features: Features) -> Features:
+    """Samples about `_POSITIONS` positions of each layer, which is enough for statistics."""
+    thinned = {}
+    for name, activations in features.items():
+        height, width = size_of(activations)
+        step = max(round((height * width / _POSITIONS) ** 0.5), 1)
+        thinned[name] = activations[..., ::step, ::step].contiguous()
+    return thinned

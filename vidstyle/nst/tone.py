@@ -1,42 +1,32 @@
-"""Gives frames the colours of a style before they are painted, and paintings its contrast after.
+"""Gives frames the colours of a style before they are painted.
 
 Nothing else sees the colours of a film. So a film in fog is painted like the same film in sun.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from itertools import pairwise
-
-import numpy as np
-import numpy.typing as npt
 import torch
 
-from vidstyle.imaging import clamp_colors, color_map, fitted_size, map_colors, resize, size_of
-
-Values = npt.NDArray[np.float64]
-"""(n,)."""
+from vidstyle.imaging import clamp_colors, color_map, fitted_size, map_colors, resize_mask, size_of
 
 _PAGE_FROM = 0.95
 """Lightness above which the median pixel is paper: a drawing or a text on a white page."""
 _PAGE_LIFT = 0.4
 """How much lighter than the style a white page gets."""
-_SIZES = (256, 128, 64, 32)
-"""Longest sides in pixels to which a picture is shrunk to lose finer and coarser strokes."""
-_LARGEST_GAIN = 1.0
-"""Largest part of strokes that is added to them. A picture of fog has only noise to strengthen."""
-_QUANTILES = 256
-"""Number of quantiles that describe a histogram."""
-_INK = 0.3
-"""How far the histogram of lightness is moved to the style's. At 1, shadows lose their strokes."""
-_TINY = 1e-9
-"""Keeps divisors above 0."""
+_THUMBNAIL = 48
+"""Longest side in pixels of the copies whose colours are compared."""
+_SIMILAR = 0.1
+"""Standard deviation of the Gaussian that weights colours by their distance, in RGB."""
+_FAR = 0.3
+"""Colour distance that counts as much as the length of the picture's longer side."""
+_ROUNDS = 10
+"""Of Sinkhorn's algorithm."""
 
 
 class Tone:
-    """Gives the frames of a shot the colours of a style, and their paintings its boldness.
+    """Maps the frames of a shot to a style: to its colours, and to its places.
 
-    The map for one frame of the shot is used for all of them, so that colours are steady.
+    One frame of the shot fixes both maps for all others, so that the film is steady.
     """
 
     def __init__(self, style: torch.Tensor, tone_frame: torch.Tensor) -> None:
@@ -44,12 +34,9 @@ class Tone:
         self._style = style
         self._map = color_map(tone_frame, style)
         self._is_page = bool(tone_frame.mean(dim=1).median() > _PAGE_FROM)
-        # A flat part has many quantiles of nearly the same level. They get the style's mean.
-        levels = _histogram(self.toned(tone_frame)).round(2)
-        self._levels, number = np.unique(levels, return_inverse=True)
-        self._wanted = np.bincount(number, _histogram(style)) / np.bincount(number)
-        small = resize(style, fitted_size(*size_of(style), 2 * _SIZES[0]))
-        self._contrast = _contrast(_details(small))
+        self._colors = _pixels(style, _THUMBNAIL)
+        frame_colors = _pixels(map_colors(tone_frame, self._map), _THUMBNAIL)
+        self._bonus = _balanced(_distances(frame_colors, self._colors))
 
     def toned(self, image: torch.Tensor) -> torch.Tensor:
         """Returns a frame, (1, 3, H, W), in the colours of the style."""
@@ -58,69 +45,69 @@ class Tone:
             matched = (matched + _PAGE_LIFT).clamp(0, 1)
         return matched
 
-    def match_lightness(self, forms: torch.Tensor) -> torch.Tensor:
-        """Moves the lightness of forms, (1, 3, H, W), towards that of the style.
+    def places(self, source: torch.Tensor, region: torch.Tensor) -> torch.Tensor:
+        """Returns the places of the style that a part of a frame is painted like.
 
-        Where the style has ink and paper and little between, so has the result.
+        Each pixel takes places of a similar colour, so a strip of sky gets the strokes of a sky.
+        The whole tone frame takes all places alike.
+
+        Args:
+            source: (1, 3, H, W), toned.
+            region: (1, 1, H, W) in [0, 1]: the part.
+
+        Returns:
+            A weight for each place of a small copy of the style, (1, 1, h, w).
         """
-        lightness = _without_strokes(forms.mean(dim=1, keepdim=True), _SIZES[0]).cpu().numpy()
-        added = np.interp(lightness, self._levels, self._wanted) - lightness
-        return clamp_colors(forms + _INK * torch.from_numpy(added).to(forms), self._style)
-
-    def match_contrast(self, painting: torch.Tensor, source: torch.Tensor) -> torch.Tensor:
-        """Gives the strokes of a painting, (1, 3, H, W), the contrast that the style's have.
-
-        Losses are averages, so paintings are paler than they should be. For `source`, see
-        `_strokes`.
-        """
-        strokes = _strokes(painting, source)
-        missing = self._contrast - _contrast(_details(painting))
-        gains = (missing / _contrast(strokes)).clip(0, _LARGEST_GAIN)
-        result = painting
-        for gain, stroke in zip(gains, strokes, strict=True):
-            result = result + float(gain) * stroke
-        return clamp_colors(result, self._style)
+        distances = _distances(_pixels(source, _THUMBNAIL), self._colors)
+        taken = torch.softmax(self._bonus - distances, dim=1)
+        weights = _pixels(region, _THUMBNAIL).T @ taken
+        size = fitted_size(*size_of(self._style), _THUMBNAIL, least=1)
+        return weights.view(1, 1, *size)
 
 
-def _strokes(painting: torch.Tensor, source: torch.Tensor) -> list[torch.Tensor]:
-    """Returns the strokes of each size, from fine to coarse.
+def extend_colors(
+    source: torch.Tensor, painting: torch.Tensor, unknown: torch.Tensor
+) -> torch.Tensor:
+    """Fills the `unknown` part of a painting with its toned `source`.
 
-    Leaves out details that the toned `source` has too, such as eyes, and those that are weaker than
-    usual, such as grain in a sky.
+    `unknown` is (1, 1, H, W) in [0, 1]. Painting changes colours a little. So the source is changed
+    in the same way as at known places that are near and have similar colours.
     """
-    strokes = []
-    levels = zip(_details(painting), _details(source), _SIZES, strict=True)
-    for detail, known, longest in levels:
-        added = _strength(detail - known, longest)
-        is_stroke = added / (added + _strength(known, longest) + added.mean() + _TINY)
-        strokes.append(is_stroke * detail)
-    return strokes
+    height, width = size_of(source)
+    down, across = torch.meshgrid(torch.arange(height), torch.arange(width), indexing="ij")
+    position = torch.stack([down, across])[None].to(source) * (_FAR / max(height, width))
+    places = torch.cat([source, position], dim=1)
+    known = 1 - unknown
+
+    coarse = _THUMBNAIL // 2
+    fine = 4 * _THUMBNAIL
+    likeness = torch.exp(-_distances(_pixels(places, fine), _pixels(places, coarse)))
+    change = likeness @ _pixels((painting - source) * known, coarse)
+    change = change / (likeness @ _pixels(known, coarse) + 0.1)
+    small = fitted_size(height, width, fine, least=1)
+    change = resize_mask(change.T.reshape(1, 3, *small), (height, width))
+    return torch.lerp(painting, (source + change).clamp(0, 1), unknown)
 
 
-def _strength(detail: torch.Tensor, longest: int) -> torch.Tensor:
-    """Returns how strong details are in each neighbourhood, (1, 1, H, W)."""
-    return _without_strokes(detail.square().mean(dim=1, keepdim=True), longest).clamp_min(0)
+def _balanced(distances: torch.Tensor) -> torch.Tensor:
+    """Returns a bonus for each column, with which the rows choose all columns equally often.
+
+    Rows choose by a softmax of the bonus less the distance. This is Sinkhorn's algorithm for
+    optimal transport (Cuturi 2013, arXiv 1306.0895).
+    """
+    likeness = torch.softmax(-distances, dim=1) + 1e-20
+    gain = torch.ones_like(likeness[0])
+    for _ in range(_ROUNDS):
+        gain = 1 / (likeness.T @ (1 / (likeness @ gain)))
+    return gain.log()
 
 
-def _details(picture: torch.Tensor) -> list[torch.Tensor]:
-    """Returns what a picture shows at each size, from fine to coarse."""
-    blurred = [picture, *(_without_strokes(picture, longest) for longest in _SIZES)]
-    return [fine - coarse for fine, coarse in pairwise(blurred)]
+def _pixels(image: torch.Tensor, longest: int) -> torch.Tensor:
+    """Shrinks (1, C, H, W) until no side is over `longest`. Returns its pixels, (pixels, C)."""
+    size = fitted_size(*size_of(image), longest, least=1)
+    return resize_mask(image, size).flatten(2)[0].T
 
 
-def _without_strokes(picture: torch.Tensor, longest: int) -> torch.Tensor:
-    """Returns a picture without the strokes that it loses when shrunk to this size."""
-    size = size_of(picture)
-    small = resize(picture, fitted_size(*size, longest, least=1))
-    return resize(small, size)
-
-
-def _contrast(details: Sequence[torch.Tensor]) -> Values:
-    """Returns the contrast of each detail."""
-    return np.sqrt([float(detail.square().mean()) for detail in details]) + 1e-6
-
-
-def _histogram(picture: torch.Tensor) -> Values:
-    """Returns quantiles of the lightness, from the darkest to the lightest."""
-    lightness = picture.mean(dim=1).cpu().numpy()
-    return np.quantile(lightness, np.linspace(0, 1, _QUANTILES))
+def _distances(colors: torch.Tensor, others: torch.Tensor) -> torch.Tensor:
+    """Returns half the squared distance of each two colours, over the variance of similar ones."""
+    return torch.cdist(colors, others).square() / (2 * _SIMILAR**2)

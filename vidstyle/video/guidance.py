@@ -13,7 +13,7 @@ import torch
 
 from vidstyle.media.images import resize_picture
 from vidstyle.media.reader import kind_of, open_matching, open_source
-from vidstyle.nst.styles import Blend
+from vidstyle.nst.target import Blend
 from vidstyle.settings import Position, RunSettings, Settings, schedule_entries
 from vidstyle.types import Frame, MediaInfo
 from vidstyle.video.follow import Follower

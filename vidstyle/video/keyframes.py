@@ -22,10 +22,10 @@ import torch
 from vidstyle.errors import UsageError
 from vidstyle.flow.estimators import Flows
 from vidstyle.flow.warp import joined
-from vidstyle.imaging import fitted_size, resize, to_tensor
+from vidstyle.imaging import fitted_size, resize_mask, to_tensor
 from vidstyle.media.images import resize_picture
 from vidstyle.nst.painter import Painter
-from vidstyle.nst.styles import Blend
+from vidstyle.nst.target import Blend
 from vidstyle.settings import Settings
 from vidstyle.types import Flow, Frame, Picture
 from vidstyle.video.reuse import Painted, Side, mixed, remembered, with_paint_at_rest
@@ -219,7 +219,7 @@ class ShotPainter:
     def _blend_at(self, frame: Frame, size: tuple[int, int]) -> Blend:
         """Returns the styles of a frame, with masks of a `size` (height, width)."""
         return self._blend_of(frame).mapped(
-            lambda masks: resize(masks.to(self._painter.device), size)
+            lambda masks: resize_mask(masks.to(self._painter.device), size)
         )
 
     def _look(self, picture: Map, blend: Blend) -> Map:

@@ -14,7 +14,7 @@ import torch
 from vidstyle.flow.estimators import Flows, make_flows
 from vidstyle.imaging import from_tensor, to_tensor
 from vidstyle.nst.painter import Painter
-from vidstyle.nst.styles import Blend
+from vidstyle.nst.target import Blend
 from vidstyle.settings import Settings
 from vidstyle.types import Frame, Picture
 from vidstyle.video.guidance import Guide
