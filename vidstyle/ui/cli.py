@@ -206,10 +206,13 @@ def paint(arguments: argparse.Namespace, settings: Settings, progress: Progress)
     """Paints a film, a picture, or with `--batch` everything in a folder."""
     from vidstyle.job.batch import stylize_batch
     from vidstyle.job.pipeline import stylize
-    from vidstyle.media.writer import check_file
+    from vidstyle.media.reader import open_source
+    from vidstyle.media.writer import check_no_overlap, check_output
 
-    if arguments.compare:
-        check_file(arguments.compare, arguments.overwrite)
+    if arguments.compare:  # now, not after hours of painting
+        info = open_source(arguments.source, settings.run).info
+        check_no_overlap(arguments.compare, [arguments.source, Path(arguments.output)])
+        check_output(arguments.compare, settings.encode, arguments.overwrite, info)
     began = time.monotonic()
     work = stylize_batch if arguments.batch else stylize
     work(

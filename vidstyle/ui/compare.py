@@ -11,7 +11,7 @@ import numpy as np
 from vidstyle.job.progress import Progress
 from vidstyle.media.images import resize_picture
 from vidstyle.media.reader import Source, open_pair
-from vidstyle.media.writer import check_output, write_frames
+from vidstyle.media.writer import check_no_overlap, check_output, write_frames
 from vidstyle.settings import Settings
 from vidstyle.types import Frame
 
@@ -38,6 +38,7 @@ def compare(
     before, after = open_pair(source, result, settings.run)
     duration = min(before.info.duration, after.info.duration)
     info = replace(after.info, width=2 * after.info.width + _GAP, duration=duration)
+    check_no_overlap(output, [source, result])
     check_output(output, settings.encode, overwrite, info)
     write_frames(output, _side_by_side(before, after, progress), info, settings.encode)
 
