@@ -111,6 +111,7 @@ MISTAKES = {
     "clip.mp4 style.jpg -o a.mp4 --style-schedule 0s:style.jpg": "--style-schedule names the",
     "clip.mp4 style.jpg -o clips/one.mp4": "clips/one.mp4: exists already; give -y to replace it",
     "clips style.jpg -o clips --batch": "clips: is no other folder",
+    "clips gone.jpg -o painted --batch --fresh": "gone.jpg: no such file or directory",
 }
 
 

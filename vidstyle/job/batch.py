@@ -49,6 +49,7 @@ def stylize_batch(
     jobs = [
         Job.of(path, styles, _output(path, target), settings) for path in _inputs(source, target)
     ]
+    jobs[0].check_styles()
     waiting = [job for job in jobs if overwrite or not job.output.exists()]
     if len(waiting) < len(jobs):
         skipped = len(jobs) - len(waiting)

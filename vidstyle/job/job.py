@@ -86,6 +86,16 @@ class Job:
     def check_inputs(self) -> MediaInfo:
         """Checks everything but the output. Returns a description of the source."""
         info = open_source(self.source, self.settings.run).info
+        self.check_styles()
+        for key in self.settings.style.keys:
+            if not Path(key).exists():
+                raise UsageError(f"style.keys {key}: does not exist; make it with export_keys")
+        for mask in self.settings.mask.paths:
+            self._check_mask(Path(mask), info)
+        return info
+
+    def check_styles(self) -> None:
+        """Checks the styles and how they are used, which is the same for all jobs of a batch."""
         pictures = list(self.styles)
         if self.start is not None:
             pictures.append(self.start)
@@ -98,15 +108,8 @@ class Job:
             picture_size(path)  # raises if it only has the name of one
         if self.styles:
             self.settings.shares(len(self.styles))  # raises if weights or masks do not fit
-        for key in self.settings.style.keys:
-            if not Path(key).exists():
-                raise UsageError(f"style.keys {key}: does not exist; make it with export_keys")
-        masks = self.settings.mask.paths
-        if self.settings.mask.follow and not masks:
+        if self.settings.mask.follow and not self.settings.mask.paths:
             raise UsageError("mask.follow: there is no mask to follow; give one with mask.paths")
-        for mask in masks:
-            self._check_mask(Path(mask), info)
-        return info
 
     def _check_mask(self, path: Path, film: MediaInfo) -> None:
         """Raises UsageError if a mask does not fit the film, or would leave all of it as it is."""
