@@ -106,6 +106,8 @@ MISTAKES = {
     "clip.mp4 style.jpg -o a.mp4 --mask black.png": "black.png: is black all over",
     "clip.mp4 style.jpg -o a.mp4 --mask square.png": "has another shape, 50×50 pixels, than the",
     "clip.mp4 style.jpg -o a.mp4 --mask-follow": "--mask-follow: there is no mask to follow",
+    "clip.mp4 style.jpg -o a.mp4 --keys black.png": "black.png: clip.mp4 has no frame of this",
+    "clip.mp4 --export-keys style.jpg": "style.jpg: is a file; name a folder",
     "clip.mp4 style.jpg -o a.mp4 --start 2f --end 1f": "no frame between --start and --end",
     "clip.mp4 style.jpg -o a.mp4 --style-blend 1 2": "--style-blend: 2 weights for 1 styles",
     "clip.mp4 style.jpg -o a.mp4 --style-schedule 0s:style.jpg": "--style-schedule names the",

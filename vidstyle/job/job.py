@@ -11,6 +11,7 @@ from typing import Self
 
 from vidstyle import __version__
 from vidstyle.errors import UsageError
+from vidstyle.job.keys import find_keys
 from vidstyle.job.store import FrameStore
 from vidstyle.media.images import check_shape, picture_size
 from vidstyle.media.reader import kind_of, open_source
@@ -85,14 +86,12 @@ class Job:
 
     def check_inputs(self) -> MediaInfo:
         """Checks everything but the output. Returns a description of the source."""
-        info = open_source(self.source, self.settings.run).info
+        source = open_source(self.source, self.settings.run)
         self.check_styles()
-        for key in self.settings.style.keys:
-            if not Path(key).exists():
-                raise UsageError(f"style.keys {key}: does not exist; make it with export_keys")
+        find_keys(self.settings.style.keys, source)  # raises if one belongs to no frame
         for mask in self.settings.mask.paths:
-            self._check_mask(Path(mask), info)
-        return info
+            self._check_mask(Path(mask), source.info)
+        return source.info
 
     def check_styles(self) -> None:
         """Checks the styles and how they are used, which is the same for all jobs of a batch."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
@@ -14,8 +14,10 @@ from vidstyle.media.reader import Source, open_source
 from vidstyle.media.sequences import check_frames, frame_files
 from vidstyle.settings import Settings
 from vidstyle.types import Picture, Rgb, to_8_bit
-from vidstyle.video.drawings import Piece, is_changed, pieces
 from vidstyle.video.shots import split_shots
+
+if TYPE_CHECKING:
+    from vidstyle.video.drawings import Piece
 
 _SECONDS = 2
 """Time from one saved frame to the next."""
@@ -46,17 +48,20 @@ class Key(NamedTuple):
     """What was drawn on it; empty if it was painted over."""
 
 
-def read_keys(paths: Iterable[str], source: Source) -> dict[int, Key]:
-    """Returns the frames that were changed, by their indices.
+def find_keys(paths: Iterable[str], source: Source) -> dict[int, list[Path]]:
+    """Returns the files of keys, by the indices of their frames.
 
     `paths` are pictures, or folders of them. A picture's name begins with that of its frame.
 
     Raises:
-        UsageError: one is cropped or belongs to no frame of the `source`.
-        MediaError: a picture is damaged.
+        UsageError: one does not exist, or belongs to no frame of the `source`.
     """
+    given: list[Path] = []
+    for path in map(Path, paths):
+        if not path.exists():
+            raise UsageError(f"style.keys {path}: does not exist; make it with export_keys")
+        given += frame_files(path).values()
     indices = {Path(name).stem: index for index, name in enumerate(source.names)}
-    given = [file for path in paths for file in frame_files(Path(path)).values()]
     files: dict[int, list[Path]] = {}  # programs may save a JPEG next to the PNG
     for file in given:
         names = [name for name in indices if file.stem.startswith(name)]
@@ -66,6 +71,19 @@ def read_keys(paths: Iterable[str], source: Source) -> dict[int, Key]:
                 "keep the name that it was saved under"
             )
         files.setdefault(indices[max(names, key=len)], []).append(file)
+    return files
+
+
+def read_keys(paths: Iterable[str], source: Source) -> dict[int, Key]:
+    """Returns the frames that were changed, by their indices. For `paths`, see `find_keys`.
+
+    Raises:
+        UsageError: one is cropped or belongs to no frame of the `source`.
+        MediaError: a picture is damaged.
+    """
+    from vidstyle.video.drawings import is_changed, pieces  # loads torch
+
+    files = find_keys(paths, source)
     keys = {}
     for frame in source.only(sorted(files)):
         for path in files[frame.index]:

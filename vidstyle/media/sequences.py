@@ -74,6 +74,8 @@ def _numbered_files(path: Path) -> dict[int, Path]:
 
 def check_frames(path: Path, overwrite: bool) -> None:
     """Raises UsageError if a directory or sequence has frames already (without `overwrite`)."""
+    if path.is_file():
+        raise UsageError(f"{path}: is a file; name a folder for the frames")
     if is_sequence(path):
         taken = list(_numbered_files(path).values())
     else:
