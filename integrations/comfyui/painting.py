@@ -105,7 +105,7 @@ def paint(
         style: an IMAGE; of several pictures each is a style.
         second_style: another one, mixed in, or painted where the mask is black.
         mask: a MASK, white where the first style goes: one each, or one for the first frame, which
-        is followed.
+            is followed.
         preset: what `weight` and `scale` are factors of.
         size: longest side in pixels; 0 leaves it as it is.
         as_film: False paints every picture by itself.
@@ -130,7 +130,9 @@ def paint(
     }
     try:
         settings = vidstyle.Settings.preset(preset, turned)
-        made_from = repr((Job.of(source, styles, name, settings).made_from, settings))
+        job = Job.of(source, styles, name, settings)
+        job.check_inputs()  # before `made_from` downloads the network
+        made_from = repr((job.made_from, settings))
         output = folder / hashlib.sha256(made_from.encode()).hexdigest()[:16] / name
         # ComfyUI runs nodes without gradients, which painting needs
         with torch.inference_mode(False), torch.enable_grad():

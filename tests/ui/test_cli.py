@@ -127,10 +127,9 @@ def test_mistakes_are_explained_in_one_line(files, capsys):
 
 
 def test_mistakes_are_found_before_torch_is_loaded(files):
-    """Also a text that is called a picture. Only the studio loads torch at once."""
+    """Also a text that is called a picture."""
     Path("text.jpg").write_text("no picture")
-    commands = [command for command in MISTAKES if not command.startswith("studio")]
-    commands.append("clip.mp4 text.jpg -o a.mp4")
+    commands = [*MISTAKES, "clip.mp4 text.jpg -o a.mp4"]
     program = (
         "import sys; from vidstyle.ui.cli import main\n"
         f"for command in {commands}:\n"

@@ -192,6 +192,9 @@ def studio(words: Sequence[str]) -> int:
     parser.add_argument("film", metavar="INPUT", type=Path, nargs="?", help="film or picture")
     parser.add_argument("styles", metavar="STYLE", type=Path, nargs="*", help="your own styles")
     arguments = parser.parse_args(words)
+    for path in [arguments.film, *arguments.styles]:
+        if path is not None and not path.is_file():
+            raise UsageError(f"{path}: no such file; check the name")
     if find_spec("gradio") is None:
         raise UsageError("the studio needs Gradio: pip install gradio")
     log_to_terminal()

@@ -20,7 +20,6 @@ from pathlib import Path
 
 from gradio.processing_utils import save_file_to_cache
 
-from vidstyle.errors import UsageError
 from vidstyle.ui.console import say
 from vidstyle.ui.studio.page import SERVED, build
 from vidstyle.ui.studio.state import Studio
@@ -34,8 +33,6 @@ def main(film: Path | None, styles: Sequence[Path]) -> None:
 
     Opens a film or picture, if one is given, and adds `styles` to those that one can choose.
     """
-    if film is not None and not film.is_file():
-        raise UsageError(f"{film}: no such file; check the name")
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # ends all at once; finished frames are kept
     folder = Path.home() / ".cache" / "vidstyle" / "studio"
     folder.mkdir(parents=True, exist_ok=True)
