@@ -77,6 +77,7 @@ def files(tmp_path, monkeypatch):
     make_clip(Path("clip.mp4"), 2)
     Image.new("RGB", (32, 32), "red").save("style.jpg")
     Image.new("L", (64, 48)).save("black.png")
+    Image.new("RGBA", (64, 48), (255, 255, 255, 0)).save("empty.png")
     Image.new("L", (50, 50), "white").save("square.png")
     Path("notes.txt").write_text("no picture")
     Path("clips").mkdir()
@@ -103,7 +104,8 @@ MISTAKES = {
     "clip.mp4 style.jpg -o a.mp4 --flow farnebak": "--flow: 'farnebak' is no estimator and no",
     "clip.mp4 style.jpg -o a.mp4 --weights a.pth": "--weights: has to be the path of a file",
     "clip.mp4 style.jpg -o a.mp4 --preset drat": "drat: is no preset and no file; presets are",
-    "clip.mp4 style.jpg -o a.mp4 --mask black.png": "black.png: is black all over",
+    "clip.mp4 style.jpg -o a.mp4 --mask black.png": "black.png: is black or transparent all over",
+    "clip.mp4 style.jpg -o a.mp4 --mask empty.png": "empty.png: is black or transparent all over",
     "clip.mp4 style.jpg -o a.mp4 --mask square.png": "has another shape, 50×50 pixels, than the",
     "clip.mp4 style.jpg -o a.mp4 --mask-follow": "--mask-follow: there is no mask to follow",
     "clip.mp4 style.jpg -o a.mp4 --keys black.png": "black.png: clip.mp4 has no frame of this",

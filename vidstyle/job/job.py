@@ -18,7 +18,7 @@ from vidstyle.media.reader import kind_of, open_source
 from vidstyle.media.sequences import frame_files
 from vidstyle.media.writer import check_no_overlap, check_output
 from vidstyle.settings import RunSettings, Settings, schedule_entries
-from vidstyle.types import MediaInfo
+from vidstyle.types import MediaInfo, Picture
 
 PathLike = str | Path
 
@@ -117,9 +117,12 @@ class Job:
         check_shape(f"mask.paths {path}", size, (film.height, film.width))
         unpainted = 255 if self.settings.mask.invert else 0
         for frame in mask.frames():
-            if frame.alpha is not None or (frame.rgb != unpainted).any():
+            shown: Picture = frame.rgb
+            if frame.alpha is not None and frame.alpha.min() < 255:  # a cut-out
+                shown = frame.alpha
+            if (shown != unpainted).any():
                 return
-        color = "white" if self.settings.mask.invert else "black"
+        color = "white" if self.settings.mask.invert else "black or transparent"
         raise UsageError(f"mask.paths {path}: is {color} all over, so its style would be nowhere")
 
     @cached_property
