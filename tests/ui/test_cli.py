@@ -77,6 +77,7 @@ def files(tmp_path, monkeypatch):
     make_clip(Path("clip.mp4"), 2)
     Image.new("RGB", (32, 32), "red").save("style.jpg")
     Image.new("L", (64, 48)).save("black.png")
+    Image.new("RGBA", (64, 48), (255, 255, 255, 0)).save("empty.png")
     Image.new("L", (50, 50), "white").save("square.png")
     Path("notes.txt").write_text("no picture")
     Path("clips").mkdir()
@@ -91,6 +92,9 @@ MISTAKES = {
     "clip.mp4 style.jpg -o a.mp4 --init gone.png": "gone.png: no such file or directory",
     "clip.mp4 notes.txt -o a.mp4": "notes.txt: is not a picture",
     "clip.mp4 style.jpg -o a.mp4 --compare style.jpg": "style.jpg: exists already",
+    "clip.mp4 style.jpg -o a.mp4 --compare b.png": "b.png: this format holds only one frame",
+    "clip.mp4 style.jpg -o a.mp4 --compare a.mp4 -y": "a.mp4: is also an input of this job",
+    "clip.mp4 clips/one.mp4 --compare clip.mp4 -y": "clip.mp4: is also an input of this job",
     "clip.mp4 style.jpg -o a.mp4 --sise 32": "there is no --sise; did you mean --size?",
     "studio clip.mpf": "clip.mpf: no such file; check the name",
     "clip.mp4 style.jpg -o style.jpg": "style.jpg: is also an input of this job",
@@ -100,14 +104,18 @@ MISTAKES = {
     "clip.mp4 style.jpg -o a.mp4 --flow farnebak": "--flow: 'farnebak' is no estimator and no",
     "clip.mp4 style.jpg -o a.mp4 --weights a.pth": "--weights: has to be the path of a file",
     "clip.mp4 style.jpg -o a.mp4 --preset drat": "drat: is no preset and no file; presets are",
-    "clip.mp4 style.jpg -o a.mp4 --mask black.png": "black.png: is black all over",
+    "clip.mp4 style.jpg -o a.mp4 --mask black.png": "black.png: is black or transparent all over",
+    "clip.mp4 style.jpg -o a.mp4 --mask empty.png": "empty.png: is black or transparent all over",
     "clip.mp4 style.jpg -o a.mp4 --mask square.png": "has another shape, 50×50 pixels, than the",
     "clip.mp4 style.jpg -o a.mp4 --mask-follow": "--mask-follow: there is no mask to follow",
+    "clip.mp4 style.jpg -o a.mp4 --keys black.png": "black.png: clip.mp4 has no frame of this",
+    "clip.mp4 --export-keys style.jpg": "style.jpg: is a file; name a folder",
     "clip.mp4 style.jpg -o a.mp4 --start 2f --end 1f": "no frame between --start and --end",
     "clip.mp4 style.jpg -o a.mp4 --style-blend 1 2": "--style-blend: 2 weights for 1 styles",
     "clip.mp4 style.jpg -o a.mp4 --style-schedule 0s:style.jpg": "--style-schedule names the",
     "clip.mp4 style.jpg -o clips/one.mp4": "clips/one.mp4: exists already; give -y to replace it",
     "clips style.jpg -o clips --batch": "clips: is no other folder",
+    "clips gone.jpg -o painted --batch --fresh": "gone.jpg: no such file or directory",
 }
 
 
@@ -121,10 +129,9 @@ def test_mistakes_are_explained_in_one_line(files, capsys):
 
 
 def test_mistakes_are_found_before_torch_is_loaded(files):
-    """Also a text that is called a picture. Only the studio loads torch at once."""
+    """Also a text that is called a picture."""
     Path("text.jpg").write_text("no picture")
-    commands = [command for command in MISTAKES if not command.startswith("studio")]
-    commands.append("clip.mp4 text.jpg -o a.mp4")
+    commands = [*MISTAKES, "clip.mp4 text.jpg -o a.mp4"]
     program = (
         "import sys; from vidstyle.ui.cli import main\n"
         f"for command in {commands}:\n"

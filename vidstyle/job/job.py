@@ -11,13 +11,14 @@ from typing import Self
 
 from vidstyle import __version__
 from vidstyle.errors import UsageError
+from vidstyle.job.keys import find_keys
 from vidstyle.job.store import FrameStore
 from vidstyle.media.images import check_shape, picture_size
 from vidstyle.media.reader import kind_of, open_source
 from vidstyle.media.sequences import frame_files
 from vidstyle.media.writer import check_no_overlap, check_output
 from vidstyle.settings import RunSettings, Settings, schedule_entries
-from vidstyle.types import MediaInfo
+from vidstyle.types import MediaInfo, Picture
 
 PathLike = str | Path
 
@@ -85,7 +86,15 @@ class Job:
 
     def check_inputs(self) -> MediaInfo:
         """Checks everything but the output. Returns a description of the source."""
-        info = open_source(self.source, self.settings.run).info
+        source = open_source(self.source, self.settings.run)
+        self.check_styles()
+        find_keys(self.settings.style.keys, source)  # raises if one belongs to no frame
+        for mask in self.settings.mask.paths:
+            self._check_mask(Path(mask), source.info)
+        return source.info
+
+    def check_styles(self) -> None:
+        """Checks the styles and how they are used, which is the same for all jobs of a batch."""
         pictures = list(self.styles)
         if self.start is not None:
             pictures.append(self.start)
@@ -98,15 +107,8 @@ class Job:
             picture_size(path)  # raises if it only has the name of one
         if self.styles:
             self.settings.shares(len(self.styles))  # raises if weights or masks do not fit
-        for key in self.settings.style.keys:
-            if not Path(key).exists():
-                raise UsageError(f"style.keys {key}: does not exist; make it with export_keys")
-        masks = self.settings.mask.paths
-        if self.settings.mask.follow and not masks:
+        if self.settings.mask.follow and not self.settings.mask.paths:
             raise UsageError("mask.follow: there is no mask to follow; give one with mask.paths")
-        for mask in masks:
-            self._check_mask(Path(mask), info)
-        return info
 
     def _check_mask(self, path: Path, film: MediaInfo) -> None:
         """Raises UsageError if a mask does not fit the film, or would leave all of it as it is."""
@@ -115,9 +117,12 @@ class Job:
         check_shape(f"mask.paths {path}", size, (film.height, film.width))
         unpainted = 255 if self.settings.mask.invert else 0
         for frame in mask.frames():
-            if frame.alpha is not None or (frame.rgb != unpainted).any():
+            shown: Picture = frame.rgb
+            if frame.alpha is not None and frame.alpha.min() < 255:  # a cut-out
+                shown = frame.alpha
+            if (shown != unpainted).any():
                 return
-        color = "white" if self.settings.mask.invert else "black"
+        color = "white" if self.settings.mask.invert else "black or transparent"
         raise UsageError(f"mask.paths {path}: is {color} all over, so its style would be nowhere")
 
     @cached_property

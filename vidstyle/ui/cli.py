@@ -192,6 +192,9 @@ def studio(words: Sequence[str]) -> int:
     parser.add_argument("film", metavar="INPUT", type=Path, nargs="?", help="film or picture")
     parser.add_argument("styles", metavar="STYLE", type=Path, nargs="*", help="your own styles")
     arguments = parser.parse_args(words)
+    for path in [arguments.film, *arguments.styles]:
+        if path is not None and not path.is_file():
+            raise UsageError(f"{path}: no such file; check the name")
     if find_spec("gradio") is None:
         raise UsageError("the studio needs Gradio: pip install gradio")
     log_to_terminal()
@@ -206,10 +209,13 @@ def paint(arguments: argparse.Namespace, settings: Settings, progress: Progress)
     """Paints a film, a picture, or with `--batch` everything in a folder."""
     from vidstyle.job.batch import stylize_batch
     from vidstyle.job.pipeline import stylize
-    from vidstyle.media.writer import check_file
+    from vidstyle.media.reader import open_source
+    from vidstyle.media.writer import check_no_overlap, check_output
 
-    if arguments.compare:
-        check_file(arguments.compare, arguments.overwrite)
+    if arguments.compare:  # now, not after hours of painting
+        info = open_source(arguments.source, settings.run).info
+        check_no_overlap(arguments.compare, [arguments.source, Path(arguments.output)])
+        check_output(arguments.compare, settings.encode, arguments.overwrite, info)
     began = time.monotonic()
     work = stylize_batch if arguments.batch else stylize
     work(
