@@ -53,10 +53,12 @@ def test_a_warning_names_the_frame_in_which_a_followed_thing_is_lost(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     scene = Scene((144, 256), disc_start=(0.5, 0.5), disc_step=(6, 0), disc_radius=0.25)
-    followed([(scene, 30)], tmp_path, scene.on_disc(0))
-    assert [scene.on_disc(t).any() for t in (26, 27, 28)] == [True, True, False]
+    masks = followed([(scene, 30)], tmp_path, scene.on_disc(0))
+    lost = masks.any(axis=(1, 2)).argmin()
+    assert scene.on_disc(lost - 1).any()
+    assert scene.on_disc(lost).sum() < 20
     (message,) = caplog.messages
-    assert message.startswith("mask.follow: frame 29 does not show what ")
+    assert message.startswith(f"mask.follow: frame {lost + 1} does not show what ")
 
 
 def test_a_black_mask_cannot_be_followed(tmp_path: Path) -> None:

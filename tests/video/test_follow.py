@@ -87,6 +87,24 @@ def test_a_rough_mask_gets_a_clean_edge() -> None:
     assert overlap(Follower(SCENE.frame(0), rough).mask, SCENE.on_disc(0)) > 0.95
 
 
+def test_the_rabbit_keeps_the_ear_that_he_throws_back() -> None:
+    first, *others = open_source(MEDIA / "clip.mp4", RunSettings()).frames(24)
+    rabbit = read_style(MEDIA / "masks" / "rabbit.png")[..., 0] / np.float32(255)
+    follower = Follower(first.rgb, rabbit)
+    for frame in others:
+        mask = follower.follow(frame.rgb)
+    ear = mask[46:52, 175:190]
+    moss_below_it = mask[58:64, 160:175]
+    assert ear.mean() > 0.8
+    assert moss_below_it.mean() < 0.2
+
+
+def test_a_change_of_exposure_and_white_balance_does_not_move_the_mask() -> None:
+    follower = Follower(SCENE.frame(0), SCENE.on_disc(0).astype(np.float32))
+    mask = follower.follow((SCENE.frame(1) * [0.7, 0.6, 0.5]).astype(np.uint8))
+    assert overlap(mask, SCENE.on_disc(1)) > 0.9
+
+
 def test_what_leaves_is_lost_and_found_again() -> None:
     follower = Follower(SCENE.frame(0), SCENE.on_disc(0).astype(np.float32))
     lost = []

@@ -1,8 +1,7 @@
 """Follows a thing through a film.
 
-Optical flow tells where each pixel of a frame was in the first frame, and in the last one. If it
-looked the same there, it belongs to the thing as it did before, or does not. Elsewhere, the edge of
-the thing moves to an edge of the picture.
+Optical flow moves its outline on from the last frame, and colours correct it. Where the thing still
+looks as in the first frame, it gets the outline that it had there, so that errors do not add up.
 """
 
 from __future__ import annotations
@@ -14,10 +13,21 @@ import numpy as np
 import numpy.typing as npt
 
 from vidstyle.types import Flow, Rgb
-from vidstyle.video.outlines import Mask, Region, cleaned, fitted, matte, outlined, shrunk
+from vidstyle.video.colors import Colors, Floats
+from vidstyle.video.outlines import (
+    Mask,
+    Part,
+    Region,
+    cleaned,
+    disc,
+    dot,
+    fitted,
+    matte,
+    mean_around,
+    shrunk,
+    surroundings,
+)
 
-Part = tuple[slice, slice]
-"""Rows and columns of a frame."""
 Point = npt.NDArray[np.float64]
 """x and y in pixels."""
 
@@ -25,11 +35,15 @@ _APART = 6
 """Difference in motion, in pixels, between the thing and a ground that moves by itself."""
 _NOISE = 15.0
 """Difference in colour, of 255, that noise, blur and light can make."""
-_PART = 60
-"""Size in pixels of the parts that move together."""
 _FOUND = 0.3
 """Least share of a thing that has to be seen. It is low, so that a lost thing is found while it is
 still half hidden."""
+_FIRST = 12
+"""Log odds that the first outline gives, where the thing has not changed at all."""
+_LAST = 1.5
+"""Log odds that the last outline gives, and twice that where the thing looks as it did there."""
+_REACH = 12
+"""Distance in pixels from the last outline that lowers the log odds by 1."""
 
 
 class Follower:
@@ -40,6 +54,7 @@ class Follower:
         small = shrunk(picture)
         self._first = _Look(small, cleaned(small, fitted(mask > 0.5, small)))
         self._last = self._first
+        self._colors = Colors(*self._first)
         self._place = np.zeros(2)
         """How far the thing has moved since the first picture."""
         self._step = np.zeros(2)
@@ -55,12 +70,15 @@ class Follower:
     def follow(self, picture: Rgb) -> Mask:
         """Returns the mask of the thing in the next frame, (H, W). It is empty if it is lost."""
         small = shrunk(picture)
+        self._colors.move(small, self._last.region)
+        small = self._colors.relit(small)
         if self._last.region.sum() < _FOUND * self._first.region.sum():
             self._search(small)
         region = self._last.region
         if region.any():
             region = self._find(small)
         self._last = _Look(small, region)
+        self._colors.learn(small, region)
         self.mask = matte(picture, region)
         return self.mask
 
@@ -68,7 +86,7 @@ class Follower:
         """Goes on from the first look if a frame shows it anywhere."""
         place = self._first.search(small)
         first = self._first.moved(place)
-        if first.compare(small, _surroundings(first.region)).seen > _FOUND:
+        if first.compare(small, surroundings(first.region)).seen > _FOUND:
             self._last = first
             self._place = place
             self._step = np.zeros(2)
@@ -76,37 +94,32 @@ class Follower:
     def _find(self, small: Rgb) -> Region:
         """Returns where the thing is in a frame."""
         step = self._last.search(small)
-        match = self._compare(small, step)
-        if match.seen < _FOUND:  # it may be leaving the frame, as fast as before
+        first, last = self._compare(small, step)
+        if max(first.seen, last.seen) < _FOUND:  # it may be leaving the frame, as fast as before
             step = self._step
-            match = self._compare(small, step)
+            first, last = self._compare(small, step)
         region = np.zeros_like(self._last.region)
-        if match.seen < _FOUND:
+        part = last.part
+        by_color = self._colors.odds(small, part, last.region)
+        has_its_colors = last.region[by_color > 1].sum() > self._last.region.sum() / 2
+        if max(first.seen, last.seen) < _FOUND and not has_its_colors:
             return region
-        self._step = step + match.step
+        best = last
+        if first.seen > _FOUND:
+            best = first
+        self._step = step + best.step
         self._place = self._place + self._step
-        inner = cv2.GaussianBlur(match.region, (0, 0), 1.5)
-        sure = match.same & ((inner < 0.1) | (inner > 0.9))
-        near = cv2.GaussianBlur(match.region, (0, 0), 4)
-        likely = np.where(match.same, match.region, near)
-        region[match.part] = outlined(small[match.part], likely, sure)
+        odds = _expected(first, last) + by_color
+        likely = (1 + np.tanh(cv2.GaussianBlur(odds, (0, 0), 1) / 2)) / 2
+        region[part] = matte(small[part], likely.round(2)) > 0.5
         return _without_crumbs(region)
 
-    def _compare(self, small: Rgb, step: Point) -> _Match:
-        """Compares a frame with the thing's first look, so that errors do not add up.
-
-        Where that cannot be seen, because the thing has turned, its last look decides.
-        """
-        first_look = self._first.moved(self._place + step)
-        last_look = self._last.moved(step)
-        part = _surroundings(first_look.region | last_look.region)
-        first = first_look.compare(small, part)
-        last = last_look.compare(small, part)
-        region = np.where(first.same, first.region, last.region)
-        place = first
-        if first.seen < _FOUND:
-            place = last
-        return _Match(part, region, first.same | last.same, place.seen, place.step)
+    def _compare(self, small: Rgb, step: Point) -> tuple[_Match, _Match]:
+        """Compares a frame with the thing's first look and its last one, a step further on."""
+        first = self._first.moved(self._place + step)
+        last = self._last.moved(step)
+        part = surroundings(first.region | last.region)
+        return first.compare(small, part), last.compare(small, part)
 
 
 class _Match(NamedTuple):
@@ -133,8 +146,9 @@ class _Look(NamedTuple):
         view = np.column_stack([np.eye(2), step.round()])
         height, width = self.region.shape
         size = (width, height)
-        picture = cv2.warpAffine(self.picture, view, size, borderMode=cv2.BORDER_REPLICATE)
-        region = cv2.warpAffine(self.region.astype(np.uint8), view, size)
+        border = cv2.BORDER_REPLICATE  # what the frame cuts off goes on beyond it
+        picture = cv2.warpAffine(self.picture, view, size, borderMode=border)
+        region = cv2.warpAffine(self.region.astype(np.uint8), view, size, borderMode=border)
         return _Look(np.asarray(picture, np.uint8), region > 0)
 
     def search(self, small: Rgb) -> Point:
@@ -162,52 +176,73 @@ class _Look(NamedTuple):
         own = _at(thing, places + back)
 
         # The flow is exact inside of the thing, but not at its edge: there, the inside decides.
-        known = same * own
-        mean = (back * known[..., None]).sum(axis=(0, 1)) / max(known.sum(), 1)
-        motion = _spread(back, known, mean)
+        known = same & (own > 0.5)
+        motion = _motion(back, known)
         region = _at(thing, places + motion)
-        seen = (region * same).sum() / max(thing.sum(), 1)
-        apart = np.square(back - motion).sum(axis=2) > _APART**2
+        seen = (region * same).sum() / max(region.sum(), thing.sum(), 1)
+        apart = dot(back - motion, back - motion) > _APART**2
         region[same & apart & (own < 0.5)] = 0  # the ground
-        return _Match(part, region, same, float(seen), -mean)
+        step = -back[known].sum(axis=0) / max(known.sum(), 1)
+        return _Match(part, region, same, float(seen), step)
+
+
+def _expected(first: _Match, last: _Match) -> Floats:
+    """Returns the log odds that each pixel belongs to the thing, by its outlines alone."""
+    outside = (last.region < 0.5).astype(np.uint8)
+    distance = cv2.distanceTransform(outside, cv2.DIST_L2, 3)
+    side = 2 * cv2.GaussianBlur(last.region, (0, 0), 2) - 1
+    seen_again = last.same * cv2.erode(last.region, disc(2))
+    by_last = _LAST * (side + seen_again) - distance / _REACH
+
+    inner = np.asarray(cv2.erode(first.region, disc(2)), np.float32)
+    unchanged = mean_around(first.same, inner, first.seen)
+    by_first = first.region * first.same - (1 - first.region)  # what differs may hide it
+    return np.asarray(by_last + _FIRST * unchanged**3 * by_first, np.float32)
 
 
 def _flow(now: Rgb, before: Rgb) -> tuple[Flow, Region]:
     """Returns the flow from one frame back to another, and where both look the same along it."""
     search = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
+    search.setPatchStride(4)
+    search.setVariationalRefinementIterations(2)
     gray_now = cv2.cvtColor(now, cv2.COLOR_RGB2GRAY)
     gray_before = cv2.cvtColor(before, cv2.COLOR_RGB2GRAY)
     places = _places(gray_now)
     back = np.asarray(search.calc(gray_now, gray_before, 0 * places), np.float32)
     forth = search.calc(gray_before, gray_now, 0 * places)
     places = places + back
-    returns = np.square(back + _at(forth, places)).sum(axis=2) < 2  # else it finds likes anywhere
-    difference = np.square(_at(_lab(before), places) - _lab(now)).sum(axis=2)
-    return back, returns & (cv2.GaussianBlur(difference, (0, 0), 1) < _NOISE**2)
+    miss = back + _at(forth, places)
+    returns = dot(miss, miss) < 2  # else it finds likes anywhere
+    change = _at(_lab(before), places) - _lab(now)
+    return back, returns & (cv2.GaussianBlur(dot(change, change), (0, 0), 1) < _NOISE**2)
 
 
-def _spread(flow: Flow, known: Mask, mean: npt.NDArray[np.float32]) -> Flow:
-    """Returns the mean of the known flow around each pixel, (H, W, 2). Far from it: `mean`."""
-    near = cv2.blur(flow * known[..., None], (_PART, _PART)) + 0.01 * mean
-    share = cv2.blur(known, (_PART, _PART)) + 0.01
-    return np.asarray(near / share[..., None], np.float32)
-
-
-def _surroundings(region: Region) -> Part:
-    """Returns the part of the frame that a thing can reach in the next one."""
-    left, top, width, height = cv2.boundingRect(region.astype(np.uint8))
-    reach = max(width, height) // 2 + 16
-    rows = slice(max(top - reach, 0), top + height + reach)
-    columns = slice(max(left - reach, 0), left + width + reach)
-    return rows, columns
+def _motion(flow: Flow, known: Region) -> Flow:
+    """Returns a smooth flow like the known one: a shift, turn and zoom, and how parts differ."""
+    places = _places(known)
+    start = places[::2, ::2][known[::2, ::2]]
+    end = start + flow[::2, ::2][known[::2, ::2]]
+    whole = np.zeros_like(flow)
+    if len(start) > 8:
+        similarity = cv2.estimateAffinePartial2D(start, end)[0]
+        whole = np.asarray(cv2.transform(places, similarity) - places, np.float32)
+    parts = [mean_around(rest, known, 0) for rest in cv2.split(flow - whole)]
+    return np.asarray(whole + np.dstack(parts), np.float32)
 
 
 def _without_crumbs(region: Region) -> Region:
-    """Removes parts that are much smaller than the largest."""
+    """Removes parts that are much smaller than the largest, and fills holes such as an eye."""
+    parts = _areas(region)
+    largest = parts.max()
+    kept = parts > largest / 5
+    return np.asarray(_areas(~kept) < largest / 100)
+
+
+def _areas(region: Region) -> npt.NDArray[np.int32]:
+    """Returns the area of the part that each pixel is in, (H, W), and 0 outside of the region."""
     parts, figures = cv2.connectedComponentsWithStats(region.astype(np.uint8))[1:3]
-    areas = figures[:, cv2.CC_STAT_AREA]
-    areas[0] = 0  # the ground
-    return np.asarray((areas > areas.max() / 5)[parts])
+    areas = figures[:, cv2.CC_STAT_AREA][parts.astype(np.intp)]
+    return np.asarray(areas * region, np.int32)
 
 
 def _lab(picture: Rgb) -> npt.NDArray[np.float32]:

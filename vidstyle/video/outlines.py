@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import cv2
 import numpy as np
 import numpy.typing as npt
@@ -13,9 +15,13 @@ Mask = npt.NDArray[np.float32]
 """(H, W) in [0, 1]: opacity, or how likely each pixel belongs to a thing."""
 Region = npt.NDArray[np.bool_]
 """(H, W), true in the region."""
+Part = tuple[slice, slice]
+"""Rows and columns of a frame."""
 
 SIDE = 384
 """Longest side in pixels of the frames in which things are found and followed."""
+_AROUND = (60, 60)
+"""Size in pixels of the parts of a thing, or of its background, that behave alike."""
 
 
 def matte(picture: Rgb, region: Region | Mask, radius: int = 3) -> Mask:
@@ -30,18 +36,17 @@ def matte(picture: Rgb, region: Region | Mask, radius: int = 3) -> Mask:
     colors = cv2.resize(picture, mask.shape[::-1], interpolation=cv2.INTER_AREA) / np.float32(255)
     mean_color = cv2.blur(colors, size)
     mean_mask = cv2.blur(mask, size)
-    products = colors[..., :, None] * colors[..., None, :]
-    mean_products = cv2.blur(products.reshape(*mask.shape, 9), size).reshape(products.shape)
-    variance = mean_products - mean_color[..., :, None] * mean_color[..., None, :]
+    edge = np.nonzero((mean_mask > 0.001) & (mean_mask < 0.999))
+    means = [cv2.blur(colors * colors[..., [channel]], size)[edge] for channel in range(3)]
+    variance = np.stack(means, axis=1) - mean_color[edge][:, :, None] * mean_color[edge][:, None]
     variance += 1e-4 * np.eye(3, dtype=np.float32)
     covariance = cv2.blur(colors * mask[..., None], size) - mean_color * mean_mask[..., None]
     slope = np.zeros_like(colors)
-    edge = (mean_mask > 0.001) & (mean_mask < 0.999)
-    slope[edge] = np.linalg.solve(variance[edge], covariance[edge, :, None])[..., 0]
-    offset = mean_mask - (slope * mean_color).sum(axis=2)
+    slope[edge] = np.linalg.solve(variance, covariance[edge][..., None])[..., 0]
+    offset = mean_mask - dot(slope, mean_color)
     slope = cv2.resize(cv2.blur(slope, size), (width, height))
-    offset = cv2.resize(cv2.blur(offset, size), (width, height))
-    opacity = (slope * picture).sum(axis=2) / 255 + offset
+    base = cv2.resize(cv2.blur(offset, size), (width, height))
+    opacity = dot(slope, picture) / 255 + base
     return np.asarray(opacity.clip(0, 1), np.float32)
 
 
@@ -86,3 +91,24 @@ def disc(radius: int) -> npt.NDArray[np.uint8]:
     """Returns a disc to grow or shrink regions with."""
     side = 2 * radius + 1
     return np.asarray(cv2.getStructuringElement(cv2.MORPH_ELLIPSE, (side, side)), np.uint8)
+
+
+def surroundings(region: Region) -> Part:
+    """Returns the part of the frame that a thing can reach in the next one."""
+    left, top, width, height = cv2.boundingRect(region.astype(np.uint8))
+    reach = max(width, height) // 4 + 16
+    rows = slice(max(top - reach, 0), top + height + reach)
+    columns = slice(max(left - reach, 0), left + width + reach)
+    return rows, columns
+
+
+def mean_around(values: npt.NDArray[Any], weights: Mask | Region, default: float) -> Mask:
+    """Returns the weighted mean of values around each pixel, (H, W). Without weights: `default`."""
+    total = cv2.blur(np.asarray(values * weights, np.float32), _AROUND) + 0.01 * default
+    weight = cv2.blur(weights.astype(np.float32), _AROUND) + 0.01
+    return np.asarray(total / weight, np.float32)
+
+
+def dot(first: npt.NDArray[Any], second: npt.NDArray[Any]) -> npt.NDArray[np.float32]:
+    """Returns the dot product of two frames, (H, W, C), at each pixel. `sum` is much slower."""
+    return np.asarray((first * second) @ np.ones(first.shape[2], np.float32), np.float32)
