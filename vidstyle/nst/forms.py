@@ -78,15 +78,17 @@ class Forms:
 
     def saliency(self, target: Target) -> torch.Tensor:
         """Returns how closely the new places keep the frame; see `Target`."""
-        found = torch.zeros_like(target.new)
-        energies = self._energies(size_of(found), target.blend)
-        for place in boxes(target.new):
-            source = cut(target.source, place)
-            activations = self._network(_padded(source), _SALIENT_LAYERS)
+        source = _padded(target.source)
+        new = _padded(target.new)
+        energies = self._energies(size_of(source), target.blend)
+        found = torch.zeros_like(new)
+        for place in boxes(new):
+            part = cut(source, place)
+            activations = self._network(part, _SALIENT_LAYERS)
             layers = [saliency(activations[name], energies[name]) for name in _SALIENT_LAYERS]
-            padded = resize_mask(total(layers) / len(layers), size_of(_padded(source)))
-            cut(found, place).copy_(_unpadded(padded, size_of(source)))
-        return self._content_weight * found
+            mean = total(layers) / len(layers)
+            cut(found, place).copy_(resize_mask(mean, size_of(part)))
+        return self._content_weight * _unpadded(found, size_of(target.new))
 
     def paint(self, start: torch.Tensor, target: Target, steps: Steps, tell: Tell) -> torch.Tensor:
         """Paints what is new, coarse to fine. The result has the size of `start`."""

@@ -12,7 +12,7 @@ import numpy as np
 import torch
 from torch.nn import functional
 
-from vidstyle.imaging import resize_mask, size_of
+from vidstyle.imaging import resize, resize_mask, size_of
 
 _SIDE = 5
 """Side of a patch in pixels."""
@@ -27,6 +27,9 @@ _QUANTILES = 64
 """Number of quantiles that describe it."""
 _GRAIN = 0.02
 """Projections that differ by less move together, so that grain and noise are not amplified."""
+_LARGE = 32
+_KEPT = 0.8
+"""Forms of `_LARGE` pixels keep this share of their colours, so that things stand out as before."""
 _LEVELS = 512
 _LARGEST = 2.0
 """Projections are rounded to `_LEVELS` values between minus this and this."""
@@ -52,7 +55,15 @@ def match_patches(
         found = _patches(image, positions)
         shifts = _shifts(_quantiles(directions @ found), _quantiles(directions @ wanted))
         image = image + _change(image, directions.to(image), shifts.to(image))
-    return image + 0.5
+    matched = image + 0.5
+    return matched - _KEPT * _large_forms(matched - painting)
+
+
+def _large_forms(picture: torch.Tensor) -> torch.Tensor:
+    """Returns a picture without anything that is smaller than `_LARGE`."""
+    height, width = size_of(picture)
+    small = resize_mask(picture, (height // _LARGE + 1, width // _LARGE + 1))
+    return resize(small, (height, width))
 
 
 def _sample(weights: torch.Tensor, size: tuple[int, int], random: torch.Generator) -> torch.Tensor:

@@ -52,7 +52,7 @@ class Strokes:
             "style": 1.5 * settings.style.weight,  # more would cover flat parts with specks
             "nearest": 2.0 * settings.style.weight,
             "keep_forms": 1000.0,
-            "smoothness": 6.0 * settings.optimize.tv_weight,
+            "smoothness": 2.5 * settings.optimize.tv_weight,
         }
 
     def add(self, forms: torch.Tensor, target: Target, steps: int, tell: Tell) -> torch.Tensor:

@@ -72,7 +72,7 @@ class Styles:
             part = target.mapped(partial(cut, place=place))
             before = cut(painting, place)
             regions = part.blend.shares(before) * part.new
-            for number, region in enumerate(regions.split(1)):
+            for number, region in enumerate(regions[:, None]):
                 if region.mean() > _NOWHERE:
                     style = self._scaled(self.pictures[number], size)
                     places = self._tones[number].places(part.source, region)

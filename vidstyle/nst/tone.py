@@ -13,7 +13,7 @@ _PAGE_FROM = 0.95
 """Lightness above which the median pixel is paper: a drawing or a text on a white page."""
 _PAGE_LIFT = 0.4
 """How much lighter than the style a white page gets."""
-_THUMBNAIL = 48
+_THUMBNAIL = 32
 """Longest side in pixels of the copies whose colours are compared."""
 _SIMILAR = 0.1
 """Standard deviation of the Gaussian that weights colours by their distance, in RGB."""
@@ -79,8 +79,8 @@ def extend_colors(
     places = torch.cat([source, position], dim=1)
     known = 1 - unknown
 
-    coarse = _THUMBNAIL // 2
-    fine = 4 * _THUMBNAIL
+    coarse = 24
+    fine = 192
     likeness = torch.exp(-_distances(_pixels(places, fine), _pixels(places, coarse)))
     change = likeness @ _pixels((painting - source) * known, coarse)
     change = change / (likeness @ _pixels(known, coarse) + 0.1)

@@ -11,7 +11,7 @@ import numpy as np
 import torch
 from torch.nn import functional
 
-from vidstyle.imaging import resize, size_of, to_tensor
+from vidstyle.imaging import size_of, to_tensor
 from vidstyle.nst.painter import resolve_device
 from vidstyle.nst.vgg import load_vgg19
 from vidstyle.types import Rgb
@@ -72,7 +72,7 @@ def _warmth(small: Rgb, stroke: Region, loss: float) -> Mask:
     with torch.no_grad():
         features = network(image.to(device), [_LAYER])[_LAYER].cpu()
     size = size_of(features)
-    colors = resize(image, size)
+    colors = functional.adaptive_avg_pool2d(image, size)
     looks = _differences(functional.normalize(features)) + _differences(colors)
     places = torch.cartesian_prod(torch.arange(size[0]), torch.arange(size[1])) / max(size)
     distances = torch.cdist(places, places)
