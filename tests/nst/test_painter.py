@@ -1,18 +1,19 @@
 """What can be relied on when a picture is painted."""
 
-from pathlib import Path
-
 import pytest
 import torch
 
+from benchmarks.looks import SAMPLES, contrast_over_style
+from vidstyle import Stylizer
 from vidstyle.errors import UsageError
 from vidstyle.imaging import resize, to_tensor
-from vidstyle.media.images import read_style
+from vidstyle.media.images import read_style, resize_picture
 from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest, relative_error, saliency
 from vidstyle.nst.optimizers import OPTIMIZERS
 from vidstyle.nst.painter import Painter, resolve_device
 from vidstyle.nst.target import Blend
 from vidstyle.nst.tiles import boxes, soft_edge
+from vidstyle.nst.tone import Tone
 from vidstyle.settings import Settings
 
 
@@ -91,6 +92,26 @@ def test_weights_and_masks_choose_between_styles(network):
     assert errors[0] < errors[1]
 
 
+def test_a_linocut_gets_the_contrast_of_ink_and_paper():
+    photo = resize_picture(read_style(SAMPLES / "photo.jpg"), (96, 144))
+    linocut = read_style(SAMPLES / "styles" / "linocut.jpg")
+    painted = Stylizer(linocut, Settings.preset("draft")).image(photo)
+    assert contrast_over_style(painted, linocut).min() > 0.7
+
+
+def test_a_part_of_a_frame_is_painted_like_the_places_of_the_style_with_its_colours():
+    """The whole frame takes all places alike, though the style has less light than it."""
+    style = torch.full((1, 3, 32, 32), 0.2)
+    style[..., :8, :] = 0.8
+    frame = torch.linspace(1, 0, 32).view(32, 1).expand(1, 3, 32, 32)
+    tone = Tone(style, frame)
+    sky = torch.zeros(1, 1, 32, 32)
+    sky[..., :4, :] = 1
+    for region, light in ((sky, 1.0), (torch.ones_like(sky), 0.25)):
+        weights = tone.style_weights(tone.toned(frame), region)
+        assert weights[..., :8, :].sum() / weights.sum() == pytest.approx(light, abs=0.1)
+
+
 def test_a_white_page_stays_light():
     page = torch.ones_like(SOURCE)
     page[..., 14:18, 6:42] = 0
@@ -158,7 +179,7 @@ def test_boxes_cover_a_large_picture_and_blend_without_a_seam(size):
 
 
 def test_a_building_is_kept_more_closely_than_the_sky(network):
-    photo = to_tensor(read_style(Path(__file__).parents[2] / "sample_media" / "photo.jpg"))
+    photo = to_tensor(read_style(SAMPLES / "photo.jpg"))
     found = network(resize(photo, (160, 240)), ["relu5_4"])["relu5_4"]
     importance = resize(saliency(found, found.square().mean()), (160, 240))[0, 0]
     pagoda, sky = importance[20:120, 40:120], importance[:60, 150:]

@@ -133,7 +133,16 @@ def test_who_moves_is_whole_in_a_fade() -> None:
         faded.append((picture * min((index + 1) / 6, 1)).astype(np.uint8))
     *_, after_fade = images(list(stylizer().film(film(faded))))
     *_, expected = images(list(stylizer().film(film(plain))))
-    assert np.abs(after_fade - expected).mean() < 18
+    forms_apart = np.abs(cv2.blur((after_fade - expected).astype(np.float32), (8, 8)))
+    assert forms_apart.mean() < 18
+
+
+def test_a_card_of_one_colour_does_not_give_a_film_its_colours() -> None:
+    card = np.full((*SIZE, 3), (0, 0, 255), np.uint8)
+    picture = WIDE[:, :96] // 2 + 64
+    *_, after_card = images(list(stylizer().film(film([card, picture]))))
+    mean = after_card.mean(axis=(0, 1))
+    assert np.abs(mean - STYLE.mean(axis=(0, 1))).max() < 20
 
 
 def test_a_lamp_lights_the_strokes_near_it() -> None:

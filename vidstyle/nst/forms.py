@@ -19,7 +19,7 @@ from vidstyle.nst.objective import Loss
 from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.progress import Tell, by_pixels, part_of
 from vidstyle.nst.styles import Styles, total
-from vidstyle.nst.target import Blend, Steps, Target
+from vidstyle.nst.target import Blend, Effort, Target
 from vidstyle.nst.tiles import boxes, cut, soft_edge
 from vidstyle.nst.vgg import VGG19, Features
 from vidstyle.settings import Settings
@@ -69,7 +69,7 @@ class Forms:
             self._content_layers = settings.content.layers
         self._content_weight = settings.content.weight
         self._weights = {
-            "content": 3.5,
+            "content": 3.5,  # times the saliency, which has the content's weight in it
             "laplacian": 10.0 * settings.content.weight,
             "style": 3.0 * settings.style.weight,
             "nearest": 10.0 * settings.style.weight,
@@ -77,7 +77,7 @@ class Forms:
         }
 
     def saliency(self, target: Target) -> torch.Tensor:
-        """Returns how closely the new places keep the frame; see `Target`."""
+        """Returns how closely the new places keep the frame, by `content.weight`; see `Target`."""
         source = _padded(target.source)
         new = _padded(target.new)
         energies = self._energies(size_of(source), target.blend)
@@ -90,32 +90,35 @@ class Forms:
             cut(found, place).copy_(resize_mask(mean, size_of(part)))
         return self._content_weight * _unpadded(found, size_of(target.new))
 
-    def paint(self, start: torch.Tensor, target: Target, steps: Steps, tell: Tell) -> torch.Tensor:
+    def paint(
+        self, start: torch.Tensor, target: Target, effort: Effort, tell: Tell
+    ) -> torch.Tensor:
         """Paints what is new, coarse to fine. The result has the size of `start`."""
-        size = size_of(start)
         image = _padded(start)
         padded = target.mapped(_padded)
-        whole = size_of(image)
-        sizes = coarse_to_fine(whole)
+        largest = size_of(image)
+        sizes = coarse_to_fine(largest)
 
         def show(fraction: float, picture: torch.Tensor | None) -> None:
             if picture is not None:
-                picture = _unpadded(resize(picture, whole), size)
+                picture = _unpadded(resize(picture, largest), size_of(start))
             tell(fraction, picture)
 
-        for size_here, tell_part in zip(sizes, by_pixels(show, sizes), strict=True):
-            steps_here = steps.forms
-            if len(sizes) > 1 and size_here == whole:  # it costs most, and the forms are there
-                steps_here = max(steps.forms // 3, 1)
-            before = resize(image, size_here)
-            target_here = padded.resized(size_here)
-            after = self._paint_new_parts(before, target_here, steps_here, tell_part)
-            if size_here != whole:
+        for size, tell_part in zip(sizes, by_pixels(show, sizes), strict=True):
+            is_first = size == sizes[0]
+            is_last = size == largest
+            steps = effort.form_steps
+            if is_last and not is_first:  # it costs most, and the forms are there
+                steps = max(steps // 3, 1)
+            before = resize(image, size)
+            target_here = padded.resized(size)
+            after = self._paint_new_parts(before, target_here, steps, tell_part)
+            if not is_last:
                 after = after - _RIPPLES * target_here.freedom * _ripples(after - before)
-            if steps.is_bold and size_here != sizes[0]:  # the largest forms stay those of the frame
+            if effort.is_bold and not is_first:  # the largest forms stay those of the frame
                 after = self._styles.with_patches(after, target_here)
-            image = image + resize(after - before, whole)  # keeps finer detail
-        return _unpadded(image, size).clamp(0, 1)
+            image = image + resize(after - before, largest)  # keeps finer detail
+        return _unpadded(image, size_of(start)).clamp(0, 1)
 
     def _paint_new_parts(
         self, image: torch.Tensor, target: Target, steps: int, tell: Tell
@@ -195,7 +198,7 @@ class Forms:
 def coarse_to_fine(size: Size) -> list[Size]:
     """Returns the sizes, (height, width), for painting a picture. Each is half the next one."""
     sizes = [size]
-    while max(sizes[0]) >= 2 * _COARSEST:
+    while max(sizes[0]) >= 2 * _COARSEST and min(sizes[0]) >= 32:  # the network needs 16
         sizes.insert(0, (round(sizes[0][0] / 2), round(sizes[0][1] / 2)))
     return sizes
 

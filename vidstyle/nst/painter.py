@@ -16,7 +16,7 @@ from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.progress import Tell, nothing, part_of
 from vidstyle.nst.strokes import Strokes
 from vidstyle.nst.styles import Styles
-from vidstyle.nst.target import Blend, Steps, Target
+from vidstyle.nst.target import Blend, Effort, Target
 from vidstyle.nst.tone import extend_colors
 from vidstyle.nst.vgg import load_vgg19
 from vidstyle.settings import Settings
@@ -31,13 +31,14 @@ class Painter:
     Pictures are (1, 3, H, W) float32 RGB in [0, 1], on the network's device.
 
     Args:
-        styles: none if the style's weight is 0.
+        styles: the style pictures; there may be none.
         settings: all that users can set.
         start: the picture to start from, if `--init` names a file.
 
     Attributes:
-        steps: for a picture, and for what is new in a key frame.
-        few_steps: for what is new between two keys.
+        bold: the effort for a picture, and for paint that stays long.
+        quick: for paint that is soon replaced.
+        strokes_only: the same for small parts.
     """
 
     def __init__(
@@ -59,9 +60,10 @@ class Painter:
         self._minimize = Minimizer(self._network, settings.optimize.optimizer)
         self._strokes = Strokes(self._styles, settings, self._minimize)
         first = settings.optimize.first_iterations
-        self.steps = Steps(first, max(first // 2, 1), is_bold=True)
+        self.bold = Effort(first, max(first // 2, 1), is_bold=True)
         later = settings.optimize.iterations
-        self.few_steps = Steps(later, later, is_bold=False)
+        self.quick = Effort(later, later, is_bold=False)
+        self.strokes_only = Effort(0, later, is_bold=False)
 
     @property
     def mpx_steps(self) -> float:
@@ -83,16 +85,16 @@ class Painter:
         start = resize(self._begin(source, coarse_to_fine(size)[0], blend), size)
         everywhere = torch.ones_like(start[:, :1])
         target = Target(source, source, everywhere, everywhere, blend)
-        return self._paint(start, target, self.steps, tell)
+        return self._paint(start, target, self.bold, tell)
 
     def repaint(
         self,
         painting: torch.Tensor,
         source: torch.Tensor,
         new: torch.Tensor,
+        dropped: torch.Tensor,
         blend: Blend,
-        steps: Steps,
-        is_bent: bool = False,
+        effort: Effort,
         tell: Tell = nothing,
     ) -> torch.Tensor:
         """Paints the `new` parts of a frame, and returns the complete painting.
@@ -100,40 +102,37 @@ class Painter:
         Args:
             painting: (1, 3, H, W): the painting of other frames, warped to this one.
             source: (1, 3, H, W): the frame, toned.
-            new: (1, 1, h, w) in [0, 1].
+            new: (1, 1, h, w) in [0, 1]: where to paint.
+            dropped: the same for where to start from the frame, instead of the old paint.
             blend: the styles.
-            steps: how much work it gets.
-            is_bent: whether warping has bent the strokes. Then all of the frame is painted, but
-                starts from half of the old paint, so that strokes stay near their places.
+            effort: how much work it gets.
             tell: see `Tell`.
         """
-        dropped = new  # share of the old paint that is given up
-        if is_bent:
-            dropped = new.clamp_min(0.5)
-            new = torch.ones_like(new)
         size = size_of(new)
         start = extend_colors(resize(source, size), resize(painting, size), dropped)
-        if steps.is_bold:
+        if effort.is_bold:
             start = torch.lerp(start, without_detail(start), dropped)
         target = Target(source, painting, new, torch.ones_like(new), blend)
-        return self._paint(start, target, steps, part_of(tell, 0, 1, shows=False))
+        return self._paint(start, target, effort, part_of(tell, 0, 1, shows=False))
 
-    def _paint(self, start: torch.Tensor, target: Target, steps: Steps, tell: Tell) -> torch.Tensor:
+    def _paint(
+        self, start: torch.Tensor, target: Target, effort: Effort, tell: Tell
+    ) -> torch.Tensor:
         """Paints what is new: its forms at the size of `start`, then strokes at full size."""
-        if not steps.forms:
-            return self._strokes.add(start, target, steps.strokes, tell)
+        if not effort.form_steps:
+            return self._strokes.add(start, target, effort.stroke_steps, tell)
         size = size_of(start)
         target = target._replace(saliency=self._forms.saliency(target.resized(size)))
         tell_part = part_of(tell, 0, _FORMS_SHARE)
-        forms = self._forms.paint(start, target.resized(size), steps, tell_part)
+        forms = self._forms.paint(start, target.resized(size), effort, tell_part)
         tell_part = part_of(tell, _FORMS_SHARE, 1 - _FORMS_SHARE)
-        painting = self._strokes.add(forms, target, steps.strokes, tell_part)
-        if not steps.is_bold:
+        painting = self._strokes.add(forms, target, effort.stroke_steps, tell_part)
+        if not effort.is_bold:
             return painting
         return self._with_patches(painting, target)
 
     def _with_patches(self, painting: torch.Tensor, target: Target) -> torch.Tensor:
-        """Gives strokes the colours and the contrast of the styles', but for the finest ones."""
+        """Gives a finished painting the patches of the styles, at a size that is cheap enough."""
         size = fitted_size(*size_of(painting), 2 * self._settings.run.paint_size, least=1)
         before = resize(painting, size)
         after = self._styles.with_patches(before, target.resized(size))

@@ -36,7 +36,7 @@ _LARGEST = 2.0
 
 
 def match_patches(
-    painting: torch.Tensor, region: torch.Tensor, style: torch.Tensor, places: torch.Tensor
+    painting: torch.Tensor, region: torch.Tensor, style: torch.Tensor, style_weights: torch.Tensor
 ) -> torch.Tensor:
     """Returns a painting whose patches are distributed like those of a style. Not clamped.
 
@@ -44,10 +44,10 @@ def match_patches(
         painting: (1, 3, H, W) in [0, 1].
         region: (1, 1, h, w) of any size: how much each place of the painting counts.
         style: (1, 3, H', W') in [0, 1], at the scale of the painting.
-        places: like `region`, for the style.
+        style_weights: like `region`, for the style.
     """
     random = torch.Generator().manual_seed(0)
-    wanted = _patches(style - 0.5, _sample(places, size_of(style), random))
+    wanted = _patches(style - 0.5, _sample(style_weights, size_of(style), random))
     positions = _sample(region, size_of(painting), random)
     image = painting - 0.5
     for _ in range(_ROUNDS):

@@ -75,8 +75,8 @@ class Styles:
             for number, region in enumerate(regions[:, None]):
                 if region.mean() > _NOWHERE:
                     style = self._scaled(self.pictures[number], size)
-                    places = self._tones[number].places(part.source, region)
-                    matched = match_patches(before, region, style, places)
+                    weights = self._tones[number].style_weights(part.source, region)
+                    matched = match_patches(before, region, style, weights)
                     after = clamp_colors(torch.lerp(before, matched, part.freedom), style)
                     share = self._strength * region * soft_edge(place, size).to(after)
                     cut(result, place).lerp_(after, share)
@@ -144,9 +144,9 @@ class Styles:
         for style, tone, weight in zip(styles, self._tones, weights, strict=True):
             if not weight:
                 continue
-            places = tone.places(source, mask)
+            style_weights = tone.style_weights(source, mask)
             for name, activations in style.items():
-                statistic = self._loss.statistic(activations, places)
+                statistic = self._loss.statistic(activations, style_weights)
                 mean[name] = mean.get(name, 0) + weight * statistic
         return mean
 

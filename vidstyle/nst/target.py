@@ -50,12 +50,12 @@ class Blend:
         return Blend(self.weights, change(self.masks))
 
 
-class Steps(NamedTuple):
+class Effort(NamedTuple):
     """How much work a painting gets."""
 
-    forms: int
+    form_steps: int
     """Steps of the optimiser at each size. With 0, the frame itself gets strokes."""
-    strokes: int
+    stroke_steps: int
     is_bold: bool
     """Whether forms start without the frame's detail, and get the style's patches. That would
     flicker on what is painted again in every frame."""

@@ -45,7 +45,7 @@ class Tone:
             matched = (matched + _PAGE_LIFT).clamp(0, 1)
         return matched
 
-    def places(self, source: torch.Tensor, region: torch.Tensor) -> torch.Tensor:
+    def style_weights(self, source: torch.Tensor, region: torch.Tensor) -> torch.Tensor:
         """Returns the places of the style that a part of a frame is painted like.
 
         Each pixel takes places of a similar colour, so a strip of sky gets the strokes of a sky.
@@ -79,7 +79,7 @@ def extend_colors(
     places = torch.cat([source, position], dim=1)
     known = 1 - unknown
 
-    coarse = 24
+    coarse = 24  # longest sides in pixels: of the known places, and of those that are changed
     fine = 192
     likeness = torch.exp(-_distances(_pixels(places, fine), _pixels(places, coarse)))
     change = likeness @ _pixels((painting - source) * known, coarse)

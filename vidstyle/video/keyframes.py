@@ -10,7 +10,7 @@ dissolve or a reflection, paint follows only one of them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
@@ -19,41 +19,26 @@ from typing import Any, NamedTuple
 import numpy as np
 import torch
 
-from vidstyle.errors import UsageError
-from vidstyle.flow.estimators import Flows
 from vidstyle.flow.warp import joined
-from vidstyle.imaging import fitted_size, resize_mask, to_tensor
-from vidstyle.media.images import resize_picture
+from vidstyle.imaging import to_tensor
 from vidstyle.nst.painter import Painter
-from vidstyle.nst.target import Blend
-from vidstyle.settings import Settings
+from vidstyle.nst.target import Effort
 from vidstyle.types import Flow, Frame, Picture
+from vidstyle.video.black import inside_bars, is_black
 from vidstyle.video.reuse import Painted, Side, mixed, remembered, with_paint_at_rest
-from vidstyle.video.temporal import (
-    Map,
-    bends,
-    brightness_of,
-    camera_rests,
-    changed,
-    holes,
-    inside_bars,
-    is_black,
-    motion,
-)
+from vidstyle.video.temporal import Map, bends, camera_rests, holes
+from vidstyle.video.views import REACH, View, Viewer, as_array, as_tensor
 
 State = Mapping[str, Any]
 """A key frame, as arrays that can be saved."""
 Tell = Callable[[int, float, torch.Tensor | None], None]
 """Called after every step with the index of the frame; see also `nst.progress.Tell`."""
 
-_REACH = 64
-"""Number of frames that are read ahead in a fade-in, or that one painted by hand can lead. They are
-all held in memory."""
-_CLEAR = 0.9
-"""Share of the best contrast that a clear frame has. A frame in a fade has less."""
 _MUCH = 0.1
 """Share of new paint above which the whole network paints it in any frame. Else large parts would
 look flat."""
+_BENT = 0.5
+"""Share of bent paint that is given up. The rest keeps new strokes near the places of old ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,25 +55,6 @@ class Stylized:
     seconds: float = 0.0
 
 
-class View(NamedTuple):
-    """A frame to paint, and what it shows."""
-
-    frame: Frame
-    blend: Blend
-    given: Picture | None
-    """Its painting, if there already is one."""
-    look: Map
-    """See `temporal`."""
-    brightness: float
-    """Share of its light that a frame has in a fade: 1 outside of fades, 0 if it is black."""
-    has_changed: bool
-    """Whether it shows something else than the frame before. A black frame does not."""
-    back: Flow
-    """Into the frame before."""
-    forth: Flow
-    """From there into this one."""
-
-
 class Key(NamedTuple):
     """A painted key frame."""
 
@@ -102,24 +68,15 @@ class ShotPainter:
 
     Args:
         painter: paints pictures.
-        settings: all that users can set.
-        flows: estimates the motion between two frames.
-        blend_of: returns the styles of a frame.
+        viewer: looks at frames.
+        key_interval: most frames from one key to the next.
         tell: see `Tell`.
     """
 
-    def __init__(
-        self,
-        painter: Painter,
-        settings: Settings,
-        flows: Flows,
-        blend_of: Callable[[Frame], Blend],
-        tell: Tell,
-    ) -> None:
+    def __init__(self, painter: Painter, viewer: Viewer, key_interval: int, tell: Tell) -> None:
         self._painter = painter
-        self._settings = settings
-        self._flows = flows
-        self._blend_of = blend_of
+        self._viewer = viewer
+        self._key_interval = key_interval
         self._tell = tell
 
     def paint(
@@ -129,108 +86,48 @@ class ShotPainter:
 
         `by_hand` maps the index of a frame to its painting.
         """
-        reach = self._settings.temporal.key_interval
+        reach = self._key_interval
         if by_hand:
-            reach = max(reach, _REACH)
+            reach = max(reach, REACH)
         ahead = [*islice(frames, reach)]
         if state is None:
             # Black frames before the first picture stay as they are.
-            while ahead and ahead[0].index not in by_hand and is_black(self._small(ahead[0])):
+            while ahead and ahead[0].index not in by_hand and self._is_black(ahead[0]):
                 yield Stylized(ahead[0], ahead[0].picture)
                 ahead = [*ahead[1:], *islice(frames, 1)]
             if not ahead:
                 return
             key = None
-            before = None
-            ahead, tone_frame = self._with_tone_frame(ahead, frames)
+            look = None
+            tone_frame = self._viewer.tone_frame(ahead, frames)
         else:
             key = Key(
                 Painted(state["picture"], state["painted_from"]),
                 Painted(state["behind"], state["behind_from"]),
             )
-            before = state["look"]
+            look = state["look"]
             tone_frame = state["tone_frame"]
-        self._painter.start_shot(self._tensor(tone_frame))
+        self._painter.start_shot(as_tensor(tone_frame, self._painter.device))
 
-        views = self._views(chain(ahead, frames), by_hand, before, tone_frame)
+        views = self._viewer.views(chain(ahead, frames), by_hand, tone_frame, look)
         waiting = [*islice(views, reach)]
         while waiting:
-            count = self._next_key(waiting, key)
+            count = self._frames_to_key(waiting, key)
             stretch = waiting[:count]
-            last = key
-            key = self._key(stretch, last)
-            for view, painted in zip(stretch, self._paintings(stretch, last, key), strict=True):
+            previous = key
+            key = self._key(stretch, previous)
+            for view, painted in zip(stretch, self._paintings(stretch, previous, key), strict=True):
                 state = None
                 if view is stretch[-1]:
                     state = _state_of(key, view.look, tone_frame)
                 yield Stylized(view.frame, _shown(view, painted), state)
             waiting = [*waiting[count:], *islice(views, count)]
 
-    def _with_tone_frame(
-        self, ahead: list[Frame], frames: Iterator[Frame]
-    ) -> tuple[list[Frame], Map]:
-        """Returns a shot's first frames, and the first clear one of them, (h, w, 3).
+    def _is_black(self, frame: Frame) -> bool:
+        return is_black(self._viewer.small(frame))
 
-        That one gives the shot its colours. If the last one that was read is the clearest, there
-        may be a fade-in, and more `frames` are read.
-        """
-        pictures = [self._small(frame) for frame in ahead]
-        if np.std(pictures[-1]) == max(map(np.std, pictures)):
-            more = [*islice(frames, max(_REACH - len(ahead), 0))]
-            ahead = [*ahead, *more]
-            pictures += [self._small(frame) for frame in more]
-        enough = _CLEAR * max(map(np.std, pictures))
-        return ahead, next(picture for picture in pictures if np.std(picture) >= enough)
-
-    def _small(self, frame: Frame) -> Map:
-        """Returns a frame at the size for the whole network, (h, w, 3) in [0, 1]."""
-        if frame.picture.dtype not in (np.uint8, np.uint16) or frame.picture.shape[2:] != (3,):
-            raise UsageError("a picture is an array (height, width, 3) of uint8 or uint16")
-        height, width = frame.picture.shape[:2]
-        if min(height, width) < 4:  # the shallow layers halve it twice
-            raise UsageError(f"a picture of {width}×{height} pixels is too small to paint")
-        size = fitted_size(height, width, self._settings.run.paint_size)
-        return resize_picture(frame.rgb, size) / np.float32(255)
-
-    def _views(
-        self,
-        frames: Iterable[Frame],
-        by_hand: Mapping[int, Picture],
-        before: Map | None,
-        tone_frame: Map,
-    ) -> Iterator[View]:
-        """Compares every frame with the one before, of which `before` is the look."""
-        for frame in frames:
-            given = by_hand.get(frame.index)
-            small = self._small(frame)
-            brightness = 1.0
-            if given is None:
-                brightness = brightness_of(small, tone_frame)
-            blend = self._blend_at(frame, small.shape[:2])
-            seen = self._look(small / (brightness or 1), blend)
-            kept = seen if before is None else before
-            moves = changed(seen, kept) & (brightness > 0)  # a black frame shows nothing new
-            has_changed = before is None or given is not None or bool(moves.any())
-            look = seen if has_changed else kept  # so that slow motion adds up
-            back, forth = motion(self._flows, frame.index, look, kept, moves)
-            yield View(frame, blend, given, look, brightness, has_changed, back, forth)
-            before = look
-
-    def _blend_at(self, frame: Frame, size: tuple[int, int]) -> Blend:
-        """Returns the styles of a frame, with masks of a `size` (height, width)."""
-        return self._blend_of(frame).mapped(
-            lambda masks: resize_mask(masks.to(self._painter.device), size)
-        )
-
-    def _look(self, picture: Map, blend: Blend) -> Map:
-        """Returns the look of a small frame, (h, w, 3); see `temporal`."""
-        image = self._tensor(picture).clamp(0, 1)
-        toned = self._painter.toned(image, blend)
-        shares = blend.shares(image)[:, 0].permute(1, 2, 0).cpu().numpy()
-        return np.dstack([_array(toned), shares])
-
-    def _next_key(self, views: Sequence[View], last: Key | None) -> int:
-        """Returns the number of frames up to the next key, which is the last one of them.
+    def _frames_to_key(self, views: Sequence[View], previous: Key | None) -> int:
+        """Returns the number of frames up to and including the next key.
 
         It is a frame painted by hand, or at the start of a shot the first one in full light, or the
         farthest one.
@@ -238,41 +135,43 @@ class ShotPainter:
         for number, view in enumerate(views, 1):
             if view.given is not None:
                 return number
-        within = views[: self._settings.temporal.key_interval]
-        if last is None:
+        within = views[: self._key_interval]
+        if previous is None:
             return 1 + int(np.argmax([view.brightness for view in within]))
         return len(within)
 
-    def _key(self, views: Sequence[View], last: Key | None) -> Key:
-        """Paints the last one of some frames. `last` is the key before them."""
-        changed_views = [view for view in views if view.has_changed]
-        if last is not None and not changed_views:
-            return last
-        view = changed_views[-1]
+    def _key(self, stretch: Sequence[View], previous: Key | None) -> Key:
+        """Paints the frame that ends a stretch. The `previous` key is the frame before it."""
+        changed_views = [view for view in stretch if view.has_changed]
+        if previous is not None and not changed_views:
+            return previous
+        view = changed_views[-1]  # those after it show the same
         if view.given is not None:
-            painted = Painted(_array(to_tensor(view.given)), view.look)
-        elif last is None:
+            painted = Painted(as_array(to_tensor(view.given)), view.look)
+        elif previous is None:
             tell = partial(self._tell, view.frame.index)
-            lit = self._toned(views[-1])  # shows the same, in full light
-            painting = self._painter.paint(lit, view.blend, tell)
-            painted = Painted(_array(painting), view.look)
+            brightest = self._toned(stretch[-1])
+            painting = self._painter.paint(brightest, view.blend, tell)
+            painted = Painted(as_array(painting), view.look)
         else:
-            side = Side(last.painted, _flow_to_earlier(changed_views), 1)
-            painted = self._filled(view, [side], last.behind, carefully=True)
-        if last is None:
+            side = Side(previous.painted, _flow_to_earlier(changed_views), 1)
+            painted = self._filled(view, [side], previous.behind, is_key=True)
+        if previous is None:
             return Key(painted, painted)
-        return Key(painted, remembered(last.behind, last.painted, view.look))
+        return Key(painted, remembered(previous.behind, previous.painted, view.look))
 
-    def _paintings(self, views: Sequence[View], last: Key | None, key: Key) -> Iterator[Painted]:
-        """Yields the painting of each frame up to a `key`. `last` is the key before them.
+    def _paintings(
+        self, stretch: Sequence[View], previous: Key | None, key: Key
+    ) -> Iterator[Painted]:
+        """Yields the painting of each frame after the `previous` key, up to the next `key`.
 
         A frame that shows the same as the one before gets the same painting.
         """
-        left = None if last is None else last.painted
-        changed_views = [view for view in views if view.has_changed]
+        left = None if previous is None else previous.painted
+        changed_views = [view for view in stretch if view.has_changed]
         paintings = self._between(changed_views, left, key.painted, key.behind)
         painted = left or key.painted  # the first frame of a shot has always changed
-        for view in views:
+        for view in stretch:
             if view.has_changed:
                 painted = next(paintings)
             yield painted
@@ -294,55 +193,54 @@ class ShotPainter:
         sides = [Side(right, _flow_to_later(after), len(before))]
         if left is not None:
             sides.append(Side(left, _flow_to_earlier(before), len(after)))
-        # With one side, or two far apart, much is missing.
-        carefully = left is None or len(views) > self._settings.temporal.key_interval
-        painted = self._filled(before[-1], sides, behind, carefully)
+        # With one side, or two far apart, as much is missing as in a key.
+        is_key = left is None or len(views) > self._key_interval
+        painted = self._filled(before[-1], sides, behind, is_key)
         yield from self._between(before, left, painted, behind)
         yield from self._between(after, painted, right, behind)
 
-    def _filled(
-        self, view: View, sides: Sequence[Side], behind: Painted, carefully: bool
-    ) -> Painted:
-        """Mixes the paint of other frames, and paints what none of them shows.
-
-        Other frames take their paint from those that are painted `carefully`, such as keys. These
-        are painted anew if their strokes have been bent.
-        """
+    def _filled(self, view: View, sides: Sequence[Side], behind: Painted, is_key: bool) -> Painted:
+        """Mixes the paint of other frames, and paints what none of them shows."""
         paint, fit = mixed(view.look, sides)
         is_at_rest = camera_rests(view.back)
         if is_at_rest:
             resting = [*(side.painted for side in sides), behind]
             paint, fit = with_paint_at_rest(view.look, paint, fit, resting)
         new = holes(fit)
-        is_bent = carefully and bends(sides[0].flow)
-        if not (new.any() or is_bent):
+        if is_key and bends(sides[0].flow):  # a flight or a zoom: all strokes have to be renewed
+            everywhere = np.ones_like(new)
+            return self._repainted(view, paint, everywhere, new.clip(_BENT), self._painter.bold)
+        if not new.any():
             return paint
-        steps = self._painter.few_steps
-        if is_bent or (carefully and not is_at_rest):  # it stays in the picture for long
-            steps = self._painter.steps
-        elif new.mean() <= _MUCH:
-            steps = steps._replace(forms=0)
+        if is_key and not is_at_rest:  # what the camera has turned to stays for long
+            effort = self._painter.bold
+        elif new.mean() > _MUCH:
+            effort = self._painter.quick
+        else:
+            effort = self._painter.strokes_only
+        return self._repainted(view, paint, new, new, effort)
+
+    def _repainted(
+        self, view: View, paint: Painted, new: Map, dropped: Map, effort: Effort
+    ) -> Painted:
+        """Paints the `new` parts of a frame; see `Painter.repaint`."""
+        device = self._painter.device
         painting = self._painter.repaint(
-            self._tensor(paint.picture).clamp(0, 1),
+            as_tensor(paint.picture, device).clamp(0, 1),
             self._toned(view),
-            self._tensor(new),
+            as_tensor(new, device),
+            as_tensor(dropped, device),
             view.blend,
-            steps,
-            is_bent,
+            effort,
             partial(self._tell, view.frame.index),
         )
         painted_from = paint.painted_from + new[..., None] * (view.look - paint.painted_from)
-        return Painted(_array(painting), painted_from)
+        return Painted(as_array(painting), painted_from)
 
     def _toned(self, view: View) -> torch.Tensor:
         """Returns a frame in full light and in the colours of the styles, (1, 3, H, W)."""
         image = to_tensor(view.frame.picture, self._painter.device) / view.brightness
         return self._painter.toned(image.clamp(0, 1), view.blend)
-
-    def _tensor(self, values: Map) -> torch.Tensor:
-        """Converts (h, w) or (h, w, C) to (1, C, h, w)."""
-        channels = np.atleast_3d(values).transpose(2, 0, 1)
-        return torch.from_numpy(np.ascontiguousarray(channels))[None].to(self._painter.device)
 
 
 def _state_of(key: Key, look: Map, tone_frame: Map) -> State:
@@ -375,8 +273,3 @@ def _shown(view: View, painted: Painted) -> Picture:
     lit = (view.brightness * painted.picture).clip(0, 1)
     picture = (np.iinfo(source.dtype).max * lit).round().astype(source.dtype)
     return np.where(inside_bars(view.frame.rgb)[..., None], picture, source)
-
-
-def _array(image: torch.Tensor) -> Map:
-    """Converts (1, 3, H, W) to (H, W, 3)."""
-    return np.ascontiguousarray(image[0].permute(1, 2, 0).cpu().numpy())

@@ -89,15 +89,15 @@ def _blended(paint: Painted, other: Painted, share: Map) -> Painted:
     return Painted(paint.picture + added, paint.painted_from + added_from)
 
 
-def remembered(behind: Painted, last: Painted, look: Map) -> Painted:
+def remembered(behind: Painted, previous: Painted, look: Map) -> Painted:
     """Returns what each place showed before it last changed, given the look of a new key frame.
 
-    That is the paint of the `last` key where the new one shows something else. Elsewhere, it is
-    still what was `behind` before.
+    That is the paint of the `previous` key where the new one shows something else. Elsewhere, it
+    is still what was `behind` before.
     """
     still = np.zeros((*look.shape[:2], 2), np.float32)
-    has_changed = holes(match(look, last.painted_from, still).fit)
-    return _blended(behind, last, has_changed)
+    has_changed = holes(match(look, previous.painted_from, still).fit)
+    return _blended(behind, previous, has_changed)
 
 
 def resized_to(values: Map, picture: Map) -> Map:

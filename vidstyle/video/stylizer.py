@@ -19,6 +19,7 @@ from vidstyle.settings import Settings
 from vidstyle.types import Frame, Picture
 from vidstyle.video.guidance import Guide
 from vidstyle.video.keyframes import ShotPainter, State, Stylized
+from vidstyle.video.views import Viewer
 
 __all__ = ["State", "Step", "Stylized", "Stylizer"]
 
@@ -91,13 +92,13 @@ class Stylizer:
         if not (can_paint or by_hand or settings.optimize.init != "content"):
             yield from (Stylized(frame, frame.picture) for frame in frames)
             return
-        shot = ShotPainter(
+        viewer = Viewer(
             self._painter,
-            settings,
+            settings.run.paint_size,
             flows or make_flows(settings.flow.estimator, str(self._painter.device)),
             guide.at if guide else self._even_blend,
-            self._tell,
         )
+        shot = ShotPainter(self._painter, viewer, settings.temporal.key_interval, self._tell)
         given = by_hand or {}
         film: Iterator[Stylized]
         if not settings.temporal.weight:  # every frame is a shot of its own
@@ -137,8 +138,10 @@ def _loop(
         (opening,) = shot.paint(iter([first]), by_hand)
         yield replace(opening, state=None)
         if opening.state is not None:  # else it is still black
-            # This paints all other frames.
-            paintings = {**by_hand, first.index: opening.image}
-            rest = shot.paint(chain(frames, [first]), paintings, opening.state)
-            for stylized, _ in pairwise(rest):  # without the last one
-                yield replace(stylized, state=None)
+            break
+    else:
+        return
+    paintings = {**by_hand, first.index: opening.image}
+    rest = shot.paint(chain(frames, [first]), paintings, opening.state)
+    for stylized, _following in pairwise(rest):  # none follows the repeated first frame
+        yield replace(stylized, state=None)
