@@ -27,9 +27,8 @@ _QUANTILES = 64
 """Number of quantiles that describe it."""
 _GRAIN = 0.02
 """Projections that differ by less move together, so that grain and noise are not amplified."""
-_LARGE = 32
-_KEPT = 0.8
-"""Forms of `_LARGE` pixels keep this share of their colours, so that things stand out as before."""
+_LARGE = 16
+"""Size in pixels from which forms keep their colours, so that things stand out as before."""
 _LEVELS = 512
 _LARGEST = 2.0
 """Projections are rounded to `_LEVELS` values between minus this and this."""
@@ -56,7 +55,7 @@ def match_patches(
         shifts = _shifts(_quantiles(directions @ found), _quantiles(directions @ wanted))
         image = image + _change(image, directions.to(image), shifts.to(image))
     matched = image + 0.5
-    return matched - _KEPT * _large_forms(matched - painting)
+    return matched - _large_forms(matched - painting)
 
 
 def _large_forms(picture: torch.Tensor) -> torch.Tensor:
