@@ -68,6 +68,15 @@ def test_only_what_changes_is_painted() -> None:
     assert np.abs(last - first)[16:40, 32:84].mean() < 1  # the same strokes as before
 
 
+def test_what_is_behind_a_thing_that_pauses_over_two_keys_keeps_its_paint() -> None:
+    wall = clouds(0, (64, 128), 16)
+    parked = wall.copy()
+    parked[16:40, 32:56] = (240, 240, 20)
+    frames = film([wall, parked, parked, parked, parked, wall])
+    first, *_, last = images(list(stylizer(temporal={"key_interval": 2}).film(frames)))
+    assert np.abs(last - first)[20:36, 36:52].mean() < 2
+
+
 def test_the_painting_moves_with_the_camera_and_resumes_at_a_key_frame() -> None:
     """The film repeats every frame, as drawn ones do, and is painted at half its size. After the
     first key frame, it is black for a moment."""
@@ -185,9 +194,10 @@ def test_a_resting_film_changes_with_its_schedule() -> None:
 
 
 def test_a_loop_ends_as_it_begins() -> None:
-    """Otherwise, the last of these frames differs by 4.5 from the first."""
+    """Also if its last frame would be a key."""
     there_and_back = film([WIDE[:, left : left + 96] for left in (0, 24, 0)])
-    first, _, last = images(list(stylizer(temporal={"loop": True}).film(there_and_back)))
+    looping = stylizer(temporal={"loop": True, "key_interval": 2})
+    first, _, last = images(list(looping.film(there_and_back)))
     assert np.abs(last - first).mean() < 2
 
 

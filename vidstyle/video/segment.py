@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import cv2
 import numpy as np
 import torch
+from huggingface_hub import try_to_load_from_cache
 
 from vidstyle.nst.painter import resolve_device
 from vidstyle.types import Rgb
@@ -79,8 +80,10 @@ def _features(square: bytes) -> list[torch.Tensor]:
 @cache
 def load_network() -> Sam2Model | None:
     """Loads the network, or returns None if it was not downloaded. Cached."""
+    if not isinstance(try_to_load_from_cache(MODEL, "model.safetensors"), str):
+        return None
     with suppress(ImportError, OSError):
-        from transformers import Sam2Config, Sam2Model
+        from transformers import Sam2Config, Sam2Model  # takes ten seconds
 
         config = Sam2Config()
         config.prompt_encoder_config.image_size = _SIDE
