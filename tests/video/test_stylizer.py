@@ -134,14 +134,13 @@ def test_fades_and_black_bars_with_subtitles_stay_as_they_are() -> None:
 
 def test_who_moves_is_whole_in_a_fade() -> None:
     """After it, the film is painted as if there had been none."""
-    faded, plain = [], []
+    faded = []
     for index in range(8):
         picture = clouds(0, (64, 128), 16) // 2 + 40
         picture[16:44, 12 * index : 12 * index + 24] = 230, 225, 200
-        plain.append(picture)
         faded.append((picture * min((index + 1) / 6, 1)).astype(np.uint8))
     *_, after_fade = images(list(stylizer().film(film(faded))))
-    *_, expected = images(list(stylizer().film(film(plain))))
+    expected = stylizer().image(picture)
     forms_apart = np.abs(cv2.blur((after_fade - expected).astype(np.float32), (8, 8)))
     assert forms_apart.mean() < 18
 
