@@ -49,6 +49,7 @@ def test_pictures_are_painted_where_the_mask_is_white(tmp_path, options, as_film
     pictures = torch.stack([torch.from_numpy(moving(index) / 255).float() for index in range(2)])
     mask = torch.zeros(1, 48, 64)
     mask[..., :32] = 1
+    options["style"] = torch.cat([options["style"]] * 2)  # all styles of a batch get the mask
     source = painting.save(pictures, tmp_path, "pictures")
     assert torch.allclose(painting.load(source), pictures, atol=1e-4)
     paintings = painting.load(
@@ -79,3 +80,8 @@ def test_messages_name_the_inputs_of_the_node(tmp_path, options):
         painting.paint(film, "painted.mp4", tmp_path, lambda *_: None, mask=square, **options)
     with pytest.raises(UsageError, match=r"^size in pixels: has to be 16 or more, not 6"):
         painting.paint(film, "painted.mp4", tmp_path, lambda *_: None, size=6, **options)
+    batch = torch.cat([options["style"]] * 2)
+    with pytest.raises(UsageError, match=r"^second style: with a mask, it has to be one picture"):
+        painting.paint(
+            film, "a.mp4", tmp_path, lambda *_: None, mask=square, second_style=batch, **options
+        )

@@ -117,10 +117,11 @@ def _check_schedule(text: str) -> str:
 
 
 def _check_flow(name: str) -> str:
-    if name not in ("farneback", "raft", "none") and not Path(name).is_dir():
+    has_files = any(Path(name).glob("backward_*.flo"))
+    if name not in ("farneback", "raft", "none") and not has_files:
         raise ValueError(
-            f"{name!r} is no estimator and no folder; "
-            "use farneback, raft, none or a folder with .flo files"
+            f"{name!r} is no estimator and no folder of flow; "
+            "use farneback, raft, none or a folder with backward_2_1.flo, forward_1_2.flo, …"
         )
     return name
 

@@ -14,7 +14,7 @@ import torch
 from PIL import Image
 
 import vidstyle
-from vidstyle.errors import renamed
+from vidstyle.errors import UsageError, renamed
 from vidstyle.job.job import Job
 
 Tell = Callable[[float, Image.Image | None], object]
@@ -113,12 +113,14 @@ def paint(
     Raises:
         VidstyleError: something cannot be painted; the message names the node's inputs.
     """
-    styles = files_of(style, folder)
-    if second_style is not None:
-        styles += files_of(second_style, folder)
+    first = files_of(style, folder)
+    second = [] if second_style is None else files_of(second_style, folder)
+    styles = first + second
     where: dict[str, Any] = {}
     if mask is not None and not is_no_mask(mask):
-        where["paths"] = [str(save(mask, folder, "mask"))]
+        if len(second) > 1:
+            raise UsageError("second style: with a mask, it has to be one picture, not a batch")
+        where["paths"] = [str(save(mask, folder, "mask"))] * len(first)
         where["follow"] = as_film and len(mask) == 1
     look = vidstyle.Settings.preset(preset)
     turned: dict[str, dict[str, Any]] = {

@@ -79,6 +79,7 @@ def files(tmp_path, monkeypatch):
     Image.new("L", (64, 48)).save("black.png")
     Image.new("RGBA", (64, 48), (255, 255, 255, 0)).save("empty.png")
     Image.new("L", (50, 50), "white").save("square.png")
+    Image.new("RGB", (50, 50)).save("frame_000001.png")
     Path("notes.txt").write_text("no picture")
     Path("clips").mkdir()
     make_clip(Path("clips/one.mp4"), 1)
@@ -109,6 +110,11 @@ MISTAKES = {
     "clip.mp4 style.jpg -o a.mp4 --mask square.png": "has another shape, 50×50 pixels, than the",
     "clip.mp4 style.jpg -o a.mp4 --mask-follow": "--mask-follow: there is no mask to follow",
     "clip.mp4 style.jpg -o a.mp4 --keys black.png": "black.png: clip.mp4 has no frame of this",
+    "clip.mp4 --keys frame_000001.png -o a.mp4": "frame_000001.png: has another shape, 50×50",
+    "clip.mp4 style.jpg -o a.mp4 --flow clips": "'clips' is no estimator and no folder of flow",
+    "clip.mp4 style.jpg -o a.mp4 --workers 0": "--workers 0: has to be 1 or more",
+    "clip.mp4 style.jpg -o notes.txt/a.mp4": "notes.txt is no folder that you can write to",
+    "studio notes.txt": "error: notes.txt: ",
     "clip.mp4 --export-keys style.jpg": "style.jpg: is a file; name a folder",
     "clip.mp4 style.jpg -o a.mp4 --start 2f --end 1f": "no frame between --start and --end",
     "clip.mp4 style.jpg -o a.mp4 --style-blend 1 2": "--style-blend: 2 weights for 1 styles",

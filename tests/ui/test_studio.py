@@ -21,11 +21,10 @@ from tests.scenes import Scene
 from vidstyle.errors import VidstyleError
 from vidstyle.settings import Settings
 from vidstyle.ui import cli, studio
-from vidstyle.ui.studio import painting
 from vidstyle.ui.studio.page import SERVED, build
-from vidstyle.ui.studio.painting import FilmJob
 from vidstyle.ui.studio.state import Studio
 from vidstyle.ui.studio.view import arrange, lit
+from vidstyle.ui.studio.work import FilmJob
 
 QUICK = {"optimize": {"first_iterations": 2, "iterations": 1}, "flow": {"estimator": "none"}}
 RED = (250, 20, 20)
@@ -36,7 +35,7 @@ SCENE = Scene(size=(144, 256), disc_start=(0.4, 0.5), disc_step=(6, 0), disc_rad
 @pytest.fixture
 def opened(tmp_path, monkeypatch):
     """A studio with a film of eight frames, which paints with few steps."""
-    monkeypatch.setattr(painting, "Settings", partial(Settings, **QUICK))
+    monkeypatch.setattr("vidstyle.ui.studio.look.Settings", partial(Settings, **QUICK))
     style = tmp_path / "a style.png"
     cv2.imwrite(str(style), moving(7)[::-1])
     (tmp_path / "upload").mkdir()
@@ -60,13 +59,13 @@ def wait(condition, seconds=120):
 
 
 def wait_for_frame(one):
-    wait(lambda: one.shown.done == 1 or one.film.trouble)
-    assert one.film.trouble == ""
+    wait(lambda: one.shown.done == 1 or one.whole.trouble)
+    assert one.whole.trouble == ""
 
 
 def wait_for_film(one):
     wait(lambda: not one.is_painting)
-    assert one.film.trouble == ""
+    assert one.whole.trouble == ""
 
 
 def shown(one, element):
@@ -295,9 +294,9 @@ def test_a_stopped_film_goes_on_where_it_was(opened):
     opened.paint()
     wait_for_film(opened)
     assert first.stat().st_mtime_ns == painted_at
-    assert shown(opened, "save")["value"] == opened.film.output
-    assert len(read_pictures(opened.film.output)) == 8
-    assert read_pictures(opened.film.beside)[0].shape == (48, 64 * 2 + 4, 3)
+    assert shown(opened, "save")["value"] == opened.whole.output
+    assert len(read_pictures(opened.whole.output)) == 8
+    assert read_pictures(opened.whole.beside)[0].shape == (48, 64 * 2 + 4, 3)
 
 
 def test_stop_also_ends_the_encoding(opened, monkeypatch):
@@ -312,13 +311,13 @@ def test_stop_also_ends_the_encoding(opened, monkeypatch):
     opened.paint()
     wait(lambda: not opened.is_painting)
     opened._painter.submit(int).result()
-    assert opened.film.output is None
+    assert opened.whole.output is None
     assert len(finished_frames(opened)) == 8
 
 
 def test_file_names_cannot_add_html_to_the_page(opened):
-    opened._work = opened.film
-    opened.film.now = "<img src=x>: frame 1", 0.5
+    opened._work = opened.whole
+    opened.whole.now = "<img src=x>: frame 1", 0.5
     assert "<img" not in shown(opened, "status")["value"]
 
 

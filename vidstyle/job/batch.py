@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from vidstyle.errors import BatchError, UsageError
-from vidstyle.job.job import Job, PathLike
+from vidstyle.job.job import Job, PathLike, check_workers
 from vidstyle.job.pipeline import stylize
 from vidstyle.job.progress import Progress
 from vidstyle.media.images import READABLE, is_animated
@@ -50,6 +50,7 @@ def stylize_batch(
         Job.of(path, styles, _output(path, target), settings) for path in _inputs(source, target)
     ]
     jobs[0].check_styles()
+    check_workers(workers)
     waiting = [job for job in jobs if overwrite or not job.output.exists()]
     if len(waiting) < len(jobs):
         skipped = len(jobs) - len(waiting)

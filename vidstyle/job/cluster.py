@@ -20,7 +20,7 @@ import torch
 from vidstyle.errors import UsageError
 from vidstyle.job.job import Job
 from vidstyle.job.masks import follow_masks
-from vidstyle.job.painting import OpenJob
+from vidstyle.job.open_job import OpenJob
 from vidstyle.job.progress import Progress
 from vidstyle.media.reader import open_source
 from vidstyle.types import Shot
@@ -48,10 +48,8 @@ def paint_on_ray(jobs: Iterable[Job], workers: int, progress: Progress) -> Itera
     for this call.
 
     Raises:
-        UsageError: `workers` is less than 1, Ray is missing, or the cluster does not respond.
+        UsageError: the cluster does not respond.
     """
-    if workers < 1:
-        raise UsageError(f"workers={workers}: has to be 1 or more")
     with _connected_ray() as ray:
         resources = ray.cluster_resources()
         cpus = int(1000 * resources["CPU"] / workers) / 1000  # Ray rounds up, and one would wait
@@ -123,10 +121,8 @@ def _opened(job: Job) -> OpenJob:
 def _connected_ray() -> Iterator[Any]:
     """Yields the module `ray`, connected to a cluster while the block runs."""
     os.environ.setdefault("RAY_USAGE_STATS_ENABLED", "0")  # no telemetry
-    try:
-        import ray
-    except ImportError:
-        raise UsageError("painting in parallel needs Ray: pip install ray") from None
+    import ray
+
     connection: AbstractContextManager[Any] = nullcontext()
     if not ray.is_initialized():
         try:

@@ -6,12 +6,13 @@ import hashlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Self
 
 from vidstyle import __version__
 from vidstyle.errors import UsageError
-from vidstyle.job.keys import find_keys
+from vidstyle.job.keys import check_keys
 from vidstyle.job.store import FrameStore
 from vidstyle.media.images import check_shape, picture_size
 from vidstyle.media.reader import kind_of, open_source
@@ -88,7 +89,7 @@ class Job:
         """Checks everything but the output. Returns a description of the source."""
         source = open_source(self.source, self.settings.run)
         self.check_styles()
-        find_keys(self.settings.style.keys, source)  # raises if one belongs to no frame
+        check_keys(self.settings.style.keys, source)
         for mask in self.settings.mask.paths:
             self._check_mask(Path(mask), source.info)
         return source.info
@@ -157,6 +158,16 @@ class Job:
     def store(self, frames: int = 0) -> FrameStore:
         """Returns the store of the finished frames. To paint, give the job's number of `frames`."""
         return FrameStore(self.output, self.made_from, frames)
+
+
+def check_workers(workers: int | None) -> None:
+    """Raises UsageError if so many shots cannot be painted in parallel. None means without Ray."""
+    if workers is None:
+        return
+    if workers < 1:
+        raise UsageError(f"workers={workers}: has to be 1 or more")
+    if find_spec("ray") is None:
+        raise UsageError("painting in parallel needs Ray: pip install ray")
 
 
 def _hash(paths: Iterable[Path]) -> str:

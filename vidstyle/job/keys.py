@@ -48,7 +48,15 @@ class Key(NamedTuple):
     """What was drawn on it; empty if it was painted over."""
 
 
-def find_keys(paths: Iterable[str], source: Source) -> dict[int, list[Path]]:
+def check_keys(paths: Iterable[str], source: Source) -> None:
+    """Raises UsageError if a key is cropped, or belongs to no frame; see `_find_keys`."""
+    frame_size = source.info.height, source.info.width
+    for files in _find_keys(paths, source).values():
+        for file in files:
+            check_shape(file.name, read_picture(file).shape[:2], frame_size)
+
+
+def _find_keys(paths: Iterable[str], source: Source) -> dict[int, list[Path]]:
     """Returns the files of keys, by the indices of their frames.
 
     `paths` are pictures, or folders of them. A picture's name begins with that of its frame.
@@ -75,15 +83,10 @@ def find_keys(paths: Iterable[str], source: Source) -> dict[int, list[Path]]:
 
 
 def read_keys(paths: Iterable[str], source: Source) -> dict[int, Key]:
-    """Returns the frames that were changed, by their indices. For `paths`, see `find_keys`.
-
-    Raises:
-        UsageError: one is cropped or belongs to no frame of the `source`.
-        MediaError: a picture is damaged.
-    """
+    """Returns the frames that were changed, by their indices. Call `check_keys` first."""
     from vidstyle.video.drawings import is_changed, pieces  # loads torch
 
-    files = find_keys(paths, source)
+    files = _find_keys(paths, source)
     keys = {}
     for frame in source.only(sorted(files)):
         for path in files[frame.index]:
@@ -94,14 +97,8 @@ def read_keys(paths: Iterable[str], source: Source) -> dict[int, Key]:
 
 
 def _read_key(path: Path, frame: Rgb) -> Picture:
-    """Reads a painting of a `frame`, at its size, and puts transparent parts on it.
-
-    Raises UsageError if it is cropped.
-    """
-    stored = read_picture(path)
-    size = frame.shape[:2]
-    check_shape(path.name, stored.shape[:2], size)
-    picture = resize_picture(stored, size)
+    """Reads a painting of a `frame`, at its size, and puts transparent parts on it."""
+    picture = resize_picture(read_picture(path), frame.shape[:2])
     if picture.shape[2] == 3:
         return picture
     share = picture[..., 3:] / np.iinfo(picture.dtype).max

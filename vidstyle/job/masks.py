@@ -63,7 +63,7 @@ def follow_masks(job: Job, film: Source, progress: Progress) -> None:
             for shot in split_shots(small.frames())
         }
         thing = Thing(small, pointed, partial / str(number))
-        for index in thing.masks:
+        for index in thing.follow():
             progress.stage("following masks", index / film.info.frames)
         if thing.lost:
             logger.warning(
@@ -94,13 +94,16 @@ class Thing:
         self.folder = folder
         self.lost: list[int] = []
         """Indices of the frames in which it was not found."""
-        self.masks = self._follow()
-        """Makes the missing masks, and yields their frames. They are made as they are needed."""
+        self._missing = self._make_masks()
         self.before: Thing | None = None
         """The thing before the last stroke."""
         folder.mkdir(parents=True, exist_ok=True)
         for index, mask in pointed.items():
             self._save(index, mask)
+
+    def follow(self) -> Iterator[int]:
+        """Makes the missing masks, and yields the index of each. It goes on where it was left."""
+        return self._missing
 
     def file(self, index: int) -> Path:
         """Returns the path of a frame's mask. It exists once the thing was followed there."""
@@ -128,7 +131,7 @@ class Thing:
         thing.before = self
         return thing
 
-    def _follow(self) -> Iterator[int]:
+    def _make_masks(self) -> Iterator[int]:
         for start, mask in self.pointed.items():
             for frames in (self._film.frames(start), _backwards(self._film, start)):
                 shot = next(split_shots(frames)).frames

@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 
 from vidstyle.errors import UsageError
-from vidstyle.job.job import Job, PathLike
+from vidstyle.job.job import Job, PathLike, check_workers
 from vidstyle.job.progress import Progress
 from vidstyle.settings import Settings
 from vidstyle.types import Picture
@@ -54,10 +54,11 @@ def stylize(
     """
     job = Job.of(source, styles, output, settings)
     job.check(overwrite)
+    check_workers(workers)
     with closing(progress or Progress()) as told:
         told.stage("starting")
         from vidstyle.job.masks import follow_masks
-        from vidstyle.job.painting import OpenJob
+        from vidstyle.job.open_job import OpenJob
         from vidstyle.video.shots import split_shots
 
         opened = OpenJob(job, told.step)
@@ -97,7 +98,7 @@ def stylize_image(
     if job.check_inputs().frames > 1:
         raise UsageError(f"{source}: is not a picture; use stylize for films")
 
-    from vidstyle.job.painting import OpenJob
+    from vidstyle.job.open_job import OpenJob
 
     opened = OpenJob(job)
     painted = opened.paint_one()

@@ -93,6 +93,7 @@ def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: Medi
             rejects the settings.
     """
     kind = output_kind(path)
+    _check_folder(path)
     if kind == "frames":
         check_frames(path, overwrite)
         return
@@ -104,6 +105,13 @@ def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: Medi
             f"{path}: this format holds only one frame, but {info.path} has {info.frames};"
             " name a film, a .gif or .webp"
         )
+
+
+def _check_folder(path: Path) -> None:
+    """Raises UsageError if nothing can be written beside a path. Missing folders are made later."""
+    folder = next(parent for parent in path.parents or [Path()] if parent.exists())
+    if not (folder.is_dir() and os.access(folder, os.W_OK)):
+        raise UsageError(f"{path}: {folder} is no folder that you can write to; choose another")
 
 
 def check_file(path: Path, overwrite: bool) -> None:

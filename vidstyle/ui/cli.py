@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 from vidstyle import __version__
 from vidstyle.errors import UsageError, VidstyleError
 from vidstyle.job.progress import Progress
-from vidstyle.settings import FlagInfo, Settings, flag_table, preset_values, presets
+from vidstyle.settings import FlagInfo, RunSettings, Settings, flag_table, preset_values, presets
 from vidstyle.ui.console import (
     ProgressBar,
     duration,
@@ -188,13 +188,16 @@ def run(arguments: argparse.Namespace, progress: Progress) -> str:
 
 def studio(words: Sequence[str]) -> int:
     """Runs `vidstyle studio` until Ctrl-C is pressed. `words` are what follows."""
+    from vidstyle.media.reader import open_source
+
     parser = argparse.ArgumentParser("vidstyle studio", description="Paints films in the browser.")
     parser.add_argument("film", metavar="INPUT", type=Path, nargs="?", help="film or picture")
     parser.add_argument("styles", metavar="STYLE", type=Path, nargs="*", help="your own styles")
     arguments = parser.parse_args(words)
-    for path in [arguments.film, *arguments.styles]:
-        if path is not None and not path.is_file():
+    for path in filter(None, [arguments.film, *arguments.styles]):
+        if not path.is_file():
             raise UsageError(f"{path}: no such file; check the name")
+        open_source(path, RunSettings())  # raises if it is no film or picture
     if find_spec("gradio") is None:
         raise UsageError("the studio needs Gradio: pip install gradio")
     log_to_terminal()

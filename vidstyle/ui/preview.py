@@ -60,7 +60,7 @@ def preview(
     for job in jobs.values():
         info = job.check_inputs()
 
-    from vidstyle.job.painting import OpenJob
+    from vidstyle.job.open_job import OpenJob
 
     painted: dict[str, Stylized] = {}
     cells: list[tuple[Picture, str]] = []

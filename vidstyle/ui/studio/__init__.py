@@ -2,10 +2,9 @@
 
 The server keeps the state, and pages only show it: a tab can be closed and opened again.
 
-- `view` lists the elements of the page, and what they show in any state.
-- `page` puts them up, updates them, and calls the method that an element is named after.
-- `state` has these methods. It paints in a thread of its own.
-- `painting` paints the frame that is shown, and the whole film, in the look that was chosen.
+- `view` lists the elements of the page: what they show, and which method they call.
+- `page` puts them up with Gradio, and keeps them up to date.
+- `state` has these methods. They change the `look`, and start `work` in a thread of its own.
 """
 
 from __future__ import annotations

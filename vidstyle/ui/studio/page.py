@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import html
+from collections.abc import Callable
 from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
@@ -30,14 +31,8 @@ SERVED = {
 }
 """Options for Gradio: no public link, and nothing is loaded from the internet."""
 
-_EVENTS = {
-    "input": ("styles", "mixes", "strength", "colors", "size", "frame", "use"),
-    "release": ("weight", "scale"),
-    "upload": ("open", "add", "follow"),
-    "click": ("point", "forget", "unfollow", "paint", "stop"),
-    "select": ("go_to", "go_back", "brush"),
-}
-"""Event → elements that call the studio when it happens."""
+_EVENTS = ("click", "input", "release", "select", "upload")
+"""Gradio's names for what one can do with an element."""
 _OPTIONS = {
     "show_progress": "hidden",
     "concurrency_id": "studio",
@@ -52,16 +47,20 @@ Shown = dict[str, dict[str, Any]]
 
 def build(studio: Studio) -> gr.Blocks:
     """Builds the page that shows `studio`."""
-    on: dict[str, Any] = {}
+    elements: dict[str, Any] = {}
     shown: Shown = {}
+    calls: dict[str, tuple[str, Callable[..., None]]] = {}  # element → its event, and what to call
 
     def put(kind: Any, name: str, **properties: Any) -> Any:
         """Puts an element on the page. After that, only notes what it shows."""
+        for event in _EVENTS:
+            if f"on_{event}" in properties:
+                calls[name] = event, properties.pop(f"on_{event}")
         shown[name] = properties
-        if name in on:
+        if name in elements:
             return nullcontext()
-        on[name] = kind(**properties, elem_id=name)
-        return on[name]
+        elements[name] = kind(**properties, elem_id=name)
+        return elements[name]
 
     def update(before: Shown) -> dict[Any, Any]:
         """Returns what the browser does not show yet. `before` is what it shows."""
@@ -70,21 +69,19 @@ def build(studio: Studio) -> gr.Blocks:
         for name, now in shown.items():
             new = {key: value for key, value in now.items() if value != before[name][key]}
             if new:
-                updates[on[name]] = gr.update(**new)
+                updates[elements[name]] = gr.update(**new)
         return updates
 
-    def act(before: Shown, event: gr.EventData, *given: Any) -> dict[Any, Any]:
-        """Does what an element stands for, and returns what the browser does not show yet."""
-        name = event.target.elem_id
-        if given:
+    def act(before: Shown, happened: gr.EventData, *given: Any) -> dict[Any, Any]:
+        """Calls the studio for an element, and returns what the browser does not show yet."""
+        name = happened.target.elem_id
+        event, call = calls[name]
+        if given:  # the browser shows this value already
             before = before | {name: before[name] | {"value": given[0]}}
-        if name in _EVENTS["select"]:
-            given = (event.index,)
+        if event == "select":
+            given = (happened.index,)
         try:
-            if hasattr(studio, name):
-                getattr(studio, name)(*given)
-            else:
-                studio.change(**{name: given[0]})
+            call(*given)
         except VidstyleError as error:
             gr.Warning(html.escape(in_words(error)))
         return update(before)
@@ -92,13 +89,13 @@ def build(studio: Studio) -> gr.Blocks:
     with gr.Blocks(title="vidstyle studio", analytics_enabled=False) as page:
         arrange(studio, put)
         seen = gr.State(dict(shown))  # what the browser shows
-        everything = [seen, *on.values()]
-        for kind, names in _EVENTS.items():
-            mode = "always_last" if kind == "input" else "multiple"
-            for name in names:
-                inputs = [seen] if kind in ("click", "select") else [seen, on[name]]
-                getattr(on[name], kind)(act, inputs, everything, trigger_mode=mode, **_OPTIONS)
+        everything = [seen, *elements.values()]
+        for name, (event, _) in calls.items():
+            element = elements[name]
+            inputs = [seen] if event in ("click", "select") else [seen, element]
+            mode = "always_last" if event == "input" else "multiple"
+            getattr(element, event)(act, inputs, everything, trigger_mode=mode, **_OPTIONS)
         gr.on([page.load, gr.Timer(0.4).tick], update, seen, everything, **_OPTIONS)
-        saved = on["save_frame"].click(studio.save_frame, None, on["saved"], **_OPTIONS)
-        saved.then(None, js="() => document.querySelector('#saved').click()")
+        save = elements["save_frame"].click(studio.save_frame, None, elements["saved"], **_OPTIONS)
+        save.then(None, js="() => document.querySelector('#saved').click()")
     return page

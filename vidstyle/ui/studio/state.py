@@ -10,13 +10,14 @@ from pathlib import Path
 from typing import Any
 
 from vidstyle.errors import UsageError
-from vidstyle.job.keys import read_keys
+from vidstyle.job.keys import check_keys, read_keys
 from vidstyle.job.masks import Thing
 from vidstyle.media.images import picture_size, write_picture
 from vidstyle.media.reader import open_source
 from vidstyle.media.sequences import frame_name
 from vidstyle.settings import RunSettings
-from vidstyle.ui.studio.painting import FilmJob, Look, Try
+from vidstyle.ui.studio.look import Look
+from vidstyle.ui.studio.work import FilmJob, Try
 
 _TRIED = 0.2
 """How much of a painting must be done to keep it."""
@@ -37,7 +38,7 @@ class Studio:
         """What is shown. Until something is opened, it is a style's picture, and hidden."""
         self.tries: list[Try] = []
         """What was painted before, and what is shown. Empty until something is opened."""
-        self.film = FilmJob(self.look)
+        self.whole = FilmJob(self.look)
         """The whole film in the look that is shown. It is painted when somebody asks for it."""
         self._work: Try | FilmJob = self.shown
         """What should be painted now."""
@@ -51,7 +52,7 @@ class Studio:
     @property
     def is_painting(self) -> bool:
         """Whether a film is being painted. Nothing else can be changed then."""
-        return self._work is self.film and not (self.film.output or self.film.trouble)
+        return self._work is self.whole and not (self.whole.output or self.whole.trouble)
 
     def open(self, path: str) -> None:
         """Opens another film or picture. Raises VidstyleError if it cannot be read."""
@@ -83,6 +84,10 @@ class Studio:
         elif not self.is_painting:
             self._show(look)
 
+    def set(self, field: str, value: Any) -> None:
+        """Changes one field of the look."""
+        self.change(**{field: value})
+
     def _show(self, look: Look) -> None:
         """Shows a look: its colours at once, its strokes when they are painted."""
         new = Try(look)
@@ -95,7 +100,7 @@ class Studio:
             self.tries = [*self.tried(), new]
         self.shown = same[0]
         self.shown.show(look)
-        self.film = FilmJob(look)
+        self.whole = FilmJob(look)
         self._start(self.shown)
 
     def tried(self) -> list[Try]:
@@ -149,6 +154,7 @@ class Studio:
         Raises:
             VidstyleError: one cannot be read or belongs to no frame, or none was painted over.
         """
+        check_keys(paintings, self.look.film)
         painted = {index: key.file for index, key in read_keys(paintings, self.look.film).items()}
         if not painted:
             raise UsageError(f"{paintings[0]}: is the frame as it was saved; paint over it first")
@@ -164,12 +170,12 @@ class Studio:
     def paint(self) -> None:
         """Starts to paint the whole film, or resumes it."""
         self._show(replace(self.look, use=self.look.use or "keep"))
-        self._start(self.film)
+        self._start(self.whole)
 
     def stop(self) -> None:
         """Stops painting the film. Finished frames are kept."""
         self._show(self.look)
-        self.film.trouble = "Stopped. Finished frames are kept."
+        self.whole.trouble = "Stopped. Finished frames are kept."
 
     def _start(self, work: Try | FilmJob) -> None:
         """Paints something, instead of what was being painted."""
@@ -186,7 +192,7 @@ class Studio:
             work.run(check)
         except Exception as error:
             if work is self._work:  # else it was stopped
-                self.film.trouble = in_words(error)
+                self.whole.trouble = in_words(error)
 
 
 def in_words(error: Exception) -> str:

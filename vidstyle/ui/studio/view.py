@@ -1,8 +1,4 @@
-"""The elements of the page, from top to bottom, and what they show in any state of the studio.
-
-They are named like the method of the `Studio` that they call, or like the field of the `Look` that
-they change.
-"""
+"""The elements of the page, from top to bottom: what they show in any state, and what they do."""
 
 from __future__ import annotations
 
@@ -10,7 +6,7 @@ import base64
 import html
 import io
 from collections.abc import Callable
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -23,11 +19,14 @@ from vidstyle.types import Frame
 from vidstyle.ui.cli import command_of
 from vidstyle.ui.console import duration
 from vidstyle.ui.preview import relative_cost
-from vidstyle.ui.studio.painting import Look
+from vidstyle.ui.studio.look import Look
 from vidstyle.ui.studio.state import Studio
 
 Put = Callable[..., Any]
-"""Gets the class, the name and the properties of each element. `with` puts others into it."""
+"""Gets the class, the name and the properties of each element. `with` puts others into it.
+
+`on_click`, `on_input` and so on say what to call when somebody uses it.
+"""
 
 _SIZES = (1920, 1280, 960, 640, 320)
 _VEIL = (50, 60, 110)
@@ -52,11 +51,11 @@ def _arrange_stage(studio: Studio, put: Put) -> None:
     is_pointed = bool(thing.pointed)
     by_hand = look.by_hand
     last = look.film.info.frames - 1
-    beside = studio.film.beside
+    beside = studio.whole.beside
     put(
         gr.ImageSlider,
         "wipe",
-        value=studio.film.pair or studio.shown.pair,
+        value=studio.whole.pair or studio.shown.pair,
         visible=not (is_pointing or beside),
         show_label=False,
         buttons=["fullscreen"],
@@ -66,6 +65,7 @@ def _arrange_stage(studio: Studio, put: Put) -> None:
     put(
         gr.HTML,
         "brush",
+        on_select=studio.brush,
         value=_to_brush(thing, studio.shown.frame) if is_pointing else "",
         visible=is_pointing,
         js_on_load=_STROKES,
@@ -83,6 +83,7 @@ def _arrange_stage(studio: Studio, put: Put) -> None:
     put(
         gr.Slider,
         "frame",
+        on_input=partial(studio.set, "frame"),
         value=look.frame,
         minimum=0,
         maximum=max(last, 1),
@@ -94,16 +95,24 @@ def _arrange_stage(studio: Studio, put: Put) -> None:
     put(
         gr.Radio,
         "use",
+        on_input=partial(studio.set, "use"),
         choices=[("Keep it as filmed", "keep"), ("Paint only it", "only"), *_styles(studio)],
         value=look.use,
         visible=is_pointed,
         label="Keep it as filmed, paint only it, or give it a style of its own?",
     )
     with put(gr.Row, "thing"):
-        put(gr.Button, "point", value=_to_point(thing), visible=not is_pointing)
+        put(
+            gr.Button,
+            "point",
+            on_click=studio.point,
+            value=_to_point(thing),
+            visible=not is_pointing,
+        )
         put(
             gr.Button,
             "forget",
+            on_click=studio.forget,
             value=_to_forget(look),
             visible=is_pointing or is_pointed,
         )
@@ -114,10 +123,17 @@ def _arrange_stage(studio: Studio, put: Put) -> None:
             value="Save this frame, to paint over it",
             visible=look.frame not in by_hand,
         )
-        put(gr.Button, "unfollow", value="Remove my painting", visible=look.frame in by_hand)
+        put(
+            gr.Button,
+            "unfollow",
+            on_click=studio.unfollow,
+            value="Remove my painting",
+            visible=look.frame in by_hand,
+        )
         put(
             gr.File,
             "follow",
+            on_upload=studio.follow,
             value=None,
             file_types=["image"],
             file_count="multiple",
@@ -128,6 +144,7 @@ def _arrange_stage(studio: Studio, put: Put) -> None:
     put(
         gr.Gallery,
         "go_to",
+        on_select=studio.go_to,
         value=frames,
         visible=bool(frames),
         show_label=False,
@@ -138,6 +155,7 @@ def _arrange_stage(studio: Studio, put: Put) -> None:
     put(
         gr.Gallery,
         "go_back",
+        on_select=studio.go_back,
         value=tries,
         visible=len(tries) > 1,
         show_label=False,
@@ -147,6 +165,7 @@ def _arrange_stage(studio: Studio, put: Put) -> None:
     put(
         gr.File,
         "open",
+        on_upload=studio.open,
         value=None,
         file_types=["video", "image"],
         show_label=False,
@@ -157,7 +176,7 @@ def _arrange_stage(studio: Studio, put: Put) -> None:
 def _arrange_side(studio: Studio, put: Put) -> None:
     """Puts up what the film is painted like, and how the painting goes."""
     look = studio.look
-    film = studio.film
+    whole = studio.whole
     info = look.film.info
     kind = "picture" if info.kind == "image" else "film"
     longest = max(info.width, info.height)
@@ -166,6 +185,7 @@ def _arrange_side(studio: Studio, put: Put) -> None:
         put(
             gr.CheckboxGroup,
             "styles",
+            on_input=partial(studio.set, "styles"),
             choices=_styles(studio),
             value=[*look.styles],
             label="Painted like",
@@ -175,16 +195,24 @@ def _arrange_side(studio: Studio, put: Put) -> None:
         put(
             gr.File,
             "add",
+            on_upload=studio.add,
             value=None,
             file_types=["image"],
             file_count="multiple",
             show_label=False,
             elem_classes="drop",
         )
-        put(gr.Checkbox, "mixes", value=look.mixes, label="Mix several")
+        put(
+            gr.Checkbox,
+            "mixes",
+            on_input=partial(studio.set, "mixes"),
+            value=look.mixes,
+            label="Mix several",
+        )
         put(
             gr.Slider,
             "weight",
+            on_release=partial(studio.set, "weight"),
             value=look.weight,
             minimum=0.2,
             maximum=4,
@@ -194,6 +222,7 @@ def _arrange_side(studio: Studio, put: Put) -> None:
         put(
             gr.Slider,
             "scale",
+            on_release=partial(studio.set, "scale"),
             value=look.scale,
             minimum=0.3,
             maximum=3,
@@ -203,16 +232,24 @@ def _arrange_side(studio: Studio, put: Put) -> None:
         put(
             gr.Slider,
             "strength",
+            on_input=partial(studio.set, "strength"),
             value=look.strength,
             minimum=0,
             maximum=1,
             step=0.05,
             label="Strength",
         )
-        put(gr.Checkbox, "colors", value=look.colors, label="Keep the colours of the film")
+        put(
+            gr.Checkbox,
+            "colors",
+            on_input=partial(studio.set, "colors"),
+            value=look.colors,
+            label="Keep the colours of the film",
+        )
         put(
             gr.Dropdown,
             "size",
+            on_input=partial(studio.set, "size"),
             choices=[(f"{longest}, as it is", 0), *smaller],
             value=look.size,
             label="Size in pixels",
@@ -221,24 +258,25 @@ def _arrange_side(studio: Studio, put: Put) -> None:
     put(
         gr.Button,
         "paint",
-        value="Go on" if film.trouble else f"Paint the {kind}",
-        visible=not (film.output or studio.is_painting),
+        on_click=studio.paint,
+        value="Go on" if whole.trouble else f"Paint the {kind}",
+        visible=not (whole.output or studio.is_painting),
         variant="primary",
     )
-    put(gr.Button, "stop", value="Stop", visible=studio.is_painting)
+    put(gr.Button, "stop", on_click=studio.stop, value="Stop", visible=studio.is_painting)
     put(
         gr.DownloadButton,
         "save",
         label=f"Save the {kind}",
-        value=film.output,
-        visible=bool(film.output),
+        value=whole.output,
+        visible=bool(whole.output),
         variant="primary",
     )
     put(gr.DownloadButton, "saved", visible="hidden")
     put(
         gr.Textbox,
         "command",
-        value=command_of(film.job),
+        value=command_of(whole.job),
         visible=bool(studio.tries),
         label="The same, as a command",
         buttons=["copy"],
@@ -290,14 +328,14 @@ def lit(thing: Thing, frame: Frame) -> Image.Image:
 
 def _status(studio: Studio, kind: str) -> str:
     """Returns how the painting goes, what went wrong, or how long it would take."""
-    film = studio.film
+    whole = studio.whole
     if studio.is_painting:
-        what, part = film.now
+        what, part = whole.now
         return f'<progress value="{part:.3f}"></progress>{html.escape(what)}'
     one = studio.shown.last
-    if film.trouble or film.output or one is None:
-        return html.escape(film.trouble)
-    seconds = one.seconds * relative_cost(one, studio.look.film.info, film.job.settings)
+    if whole.trouble or whole.output or one is None:
+        return html.escape(whole.trouble)
+    seconds = one.seconds * relative_cost(one, studio.look.film.info, whole.job.settings)
     return f"Painting the {kind} takes about {duration(seconds)}."
 
 

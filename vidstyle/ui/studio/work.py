@@ -1,26 +1,22 @@
-"""What can be chosen in the studio, and how it is painted: one frame at once, then all of them."""
+"""Paints a look: the frame that is shown at once, and the whole film when somebody asks for it."""
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Callable
 from functools import lru_cache
 from pathlib import Path
 
 from PIL import Image
 
-from vidstyle.job.job import Job
-from vidstyle.job.masks import Thing
-from vidstyle.job.painting import OpenJob
+from vidstyle.job.open_job import OpenJob
 from vidstyle.job.pipeline import stylize
 from vidstyle.media.images import read_picture
 from vidstyle.media.reader import Source
-from vidstyle.media.sequences import frame_name
-from vidstyle.settings import ColorSettings, MaskSettings, RunSettings, Settings, StyleSettings
 from vidstyle.types import Frame, Picture, to_8_bit
 from vidstyle.ui.compare import compare
 from vidstyle.ui.console import ProgressBar
+from vidstyle.ui.studio.look import Look
 from vidstyle.video.stylizer import Step, Stylized
 
 _SIDE = 512
@@ -30,74 +26,6 @@ Check = Callable[[], None]
 """Raises an exception if the work is no longer wanted."""
 Pair = tuple[Image.Image, Image.Image]
 """A frame and its painting, for the page."""
-
-
-@dataclass(frozen=True)
-class Look:
-    """A film, and what it is painted like. Elements of the page have the names of these fields."""
-
-    film: Source
-    """The film or picture."""
-    thing: Thing
-    """What was pointed at, if anything."""
-    by_hand: Mapping[int, Path]
-    """Frames that were painted over or drawn on: index → picture."""
-    styles: tuple[str, ...]
-    """Paths of pictures."""
-    mixes: bool = False
-    """Whether there can be several styles."""
-    weight: float = 1.0
-    scale: float = 1.0
-    strength: float = 1.0
-    colors: bool = False
-    """Whether the film keeps its colours."""
-    size: int = 0
-    """Longest side in pixels; 0 for that of the film."""
-    frame: int = 0
-    """Index of the frame that is shown."""
-    use: str | None = "keep"
-    """Whether to "keep" the thing as filmed or to paint "only" it, or the path of its own style.
-
-    None while somebody points at it.
-    """
-
-    def strokes(self) -> Job:
-        """Returns the job that paints the frame that is shown, without its final colours.
-
-        So looks with the same strokes have the same. Other frames painted by hand change this one
-        only if there is no style.
-        """
-        look = replace(self, size=0, strength=1.0, colors=False)
-        if self.styles and self.frame not in self.by_hand:
-            look = replace(look, by_hand={})
-        output = frame_name(self.frame)
-        return look._job(output, self.thing.folder / output)
-
-    def job(self) -> Job:
-        """Returns the job that paints the whole film."""
-        info = self.film.info
-        ending = "png" if info.kind == "image" else "mp4"
-        return self._job(f"{info.path.stem}.painted.{ending}", self.thing.folder)
-
-    def _job(self, output: str, masks: Path) -> Job:
-        styles = [*self.styles]
-        mask = MaskSettings()
-        if self.thing.pointed:
-            paths = (str(masks),) * len(styles)
-            mask = MaskSettings(paths=paths, invert=self.use != "only")
-            if self.use not in (None, "keep", "only"):
-                styles.append(self.use)  # the last style gets the rest
-        settings = Settings(
-            style=StyleSettings(
-                weight=self.weight,
-                scale=self.scale,
-                keys=tuple(str(path) for path in self.by_hand.values()),
-            ),
-            color=ColorSettings(strength=self.strength, preserve=self.colors),
-            run=RunSettings(size=self.size or None),
-            mask=mask,
-        )
-        return Job.of(self.film.info.path, styles, output, settings)
 
 
 class Try:
@@ -138,7 +66,7 @@ class Try:
 
         thing = self.look.thing
         index = self.look.frame
-        for _ in thing.masks:
+        for _ in thing.follow():
             check()
             if thing.file(index).exists():
                 break
@@ -150,7 +78,7 @@ class Try:
             self._painting = painted.image
             self.show(self.look)
             self.done = 1.0
-        for _ in thing.masks:
+        for _ in thing.follow():
             check()
 
 
@@ -185,7 +113,7 @@ class FilmJob(ProgressBar):
         job = self.job
         source = job.source
         info = self._look.film.info
-        for index in self._look.thing.masks:
+        for index in self._look.thing.follow():
             self.stage("following what you brushed over", index / info.frames)
         digest = hashlib.sha256(repr(job.made_from).encode()).hexdigest()
         folder = source.parent / digest[:12]  # so the same look resumes

@@ -1,4 +1,4 @@
-"""Paints the frames of a job, and encodes them."""
+"""Opens the files of a job, paints its frames, and encodes them."""
 
 from __future__ import annotations
 
