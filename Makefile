@@ -4,6 +4,9 @@ PYTHON ?= python3
 VENV := .venv
 INSTALL := $(VENV)/bin/python -m pip install --quiet --no-compile --constraint constraints.txt --editable
 
+# Many containers set this. Then every process would compile torch again, which takes seconds.
+unexport PYTHONDONTWRITEBYTECODE
+
 .PHONY: demo test lint types clean
 
 demo: $(VENV)/.installed

@@ -81,7 +81,7 @@ def resize(image: torch.Tensor, size: tuple[int, int], mode: str = "bicubic") ->
     return functional.interpolate(image, size, mode=mode, antialias=True)
 
 
-def resize_mask(mask: torch.Tensor, size: tuple[int, int]) -> torch.Tensor:
+def resize_softly(mask: torch.Tensor, size: tuple[int, int]) -> torch.Tensor:
     """Resizes (N, C, H, W) softly, so that values stay in their range."""
     return resize(mask, size, "bilinear")
 

@@ -112,6 +112,30 @@ def test_a_part_of_a_frame_is_painted_like_the_places_of_the_style_with_its_colo
         assert weights[..., :8, :].sum() / weights.sum() == pytest.approx(light, abs=0.1)
 
 
+def test_weak_details_get_more_contrast_and_strong_edges_no_rim():
+    style = torch.linspace(0, 1, 160).expand(1, 3, 80, 160)
+    frame = torch.linspace(0.6, 0.7, 80).view(80, 1).repeat(1, 3, 1, 160)
+    frame[..., :60] -= 0.5
+    frame[..., 120:123] -= 0.03
+    tone = Tone(style, frame)
+    plain = tone.colored(frame)[0, 0, 40]
+    toned = tone.toned(frame)[0, 0, 40]
+    assert toned[100] - toned[121] > 1.5 * (plain[100] - plain[121])
+    rim = toned[61:80].max() - toned[100]
+    assert rim < 0.1 * (toned[100] - toned[30])
+
+
+def test_a_frame_gets_near_the_few_colours_of_a_style():
+    inks = torch.tensor([[0.1, 0.1, 0.3], [0.9, 0.3, 0.1], [0.9, 0.9, 0.8]])
+    style = inks.T.repeat_interleave(16, dim=1)[None, :, None].expand(1, 3, 32, 48)
+    tone = Tone(style, SOURCE)
+
+    def distance(picture):
+        return torch.cdist(picture[0].flatten(1).T, inks).amin(dim=1).mean()
+
+    assert distance(tone.toned(SOURCE)) < 0.7 * distance(tone.colored(SOURCE))
+
+
 def test_a_white_page_stays_light():
     page = torch.ones_like(SOURCE)
     page[..., 14:18, 6:42] = 0

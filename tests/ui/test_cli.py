@@ -114,7 +114,6 @@ MISTAKES = {
     "clip.mp4 style.jpg -o a.mp4 --flow clips": "'clips' is no estimator and no folder of flow",
     "clip.mp4 style.jpg -o a.mp4 --workers 0": "--workers 0: has to be 1 or more",
     "clip.mp4 style.jpg -o notes.txt/a.mp4": "notes.txt is no folder that you can write to",
-    "studio notes.txt": "error: notes.txt: ",
     "clip.mp4 --export-keys style.jpg": "style.jpg: is a file; name a folder",
     "clip.mp4 style.jpg -o a.mp4 --start 2f --end 1f": "no frame between --start and --end",
     "clip.mp4 style.jpg -o a.mp4 --style-blend 1 2": "--style-blend: 2 weights for 1 styles",
@@ -135,9 +134,9 @@ def test_mistakes_are_explained_in_one_line(files, capsys):
 
 
 def test_mistakes_are_found_before_torch_is_loaded(files):
-    """Also a text that is called a picture."""
+    """Also files that cannot be read."""
     Path("text.jpg").write_text("no picture")
-    commands = [*MISTAKES, "clip.mp4 text.jpg -o a.mp4"]
+    commands = [*MISTAKES, "clip.mp4 text.jpg -o a.mp4", "studio notes.txt"]
     program = (
         "import sys; from vidstyle.ui.cli import main\n"
         f"for command in {commands}:\n"

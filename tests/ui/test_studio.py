@@ -248,7 +248,7 @@ def test_the_film_keeps_the_thing_before_and_after(pointing):
     pointing.change(use="keep")
     pointing.paint()
     wait_for_film(pointing)
-    painted = read_pictures(pointing.film.output)
+    painted = read_pictures(pointing.whole.output)
     for frame in (0, 2):
         on_disc, elsewhere = change(SCENE.frame(frame), painted[frame], frame)
         assert elsewhere > 3 * on_disc

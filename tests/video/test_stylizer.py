@@ -153,18 +153,16 @@ def test_a_card_of_one_colour_does_not_give_a_film_its_colours() -> None:
     assert np.abs(mean - STYLE.mean(axis=(0, 1))).max() < 20
 
 
-def test_a_lamp_lights_the_strokes_near_it() -> None:
-    """They are not painted anew, and the rest of the room stays as it is."""
-    rows, columns = np.mgrid[:64, :96]
-    lamp = np.exp(-((rows - 32) ** 2 + (columns - 30) ** 2) / 300)[..., None]
-    room = WIDE[:, :96] / 4
-    pictures = [(room * (1 + light * lamp)).astype(np.uint8) for light in (0, 0, 1.25, 2.5, 2.5)]
+def test_light_from_one_side_lights_the_strokes_that_are_there() -> None:
+    """They are not painted anew, and the other side stays as it is."""
+    window = np.linspace(1, 0, 96)[:, None]
+    room = 100 + 0.3 * WIDE[:, :96]
+    pictures = [(room + light * window).astype(np.uint8) for light in (0, 8, 16)]
     painted = list(stylizer().film(film(pictures)))
-    dark, *_, lit = images(painted)
-    strokes, lit_strokes = (picture - cv2.blur(picture, (5, 5)) for picture in (dark, lit))
-    assert np.corrcoef(strokes[20:44, 18:42].ravel(), lit_strokes[20:44, 18:42].ravel())[0, 1] > 0.9
-    assert lit[20:44, 18:42].mean() > 1.2 * dark[20:44, 18:42].mean()
-    assert np.abs(lit - dark)[:, 66:].mean() < 2
+    assert [one.mpx_steps for one in painted[1:]] == [0, 0]
+    dark, _, lit = images(painted)
+    assert lit[:, :30].mean() > 1.2 * dark[:, :30].mean()
+    assert np.abs(lit - dark)[:, 90:].mean() < 2
 
 
 def test_lightning_leaves_no_trace() -> None:

@@ -7,7 +7,7 @@ from functools import partial
 import torch
 from torch.nn import functional
 
-from vidstyle.imaging import resize, resize_mask, size_of
+from vidstyle.imaging import resize, resize_softly, size_of
 from vidstyle.nst.losses import (
     laplacian,
     laplacian_error,
@@ -78,16 +78,18 @@ class Forms:
 
     def saliency(self, target: Target) -> torch.Tensor:
         """Returns how closely the new places keep the frame, by `content.weight`; see `Target`."""
+        if not self._content_weight:
+            return torch.zeros_like(target.new)
         source = _padded(target.source)
         new = _padded(target.new)
-        energies = self._energies(size_of(source), target.blend)
+        energies = self._energies(size_of(source), target.blend, _SALIENT_LAYERS)
         found = torch.zeros_like(new)
         for place in boxes(new):
             part = cut(source, place)
             activations = self._network(part, _SALIENT_LAYERS)
             layers = [saliency(activations[name], energies[name]) for name in _SALIENT_LAYERS]
             mean = total(layers) / len(layers)
-            cut(found, place).copy_(resize_mask(mean, size_of(part)))
+            cut(found, place).copy_(resize_softly(mean, size_of(part)))
         return self._content_weight * _unpadded(found, size_of(target.new))
 
     def paint(
@@ -126,7 +128,7 @@ class Forms:
         """Paints what is new, at one size."""
         whole = size_of(image)
         layers = (*self._styles.layers, *self._content_layers)
-        energies = self._energies(whole, target.blend)
+        energies = self._energies(whole, target.blend, self._content_layers)
         places = boxes(target.new)
         painting = image.clone()
         for number, place in enumerate(places):
@@ -168,7 +170,7 @@ class Forms:
         if not layers:
             return None
         wanted = self._network(part.source, layers)
-        weights = {name: resize_mask(part.saliency, size_of(wanted[name])) for name in layers}
+        weights = {name: resize_softly(part.saliency, size_of(wanted[name])) for name in layers}
 
         def loss(found: Features) -> torch.Tensor:
             return total(
@@ -178,17 +180,16 @@ class Forms:
 
         return loss
 
-    def _energies(self, size: Size, blend: Blend) -> Features:
-        """Returns what content errors at a size are divided by: a scalar for each layer. Cached.
+    def _energies(self, size: Size, blend: Blend, layers: tuple[str, ...]) -> Features:
+        """Returns what errors at a size are divided by: a scalar for each layer. Cached.
 
         They are those of the frame that gives the shot its colours. With its own energies, a flat
         part of a frame would get no strokes. "input" is that of the Laplacian.
         """
-        key = size, blend.weights
+        key = size, blend.weights, layers
         if key not in self._energies_of_shot:
             tone_frame = self._styles.toned(resize(self._tone_frame, size), Blend(blend.weights))
             energies = {"input": (laplacian(tone_frame).abs() ** 3).mean()}
-            layers = {*self._content_layers, *_SALIENT_LAYERS}
             for name, found in self._network(tone_frame, layers).items():
                 energies[name] = found.square().mean()
             self._energies_of_shot[key] = energies

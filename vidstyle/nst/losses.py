@@ -17,7 +17,7 @@ from dataclasses import dataclass
 import torch
 from torch.nn import functional
 
-from vidstyle.imaging import resize_mask, size_of
+from vidstyle.imaging import resize_softly, size_of
 
 _AT_ONCE = 1 << 10
 """Positions per batch of the nearest-neighbour search: its similarity matrix takes 64 MB at
@@ -196,7 +196,7 @@ def _position_weights(activations: torch.Tensor, mask: torch.Tensor | None) -> t
     """Returns the weight of each position of a layer by a mask, (H·W,). Their sum is 1."""
     if mask is None:
         mask = torch.ones_like(activations[:, :1])
-    weights = resize_mask(mask, size_of(activations)).flatten()
+    weights = resize_softly(mask, size_of(activations)).flatten()
     return weights / weights.sum().clamp_min(_TINY)
 
 

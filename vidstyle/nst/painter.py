@@ -1,6 +1,6 @@
 """Paints pictures: forms with the whole network at a small size, then strokes at full size.
 
-Every source is toned first (see `nst.tone`): it has the colours of the styles.
+Every frame is toned first (see `nst.tone`). The result is the source of its painting.
 """
 
 from __future__ import annotations
@@ -75,12 +75,13 @@ class Painter:
         self._styles.start_shot(tone_frame)
         self._forms = Forms(self._network, self._styles, self._settings, self._minimize, tone_frame)
 
-    def toned(self, image: torch.Tensor, blend: Blend) -> torch.Tensor:
-        """Gives a frame the colours of the styles, by the map of the shot."""
-        return self._styles.toned(image, blend)
+    def colored(self, frame: torch.Tensor, blend: Blend) -> torch.Tensor:
+        """Gives a frame the colours of the styles, to compare it with others of the shot."""
+        return self._styles.colored(frame, blend)
 
-    def paint(self, source: torch.Tensor, blend: Blend, tell: Tell = nothing) -> torch.Tensor:
-        """Paints a toned picture. The result has its size."""
+    def paint(self, frame: torch.Tensor, blend: Blend, tell: Tell = nothing) -> torch.Tensor:
+        """Paints a whole frame. The result has its size."""
+        source = self._styles.toned(frame, blend)
         size = fitted_size(*size_of(source), self._settings.run.paint_size)
         start = resize(self._begin(source, coarse_to_fine(size)[0], blend), size)
         everywhere = torch.ones_like(start[:, :1])
@@ -90,7 +91,7 @@ class Painter:
     def repaint(
         self,
         painting: torch.Tensor,
-        source: torch.Tensor,
+        frame: torch.Tensor,
         new: torch.Tensor,
         dropped: torch.Tensor,
         blend: Blend,
@@ -101,13 +102,14 @@ class Painter:
 
         Args:
             painting: (1, 3, H, W): the painting of other frames, warped to this one.
-            source: (1, 3, H, W): the frame, toned.
+            frame: (1, 3, H, W).
             new: (1, 1, h, w) in [0, 1]: where to paint.
             dropped: the same for where to start from the frame, instead of the old paint.
             blend: the styles.
             effort: how much work it gets.
             tell: see `Tell`.
         """
+        source = self._styles.toned(frame, blend)
         size = size_of(new)
         start = extend_colors(resize(source, size), resize(painting, size), dropped)
         if effort.is_bold:
@@ -121,10 +123,11 @@ class Painter:
         """Paints what is new: its forms at the size of `start`, then strokes at full size."""
         if not effort.form_steps:
             return self._strokes.add(start, target, effort.stroke_steps, tell)
-        size = size_of(start)
-        target = target._replace(saliency=self._forms.saliency(target.resized(size)))
-        tell_part = part_of(tell, 0, _FORMS_SHARE)
-        forms = self._forms.paint(start, target.resized(size), effort, tell_part)
+        small = target.resized(size_of(start))
+        saliency = self._forms.saliency(small)
+        small = small._replace(saliency=saliency)
+        target = target._replace(saliency=saliency)
+        forms = self._forms.paint(start, small, effort, part_of(tell, 0, _FORMS_SHARE))
         tell_part = part_of(tell, _FORMS_SHARE, 1 - _FORMS_SHARE)
         painting = self._strokes.add(forms, target, effort.stroke_steps, tell_part)
         if not effort.is_bold:

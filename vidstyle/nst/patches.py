@@ -12,7 +12,7 @@ import numpy as np
 import torch
 from torch.nn import functional
 
-from vidstyle.imaging import resize, resize_mask, size_of
+from vidstyle.imaging import resize, resize_softly, size_of
 
 _SIDE = 5
 """Side of a patch in pixels."""
@@ -61,13 +61,13 @@ def match_patches(
 def _large_forms(picture: torch.Tensor) -> torch.Tensor:
     """Returns a picture without anything that is smaller than `_LARGE`."""
     height, width = size_of(picture)
-    small = resize_mask(picture, (height // _LARGE + 1, width // _LARGE + 1))
+    small = resize_softly(picture, (height // _LARGE + 1, width // _LARGE + 1))
     return resize(small, (height, width))
 
 
 def _sample(weights: torch.Tensor, size: tuple[int, int], random: torch.Generator) -> torch.Tensor:
     """Draws positions in a picture of `size` by their weights: (2, n), rows and columns."""
-    chances = resize_mask(weights, size).flatten().cpu()
+    chances = resize_softly(weights, size).flatten().cpu()
     drawn = torch.multinomial(chances, _SAMPLES, replacement=True, generator=random)
     return torch.stack([drawn // size[1], drawn % size[1]])
 

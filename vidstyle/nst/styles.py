@@ -52,12 +52,22 @@ class Styles:
         """Sets the frame, (1, 3, h, w), that gives a shot its colours; see `Tone`."""
         self._tones = [Tone(picture, tone_frame) for picture in self.pictures]
 
+    def colored(self, image: torch.Tensor, blend: Blend) -> torch.Tensor:
+        """Gives a frame, (1, 3, H, W), the colours of the styles; see `Tone.colored`."""
+        return self._mixed(image, [tone.colored(image) for tone in self._tones], blend)
+
     def toned(self, image: torch.Tensor, blend: Blend) -> torch.Tensor:
-        """Gives a frame, (1, 3, H, W), the colours of the styles, each by its share."""
-        toned = image
-        for tone, share in zip(self._tones, blend.shares(image), strict=False):
-            toned = toned + self._strength * share * (tone.toned(image) - image)
-        return toned
+        """Also gives it their contrast and palette; see `Tone.toned`."""
+        return self._mixed(image, [tone.toned(image) for tone in self._tones], blend)
+
+    def _mixed(
+        self, image: torch.Tensor, versions: Sequence[torch.Tensor], blend: Blend
+    ) -> torch.Tensor:
+        """Mixes a frame with its version for each style, by the share of that style."""
+        mixed = image
+        for version, share in zip(versions, blend.shares(image), strict=False):
+            mixed = mixed + self._strength * share * (version - image)
+        return mixed
 
     def with_patches(self, painting: torch.Tensor, target: Target) -> torch.Tensor:
         """Gives the new parts of a painting the patches of the styles; see `nst.patches`.

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import torch
 
-from vidstyle.imaging import resize, resize_mask, size_of
+from vidstyle.imaging import resize, resize_softly, size_of
 
 _SALIENT = 3.0
 """Saliency at which a place is half free."""
@@ -31,7 +31,7 @@ class Blend:
     def shares(self, picture: torch.Tensor) -> torch.Tensor:
         """Returns the share of each style at each place of a picture, (styles, 1, H, W)."""
         if self.masks is not None:
-            return resize_mask(self.masks.to(picture.device), size_of(picture))
+            return resize_softly(self.masks.to(picture.device), size_of(picture))
         weights = torch.tensor(self.weights, device=picture.device)
         return weights.view(-1, 1, 1, 1).expand(-1, 1, *size_of(picture))
 
@@ -81,7 +81,7 @@ class Target(NamedTuple):
 
     def resized(self, size: tuple[int, int]) -> Target:
         """Returns the target at a `size` (height, width)."""
-        masks = partial(resize_mask, size=size)
+        masks = partial(resize_softly, size=size)
         return Target(
             resize(self.source, size),
             resize(self.old, size),

@@ -85,7 +85,8 @@ def _warmth(small: Rgb, stroke: Region, loss: float) -> Mask:
     away = distances[source].amin(dim=0)
 
     # Every other place gets as much warmth from all places as it gives to them, and loses.
-    balance = torch.diag(spread.sum(dim=1) * (1 + loss * away**2)) - spread
+    given = spread.sum(dim=1) * (1 + loss * away**2) + 1e-20  # a place like no other stays cold
+    balance = torch.diag(given) - spread
     from_source = spread[rest][:, source].sum(dim=1)
     warmth = source.float()
     warmth[rest] = torch.linalg.solve(balance[rest][:, rest], from_source)

@@ -38,7 +38,7 @@ class Colors:
 
     def __init__(self, picture: Rgb, region: Region) -> None:
         """`region`, (H, W), is where this picture shows the thing."""
-        self._first = _bins(picture)[region]
+        self._first = _bins(picture)[_without_rim(region)]
         """The thing's first colours. They always count, so that its histogram cannot drift."""
         self._plate = np.zeros((*region.shape, 4), np.float32)
         """Weighted sums of red, green and blue, and the sum of the weights."""
@@ -55,7 +55,8 @@ class Colors:
         outside = cv2.dilate(region.astype(np.uint8), disc(3)) == 0
         part = surroundings(region)
         self._ground = _histogram(bins[part][outside[part]])
-        self._thing = _histogram(np.concatenate([self._first, bins[region]]))
+        now = bins[_without_rim(region)]
+        self._thing = _histogram(np.concatenate([self._first, now]))
         with_weight = cv2.cvtColor(_smooth(picture), cv2.COLOR_RGB2RGBA)
         self._plate *= _MEMORY
         cv2.accumulate(with_weight, self._plate, outside.astype(np.uint8))
@@ -105,6 +106,11 @@ class Colors:
         by_plate = _PEAK * (like_plate + 0.3 * like_shadow)
         ground = trust * by_plate + (1 - trust) * self._ground[bins]
         return np.asarray(np.log(self._thing[bins] / ground).clip(-_SURE, _SURE), np.float32)
+
+
+def _without_rim(region: Region) -> Region:
+    """Removes the outermost pixels, whose colours are mixed with those of the background."""
+    return np.asarray(cv2.erode(region.astype(np.uint8), disc(1)) > 0)
 
 
 def _likeness(difference: Floats) -> Floats:

@@ -31,7 +31,7 @@ from vidstyle.video.outlines import (
 Point = npt.NDArray[np.float64]
 """x and y in pixels."""
 
-_APART = 6
+_APART = 3
 """Difference in motion, in pixels, between the thing and a ground that moves by itself."""
 _NOISE = 15.0
 """Difference in colour, of 255, that noise, blur and light can make."""
@@ -130,6 +130,8 @@ class _Match(NamedTuple):
     """Where the thing should be in this part."""
     same: Region
     """Where the frame looks as before."""
+    ground: Region
+    """Where it shows something that was not the thing, and moves in another way."""
     seen: float
     """Share of the thing that looks as before."""
     step: Point
@@ -181,9 +183,10 @@ class _Look(NamedTuple):
         region = _at(thing, places + motion)
         seen = (region * same).sum() / max(region.sum(), thing.sum(), 1)
         apart = dot(back - motion, back - motion) > _APART**2
-        region[same & apart & (own < 0.5)] = 0  # the ground
+        ground = same & apart & (own < 0.5)
+        region[ground] = 0
         step = -back[known].sum(axis=0) / max(known.sum(), 1)
-        return _Match(part, region, same, float(seen), step)
+        return _Match(part, region, same, ground, float(seen), step)
 
 
 def _expected(first: _Match, last: _Match) -> Floats:
@@ -192,7 +195,7 @@ def _expected(first: _Match, last: _Match) -> Floats:
     distance = cv2.distanceTransform(outside, cv2.DIST_L2, 3)
     side = 2 * cv2.GaussianBlur(last.region, (0, 0), 2) - 1
     seen_again = last.same * cv2.erode(last.region, disc(2))
-    by_last = _LAST * (side + seen_again) - distance / _REACH
+    by_last = _LAST * (side + seen_again - 2 * last.ground) - distance / _REACH
 
     inner = np.asarray(cv2.erode(first.region, disc(2)), np.float32)
     unchanged = mean_around(first.same, inner, first.seen)

@@ -150,7 +150,7 @@ class ShotPainter:
             painted = Painted(as_array(to_tensor(view.given)), view.look)
         elif previous is None:
             tell = partial(self._tell, view.frame.index)
-            brightest = self._toned(stretch[-1])
+            brightest = self._in_full_light(stretch[-1])
             painting = self._painter.paint(brightest, view.blend, tell)
             painted = Painted(as_array(painting), view.look)
         else:
@@ -227,7 +227,7 @@ class ShotPainter:
         device = self._painter.device
         painting = self._painter.repaint(
             as_tensor(paint.picture, device).clamp(0, 1),
-            self._toned(view),
+            self._in_full_light(view),
             as_tensor(new, device),
             as_tensor(dropped, device),
             view.blend,
@@ -237,10 +237,10 @@ class ShotPainter:
         painted_from = paint.painted_from + new[..., None] * (view.look - paint.painted_from)
         return Painted(as_array(painting), painted_from)
 
-    def _toned(self, view: View) -> torch.Tensor:
-        """Returns a frame in full light and in the colours of the styles, (1, 3, H, W)."""
-        image = to_tensor(view.frame.picture, self._painter.device) / view.brightness
-        return self._painter.toned(image.clamp(0, 1), view.blend)
+    def _in_full_light(self, view: View) -> torch.Tensor:
+        """Returns a frame without its fade, (1, 3, H, W)."""
+        image = to_tensor(view.frame.picture, self._painter.device)
+        return (image / view.brightness).clamp(0, 1)
 
 
 def _state_of(key: Key, look: Map, tone_frame: Map) -> State:

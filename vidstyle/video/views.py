@@ -11,7 +11,7 @@ import torch
 
 from vidstyle.errors import UsageError
 from vidstyle.flow.estimators import Flows
-from vidstyle.imaging import fitted_size, resize_mask
+from vidstyle.imaging import fitted_size, resize_softly
 from vidstyle.media.images import resize_picture
 from vidstyle.nst.painter import Painter
 from vidstyle.nst.target import Blend
@@ -34,7 +34,7 @@ class View(NamedTuple):
     given: Picture | None
     """Its painting, if there already is one."""
     look: Map
-    """The small, toned copy by which it is compared; see `temporal`."""
+    """The small copy by which it is compared; see `temporal`."""
     brightness: float
     """Share of its light that a frame has in a fade: 1 outside of fades, 0 if it is black."""
     has_changed: bool
@@ -49,7 +49,7 @@ class Viewer:
     """Makes views of frames.
 
     Args:
-        painter: tones them.
+        painter: gives them the colours of the styles.
         longest: longest side in pixels of the copies that are compared.
         flows: estimates the motion between two frames.
         blend_of: returns the styles of a frame.
@@ -125,14 +125,14 @@ class Viewer:
     def _blend(self, frame: Frame, size: tuple[int, int]) -> Blend:
         """Returns the styles of a frame, with masks of a `size` (height, width)."""
         device = self._painter.device
-        return self._blend_of(frame).mapped(lambda masks: resize_mask(masks.to(device), size))
+        return self._blend_of(frame).mapped(lambda masks: resize_softly(masks.to(device), size))
 
     def _look(self, picture: Map, blend: Blend) -> Map:
         """Returns the look of a small frame, (h, w, 3); see `temporal`."""
         image = as_tensor(picture, self._painter.device).clamp(0, 1)
-        toned = self._painter.toned(image, blend)
+        colored = self._painter.colored(image, blend)
         shares = blend.shares(image).transpose(0, 1)
-        return np.dstack([as_array(toned), as_array(shares)])
+        return np.dstack([as_array(colored), as_array(shares)])
 
 
 def as_tensor(values: Map, device: torch.device) -> torch.Tensor:
