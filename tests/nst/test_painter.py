@@ -118,7 +118,7 @@ def test_weak_details_get_more_contrast_and_strong_edges_no_rim():
     frame[..., :60] -= 0.5
     frame[..., 120:123] -= 0.03
     tone = Tone(style, frame)
-    plain = tone.colored(frame)[0, 0, 40]
+    plain = tone.for_comparing(frame)[0, 0, 40]
     toned = tone.toned(frame)[0, 0, 40]
     assert toned[100] - toned[121] > 1.5 * (plain[100] - plain[121])
     rim = toned[61:80].max() - toned[100]
@@ -133,7 +133,13 @@ def test_a_frame_gets_near_the_few_colours_of_a_style():
     def distance(picture):
         return torch.cdist(picture[0].flatten(1).T, inks).amin(dim=1).mean()
 
-    assert distance(tone.toned(SOURCE)) < 0.7 * distance(tone.colored(SOURCE))
+    assert distance(tone.toned(SOURCE)) < 0.7 * distance(tone.for_comparing(SOURCE))
+
+
+def test_a_narrow_strip_gets_valid_colours():
+    strip = SOURCE[..., :1, :]
+    square = STYLE[..., :32, :32]
+    assert Tone(square, strip).toned(strip).isfinite().all()
 
 
 def test_a_white_page_stays_light():

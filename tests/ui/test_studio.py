@@ -126,7 +126,7 @@ def test_the_film_follows_a_frame_painted_by_hand(opened, tmp_path):
     painted = tmp_path / f"{saved.stem} (1).png"  # as browsers name it
     picture = paint_over(saved, painted)
     opened.change(frame=4)
-    opened.follow([str(painted)])
+    opened.add_by_hand([str(painted)])
     assert opened.look.frame == 2
     wait_for_frame(opened)
     np.testing.assert_array_equal(frame_and_painting(opened)[1], picture)
@@ -139,13 +139,13 @@ def test_the_film_follows_a_frame_painted_by_hand(opened, tmp_path):
     opened.change(frame=4)
     assert opened.shown is before  # other frames are not painted again
     opened.change(frame=2)
-    opened.unfollow()
+    opened.remove_by_hand()
     assert opened.look.by_hand == {}
 
 
 def test_a_drawing_is_laid_over_the_painting(opened, tmp_path):
     paint_over(opened.save_frame(), tmp_path / "frame_000004.png", size=10)
-    opened.follow([str(tmp_path / "frame_000004.png")])
+    opened.add_by_hand([str(tmp_path / "frame_000004.png")])
     wait_for_frame(opened)
     frame, painting = frame_and_painting(opened)
     assert (painting[5:13, 5:13] == RED).all()
@@ -155,13 +155,13 @@ def test_a_drawing_is_laid_over_the_painting(opened, tmp_path):
 def test_frames_painted_by_hand_need_no_style(opened, tmp_path):
     styles = opened.look.styles
     paint_over(opened.save_frame(), tmp_path / "frame_000004.png")
-    opened.follow([str(tmp_path / "frame_000004.png")])
+    opened.add_by_hand([str(tmp_path / "frame_000004.png")])
     opened.change(styles=[])
     opened.change(frame=0)
     wait_for_frame(opened)
     assert opened.look.styles == ()
     opened.change(frame=4)
-    opened.unfollow()
+    opened.remove_by_hand()
     assert opened.look.styles == styles
 
 
@@ -177,7 +177,7 @@ def test_it_says_why_a_painted_frame_cannot_be_used(opened, tmp_path, name, word
     before = opened.look
     shutil.copy(opened.save_frame(), tmp_path / name)
     with pytest.raises(VidstyleError, match=words):
-        opened.follow([str(tmp_path / name)])
+        opened.add_by_hand([str(tmp_path / name)])
     assert opened.look is before
 
 

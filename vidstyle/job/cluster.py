@@ -70,6 +70,7 @@ def _begin(job: Job, paint: Any, threads: int) -> _Film:
     """Finds the shots of a film, and gives each to a worker at once."""
     film = _Film(job)
     with suppress(Exception):  # a damaged film does not stop the others
+        job.check_inputs()
         source = open_source(job.source, job.settings.run)
         film.frames = source.info.frames
         with job.store(film.frames) as store:

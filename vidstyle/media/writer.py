@@ -89,8 +89,8 @@ def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: Medi
     `info` describes the source.
 
     Raises:
-        UsageError: it exists already (without `overwrite`), cannot hold the frames, or the encoder
-            rejects the settings.
+        UsageError: it exists already (without `overwrite`), its folder cannot be written, it cannot
+            hold the frames, or the encoder rejects the settings.
     """
     kind = output_kind(path)
     _check_folder(path)

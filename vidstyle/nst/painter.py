@@ -75,9 +75,9 @@ class Painter:
         self._styles.start_shot(tone_frame)
         self._forms = Forms(self._network, self._styles, self._settings, self._minimize, tone_frame)
 
-    def colored(self, frame: torch.Tensor, blend: Blend) -> torch.Tensor:
+    def for_comparing(self, frame: torch.Tensor, blend: Blend) -> torch.Tensor:
         """Gives a frame the colours of the styles, to compare it with others of the shot."""
-        return self._styles.colored(frame, blend)
+        return self._styles.for_comparing(frame, blend)
 
     def paint(self, frame: torch.Tensor, blend: Blend, tell: Tell = nothing) -> torch.Tensor:
         """Paints a whole frame. The result has its size."""

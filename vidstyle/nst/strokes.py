@@ -49,9 +49,9 @@ class Strokes:
         self._layers = tuple(name for name in _LAYERS if name in styles.layers)
         self._detail = _DETAIL * min(settings.content.weight, 1.0)
         self._weights = {
-            "style": 1.5 * settings.style.weight,  # more would cover flat parts with specks
+            "style": 5.0 * settings.style.weight,
             "nearest": 2.0 * settings.style.weight,
-            "keep_forms": 1000.0,
+            "keep_forms": 400.0,
             "smoothness": 2.5 * settings.optimize.tv_weight,
         }
 

@@ -52,9 +52,9 @@ class Styles:
         """Sets the frame, (1, 3, h, w), that gives a shot its colours; see `Tone`."""
         self._tones = [Tone(picture, tone_frame) for picture in self.pictures]
 
-    def colored(self, image: torch.Tensor, blend: Blend) -> torch.Tensor:
-        """Gives a frame, (1, 3, H, W), the colours of the styles; see `Tone.colored`."""
-        return self._mixed(image, [tone.colored(image) for tone in self._tones], blend)
+    def for_comparing(self, image: torch.Tensor, blend: Blend) -> torch.Tensor:
+        """Gives a frame, (1, 3, H, W), the colours of the styles; see `Tone.for_comparing`."""
+        return self._mixed(image, [tone.for_comparing(image) for tone in self._tones], blend)
 
     def toned(self, image: torch.Tensor, blend: Blend) -> torch.Tensor:
         """Also gives it their contrast and palette; see `Tone.toned`."""

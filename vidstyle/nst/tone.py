@@ -57,7 +57,7 @@ class Tone:
         frame_colors = _pixels(self.toned(tone_frame), _THUMBNAIL)
         self._places = _Transport(frame_colors, _pixels(style, _THUMBNAIL), _SIMILAR)
 
-    def colored(self, image: torch.Tensor) -> torch.Tensor:
+    def for_comparing(self, image: torch.Tensor) -> torch.Tensor:
         """Returns a frame with the mean and the spread of the style's colours, to compare it.
 
         It is the first step of `toned`. The others would amplify small changes of the film.
@@ -110,11 +110,11 @@ class _Transport:
     def __init__(self, colors: torch.Tensor, wanted: torch.Tensor, similar: float) -> None:
         self._wanted = wanted
         self._similar = similar
-        self._bonus = torch.zeros_like(wanted[:, 0])
-        likeness = self.shares(colors) + 1e-20
-        gain = torch.ones_like(self._bonus)
+        likeness = torch.softmax(-_distances(colors, wanted, similar), dim=1) + 1e-20
+        gain = torch.ones_like(likeness[0])
         for _ in range(_ROUNDS):
             gain = 1 / (likeness.T @ (1 / (likeness @ gain)))
+            gain = gain / gain.max()  # else it overflows if there are few colours
         self._bonus = gain.log()
 
     def shares(self, colors: torch.Tensor) -> torch.Tensor:

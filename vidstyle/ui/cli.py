@@ -188,6 +188,7 @@ def run(arguments: argparse.Namespace, progress: Progress) -> str:
 
 def studio(words: Sequence[str]) -> int:
     """Runs `vidstyle studio` until Ctrl-C is pressed. `words` are what follows."""
+    from vidstyle.media.images import picture_size
     from vidstyle.media.reader import open_source
 
     parser = argparse.ArgumentParser("vidstyle studio", description="Paints films in the browser.")
@@ -197,7 +198,10 @@ def studio(words: Sequence[str]) -> int:
     for path in filter(None, [arguments.film, *arguments.styles]):
         if not path.is_file():
             raise UsageError(f"{path}: no such file; check the name")
-        open_source(path, RunSettings())  # raises if it is no film or picture
+    if arguments.film:
+        open_source(arguments.film, RunSettings())  # raises if it is no film or picture
+    for style in arguments.styles:
+        picture_size(style)  # raises if it is no picture
     if find_spec("gradio") is None:
         raise UsageError("the studio needs Gradio: pip install gradio")
     log_to_terminal()

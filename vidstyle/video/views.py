@@ -130,7 +130,7 @@ class Viewer:
     def _look(self, picture: Map, blend: Blend) -> Map:
         """Returns the look of a small frame, (h, w, 3); see `temporal`."""
         image = as_tensor(picture, self._painter.device).clamp(0, 1)
-        colored = self._painter.colored(image, blend)
+        colored = self._painter.for_comparing(image, blend)
         shares = blend.shares(image).transpose(0, 1)
         return np.dstack([as_array(colored), as_array(shares)])
 

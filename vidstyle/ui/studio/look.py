@@ -42,11 +42,11 @@ class Look:
     None while somebody points at it.
     """
 
-    def strokes(self) -> Job:
+    def preview_job(self) -> Job:
         """Returns the job that paints the frame that is shown, without its final colours.
 
-        So looks with the same strokes have the same. Other frames painted by hand change this one
-        only if there is no style.
+        If two looks have equal jobs, the frame need not be painted again. Other frames painted by
+        hand change this one only if there is no style.
         """
         look = replace(self, size=0, strength=1.0, colors=False)
         if self.styles and self.frame not in self.by_hand:

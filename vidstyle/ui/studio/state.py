@@ -94,7 +94,7 @@ class Studio:
         new.last = self.shown.last
         if new.frame is self.shown.frame:  # until there is something new
             new.pair = self.shown.pair
-        same = [one for one in self.tries if one.strokes == new.strokes]
+        same = [one for one in self.tries if one.preview_job == new.preview_job]
         if not same:
             same = [new]
             self.tries = [*self.tried(), new]
@@ -148,7 +148,7 @@ class Studio:
         write_picture(path, frame.picture)
         return path
 
-    def follow(self, paintings: Sequence[str]) -> None:
+    def add_by_hand(self, paintings: Sequence[str]) -> None:
         """Adds frames painted by hand, and shows the last one.
 
         Raises:
@@ -161,7 +161,7 @@ class Studio:
         by_hand = {**self.look.by_hand, **painted}
         self.change(by_hand=dict(sorted(by_hand.items())), frame=max(painted))
 
-    def unfollow(self) -> None:
+    def remove_by_hand(self) -> None:
         """Removes the painting by hand of the frame that is shown."""
         by_hand = dict(self.look.by_hand)
         del by_hand[self.look.frame]

@@ -119,21 +119,21 @@ def _arrange_stage(studio: Studio, put: Put) -> None:
     with put(gr.Row, "by-hand", visible=last > 0 and not is_pointing):
         put(
             gr.Button,
-            "save_frame",
+            "save_frame",  # it starts a download, which `page` sets up
             value="Save this frame, to paint over it",
             visible=look.frame not in by_hand,
         )
         put(
             gr.Button,
             "unfollow",
-            on_click=studio.unfollow,
+            on_click=studio.remove_by_hand,
             value="Remove my painting",
             visible=look.frame in by_hand,
         )
         put(
             gr.File,
             "follow",
-            on_upload=studio.follow,
+            on_upload=studio.add_by_hand,
             value=None,
             file_types=["image"],
             file_count="multiple",

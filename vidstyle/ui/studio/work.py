@@ -42,7 +42,7 @@ class Try:
 
     def __init__(self, look: Look) -> None:
         self.look = look
-        self.strokes = look.strokes()
+        self.preview_job = look.preview_job()
         self.frame = _read_frame(look.film, look.frame)
         self.pair = _pair(self.frame, self.frame.picture)
         """The frame and its painting."""
@@ -71,7 +71,7 @@ class Try:
             if thing.file(index).exists():
                 break
         if self.done < 1:
-            self._job = OpenJob(self.strokes, on_step, _SIDE)
+            self._job = OpenJob(self.preview_job, on_step, _SIDE)
             painted = self._job.paint_one(index)
             if painted.mpx_steps:  # a black frame costs nothing
                 self.last = painted
