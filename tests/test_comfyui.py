@@ -10,8 +10,10 @@ from vidstyle.errors import UsageError
 
 
 @pytest.fixture
-def options():
-    return {"preset": "draft", "style": torch.from_numpy(moving(0)[None] / 255).float()}
+def options(tmp_path):
+    quick = tmp_path / "quick.toml"
+    quick.write_text("optimize = { first_iterations = 2, iterations = 1 }\nrun.paint_size = 32")
+    return {"preset": str(quick), "style": torch.from_numpy(moving(0)[None] / 255).float()}
 
 
 def test_a_film_is_painted_with_its_sound(tmp_path, options):

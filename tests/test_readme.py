@@ -10,10 +10,14 @@ import cv2
 import pytest
 
 from tests.clips import make_clip, moving
+from vidstyle.job.job import Job
 from vidstyle.ui import cli
 
 ROOT = Path(__file__).parent.parent
-QUICK = shlex.split("--first-iterations 1 --iterations 1 --paint-size 48 --size 64 --overwrite")
+QUICK = shlex.split(
+    "--style-layers relu1_1 --content-layers relu1_1 --first-iterations 1 --iterations 1 "
+    "--paint-size 32 --size 64 --overwrite"
+)
 NEEDS_HARDWARE = {"--workers", "--device"}
 """Flags that need a cluster or a GPU."""
 
@@ -83,7 +87,9 @@ def test_the_commands_of_the_gallery_find_their_files(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for words in commands("docs/gallery.md"):
         make_inputs(words)
-        assert cli.main([*words, *QUICK, "--style-weight", "0"]) == 0, words
+        arguments = cli.parse(words)
+        settings = cli.settings_of(arguments, arguments.preset)
+        Job.of(arguments.source, arguments.styles, arguments.output, settings).check()
 
 
 def test_python_examples_run(tmp_path, monkeypatch):

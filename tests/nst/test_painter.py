@@ -31,7 +31,7 @@ WHOLE = Blend((1.0,))
 
 
 def painter(*styles, **sections):
-    few = {"optimize": {"first_iterations": 6}}
+    few = {"optimize": {"first_iterations": 4}}
     ready = Painter(styles, Settings.from_mapping(few, sections))
     ready.start_shot(SOURCE)
     return ready

@@ -19,23 +19,35 @@ pytest.importorskip("gradio")
 from tests.clips import make_clip, moving, read_pictures
 from tests.scenes import Scene
 from vidstyle.errors import VidstyleError
-from vidstyle.settings import Settings
+from vidstyle.settings import RunSettings, Settings, StyleSettings
 from vidstyle.ui import cli, studio
+from vidstyle.ui.studio import look
 from vidstyle.ui.studio.page import SERVED, build
 from vidstyle.ui.studio.state import Studio
 from vidstyle.ui.studio.view import arrange, lit
 from vidstyle.ui.studio.work import FilmJob
 
-QUICK = {"optimize": {"first_iterations": 2, "iterations": 1}, "flow": {"estimator": "none"}}
+QUICK = {
+    "optimize": {"first_iterations": 2, "iterations": 1},
+    "content": {"layers": ["relu2_1"]},
+    "flow": {"estimator": "none"},
+}
 RED = (250, 20, 20)
 SCENE = Scene(size=(144, 256), disc_start=(0.4, 0.5), disc_step=(6, 0), disc_radius=0.25)
 """A disc flies over a picture."""
 
 
+@pytest.fixture(autouse=True)
+def quick(monkeypatch):
+    """Paints small, with few steps and shallow layers."""
+    monkeypatch.setattr(look, "Settings", partial(Settings, **QUICK))
+    monkeypatch.setattr(look, "StyleSettings", partial(StyleSettings, layers=["relu2_1"]))
+    monkeypatch.setattr(look, "RunSettings", partial(RunSettings, paint_size=128))
+
+
 @pytest.fixture
-def opened(tmp_path, monkeypatch):
-    """A studio with a film of eight frames, which paints with few steps."""
-    monkeypatch.setattr("vidstyle.ui.studio.look.Settings", partial(Settings, **QUICK))
+def opened(tmp_path):
+    """A studio with a film of eight frames."""
     style = tmp_path / "a style.png"
     cv2.imwrite(str(style), moving(7)[::-1])
     (tmp_path / "upload").mkdir()

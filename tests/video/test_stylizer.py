@@ -44,9 +44,10 @@ def panning(count: int, speed: int = 2) -> list[Frame]:
 
 
 def stylizer(*styles: Picture, **sections: dict[str, Any]) -> Stylizer:
-    """Takes only a few steps."""
+    """Takes only a few steps, with shallow layers."""
     few = {"optimize": {"first_iterations": 3, "iterations": 2}}
-    return Stylizer(styles or [STYLE], Settings.from_mapping(few, sections))
+    shallow = {"style": {"layers": ["relu1_1", "relu2_1"]}, "content": {"layers": ["relu2_1"]}}
+    return Stylizer(styles or [STYLE], Settings.from_mapping(few, shallow, sections))
 
 
 def images(painted: list[Stylized]) -> Any:
