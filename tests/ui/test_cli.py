@@ -97,6 +97,7 @@ MISTAKES = {
     "clip.mp4 style.jpg -o a.mp4 --compare a.mp4 -y": "a.mp4: is also an input of this job",
     "clip.mp4 clips/one.mp4 --compare clip.mp4 -y": "clip.mp4: is also an input of this job",
     "clip.mp4 style.jpg -o a.mp4 --sise 32": "there is no --sise; did you mean --size?",
+    "clip.mp4 style.jpg -o a.mp4 --invert-mask": "did you mean --mask-invert?",
     "studio clip.mpf": "clip.mpf: no such file; check the name",
     "clip.mp4 style.jpg -o style.jpg": "style.jpg: is also an input of this job",
     "clip.mp4 style.jpg -o a.png": "a.png: this format holds only one frame",

@@ -119,6 +119,16 @@ def test_colours_change_without_painting_again(opened):
     np.testing.assert_array_equal(*frame_and_painting(opened))
 
 
+def test_an_unfinished_try_keeps_its_progress_while_it_is_painted_again(opened):
+    """Else it would leave the list of tries."""
+    wait_for_frame(opened)
+    one = opened.shown
+    one.done = 0.9
+    done = []
+    one.run(lambda: done.append(one.done))
+    assert min(done) == 0.9
+
+
 def test_one_can_go_back_to_an_earlier_try(opened):
     wait_for_frame(opened)
     first = opened.shown

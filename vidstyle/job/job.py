@@ -124,7 +124,7 @@ class Job:
             if (shown != unpainted).any():
                 return
         color = "white" if self.settings.mask.invert else "black or transparent"
-        raise UsageError(f"mask.paths {path}: is {color} all over, so its style would be nowhere")
+        raise UsageError(f"mask.paths {path}: is {color} all over; mark in it what to paint")
 
     @cached_property
     def made_from(self) -> dict[str, str]:

@@ -103,9 +103,15 @@ def parse(words: Sequence[str]) -> argparse.Namespace:
     parser = build_parser()
     arguments, unknown = parser.parse_known_intermixed_args(words)
     if unknown:
-        near = difflib.get_close_matches(unknown[0], parser._option_string_actions, cutoff=0)
-        raise UsageError(f"there is no {unknown[0]}; did you mean {near[0]}? See --help-all")
+        flags = {_in_order(flag): flag for flag in parser._option_string_actions}
+        near = difflib.get_close_matches(_in_order(unknown[0]), flags, cutoff=0)[0]
+        raise UsageError(f"there is no {unknown[0]}; did you mean {flags[near]}? See --help-all")
     return arguments
+
+
+def _in_order(flag: str) -> str:
+    """Sorts the words of a flag, so that `--invert-mask` is like `--mask-invert`."""
+    return "-".join(sorted(flag.split("-")))
 
 
 def settings_of(arguments: argparse.Namespace, preset: str | None = None) -> Settings:

@@ -61,7 +61,7 @@ class Try:
             check()
             if step.image:
                 self._painting = step.image()
-                self.done = 0.99 * step.fraction
+                self.done = max(self.done, 0.99 * step.fraction)  # it may be painted again
                 self.show(self.look)
 
         thing = self.look.thing
