@@ -139,7 +139,7 @@ def farneback(current: Rgb, reference: Rgb) -> Flow:
     search = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
     search.setFinestScale(0)
     search.setVariationalRefinementIterations(10)
-    search.setVariationalRefinementAlpha(60.0)
+    search.setVariationalRefinementAlpha(40.0)
     search.setPatchSize(12)
     search.setPatchStride(4)
     height, width = current.shape[:2]

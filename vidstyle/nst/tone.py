@@ -1,6 +1,6 @@
 """Gives frames the colours and the contrast of a style before they are painted.
 
-Nothing else sees the colours of a film. So a film in fog is painted like the same film in sun.
+The painter never sees the colours of a film. So a film in fog is painted like the same film in sun.
 """
 
 from __future__ import annotations

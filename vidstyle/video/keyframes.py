@@ -98,18 +98,18 @@ class ShotPainter:
             if not ahead:
                 return
             key = None
-            look = None
+            previous_view = None
             tone_frame = self._viewer.tone_frame(ahead, frames)
         else:
             key = Key(
                 Painted(state["picture"], state["painted_from"]),
                 Painted(state["behind"], state["behind_from"]),
             )
-            look = state["look"]
+            previous_view = state["small"], state["look"]
             tone_frame = state["tone_frame"]
         self._painter.start_shot(as_tensor(tone_frame, self._painter.device))
 
-        views = self._viewer.views(chain(ahead, frames), by_hand, tone_frame, look)
+        views = self._viewer.views(chain(ahead, frames), by_hand, tone_frame, previous_view)
         waiting = [*islice(views, reach)]
         while waiting:
             count = self._frames_to_key(waiting, key)
@@ -119,7 +119,7 @@ class ShotPainter:
             for view, painted in zip(stretch, self._paintings(stretch, previous, key), strict=True):
                 state = None
                 if view is stretch[-1]:
-                    state = _state_of(key, view.look, tone_frame)
+                    state = _state_of(key, view, tone_frame)
                 yield Stylized(view.frame, _shown(view, painted), state)
             waiting = [*waiting[count:], *islice(views, count)]
 
@@ -243,14 +243,15 @@ class ShotPainter:
         return (image / view.brightness).clamp(0, 1)
 
 
-def _state_of(key: Key, look: Map, tone_frame: Map) -> State:
-    """Returns all that the frames after a key, with this look, need."""
+def _state_of(key: Key, view: View, tone_frame: Map) -> State:
+    """Returns all that the frames after a key need. `view` is that of the key."""
     return {
         "picture": key.painted.picture,
         "painted_from": key.painted.painted_from,
         "behind": key.behind.picture,
         "behind_from": key.behind.painted_from,
-        "look": look,
+        "small": view.small,
+        "look": view.look,
         "tone_frame": tone_frame,
     }
 

@@ -97,25 +97,23 @@ def changed(look: Map, before: Map) -> Mask:
     return np.asarray(difference.max(axis=2) > _STILL)
 
 
-def motion(flows: Flows, index: int, look: Map, before: Map, moves: Mask) -> tuple[Flow, Flow]:
+def motion(flows: Flows, index: int, frame: Map, before: Map, moves: Mask) -> tuple[Flow, Flow]:
     """Returns the flow from the frame with this index into the one before, and back.
 
-    `moves` is what `changed`. Elsewhere the flow is exactly 0, so that a background at rest stays
-    as it is.
+    Both frames are (h, w, 3) in [0, 1], in their own colours: those of a style can hide edges and
+    amplify noise. `moves` is what `changed`. Elsewhere the flow is exactly 0, so that a background
+    at rest stays as it is.
     """
     if not moves.any():
-        still = np.zeros((*look.shape[:2], 2), np.float32)
+        still = np.zeros((*moves.shape, 2), np.float32)
         return still, still
-    now = _frame(index, look)
-    then = _frame(index - 1, before)
+    now = _as_frame(index, frame)
+    then = _as_frame(index - 1, before)
     return _steady(flows(now, then), moves), _steady(flows(then, now), moves)
 
 
-def _frame(index: int, look: Map) -> Frame:
-    """Returns the details of a look as a frame: light and flat parts would mislead the flow."""
-    colors = look[..., COLORS]
-    details = 0.5 + colors - _blur(colors, 4)
-    return Frame(index, Fraction(0), (255 * details).clip(0, 255).round().astype(np.uint8))
+def _as_frame(index: int, picture: Map) -> Frame:
+    return Frame(index, Fraction(0), (255 * picture).round().astype(np.uint8))
 
 
 def _steady(flow: Flow, moves: Mask) -> Flow:

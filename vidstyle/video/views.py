@@ -33,8 +33,10 @@ class View(NamedTuple):
     blend: Blend
     given: Picture | None
     """Its painting, if there already is one."""
+    small: Map
+    """Its small copy without its fade, (h, w, 3). The flow is estimated on it."""
     look: Map
-    """The small copy by which it is compared; see `temporal`."""
+    """That copy in the colours of the styles, by which it is compared; see `temporal`."""
     brightness: float
     """Share of its light that a frame has in a fade: 1 outside of fades, 0 if it is black."""
     has_changed: bool
@@ -96,27 +98,31 @@ class Viewer:
         frames: Iterable[Frame],
         by_hand: Mapping[int, Picture],
         tone_frame: Map,
-        previous: Map | None,
+        previous: tuple[Map, Map] | None,
     ) -> Iterator[View]:
-        """Compares every frame with the one before. `previous` is the look before the first one."""
+        """Compares every frame with the one before.
+
+        `previous` is `small` and `look` of the view before the first frame, if there is one.
+        """
         for frame in frames:
             given = by_hand.get(frame.index)
             small = self.small(frame)
             brightness = 1.0
             if given is None:
                 brightness = brightness_of(small, tone_frame)
+            small = (small / (brightness or 1)).clip(0, 1)
             blend = self._blend(frame, small.shape[:2])
-            look = self._look(small / (brightness or 1), blend)
+            look = self._look(small, blend)
             is_first = previous is None
-            if previous is None:
-                previous = look
-            moves = changed(look, previous) & (brightness > 0)  # a black frame shows nothing new
+            small_before, look_before = previous or (small, look)
+            moves = changed(look, look_before) & (brightness > 0)  # a black frame shows nothing new
             has_changed = is_first or given is not None or bool(moves.any())
-            if not has_changed:
-                look = previous  # so that slow motion adds up
-            back, forth = motion(self._flows, frame.index, look, previous, moves)
-            yield View(frame, blend, given, look, brightness, has_changed, back, forth)
-            previous = look
+            if not has_changed:  # so that slow motion adds up
+                small = small_before
+                look = look_before
+            back, forth = motion(self._flows, frame.index, small, small_before, moves)
+            yield View(frame, blend, given, small, look, brightness, has_changed, back, forth)
+            previous = small, look
 
     def _contrast(self, frame: Frame) -> float:
         """Returns how much the places of a frame differ. It is 0 for a card of one colour."""
@@ -129,7 +135,7 @@ class Viewer:
 
     def _look(self, picture: Map, blend: Blend) -> Map:
         """Returns the look of a small frame, (h, w, 3); see `temporal`."""
-        image = as_tensor(picture, self._painter.device).clamp(0, 1)
+        image = as_tensor(picture, self._painter.device)
         colored = self._painter.for_comparing(image, blend)
         shares = blend.shares(image).transpose(0, 1)
         return np.dstack([as_array(colored), as_array(shares)])
