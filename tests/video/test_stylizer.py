@@ -109,6 +109,18 @@ def test_the_painting_moves_with_a_very_slow_camera() -> None:
     assert moved == pytest.approx(-0.08 * 31, abs=0.9)
 
 
+def test_a_slow_zoom_does_not_stretch_the_strokes() -> None:
+    """From one key frame to the next, it zooms by only 4 %."""
+    scene = cv2.GaussianBlur(clouds(3), (0, 0), 2)
+    pictures = []
+    for index in range(33):
+        zoom = cv2.getRotationMatrix2D((48, 32), 0, 1.02**index)
+        pictures.append(cv2.warpAffine(scene, zoom, (96, 64), flags=cv2.INTER_CUBIC))
+    painter = stylizer(temporal={"key_interval": 2})
+    first, *_, last = images(list(painter.film(film(pictures))))
+    assert np.abs(np.diff(last, axis=1)).mean() > np.abs(np.diff(first, axis=1)).mean()
+
+
 def test_new_sky_does_not_repeat_the_strokes_beside_it() -> None:
     sky = cv2.GaussianBlur(clouds(3, (40, 128), 16), (0, 0), 10) // 8 + 170
     ground = clouds(4, (56, 96), 4)

@@ -26,7 +26,7 @@ from vidstyle.nst.target import Effort
 from vidstyle.types import Flow, Frame, Picture
 from vidstyle.video.black import inside_bars, is_black
 from vidstyle.video.reuse import Painted, Side, mixed, remembered, with_paint_at_rest
-from vidstyle.video.temporal import Map, bends, camera_rests, holes
+from vidstyle.video.temporal import Map, camera_rests, holes, strain_of
 from vidstyle.video.views import REACH, View, Viewer, as_array, as_tensor
 
 State = Mapping[str, Any]
@@ -37,8 +37,10 @@ Tell = Callable[[int, float, torch.Tensor | None], None]
 _MUCH = 0.1
 """Share of new paint above which the whole network paints it in any frame. Else large parts would
 look flat."""
-_BENT = 0.5
-"""Share of bent paint that is given up. The rest keeps new strokes near the places of old ones."""
+_WORN = 0.15
+"""Strain from which all strokes are painted again; see `strain_of`."""
+_DROPPED = 0.5
+"""Share of worn paint that is given up. The rest keeps new strokes near the old ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +63,8 @@ class Key(NamedTuple):
     painted: Painted
     behind: Painted
     """What each place showed before it last changed: the road under a parked car."""
+    strain: float = 0.0
+    """Sum since all strokes were last painted. In a slow zoom, it takes many keys to wear them."""
 
 
 class ShotPainter:
@@ -104,6 +108,7 @@ class ShotPainter:
             key = Key(
                 Painted(state["picture"], state["painted_from"]),
                 Painted(state["behind"], state["behind_from"]),
+                float(state["strain"]),
             )
             previous_view = state["small"], state["look"]
             tone_frame = state["tone_frame"]
@@ -146,6 +151,7 @@ class ShotPainter:
         if previous is not None and not changed_views:
             return previous
         view = changed_views[-1]  # those after it show the same
+        strain = 0.0
         if view.given is not None:
             painted = Painted(as_array(to_tensor(view.given)), view.look)
         elif previous is None:
@@ -155,10 +161,14 @@ class ShotPainter:
             painted = Painted(as_array(painting), view.look)
         else:
             side = Side(previous.painted, _flow_to_earlier(changed_views), 1)
-            painted = self._filled(view, [side], previous.behind, is_key=True)
+            strain = previous.strain + strain_of(side.flow)
+            is_worn = strain > _WORN
+            painted = self._filled(view, [side], previous.behind, is_key=True, is_worn=is_worn)
+            if is_worn:
+                strain = 0.0
         if previous is None:
             return Key(painted, painted)
-        return Key(painted, remembered(previous.behind, previous.painted, view.look))
+        return Key(painted, remembered(previous.behind, previous.painted, view.look), strain)
 
     def _paintings(
         self, stretch: Sequence[View], previous: Key | None, key: Key
@@ -195,21 +205,27 @@ class ShotPainter:
             sides.append(Side(left, _flow_to_earlier(before), len(after)))
         # With one side, or two far apart, as much is missing as in a key.
         is_key = left is None or len(views) > self._key_interval
-        painted = self._filled(before[-1], sides, behind, is_key)
+        is_worn = is_key and strain_of(sides[0].flow) > _WORN
+        painted = self._filled(before[-1], sides, behind, is_key, is_worn)
         yield from self._between(before, left, painted, behind)
         yield from self._between(after, painted, right, behind)
 
-    def _filled(self, view: View, sides: Sequence[Side], behind: Painted, is_key: bool) -> Painted:
-        """Mixes the paint of other frames, and paints what none of them shows."""
+    def _filled(
+        self, view: View, sides: Sequence[Side], behind: Painted, is_key: bool, is_worn: bool
+    ) -> Painted:
+        """Mixes the paint of other frames, and paints what none of them shows.
+
+        If that paint `is_worn`, all strokes are painted again.
+        """
         paint, fit = mixed(view.look, sides)
         is_at_rest = camera_rests(view.back)
         if is_at_rest:
             resting = [*(side.painted for side in sides), behind]
             paint, fit = with_paint_at_rest(view.look, paint, fit, resting)
         new = holes(fit)
-        if is_key and bends(sides[0].flow):  # a flight or a zoom: all strokes have to be renewed
+        if is_worn:
             everywhere = np.ones_like(new)
-            return self._repainted(view, paint, everywhere, new.clip(_BENT), self._painter.bold)
+            return self._repainted(view, paint, everywhere, new.clip(_DROPPED), self._painter.bold)
         if not new.any():
             return paint
         if is_key and not is_at_rest:  # what the camera has turned to stays for long
@@ -250,6 +266,7 @@ def _state_of(key: Key, view: View, tone_frame: Map) -> State:
         "painted_from": key.painted.painted_from,
         "behind": key.behind.picture,
         "behind_from": key.behind.painted_from,
+        "strain": np.array(key.strain),
         "small": view.small,
         "look": view.look,
         "tone_frame": tone_frame,

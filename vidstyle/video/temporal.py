@@ -32,8 +32,6 @@ AROUND = 15
 """Side in pixels of the neighbourhood that decides whether paint is taken over."""
 _SPECKS = 0.15
 """Share of it that may be wrong. Small specks would be painted as spots, while text is dense."""
-_BENT = 0.1
-"""Change of a flow from pixel to pixel above which it bends strokes visibly."""
 _STILL = 2.5 / 255
 """Difference of colours up to which nothing has moved since the frame before."""
 _RESTING = 0.1
@@ -128,13 +126,16 @@ def camera_rests(flow: Flow) -> bool:
     return bool(np.median(np.linalg.norm(flow, axis=2)) <= _RESTING)
 
 
-def bends(flow: Flow) -> bool:
-    """Returns whether a flow bends or stretches most of what it moves, as in a flight or a zoom."""
+def strain_of(flow: Flow) -> float:
+    """Returns how much a flow bends or stretches what it moves, as in a flight or a zoom.
+
+    It is the median change of the flow from pixel to pixel. A zoom by 10 % has about 0.13.
+    """
     smooth = _blur(flow, 8)  # on a plain wall, its fine changes are noise
     down, across = np.gradient(smooth, axis=(0, 1))
     slopes = np.linalg.norm(np.dstack([down, across]), axis=2)
     moved = slopes[~ends_outside(flow, _RESTING)]
-    return bool(moved.size and np.median(moved) > _BENT)
+    return float(np.median(moved)) if moved.size else 0.0
 
 
 def _blur(values: npt.NDArray[Any], sigma: float) -> Map:
