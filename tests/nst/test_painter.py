@@ -1,7 +1,9 @@
 """What can be relied on when a picture is painted."""
 
+import numpy as np
 import pytest
 import torch
+from PIL import Image, ImageDraw, ImageFont
 
 from benchmarks.looks import SAMPLES, contrast_over_style
 from vidstyle import Stylizer
@@ -220,3 +222,17 @@ def test_an_unknown_device_is_explained():
     there = r"this machine has (cuda and |mps and )?cpu$"
     with pytest.raises(UsageError, match=rf"^run.device cud: cannot be used; {there}"):
         resolve_device("cud")
+
+
+def test_a_subtitle_keeps_its_letters():
+    photo = Image.open(SAMPLES / "photo.jpg").resize((160, 106))
+    font = ImageFont.load_default(16)
+    ImageDraw.Draw(photo).text(
+        (20, 80), "Where are you?", "white", font, stroke_width=1, stroke_fill="black"
+    )
+    titled = np.array(photo)
+    linocut = read_style(SAMPLES / "styles" / "linocut.jpg")
+    painted = Stylizer([linocut], Settings()).image(titled)
+    line = np.s_[82:98, 20:130]
+    edges = [np.diff(one[line].mean(axis=2)).ravel() for one in (painted, titled)]
+    assert np.corrcoef(edges)[0, 1] > 0.8

@@ -137,6 +137,15 @@ def laplacian_error(
     return error.mean() / energy.clamp_min(1e-8)  # in a flat picture, it is only rounding errors
 
 
+def edge_error(image: torch.Tensor, source: torch.Tensor) -> torch.Tensor:
+    """Square error of the fine details of two pictures, (1, 3, H, W), weighted by the source's.
+
+    It keeps letters readable. Weak details hardly count, so that they give way to strokes.
+    """
+    wanted = _fine_details(source)
+    return (wanted * (_fine_details(image) - wanted)).square().mean()
+
+
 def temporal_error(
     image: torch.Tensor, warped: torch.Tensor, confidence: torch.Tensor
 ) -> torch.Tensor:
@@ -190,6 +199,13 @@ def laplacian(image: torch.Tensor) -> torch.Tensor:
     """
     small = functional.avg_pool2d(image.mean(dim=1, keepdim=True), 2)
     return small[..., 1:-1, 1:-1] - functional.avg_pool2d(small, 3, stride=1)
+
+
+def _fine_details(image: torch.Tensor) -> torch.Tensor:
+    """Returns the lightness of each pixel minus the mean of its 5×5 neighbourhood."""
+    lightness = image.mean(dim=1, keepdim=True)
+    around = functional.avg_pool2d(lightness, 5, stride=1, padding=2, count_include_pad=False)
+    return lightness - around
 
 
 def _position_weights(activations: torch.Tensor, mask: torch.Tensor | None) -> torch.Tensor:

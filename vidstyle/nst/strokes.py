@@ -8,7 +8,7 @@ import torch
 from torch.nn import functional
 
 from vidstyle.imaging import resize, size_of
-from vidstyle.nst.losses import total_variation
+from vidstyle.nst.losses import edge_error, total_variation
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.progress import Tell, by_pixels, part_of
@@ -52,6 +52,7 @@ class Strokes:
             "style": 5.0 * settings.style.weight,
             "nearest": 2.0 * settings.style.weight,
             "keep_forms": 400.0,
+            "keep_edges": 10000.0 * settings.content.weight,
             "smoothness": 2.5 * settings.optimize.tv_weight,
         }
 
@@ -107,6 +108,7 @@ class Strokes:
             "style": style,
             "nearest": self._styles.nearest_loss(whole, layers, part.blend),
             "keep_forms": lambda found: (_forms_of(found["input"]) - wanted).square().mean(),
+            "keep_edges": lambda found: edge_error(found["input"], part.source),
             "smoothness": lambda found: total_variation(found["input"]),
         }
 
