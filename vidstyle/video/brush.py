@@ -1,7 +1,8 @@
 """Finds the thing under a stroke of a brush.
 
-The stroke is warm, and its warmth spreads through the picture: best between places that are near
-each other, and look alike to the network that paints. What gets warm belongs to the thing.
+The picture is divided into cells of 8 × 8 pixels. First, each cell is judged alone: does it look
+like the stroke to the network that paints, and is it near the stroke? Then neighbours that look
+alike are made to agree, by a random walker with priors (Grady 2005).
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import numpy as np
 import torch
 from torch.nn import functional
 
-from vidstyle.imaging import size_of, to_tensor
+from vidstyle.imaging import to_tensor
 from vidstyle.nst.painter import resolve_device
 from vidstyle.nst.vgg import load_vgg19
 from vidstyle.types import Rgb
@@ -20,14 +21,22 @@ from vidstyle.video.segment import segmented
 
 _LAYER = "relu4_1"
 """It tells a cat from a sofa of the same colour."""
-_ALIKE = 0.25
-"""Difference in look, relative to that of most places, over which warmth spreads."""
+_CELL = 8
+"""Side of a cell in pixels: the stride of that layer."""
 _NEAR = 0.1
-"""Distance over which it spreads, relative to the longer side of the picture."""
-_LOSS = 0.04
-"""Share of its warmth that a place loses, if it is a whole picture away from the stroke."""
-_WARM = 0.5
-"""Warmth at the edge of the thing. The stroke has 1."""
+"""Distance over which cells agree, as a share of the picture's longer side."""
+_CONTRAST = 4.5
+"""How fast the bond between two cells weakens when they look different."""
+_RIDGE = 0.1
+"""Regularisation of the classifier. With less, it accepts only what is under the stroke."""
+_TRUST = 6.0
+"""Log odds of a cell that looks just like the stroke."""
+_REACH = 0.37
+"""Distance from the first stroke at which the odds are even, as a share of its length."""
+_CORRECTION = 0.1
+"""The same for later strokes: a correction is smaller than a thing."""
+_PRIOR = 3e-4
+"""Weight of a cell's own judgement at even odds. Its neighbours have 1."""
 
 
 def brush(picture: Rgb, mask: Mask, stroke: Region) -> Mask:
@@ -42,58 +51,114 @@ def brush(picture: Rgb, mask: Mask, stroke: Region) -> Mask:
     small = shrunk(picture)
     before = fitted(mask > 0.5, small)
     brushed = fitted(stroke, small)
-    loss = _LOSS
-    if before.any():
-        loss = 20 * _LOSS  # a correction is smaller than a thing
-    part = _part(small, brushed, loss)
     if mask[stroke].mean() > 0.5:
-        return matte(picture, before & ~part)
-    return matte(picture, before | part)
+        return matte(picture, before & ~_part(small, brushed, before))
+    after = before | _part(small, brushed, ~before)
+    return matte(picture, after | (_holes(after) & ~_holes(before)))
 
 
-def _part(small: Rgb, stroke: Region, loss: float) -> Region:
-    """Returns what belongs to a stroke, with a clean edge."""
+def _part(small: Rgb, stroke: Region, undecided: Region) -> Region:
+    """Returns what belongs to a stroke, with a clean edge. It is looked for in `undecided`."""
     height, width = stroke.shape
-    warmth = cv2.resize(
-        _warmth(small, stroke, loss), (width, height), interpolation=cv2.INTER_CUBIC
-    )
-    likely = (0.5 + 2 * (warmth - _WARM)).clip(0, 1)
-    likely[stroke] = 1
-    region = outlined(small, likely, stroke | (warmth < 0.1))
+    coarse = _membership(small, stroke, undecided)
+    membership = cv2.resize(coarse, (width, height), interpolation=cv2.INTER_CUBIC)
+    likely = np.maximum(membership, stroke).clip(0, 1)
+    region = outlined(small, likely, stroke | (membership < 0.1))
     parts = cv2.connectedComponents(region.astype(np.uint8))[1]
     return np.asarray(np.isin(parts, parts[stroke]))
 
 
-def _warmth(small: Rgb, stroke: Region, loss: float) -> Mask:
-    """Returns how warm each place of a picture gets, (h, w). A place has 8 × 8 pixels."""
-    image = to_tensor(small)
+def _membership(small: Rgb, stroke: Region, undecided: Region) -> Mask:
+    """Returns how likely each cell belongs to a stroke, (h, w) in [0, 1]."""
+    size = small.shape[0] // _CELL, small.shape[1] // _CELL
+    looks = _looks(small)
+    places = torch.cartesian_prod(torch.arange(size[0]), torch.arange(size[1])) / max(size)
+    distances = torch.cdist(places, places)
+    covered = _by_cell(stroke, size)[:, 0]
+    is_brushed = covered >= min(0.25, covered.max())
+
+    reach = _REACH if undecided.all() else _CORRECTION
+    counts = _by_cell(undecided, size)[:, 0]
+    odds = _odds(looks, distances, is_brushed, counts, reach)
+    pull_in = _PRIOR * counts * odds + 10 * is_brushed
+    pull_out = _PRIOR * counts / odds + 1e-5
+
+    colors = _by_cell(small, size)
+    lightness = colors.mean(dim=1, keepdim=True)
+    contrasts = _differences(looks) + _differences(lightness) + _differences(colors - lightness)
+    exponents = _CONTRAST * contrasts + (distances / _NEAR) ** 2
+    bonds = torch.exp(-exponents.clamp_max(25)).fill_diagonal_(0)
+    neighbours = bonds / bonds.sum(dim=1, keepdim=True)
+
+    # Each cell is a weighted mean of its neighbours, of 1 and of 0.
+    balance = torch.diag(1 + pull_in + pull_out) - neighbours
+    return np.asarray(torch.linalg.solve(balance, pull_in).view(size))
+
+
+def _odds(
+    looks: torch.Tensor,
+    distances: torch.Tensor,
+    is_brushed: torch.Tensor,
+    counts: torch.Tensor,
+    reach: float,
+) -> torch.Tensor:
+    """Returns the odds that each cell belongs to the stroke, (n,), without asking its neighbours.
+
+    `distances` is (n, n). `counts`, (n,), is 1 for undecided cells and 0 for others.
+    """
+    from_stroke = distances[is_brushed].amin(dim=0)
+    length = distances[is_brushed][:, is_brushed].max() + 0.03  # a dab has a length, too
+    nearness = reach * length / (from_stroke + 0.01)
+    background = counts * from_stroke**2 + 1e-6  # the farther away, the surer
+    likeness = _classified(looks, is_brushed.float(), background)
+    return nearness**1.5 * torch.exp(_TRUST * likeness)
+
+
+def _classified(looks: torch.Tensor, inside: torch.Tensor, outside: torch.Tensor) -> torch.Tensor:
+    """Returns about 1 for cells that look like those `inside`, and -1 like those `outside`: (n,).
+
+    Both are weights, (n,), of the examples for a ridge regression.
+    """
+    inputs = functional.pad(_standardized(looks), (0, 1), value=1.0)  # for the offset
+    inside = inside / inside.sum()
+    outside = outside / outside.sum()
+    moments = (inputs.T * (inside + outside)) @ inputs
+    ridge = _RIDGE * torch.eye(len(moments))
+    weights: torch.Tensor = torch.linalg.solve(moments + ridge, inputs.T @ (inside - outside))
+    return inputs @ weights
+
+
+def _looks(small: Rgb) -> torch.Tensor:
+    """Returns what the network sees in each cell, (n, C), at length 1."""
     device = resolve_device("auto")
     network = load_vgg19(None, device)  # the painter's own, which needs gradients
     with torch.no_grad():
-        features = network(image.to(device), [_LAYER])[_LAYER].cpu()
-    size = size_of(features)
-    colors = functional.adaptive_avg_pool2d(image, size)
-    looks = _differences(functional.normalize(features)) + _differences(colors)
-    places = torch.cartesian_prod(torch.arange(size[0]), torch.arange(size[1])) / max(size)
-    distances = torch.cdist(places, places)
-    spread = torch.exp(-looks / (_ALIKE**2 * looks.median()) - (distances / _NEAR) ** 2)
-    spread.fill_diagonal_(0)
+        features = network(to_tensor(small, device), [_LAYER])[_LAYER].cpu()
+    return functional.normalize(features)[0].flatten(1).T
 
-    shares = cv2.resize(stroke.astype(np.float32), size[::-1], interpolation=cv2.INTER_AREA)
-    source = torch.from_numpy(shares >= min(0.25, shares.max())).flatten()
-    rest = ~source
-    away = distances[source].amin(dim=0)
 
-    # Every other place gets as much warmth from all places as it gives to them, and loses.
-    given = spread.sum(dim=1) * (1 + loss * away**2) + 1e-20  # a place like no other stays cold
-    balance = torch.diag(given) - spread
-    from_source = spread[rest][:, source].sum(dim=1)
-    warmth = source.float()
-    warmth[rest] = torch.linalg.solve(balance[rest][:, rest], from_source)
-    return np.asarray(warmth.view(size))
+def _by_cell(values: Rgb | Region, size: tuple[int, int]) -> torch.Tensor:
+    """Returns the mean of (H, W) or (H, W, C) in each cell, (n, C)."""
+    means = cv2.resize(values.astype(np.float32), size[::-1], interpolation=cv2.INTER_AREA)
+    return torch.from_numpy(means).view(size[0] * size[1], -1)
+
+
+def _standardized(values: torch.Tensor) -> torch.Tensor:
+    """Shifts and scales (n, C) to a mean of 0 and a total variance of 1."""
+    variance = values.var(dim=0).sum() + 1e-6  # a grey picture has no colours
+    return (values - values.mean(dim=0)) / variance.sqrt()
 
 
 def _differences(values: torch.Tensor) -> torch.Tensor:
-    """Returns how much each pair of places of (1, C, h, w) differs, (n, n). Their mean is 2."""
-    places = values[0].flatten(1).T
-    return torch.cdist(places, places).square() / places.var(dim=0).sum()
+    """Returns how much each pair of cells of (n, C) differs, (n, n). Their mean is 2."""
+    standard = _standardized(values)
+    return torch.cdist(standard, standard).square()
+
+
+def _holes(region: Region) -> Region:
+    """Returns what a region encloses: eyes and a nose look unlike the fur around them."""
+    outlines = cv2.findContours(region.astype(np.uint8), cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_NONE)[
+        0
+    ]
+    filled = cv2.drawContours(np.zeros(region.shape, np.uint8), outlines, -1, 1, cv2.FILLED)
+    return np.asarray((filled > 0) & ~region)
