@@ -307,7 +307,9 @@ def test_the_command_it_shows_does_the_same(opened, fields):
 def test_a_stopped_film_goes_on_where_it_was(opened):
     opened.paint()
     wait(lambda: finished_frames(opened))
-    assert "<progress" in shown(opened, "status")["value"]
+    status = shown(opened, "status")["value"]
+    assert "<progress" in status
+    assert "preview" not in status
     opened.stop()
     assert shown(opened, "paint")["value"] == "Go on"
     first = finished_frames(opened)[0]

@@ -237,7 +237,7 @@ def _arrange_side(studio: Studio, put: Put) -> None:
             minimum=0,
             maximum=1,
             step=0.05,
-            label="Strength",
+            label="Mix with the film",
         )
         put(
             gr.Checkbox,
@@ -304,7 +304,7 @@ def _to_forget(look: Look) -> str:
 
 def _to_brush(thing: Thing, frame: Frame) -> str:
     """Returns the frame in which one points at things, with a place for strokes and a hint."""
-    hint = "Brush over it, from end to end"
+    hint = "Scribble over all its parts in one stroke, and stay inside"
     if thing.pointed:
         hint = "Brush over what is missing, or over what does not belong to it"
     picture = _as_url(lit(thing, frame))
@@ -330,13 +330,20 @@ def _status(studio: Studio, kind: str) -> str:
     """Returns how the painting goes, what went wrong, or how long it would take."""
     whole = studio.whole
     if studio.is_painting:
-        what, part = whole.now
-        return f'<progress value="{part:.3f}"></progress>{html.escape(what)}'
-    one = studio.shown.last
-    if whole.trouble or whole.output or one is None:
+        return _progress(*whole.now)
+    if whole.trouble or whole.output:
         return html.escape(whole.trouble)
+    if studio.shown.done < 1:
+        return _progress("painting a preview", studio.shown.done)
+    one = studio.shown.last
+    if one is None:
+        return ""
     seconds = one.seconds * relative_cost(one, studio.look.film.info, whole.job.settings)
     return f"Painting the {kind} takes about {duration(seconds)}."
+
+
+def _progress(what: str, fraction: float) -> str:
+    return f'<progress value="{fraction:.3f}"></progress>{html.escape(what)}'
 
 
 @cache
