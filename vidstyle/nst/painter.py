@@ -128,7 +128,7 @@ class Painter:
         small = small._replace(saliency=saliency)
         target = target._replace(saliency=saliency)
         forms = self._forms.paint(start, small, effort, part_of(tell, 0, _FORMS_SHARE))
-        kept = small.new * (1 - small.freedom)  # bold forms would make a face hard
+        kept = small.new * (1 - small.freedom)  # large strokes would distort eyes and mouths
         forms = torch.lerp(forms, small.source, kept)
         tell_part = part_of(tell, _FORMS_SHARE, 1 - _FORMS_SHARE)
         painting = self._strokes.add(forms, target, effort.stroke_steps, tell_part)

@@ -3,6 +3,8 @@
 The picture is divided into cells of 8 × 8 pixels. First, each cell is judged alone: does it look
 like the stroke to the network that paints, and is it near the stroke? Then neighbours that look
 alike are made to agree, by a random walker with priors (Grady 2005).
+
+If Segment Anything was downloaded, `segment` does the work instead.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ _CELL = 8
 _NEAR = 0.1
 """Distance over which cells agree, as a share of the picture's longer side."""
 _CONTRAST = 4.5
-"""How fast the bond between two cells weakens when they look different."""
+"""How fast the affinity between two cells weakens when they look different."""
 _RIDGE = 0.1
 """Regularisation of the classifier. With less, it accepts only what is under the stroke."""
 _TRUST = 6.0
@@ -37,6 +39,8 @@ _CORRECTION = 0.1
 """The same for later strokes: a correction is smaller than a thing."""
 _PRIOR = 3e-4
 """Weight of a cell's own judgement at even odds. Its neighbours have 1."""
+_BRUSHED = 10.0
+"""Weight of the stroke in a cell that it covers."""
 
 
 def brush(picture: Rgb, mask: Mask, stroke: Region) -> Mask:
@@ -71,55 +75,64 @@ def _part(small: Rgb, stroke: Region, undecided: Region) -> Region:
 def _membership(small: Rgb, stroke: Region, undecided: Region) -> Mask:
     """Returns how likely each cell belongs to a stroke, (h, w) in [0, 1]."""
     size = small.shape[0] // _CELL, small.shape[1] // _CELL
-    looks = _looks(small)
+    features = _features(small)
     places = torch.cartesian_prod(torch.arange(size[0]), torch.arange(size[1])) / max(size)
     distances = torch.cdist(places, places)
     covered = _by_cell(stroke, size)[:, 0]
-    is_brushed = covered >= min(0.25, covered.max())
+    is_brushed = covered >= covered.max().clamp_max(0.25)  # one cell at least
 
-    reach = _REACH if undecided.all() else _CORRECTION
-    counts = _by_cell(undecided, size)[:, 0]
-    odds = _odds(looks, distances, is_brushed, counts, reach)
-    pull_in = _PRIOR * counts * odds + 10 * is_brushed
-    pull_out = _PRIOR * counts / odds + 1e-5
+    open_share = _by_cell(undecided, size)[:, 0]
+    odds = _odds(features, distances, is_brushed, open_share)
+    prior_inside = _PRIOR * open_share * odds + _BRUSHED * is_brushed
+    prior_outside = _PRIOR * open_share / odds + 1e-5  # so that there is always one solution
+    transitions = _transitions(features, _by_cell(small, size), distances)
 
-    colors = _by_cell(small, size)
+    # Each cell is a weighted mean of its neighbours, of 1 for inside, and of 0 for outside.
+    system = torch.diag(1 + prior_inside + prior_outside) - transitions
+    return np.asarray(torch.linalg.solve(system, prior_inside).view(size))
+
+
+def _transitions(
+    features: torch.Tensor, colors: torch.Tensor, distances: torch.Tensor
+) -> torch.Tensor:
+    """Returns how likely the walker steps from each cell to each other one, (n, n)."""
     lightness = colors.mean(dim=1, keepdim=True)
-    contrasts = _differences(looks) + _differences(lightness) + _differences(colors - lightness)
-    exponents = _CONTRAST * contrasts + (distances / _NEAR) ** 2
-    bonds = torch.exp(-exponents.clamp_max(25)).fill_diagonal_(0)
-    neighbours = bonds / bonds.sum(dim=1, keepdim=True)
-
-    # Each cell is a weighted mean of its neighbours, of 1 and of 0.
-    balance = torch.diag(1 + pull_in + pull_out) - neighbours
-    return np.asarray(torch.linalg.solve(balance, pull_in).view(size))
+    chroma = colors - lightness
+    contrasts = _differences(features) + _differences(lightness) + _differences(chroma)
+    costs = _CONTRAST * contrasts + (distances / _NEAR) ** 2
+    affinities = torch.exp(-costs.clamp_max(25))  # even a cell like no other has neighbours
+    affinities.fill_diagonal_(0)
+    return affinities / affinities.sum(dim=1, keepdim=True)
 
 
 def _odds(
-    looks: torch.Tensor,
+    features: torch.Tensor,
     distances: torch.Tensor,
     is_brushed: torch.Tensor,
-    counts: torch.Tensor,
-    reach: float,
+    open_share: torch.Tensor,
 ) -> torch.Tensor:
     """Returns the odds that each cell belongs to the stroke, (n,), without asking its neighbours.
 
-    `distances` is (n, n). `counts`, (n,), is 1 for undecided cells and 0 for others.
+    `distances` is (n, n). `open_share`, (n,), is how much of each cell is undecided.
     """
+    is_first_stroke = open_share.min() > 0.999
+    reach = _REACH if is_first_stroke else _CORRECTION
     from_stroke = distances[is_brushed].amin(dim=0)
     length = distances[is_brushed][:, is_brushed].max() + 0.03  # a dab has a length, too
     nearness = reach * length / (from_stroke + 0.01)
-    background = counts * from_stroke**2 + 1e-6  # the farther away, the surer
-    likeness = _classified(looks, is_brushed.float(), background)
+    background = open_share * from_stroke**2 + 1e-6  # the farther away, the surer
+    likeness = _classified(features, is_brushed.float(), background)
     return nearness**1.5 * torch.exp(_TRUST * likeness)
 
 
-def _classified(looks: torch.Tensor, inside: torch.Tensor, outside: torch.Tensor) -> torch.Tensor:
+def _classified(
+    features: torch.Tensor, inside: torch.Tensor, outside: torch.Tensor
+) -> torch.Tensor:
     """Returns about 1 for cells that look like those `inside`, and -1 like those `outside`: (n,).
 
     Both are weights, (n,), of the examples for a ridge regression.
     """
-    inputs = functional.pad(_standardized(looks), (0, 1), value=1.0)  # for the offset
+    inputs = functional.pad(_standardized(features), (0, 1), value=1.0)  # for the offset
     inside = inside / inside.sum()
     outside = outside / outside.sum()
     moments = (inputs.T * (inside + outside)) @ inputs
@@ -128,10 +141,10 @@ def _classified(looks: torch.Tensor, inside: torch.Tensor, outside: torch.Tensor
     return inputs @ weights
 
 
-def _looks(small: Rgb) -> torch.Tensor:
+def _features(small: Rgb) -> torch.Tensor:
     """Returns what the network sees in each cell, (n, C), at length 1."""
     device = resolve_device("auto")
-    network = load_vgg19(None, device)  # the painter's own, which needs gradients
+    network = load_vgg19(None, device)  # shared with the painter
     with torch.no_grad():
         features = network(to_tensor(small, device), [_LAYER])[_LAYER].cpu()
     return functional.normalize(features)[0].flatten(1).T
@@ -157,8 +170,7 @@ def _differences(values: torch.Tensor) -> torch.Tensor:
 
 def _holes(region: Region) -> Region:
     """Returns what a region encloses: eyes and a nose look unlike the fur around them."""
-    outlines = cv2.findContours(region.astype(np.uint8), cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_NONE)[
-        0
-    ]
-    filled = cv2.drawContours(np.zeros(region.shape, np.uint8), outlines, -1, 1, cv2.FILLED)
+    pixels = region.astype(np.uint8)
+    contours, _ = cv2.findContours(pixels, cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_NONE)
+    filled = cv2.drawContours(pixels, contours, -1, 1, cv2.FILLED)
     return np.asarray((filled > 0) & ~region)

@@ -205,6 +205,7 @@ class ShotPainter:
             sides.append(Side(left, _flow_to_earlier(before), len(after)))
         # With one side, or two far apart, as much is missing as in a key.
         is_key = left is None or len(views) > self._key_interval
+        # Strain adds up only in keys, since nothing is built on the frames in between for long.
         is_worn = is_key and strain_of(sides[0].flow) > _WORN
         painted = self._filled(before[-1], sides, behind, is_key, is_worn)
         yield from self._between(before, left, painted, behind)

@@ -237,7 +237,7 @@ def _arrange_side(studio: Studio, put: Put) -> None:
             minimum=0,
             maximum=1,
             step=0.05,
-            label="Mix with the film",
+            label="Amount of paint",
         )
         put(
             gr.Checkbox,
