@@ -235,7 +235,7 @@ def test_what_one_brushes_over_lights_up_whole(pointing):
     frame = pointing.shown.frame
     veil_on_disc, veil = change(frame.rgb, np.asarray(lit(pointing.look.thing, frame)), 1)
     assert veil > 3 * veil_on_disc
-    assert "Brush over what is missing" in shown(pointing, "brush")["value"]
+    assert "Brush over what is missing" in shown(pointing, "hint")["value"]
 
 
 def test_strokes_are_undone_one_by_one(pointing):
@@ -289,6 +289,13 @@ def test_a_lost_thing_can_be_brushed_over_again(opened, tmp_path):
     assert shown(opened, "point")["value"].startswith(f"It is lost in frame {lost}")
     opened.point()
     assert opened.look.frame == lost
+    assert f"lost in frame {lost}" in shown(opened, "hint")["value"]
+
+
+def test_a_stroke_beside_the_picture_changes_nothing(pointing):
+    thing = pointing.look.thing
+    pointing.brush([[-0.2, 0.1], [-0.1, 0.2]])
+    assert pointing.look.thing is thing
 
 
 @pytest.mark.parametrize(

@@ -120,6 +120,8 @@ class Thing:
         line = np.asarray(np.array([*points, points[-1]]) * width, np.int32)  # a click is a dot
         drawn = cv2.polylines(np.zeros((height, width)), [line], False, 1, round(_BRUSH * width))
         stroke = drawn > 0
+        if not stroke.any():  # it went beside the picture
+            return self
         before = np.zeros((height, width), np.float32)
         if self.pointed and self.file(index).exists():
             before = self._read(index)

@@ -70,6 +70,7 @@ def _arrange_stage(studio: Studio, put: Put) -> None:
         visible=is_pointing,
         js_on_load=_STROKES,
     )
+    put(gr.HTML, "hint", value=_hint(thing), visible=is_pointing)
     put(
         gr.Video,
         "film",
@@ -303,13 +304,21 @@ def _to_forget(look: Look) -> str:
 
 
 def _to_brush(thing: Thing, frame: Frame) -> str:
-    """Returns the frame in which one points at things, with a place for strokes and a hint."""
-    hint = "Scribble over all its parts in one stroke, and stay inside"
-    if thing.pointed:
-        hint = "Brush over what is missing, or over what does not belong to it"
-    picture = _as_url(lit(thing, frame))
+    """Returns the frame in which one points at things, with a place for strokes."""
+    picture = lit(thing, frame)
+    image = f'<img src="{_as_url(picture)}" draggable="false">'
     stroke = f'<svg id="{thing.folder.name}"><polyline /></svg>'  # a new one each time
-    return f'<img src="{picture}" draggable="false">{stroke}<p>{hint}</p>'
+    shape = picture.width / picture.height
+    return f'<figure style="--shape: {shape:.3f}">{image}{stroke}</figure>'
+
+
+def _hint(thing: Thing) -> str:
+    """Returns what to do next with the brush."""
+    if not thing.pointed:
+        return "Scribble over all its parts in one stroke, and stay inside."
+    if thing.lost:
+        return f"It is lost in frame {thing.lost[0]}. If it is there, go there and brush over it."
+    return "Brush over what is missing, or over what does not belong to it. Then choose below."
 
 
 def lit(thing: Thing, frame: Frame) -> Image.Image:
