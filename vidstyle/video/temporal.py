@@ -28,6 +28,8 @@ _NOISE = 14 / 255
 """Difference of colours up to which paint fits: the fit is 0.5 then."""
 _SAME_LIGHT = 0.05
 """Change of colours by light that is ignored."""
+_FLASH = 0.02
+"""Mean change of light from which the flow takes it for motion. Ordinary film has under 0.01."""
 AROUND = 15
 """Side in pixels of the neighbourhood that decides whether paint is taken over."""
 _SPECKS = 0.15
@@ -107,7 +109,18 @@ def motion(flows: Flows, index: int, frame: Map, before: Map, moves: Mask) -> tu
         return still, still
     now = _as_frame(index, frame)
     then = _as_frame(index - 1, before)
-    return _steady(flows(now, then), moves), _steady(flows(then, now), moves)
+    back = flows(now, then)
+    light = _blur(frame - sample(before, back), 4)
+    if np.abs(light).mean() > _FLASH:
+        now = _as_frame(index, _details(frame))
+        then = _as_frame(index - 1, _details(before))
+        back = flows(now, then)
+    return _steady(back, moves), _steady(flows(then, now), moves)
+
+
+def _details(picture: Map) -> Map:
+    """Returns a picture without its light. It also lacks the plain parts of things that move."""
+    return (0.5 + picture - _blur(picture, 4)).clip(0, 1)
 
 
 def _as_frame(index: int, picture: Map) -> Frame:
