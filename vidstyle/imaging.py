@@ -91,6 +91,14 @@ def match_colors(image: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
     return map_colors(image, color_map(image, target))
 
 
+def fine_details(image: torch.Tensor, side: int) -> torch.Tensor:
+    """Returns each pixel of (N, C, H, W) minus the mean of a square around it. `side` is odd."""
+    around = functional.avg_pool2d(
+        image, side, stride=1, padding=side // 2, count_include_pad=False
+    )
+    return image - around
+
+
 def color_map(image: torch.Tensor, target: torch.Tensor) -> ColorMap:
     """Returns the map that gives `image` the colour mean and covariance of `target`.
 

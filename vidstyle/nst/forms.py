@@ -7,7 +7,7 @@ from functools import partial
 import torch
 from torch.nn import functional
 
-from vidstyle.imaging import resize, resize_softly, size_of
+from vidstyle.imaging import fine_details, resize, resize_softly, size_of
 from vidstyle.nst.losses import (
     laplacian,
     laplacian_error,
@@ -116,7 +116,8 @@ class Forms:
             target_here = padded.resized(size)
             after = self._paint_new_parts(before, target_here, steps, tell_part)
             if not is_last:
-                after = after - _RIPPLES * target_here.freedom * _ripples(after - before)
+                ripples = fine_details(after - before, 3)
+                after = after - _RIPPLES * target_here.freedom * ripples
             if effort.is_bold and not is_first:  # the largest forms stay those of the frame
                 after = self._styles.with_patches(after, target_here)
             image = image + resize(after - before, largest)  # keeps finer detail
@@ -208,11 +209,6 @@ def without_detail(picture: torch.Tensor) -> torch.Tensor:
     """Returns what is left of a picture, (1, 3, H, W), at the coarsest size."""
     size = size_of(picture)
     return resize(resize(picture, coarse_to_fine(size)[0]), size)
-
-
-def _ripples(change: torch.Tensor) -> torch.Tensor:
-    """Returns the details of (1, 3, H, W) that repeat every three pixels or less."""
-    return change - functional.avg_pool2d(change, 3, stride=1, padding=1, count_include_pad=False)
 
 
 def _padded(picture: torch.Tensor) -> torch.Tensor:

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 import torch
 from torch.nn import functional
 
-from vidstyle.imaging import resize_softly, size_of
+from vidstyle.imaging import fine_details, resize_softly, size_of
 
 _AT_ONCE = 1 << 10
 """Positions per batch of the nearest-neighbour search: its similarity matrix takes 64 MB at
@@ -142,8 +142,9 @@ def edge_error(image: torch.Tensor, source: torch.Tensor) -> torch.Tensor:
 
     It keeps letters readable. Weak details hardly count, so that they give way to strokes.
     """
-    wanted = _fine_details(source)
-    return (wanted * (_fine_details(image) - wanted)).square().mean()
+    wanted = fine_details(source.mean(dim=1, keepdim=True), 5)
+    found = fine_details(image.mean(dim=1, keepdim=True), 5)
+    return (wanted * (found - wanted)).square().mean()
 
 
 def temporal_error(
@@ -199,13 +200,6 @@ def laplacian(image: torch.Tensor) -> torch.Tensor:
     """
     small = functional.avg_pool2d(image.mean(dim=1, keepdim=True), 2)
     return small[..., 1:-1, 1:-1] - functional.avg_pool2d(small, 3, stride=1)
-
-
-def _fine_details(image: torch.Tensor) -> torch.Tensor:
-    """Returns the lightness of each pixel minus the mean of its 5×5 neighbourhood."""
-    lightness = image.mean(dim=1, keepdim=True)
-    around = functional.avg_pool2d(lightness, 5, stride=1, padding=2, count_include_pad=False)
-    return lightness - around
 
 
 def _position_weights(activations: torch.Tensor, mask: torch.Tensor | None) -> torch.Tensor:

@@ -58,7 +58,8 @@ def brush(picture: Rgb, mask: Mask, stroke: Region) -> Mask:
     if mask[stroke].mean() > 0.5:
         return matte(picture, before & ~_part(small, brushed, before))
     after = before | _part(small, brushed, ~before)
-    return matte(picture, after | (_holes(after) & ~_holes(before)))
+    new_holes = _holes(after) & ~_holes(before)  # somebody may have made the others on purpose
+    return matte(picture, after | new_holes)
 
 
 def _part(small: Rgb, stroke: Region, undecided: Region) -> Region:
@@ -82,7 +83,9 @@ def _membership(small: Rgb, stroke: Region, undecided: Region) -> Mask:
     is_brushed = covered >= covered.max().clamp_max(0.25)  # one cell at least
 
     open_share = _by_cell(undecided, size)[:, 0]
-    odds = _odds(features, distances, is_brushed, open_share)
+    is_first_stroke = undecided.all()
+    reach = _REACH if is_first_stroke else _CORRECTION
+    odds = _odds(features, distances, is_brushed, open_share, reach)
     prior_inside = _PRIOR * open_share * odds + _BRUSHED * is_brushed
     prior_outside = _PRIOR * open_share / odds + 1e-5  # so that there is always one solution
     transitions = _transitions(features, _by_cell(small, size), distances)
@@ -110,13 +113,13 @@ def _odds(
     distances: torch.Tensor,
     is_brushed: torch.Tensor,
     open_share: torch.Tensor,
+    reach: float,
 ) -> torch.Tensor:
     """Returns the odds that each cell belongs to the stroke, (n,), without asking its neighbours.
 
-    `distances` is (n, n). `open_share`, (n,), is how much of each cell is undecided.
+    `distances` is (n, n). `open_share`, (n,), is how much of each cell is undecided. For `reach`,
+    see `_REACH`.
     """
-    is_first_stroke = open_share.min() > 0.999
-    reach = _REACH if is_first_stroke else _CORRECTION
     from_stroke = distances[is_brushed].amin(dim=0)
     length = distances[is_brushed][:, is_brushed].max() + 0.03  # a dab has a length, too
     nearness = reach * length / (from_stroke + 0.01)
