@@ -7,8 +7,6 @@ import torch
 from vidstyle.nst.losses import (
     STYLE_LOSSES,
     gram,
-    laplacian,
-    laplacian_error,
     moments,
     nearest,
     relative_error,
@@ -67,16 +65,3 @@ def test_neighbours_and_errors_do_not_depend_on_the_scale():
     np.testing.assert_array_equal(nearest(3 * shuffled, style), shuffled)
     error = relative_error(style, other)
     assert float(relative_error(1000 * style, 1000 * other)) == pytest.approx(float(error))
-
-
-def test_lost_details_count_and_strokes_on_smooth_places_do_not():
-    source = torch.full((1, 3, 40, 60), 0.5)
-    source[..., 10:14, 10:14] = 0.125
-    energy = (laplacian(source).abs() ** 3).mean()
-    assert float(laplacian_error(source + 0.25, source, energy)) == pytest.approx(0, abs=1e-6)
-    assert float(laplacian_error(torch.full_like(source, 0.5), source, energy)) == pytest.approx(1)
-    strokes = source.clone()
-    strokes[..., 30:] += torch.rand(1, 3, 40, 30, generator=torch.Generator().manual_seed(0))
-    assert float(laplacian_error(strokes, source, energy)) == pytest.approx(0, abs=1e-6)
-    plain = torch.full_like(source, 219 / 255)
-    assert float(laplacian_error(strokes, plain, (laplacian(plain).abs() ** 3).mean())) < 0.1

@@ -13,7 +13,7 @@ from vidstyle.media.images import read_style, resize_picture
 from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest, relative_error, saliency
 from vidstyle.nst.optimizers import OPTIMIZERS
 from vidstyle.nst.painter import Painter, resolve_device
-from vidstyle.nst.target import Blend
+from vidstyle.nst.target import Blend, Effort
 from vidstyle.nst.tiles import boxes, soft_edge
 from vidstyle.nst.tone import Tone
 from vidstyle.settings import Settings
@@ -67,11 +67,15 @@ def test_every_style_loss_brings_a_picture_nearer_to_the_style(paintings, networ
         assert style_error(network, painted, STYLE) < 0.95 * before, loss
 
 
-def test_by_default_every_place_looks_like_a_place_of_the_style(paintings, network):
+def test_by_default_every_place_looks_like_a_place_of_the_style(network):
+    everywhere = torch.ones_like(SOURCE[:, :1])
+    without_patches = Effort(4, 2, is_bold=False)
     known = network(STYLE, ["relu3_1"])["relu3_1"]
     strange = {}
     for loss in ("nearest", "gram"):
-        found = network(paintings[loss], ["relu3_1"])["relu3_1"]
+        ready = painter(STYLE, style={"loss": loss}, content={"weight": 0.1})
+        painted = ready.repaint(SOURCE, SOURCE, everywhere, everywhere, WHOLE, without_patches)
+        found = network(painted, ["relu3_1"])["relu3_1"]
         strange[loss] = float(relative_error(found, nearest(found, known)))
     assert strange["nearest"] < 0.95 * strange["gram"]
 

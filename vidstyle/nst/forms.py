@@ -7,16 +7,17 @@ from functools import partial
 import torch
 from torch.nn import functional
 
-from vidstyle.imaging import fine_details, resize, resize_softly, size_of
+from vidstyle.imaging import resize, resize_softly, size_of
+from vidstyle.nst.faces import FACE_LAYER, find_faces
 from vidstyle.nst.losses import (
-    laplacian,
-    laplacian_error,
+    MOST_SALIENT,
     relative_error,
     saliency,
     temporal_error,
 )
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.optimizers import Minimizer
+from vidstyle.nst.patches import patch_side
 from vidstyle.nst.progress import Tell, by_pixels, part_of
 from vidstyle.nst.styles import Styles, total
 from vidstyle.nst.target import Blend, Effort, Target
@@ -24,12 +25,16 @@ from vidstyle.nst.tiles import boxes, cut, soft_edge
 from vidstyle.nst.vgg import VGG19, Features
 from vidstyle.settings import Settings
 
-_SALIENT_LAYERS = ("relu5_2", "relu5_4")
+_SALIENT_LAYERS = (FACE_LAYER, "relu5_4")
 """Layers that show where faces and things are; see `saliency`."""
+_CONTEXT = 24
+"""Pixels around what is new that are searched too: a mouth alone is not seen as a face."""
+_CHEEKS = 8
+"""Pixels by which a face reaches beyond where it is found."""
 _BLUR = 3.0
 """Standard deviation in pixels of the blur on steps."""
-_RIPPLES = 0.7
-"""Share of the network's fine ripples that is removed. Enlarged, they would be a woven grid."""
+_PATCHES = 0.7
+"""Share of the forms that the style's patches replace. With more, arms and masts melt away."""
 _COARSEST = 80
 """Smallest longest side in pixels at which a picture is painted."""
 _BORDER = 16
@@ -70,27 +75,32 @@ class Forms:
         self._content_weight = settings.content.weight
         self._weights = {
             "content": 3.5,  # times the saliency, which has the content's weight in it
-            "laplacian": 10.0 * settings.content.weight,
             "style": 3.0 * settings.style.weight,
             "nearest": 10.0 * settings.style.weight,
             "temporal": 1000.0 * settings.temporal.weight,
         }
 
-    def saliency(self, target: Target) -> torch.Tensor:
-        """Returns how closely the new places keep the frame, by `content.weight`; see `Target`."""
+    def salient(self, target: Target) -> tuple[torch.Tensor, torch.Tensor]:
+        """Returns `saliency` and `faces` of the new places, by `content.weight`; see `Target`."""
         if not self._content_weight:
-            return torch.zeros_like(target.new)
+            return torch.zeros_like(target.new), torch.zeros_like(target.new)
         source = _padded(target.source)
-        new = _padded(target.new)
+        around = _widened(_padded(target.new), _CONTEXT)
         energies = self._energies(size_of(source), target.blend, _SALIENT_LAYERS)
-        found = torch.zeros_like(new)
-        for place in boxes(new):
+        things = torch.zeros_like(around)
+        faces = torch.zeros_like(around)
+        for place in boxes(around):
             part = cut(source, place)
             activations = self._network(part, _SALIENT_LAYERS)
             layers = [saliency(activations[name], energies[name]) for name in _SALIENT_LAYERS]
             mean = total(layers) / len(layers)
-            cut(found, place).copy_(resize_softly(mean, size_of(part)))
-        return self._content_weight * _unpadded(found, size_of(target.new))
+            cut(things, place).copy_(resize_softly(mean, size_of(part)))
+            found = find_faces(activations[FACE_LAYER], self._network)
+            cut(faces, place).copy_(resize_softly(found, size_of(part)))
+        size = size_of(target.new)
+        faces = _unpadded(_widened(faces, _CHEEKS), size)
+        both = torch.maximum(_unpadded(things, size), MOST_SALIENT * faces)
+        return self._content_weight * both, min(self._content_weight, 1.0) * faces
 
     def paint(
         self, start: torch.Tensor, target: Target, effort: Effort, tell: Tell
@@ -115,11 +125,9 @@ class Forms:
             before = resize(image, size)
             target_here = padded.resized(size)
             after = self._paint_new_parts(before, target_here, steps, tell_part)
-            if not is_last:
-                ripples = fine_details(after - before, 3)
-                after = after - _RIPPLES * target_here.freedom * ripples
             if effort.is_bold and not is_first:  # the largest forms stay those of the frame
-                after = self._styles.with_patches(after, target_here)
+                amount = _PATCHES * target_here.freedom
+                after = self._styles.with_patches(after, target_here, amount, patch_side(largest))
             image = image + resize(after - before, largest)  # keeps finer detail
         return _unpadded(image, size_of(start)).clamp(0, 1)
 
@@ -151,15 +159,11 @@ class Forms:
         layers = self._styles.layers
         everywhere = torch.ones_like(part.new)
 
-        def detail(found: Features) -> torch.Tensor:
-            return laplacian_error(found["input"], part.source, energies["input"])
-
         def temporal(found: Features) -> torch.Tensor:
             return temporal_error(found["input"], part.old, 1 - part.new)
 
         return {
             "nearest": self._styles.nearest_loss(whole, layers, part.blend),
-            "laplacian": detail,
             "style": self._styles.statistics_loss(whole, layers, part, everywhere),
             "content": self._content_loss(part, energies),
             "temporal": temporal,
@@ -185,15 +189,13 @@ class Forms:
         """Returns what errors at a size are divided by: a scalar for each layer. Cached.
 
         They are those of the frame that gives the shot its colours. With its own energies, a flat
-        part of a frame would get no strokes. "input" is that of the Laplacian.
+        part of a frame would get no strokes.
         """
         key = size, blend.weights, layers
         if key not in self._energies_of_shot:
             tone_frame = self._styles.toned(resize(self._tone_frame, size), Blend(blend.weights))
-            energies = {"input": (laplacian(tone_frame).abs() ** 3).mean()}
-            for name, found in self._network(tone_frame, layers).items():
-                energies[name] = found.square().mean()
-            self._energies_of_shot[key] = energies
+            found = self._network(tone_frame, layers)
+            self._energies_of_shot[key] = {name: found[name].square().mean() for name in layers}
         return self._energies_of_shot[key]
 
 
@@ -209,6 +211,13 @@ def without_detail(picture: torch.Tensor) -> torch.Tensor:
     """Returns what is left of a picture, (1, 3, H, W), at the coarsest size."""
     size = size_of(picture)
     return resize(resize(picture, coarse_to_fine(size)[0]), size)
+
+
+def _widened(mask: torch.Tensor, pixels: int) -> torch.Tensor:
+    """Dilates (1, 1, H, W)."""
+    side = 2 * pixels + 1
+    wide = functional.max_pool2d(mask, (1, side), stride=1, padding=(0, pixels))
+    return functional.max_pool2d(wide, (side, 1), stride=1, padding=(pixels, 0))
 
 
 def _padded(picture: torch.Tensor) -> torch.Tensor:

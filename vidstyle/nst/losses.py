@@ -19,6 +19,7 @@ from torch.nn import functional
 
 from vidstyle.imaging import fine_details, resize_softly, size_of
 
+MOST_SALIENT = 10.0
 _AT_ONCE = 1 << 10
 """Positions per batch of the nearest-neighbour search: its similarity matrix takes 64 MB at
 most."""
@@ -47,7 +48,7 @@ def saliency(activations: torch.Tensor, energy: torch.Tensor) -> torch.Tensor:
     things, and low on background, over the mean square of the whole picture, its `energy`.
     """
     strength = activations.square().mean(dim=1, keepdim=True)
-    return ((strength / energy.clamp_min(_TINY)) ** 1.5).clamp(0.2, 10.0)
+    return ((strength / energy.clamp_min(_TINY)) ** 1.5).clamp(0.2, MOST_SALIENT)
 
 
 def gram(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.Tensor:
@@ -123,20 +124,6 @@ def nearest(activations: torch.Tensor, style: torch.Tensor) -> torch.Tensor:
     return candidates[:, torch.cat(found)].view_as(activations)
 
 
-def laplacian_error(
-    image: torch.Tensor, source: torch.Tensor, energy: torch.Tensor
-) -> torch.Tensor:
-    """Square error of the Laplacians of two pictures, (1, 3, H, W), weighted by the source's.
-
-    It keeps eyes and other small details, and leaves smooth areas free for strokes (Li et al. 2017,
-    arXiv 1707.01253). `energy` is the mean of |Laplacian|³ of the source. For a part of a picture,
-    pass that of the whole.
-    """
-    wanted = laplacian(source)
-    error = wanted.abs() * (laplacian(image) - wanted).square()
-    return error.mean() / energy.clamp_min(1e-8)  # in a flat picture, it is only rounding errors
-
-
 def edge_error(image: torch.Tensor, source: torch.Tensor) -> torch.Tensor:
     """Square error of the fine details of two pictures, (1, 3, H, W), weighted by the source's.
 
@@ -191,15 +178,6 @@ STYLE_LOSSES = {
     "histogram": StyleLoss(sorted_activations, relative_error),
 }
 """Value of `--style-loss` → loss."""
-
-
-def laplacian(image: torch.Tensor) -> torch.Tensor:
-    """Laplacian of the lightness of (1, 3, H, W) at half its size, (1, 1, h, w).
-
-    It is a pixel minus the mean of its 3×3 neighbourhood.
-    """
-    small = functional.avg_pool2d(image.mean(dim=1, keepdim=True), 2)
-    return small[..., 1:-1, 1:-1] - functional.avg_pool2d(small, 3, stride=1)
 
 
 def _position_weights(activations: torch.Tensor, mask: torch.Tensor | None) -> torch.Tensor:

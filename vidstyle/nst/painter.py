@@ -85,7 +85,7 @@ class Painter:
         size = fitted_size(*size_of(source), self._settings.run.paint_size)
         start = resize(self._begin(source, coarse_to_fine(size)[0], blend), size)
         everywhere = torch.ones_like(start[:, :1])
-        target = Target(source, source, everywhere, everywhere, blend)
+        target = Target.plain(source, source, everywhere, blend)
         return self._paint(start, target, self.bold, tell)
 
     def repaint(
@@ -114,7 +114,7 @@ class Painter:
         start = extend_colors(resize(source, size), resize(painting, size), dropped)
         if effort.is_bold:
             start = torch.lerp(start, without_detail(start), dropped)
-        target = Target(source, painting, new, torch.ones_like(new), blend)
+        target = Target.plain(source, painting, new, blend)
         return self._paint(start, target, effort, part_of(tell, 0, 1, shows=False))
 
     def _paint(
@@ -122,26 +122,16 @@ class Painter:
     ) -> torch.Tensor:
         """Paints what is new: its forms at the size of `start`, then strokes at full size."""
         if not effort.form_steps:
-            return self._strokes.add(start, target, effort.stroke_steps, tell)
+            return self._strokes.add(start, target, effort, tell)
         small = target.resized(size_of(start))
-        saliency = self._forms.saliency(small)
-        small = small._replace(saliency=saliency)
-        target = target._replace(saliency=saliency)
+        saliency, faces = self._forms.salient(small)
+        small = small._replace(saliency=saliency, faces=faces)
+        target = target._replace(saliency=saliency, faces=faces)
         forms = self._forms.paint(start, small, effort, part_of(tell, 0, _FORMS_SHARE))
         kept = small.new * (1 - small.freedom)  # large strokes would distort eyes and mouths
         forms = torch.lerp(forms, small.source, kept)
         tell_part = part_of(tell, _FORMS_SHARE, 1 - _FORMS_SHARE)
-        painting = self._strokes.add(forms, target, effort.stroke_steps, tell_part)
-        if not effort.is_bold:
-            return painting
-        return self._with_patches(painting, target)
-
-    def _with_patches(self, painting: torch.Tensor, target: Target) -> torch.Tensor:
-        """Gives a finished painting the patches of the styles, at a size that is cheap enough."""
-        size = fitted_size(*size_of(painting), 2 * self._settings.run.paint_size, least=1)
-        before = resize(painting, size)
-        after = self._styles.with_patches(before, target.resized(size))
-        return (painting + resize(after - before, size_of(painting))).clamp(0, 1)
+        return self._strokes.add(forms, target, effort, tell_part)
 
     def _begin(self, source: torch.Tensor, size: tuple[int, int], blend: Blend) -> torch.Tensor:
         """Returns the start for the optimiser, at the coarsest size."""

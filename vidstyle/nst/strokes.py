@@ -11,25 +11,26 @@ from vidstyle.imaging import resize, size_of
 from vidstyle.nst.losses import edge_error, total_variation
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.optimizers import Minimizer
+from vidstyle.nst.patches import patch_side
 from vidstyle.nst.progress import Tell, by_pixels, part_of
 from vidstyle.nst.styles import Styles
-from vidstyle.nst.target import Target
-from vidstyle.nst.tiles import boxes, cut, soft_edge
+from vidstyle.nst.target import Effort, Target
+from vidstyle.nst.tiles import TILE, boxes, cut, soft_edge
 from vidstyle.settings import Settings
 
 _LAYERS = ("relu1_1", "relu2_1", "relu3_1")
 """The shallow layers, which are cheap enough for full size."""
 _FORMS_SCALE = 4
 """Factor by which a picture is shrunk to compare only its forms."""
-_BLUR = 0.65
+_BLUR = 1.0
 """Standard deviation in pixels of the blur on steps. With less, pooling leaves a fine mesh."""
 _LARGEST_STEP = 2.5
 """Largest factor by which a painting is enlarged at once."""
-_TILE = 300_000
-"""Largest number of pixels that get strokes at once."""
 _SETTLED = 0.3
 """Weight of the unchanged surroundings in a tile's statistics. Without them a small region would
 get all the style's contrast."""
+_KEPT = 0.35
+"""Share of a thing that patches do not replace. A face keeps twice as much."""
 _DETAIL = 0.5
 """Share of the source's fine detail that is added to an enlarged painting."""
 
@@ -56,7 +57,7 @@ class Strokes:
             "smoothness": 2.5 * settings.optimize.tv_weight,
         }
 
-    def add(self, forms: torch.Tensor, target: Target, steps: int, tell: Tell) -> torch.Tensor:
+    def add(self, forms: torch.Tensor, target: Target, effort: Effort, tell: Tell) -> torch.Tensor:
         """Enlarges `forms` to the size of the frame by and by, and adds strokes at each size."""
         painting = forms
         sizes = _steps_up(size_of(forms), size_of(target.source))
@@ -64,7 +65,9 @@ class Strokes:
             target_here = target.resized(size)
             enlarged = self._enlarged(painting, target_here.source)
             painting = torch.lerp(target_here.old, enlarged, target_here.new)
-            painting = self._add_to(painting, target_here, steps, tell_part)
+            if effort.is_bold:
+                painting = self._with_patches(painting, target_here)
+            painting = self._add_to(painting, target_here, effort.stroke_steps, tell_part)
         return painting
 
     def _enlarged(self, painting: torch.Tensor, source: torch.Tensor) -> torch.Tensor:
@@ -73,10 +76,16 @@ class Strokes:
         lost = source - resize(resize(source, size_of(painting)), size)
         return (resize(painting, size) + self._detail * lost.mean(dim=1, keepdim=True)).clamp(0, 1)
 
+    def _with_patches(self, painting: torch.Tensor, target: Target) -> torch.Tensor:
+        """Rebuilds a painting from the styles' patches, so that it starts with their strokes."""
+        things = 1 - target.freedom
+        amount = 1 - _KEPT * (things + target.faces)
+        return self._styles.with_patches(painting, target, amount, patch_side(size_of(painting)))
+
     def _add_to(self, forms: torch.Tensor, target: Target, steps: int, tell: Tell) -> torch.Tensor:
         """Adds strokes to the new parts of some forms, (1, 3, H, W), tile by tile."""
         size = size_of(forms)
-        places = boxes(target.new, _TILE)
+        places = boxes(target.new, TILE)
         painting = forms.clone()
         for number, place in enumerate(places):
             part = target.mapped(partial(cut, place=place))

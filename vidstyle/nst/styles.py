@@ -12,7 +12,7 @@ from vidstyle.nst.losses import STYLE_LOSSES, nearest, relative_error
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.patches import match_patches
 from vidstyle.nst.target import Blend, Target
-from vidstyle.nst.tiles import boxes, cut, soft_edge
+from vidstyle.nst.tiles import TILE, boxes, cut, soft_edge
 from vidstyle.nst.tone import Tone
 from vidstyle.nst.vgg import VGG19, Features
 from vidstyle.settings import StyleSettings
@@ -69,16 +69,19 @@ class Styles:
             mixed = mixed + self._strength * share * (version - image)
         return mixed
 
-    def with_patches(self, painting: torch.Tensor, target: Target) -> torch.Tensor:
-        """Gives the new parts of a painting the patches of the styles; see `nst.patches`.
+    def with_patches(
+        self, painting: torch.Tensor, target: Target, amount: torch.Tensor, side: int
+    ) -> torch.Tensor:
+        """Rebuilds the new parts of a painting from patches of the styles; see `nst.patches`.
 
-        Faces and other salient things stay nearly as they are. `target` has the painting's size.
+        `amount`, (1, 1, H, W) in [0, 1], is how far each place changes. It has the painting's
+        size, as has `target`. For `side`, see `patch_side`.
         """
         if not self.layers:
             return painting
         size = size_of(painting)
         result = painting.clone()
-        for place in boxes(target.new):
+        for place in boxes(target.new, TILE):
             part = target.mapped(partial(cut, place=place))
             before = cut(painting, place)
             regions = part.blend.shares(before) * part.new
@@ -86,8 +89,8 @@ class Styles:
                 if region.mean() > _NOWHERE:
                     style = self._scaled(self.pictures[number], size)
                     weights = self._tones[number].style_weights(part.source, region)
-                    matched = match_patches(before, region, style, weights)
-                    after = clamp_colors(torch.lerp(before, matched, part.freedom), style)
+                    matched = match_patches(before, region, style, weights, side)
+                    after = clamp_colors(torch.lerp(before, matched, cut(amount, place)), style)
                     share = self._strength * region * soft_edge(place, size).to(after)
                     cut(result, place).lerp_(after, share)
         return result

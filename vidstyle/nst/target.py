@@ -71,8 +71,18 @@ class Target(NamedTuple):
     new: torch.Tensor
     """(1, 1, H, W) in [0, 1]: where to paint. The rest keeps the old paint."""
     saliency: torch.Tensor
-    """(1, 1, H, W): how closely each place keeps the frame. Faces have up to 10, a sky 0.2."""
+    """(1, 1, H, W): how closely each place keeps the frame. Things have up to 10, a sky 0.2."""
+    faces: torch.Tensor
+    """(1, 1, H, W) in [0, 1]: where faces are, which must stay soft."""
     blend: Blend
+
+    @classmethod
+    def plain(
+        cls, source: torch.Tensor, old: torch.Tensor, new: torch.Tensor, blend: Blend
+    ) -> Target:
+        """Returns a target in which no things or faces have been found yet."""
+        nowhere = torch.zeros_like(new)
+        return cls(source, old, new, nowhere, nowhere, blend)
 
     @property
     def freedom(self) -> torch.Tensor:
@@ -87,6 +97,7 @@ class Target(NamedTuple):
             resize(self.old, size),
             masks(self.new),
             masks(self.saliency),
+            masks(self.faces),
             self.blend.mapped(masks),
         )
 
@@ -97,5 +108,6 @@ class Target(NamedTuple):
             change(self.old),
             change(self.new),
             change(self.saliency),
+            change(self.faces),
             self.blend.mapped(change),
         )

@@ -10,6 +10,8 @@ import numpy as np
 import numpy.typing as npt
 import torch
 
+TILE = 300_000
+"""Largest number of pixels that get strokes or patches at once."""
 _OVERLAP = 16
 """Pixels around what is new that the network sees too. There, neighbouring boxes overlap."""
 

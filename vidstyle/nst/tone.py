@@ -18,6 +18,7 @@ from vidstyle.imaging import (
     resize_softly,
     size_of,
 )
+from vidstyle.nst.transport import Transport, distances
 
 _PAGE_FROM = 0.95
 """Lightness above which the median pixel is paper: a drawing or a text on a white page."""
@@ -35,8 +36,6 @@ _SIMILAR = 0.1
 """Standard deviation of the Gaussian that weights colours by their distance, in RGB."""
 _FAR = 0.3
 """Colour distance that counts as much as the length of the picture's longer side."""
-_ROUNDS = 30
-"""Of Sinkhorn's algorithm."""
 _TABLE = 17
 """Levels of red, green and blue in a lookup table."""
 
@@ -55,7 +54,7 @@ class Tone:
         small = _with_contrast(_shrunk(map_colors(tone_frame, self._map)))
         self._palette = _palette(_samples(small), _samples(style.cpu()))
         frame_colors = _pixels(self.toned(tone_frame), _THUMBNAIL)
-        self._places = _Transport(frame_colors, _pixels(style, _THUMBNAIL), _SIMILAR)
+        self._places = Transport(frame_colors, _pixels(style, _THUMBNAIL), _SIMILAR)
 
     def for_comparing(self, image: torch.Tensor) -> torch.Tensor:
         """Returns a frame with the mean and the spread of the style's colours, to compare it.
@@ -99,29 +98,6 @@ class Tone:
         return clamped
 
 
-class _Transport:
-    """Assigns the `colors` of a frame to `wanted` ones, so that all of those are used alike.
-
-    Both are (n, 3). A colour prefers those within `similar`, and the wanted ones that would be left
-    over get a bonus. This is optimal transport by Sinkhorn's algorithm (Cuturi 2013, arXiv
-    1306.0895).
-    """
-
-    def __init__(self, colors: torch.Tensor, wanted: torch.Tensor, similar: float) -> None:
-        self._wanted = wanted
-        self._similar = similar
-        likeness = torch.softmax(-_distances(colors, wanted, similar), dim=1) + 1e-20
-        gain = torch.ones_like(likeness[0])
-        for _ in range(_ROUNDS):
-            gain = 1 / (likeness.T @ (1 / (likeness @ gain)))
-            gain = gain / gain.max()  # else it overflows if there are few colours
-        self._bonus = gain.log()
-
-    def shares(self, colors: torch.Tensor) -> torch.Tensor:
-        """Returns how much of each wanted colour some colours take, (n, wanted). Rows sum to 1."""
-        return torch.softmax(self._bonus - _distances(colors, self._wanted, self._similar), dim=1)
-
-
 def extend_colors(
     source: torch.Tensor, painting: torch.Tensor, unknown: torch.Tensor
 ) -> torch.Tensor:
@@ -138,8 +114,7 @@ def extend_colors(
 
     coarse = 24  # longest sides in pixels: of the known places, and of those that are changed
     fine = 192
-    distances = _distances(_pixels(places, fine), _pixels(places, coarse), _SIMILAR)
-    likeness = torch.exp(-distances)
+    likeness = torch.exp(-distances(_pixels(places, fine), _pixels(places, coarse), _SIMILAR))
     change = likeness @ _pixels((painting - source) * known, coarse)
     change = change / (likeness @ _pixels(known, coarse) + 0.1)
     small = fitted_size(height, width, fine, least=1)
@@ -151,7 +126,7 @@ def _palette(colors: torch.Tensor, wanted: torch.Tensor) -> torch.Tensor:
     """Returns a lookup table that moves `colors` to `wanted` ones: (1, 3, red, green, blue)."""
     levels = torch.linspace(0, 1, _TABLE)
     every_color = torch.cartesian_prod(levels, levels, levels)
-    moved = _Transport(colors, wanted, _SIMILAR / 2).shares(every_color) @ wanted
+    moved = Transport(colors, wanted, _SIMILAR / 2).shares(every_color) @ wanted
     return moved.T.reshape(1, 3, _TABLE, _TABLE, _TABLE)
 
 
@@ -189,8 +164,3 @@ def _pixels(image: torch.Tensor, longest: int) -> torch.Tensor:
     """Shrinks (1, C, H, W) until no side is over `longest`. Returns its pixels, (pixels, C)."""
     size = fitted_size(*size_of(image), longest, least=1)
     return resize_softly(image, size).flatten(2)[0].T
-
-
-def _distances(colors: torch.Tensor, others: torch.Tensor, similar: float) -> torch.Tensor:
-    """Returns half the squared distance of each two colours, in units of `similar`."""
-    return torch.cdist(colors, others).square() / (2 * similar**2)

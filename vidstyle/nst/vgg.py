@@ -54,6 +54,7 @@ class VGG19:
     """
 
     def __init__(self, convolutions: Convolutions, device: torch.device) -> None:
+        self.device = device
         self._layout = torch.channels_last
         if device.type == "mps":  # up to thirty times faster
             self._layout = torch.contiguous_format
