@@ -37,6 +37,7 @@ class Painter:
 
     Attributes:
         bold: the effort for a picture, and for paint that stays long.
+        renewal: for such paint when it is worn. Its forms are there already.
         quick: for paint that is soon replaced.
         strokes_only: the same for small parts.
     """
@@ -62,6 +63,7 @@ class Painter:
         first = settings.optimize.first_iterations
         self.bold = Effort(first, max(first // 2, 1), is_bold=True)
         later = settings.optimize.iterations
+        self.renewal = self.bold._replace(form_steps=later)
         self.quick = Effort(later, later, is_bold=False)
         self.strokes_only = Effort(0, later, is_bold=False)
 

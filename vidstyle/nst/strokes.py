@@ -22,7 +22,7 @@ _LAYERS = ("relu1_1", "relu2_1", "relu3_1")
 """The shallow layers, which are cheap enough for full size."""
 _FORMS_SCALE = 4
 """Factor by which a picture is shrunk to compare only its forms."""
-_BLUR = 1.0
+_BLUR = 0.65
 """Standard deviation in pixels of the blur on steps. With less, pooling leaves a fine mesh."""
 _LARGEST_STEP = 2.5
 """Largest factor by which a painting is enlarged at once."""

@@ -39,7 +39,7 @@ _MUCH = 0.1
 look flat."""
 _WORN = 0.15
 """Strain from which all strokes are painted again; see `strain_of`."""
-_DROPPED = 0.5
+_DROPPED = 0.3
 """Share of worn paint that is given up. The rest keeps new strokes near the old ones."""
 
 
@@ -226,7 +226,8 @@ class ShotPainter:
         new = holes(fit)
         if is_worn:
             everywhere = np.ones_like(new)
-            return self._repainted(view, paint, everywhere, new.clip(_DROPPED), self._painter.bold)
+            dropped = new.clip(_DROPPED)
+            return self._repainted(view, paint, everywhere, dropped, self._painter.renewal)
         if not new.any():
             return paint
         if is_key and not is_at_rest:  # what the camera has turned to stays for long
