@@ -13,7 +13,7 @@ from vidstyle.media.images import read_style, resize_picture
 from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest, relative_error, saliency
 from vidstyle.nst.optimizers import OPTIMIZERS
 from vidstyle.nst.painter import Painter, resolve_device
-from vidstyle.nst.target import Blend, Effort
+from vidstyle.nst.target import Blend, Effort, Parts
 from vidstyle.nst.tiles import boxes, soft_edge
 from vidstyle.nst.tone import Tone
 from vidstyle.settings import Settings
@@ -69,15 +69,28 @@ def test_every_style_loss_brings_a_picture_nearer_to_the_style(paintings, networ
 
 def test_by_default_every_place_looks_like_a_place_of_the_style(network):
     everywhere = torch.ones_like(SOURCE[:, :1])
+    parts = Parts(new=everywhere, dropped=everywhere, moving=0 * everywhere)
     without_patches = Effort(4, 2, is_bold=False)
     known = network(STYLE, ["relu3_1"])["relu3_1"]
     strange = {}
     for loss in ("nearest", "gram"):
         ready = painter(STYLE, style={"loss": loss}, content={"weight": 0.1})
-        painted = ready.repaint(SOURCE, SOURCE, everywhere, everywhere, WHOLE, without_patches)
+        painted = ready.repaint(SOURCE, SOURCE, parts, WHOLE, without_patches)
         found = network(painted, ["relu3_1"])["relu3_1"]
         strange[loss] = float(relative_error(found, nearest(found, known)))
     assert strange["nearest"] < 0.95 * strange["gram"]
+
+
+def test_what_moves_keeps_its_forms_among_bold_strokes():
+    ready = painter(STYLE)
+    everywhere = torch.ones_like(SOURCE[:, :1])
+    toned = Tone(STYLE, SOURCE).toned(SOURCE)
+    errors = []
+    for moving in (everywhere, 0 * everywhere):
+        parts = Parts(new=everywhere, dropped=everywhere, moving=moving)
+        painted = ready.repaint(SOURCE, SOURCE, parts, WHOLE, ready.bold)
+        errors.append((painted - toned).abs().mean())
+    assert errors[0] < 0.9 * errors[1]
 
 
 def test_a_high_content_weight_keeps_the_source(paintings, network):
@@ -96,6 +109,13 @@ def test_weights_and_masks_choose_between_styles(network):
     masked = both.paint(SOURCE, Blend((0.5, 0.5), torch.cat([left, 1 - left])))
     errors = [style_error(network, half, STYLE) for half in masked.split(24, dim=3)]
     assert errors[0] < errors[1]
+
+
+def test_the_order_of_two_styles_does_not_matter():
+    halves = Blend((0.5, 0.5))
+    one = painter(STYLE, OTHER).paint(SOURCE, halves)
+    other = painter(OTHER, STYLE).paint(SOURCE, halves)
+    assert (one - other).abs().mean() < 0.02
 
 
 def test_a_linocut_gets_the_contrast_of_ink_and_paper():

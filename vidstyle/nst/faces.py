@@ -21,7 +21,9 @@ FACE_LAYER = "relu5_2"
 _SIZES = ((96, 192), (144, 288))
 """Heights and widths at which the example is shown, so that faces of many sizes are like it."""
 _MAYBE = 0.15
-"""Cosine similarity that houses and trees hardly reach. From twice as much, it is a face."""
+"""Cosine similarity that houses and trees hardly reach."""
+_SURELY = 0.3
+"""Similarity from which a place counts fully as a face."""
 
 
 def find_faces(activations: torch.Tensor, network: VGG19) -> torch.Tensor:
@@ -29,7 +31,7 @@ def find_faces(activations: torch.Tensor, network: VGG19) -> torch.Tensor:
     face, mean = _example(network)
     directions = functional.normalize(activations, dim=1)
     similarity = functional.cosine_similarity(directions - mean, face - mean)[None]
-    return (similarity / _MAYBE - 1).clamp(0, 1)
+    return ((similarity - _MAYBE) / (_SURELY - _MAYBE)).clamp(0, 1)
 
 
 @cache

@@ -100,7 +100,8 @@ class Forms:
         size = size_of(target.new)
         faces = _unpadded(_widened(faces, _CHEEKS), size)
         both = torch.maximum(_unpadded(things, size), MOST_SALIENT * faces)
-        return self._content_weight * both, min(self._content_weight, 1.0) * faces
+        protected = min(self._content_weight, 1.0) * faces
+        return self._content_weight * both, protected
 
     def paint(
         self, start: torch.Tensor, target: Target, effort: Effort, tell: Tell
@@ -110,6 +111,7 @@ class Forms:
         padded = target.mapped(_padded)
         largest = size_of(image)
         sizes = coarse_to_fine(largest)
+        side = patch_side(largest)  # at smaller sizes too, where it gives longer strokes
 
         def show(fraction: float, picture: torch.Tensor | None) -> None:
             if picture is not None:
@@ -127,7 +129,7 @@ class Forms:
             after = self._paint_new_parts(before, target_here, steps, tell_part)
             if effort.is_bold and not is_first:  # the largest forms stay those of the frame
                 amount = _PATCHES * target_here.freedom
-                after = self._styles.with_patches(after, target_here, amount, patch_side(largest))
+                after = self._styles.with_patches(after, target_here, amount, side)
             image = image + resize(after - before, largest)  # keeps finer detail
         return _unpadded(image, size_of(start)).clamp(0, 1)
 

@@ -44,7 +44,7 @@ def relative_error(
 def saliency(activations: torch.Tensor, energy: torch.Tensor) -> torch.Tensor:
     """Estimates how important each position is for the content, (1, 1, H, W), from 0.2 to 10.
 
-    It grows with the squared norm of the deepest layer's `activations`, which is high on faces and
+    It grows with the squared norm of a deep layer's `activations`, which is high on faces and
     things, and low on background, over the mean square of the whole picture, its `energy`.
     """
     strength = activations.square().mean(dim=1, keepdim=True)

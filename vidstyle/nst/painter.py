@@ -16,13 +16,15 @@ from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.progress import Tell, nothing, part_of
 from vidstyle.nst.strokes import Strokes
 from vidstyle.nst.styles import Styles
-from vidstyle.nst.target import Blend, Effort, Target
+from vidstyle.nst.target import Blend, Effort, Parts, Target
 from vidstyle.nst.tone import extend_colors
 from vidstyle.nst.vgg import load_vgg19
 from vidstyle.settings import Settings
 
 _FORMS_SHARE = 0.6
 """Approximate share of the time that forms take, for progress."""
+_MOVING = 4.0
+"""Saliency of what moves by itself; see `Target`. The network may overlook it."""
 
 
 class Painter:
@@ -39,7 +41,7 @@ class Painter:
         bold: the effort for a picture, and for paint that stays long.
         renewal: for such paint when it is worn. Its forms are there already.
         quick: for paint that is soon replaced.
-        strokes_only: the same for small parts.
+        strokes_only: like `quick`, for small parts.
     """
 
     def __init__(
@@ -87,36 +89,36 @@ class Painter:
         size = fitted_size(*size_of(source), self._settings.run.paint_size)
         start = resize(self._begin(source, coarse_to_fine(size)[0], blend), size)
         everywhere = torch.ones_like(start[:, :1])
-        target = Target.plain(source, source, everywhere, blend)
+        nowhere = torch.zeros_like(everywhere)
+        target = Target(source, source, everywhere, nowhere, nowhere, blend)
         return self._paint(start, target, self.bold, tell)
 
     def repaint(
         self,
         painting: torch.Tensor,
         frame: torch.Tensor,
-        new: torch.Tensor,
-        dropped: torch.Tensor,
+        parts: Parts,
         blend: Blend,
         effort: Effort,
         tell: Tell = nothing,
     ) -> torch.Tensor:
-        """Paints the `new` parts of a frame, and returns the complete painting.
+        """Paints the new parts of a frame, and returns the complete painting.
 
         Args:
             painting: (1, 3, H, W): the painting of other frames, warped to this one.
             frame: (1, 3, H, W).
-            new: (1, 1, h, w) in [0, 1]: where to paint.
-            dropped: the same for where to start from the frame, instead of the old paint.
+            parts: where to paint, and how.
             blend: the styles.
             effort: how much work it gets.
             tell: see `Tell`.
         """
         source = self._styles.toned(frame, blend)
-        size = size_of(new)
-        start = extend_colors(resize(source, size), resize(painting, size), dropped)
+        size = size_of(parts.new)
+        start = extend_colors(resize(source, size), resize(painting, size), parts.dropped)
         if effort.is_bold:
-            start = torch.lerp(start, without_detail(start), dropped)
-        target = Target.plain(source, painting, new, blend)
+            start = torch.lerp(start, without_detail(start), parts.dropped)
+        saliency = _MOVING * self._settings.content.weight * parts.moving
+        target = Target(source, painting, parts.new, saliency, torch.zeros_like(saliency), blend)
         return self._paint(start, target, effort, part_of(tell, 0, 1, shows=False))
 
     def _paint(
@@ -127,6 +129,7 @@ class Painter:
             return self._strokes.add(start, target, effort, tell)
         small = target.resized(size_of(start))
         saliency, faces = self._forms.salient(small)
+        saliency = torch.maximum(saliency, small.saliency)
         small = small._replace(saliency=saliency, faces=faces)
         target = target._replace(saliency=saliency, faces=faces)
         forms = self._forms.paint(start, small, effort, part_of(tell, 0, _FORMS_SHARE))

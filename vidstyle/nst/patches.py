@@ -28,7 +28,9 @@ _AXES = 32
 _SIMILAR = 0.2
 """Distance within which patches are similar, over the spread of the style's; see `Transport`."""
 _LARGE = 16
-"""Size in pixels from which forms keep half of their colours, so that things still stand out."""
+"""Size in pixels from which a form is large."""
+_KEPT_COLORS = 0.5
+"""Share of their colours that large forms keep, so that things still stand out."""
 
 
 def patch_side(size: tuple[int, int]) -> int:
@@ -36,8 +38,8 @@ def patch_side(size: tuple[int, int]) -> int:
 
     Large patches give long strokes, but would hide what a small picture shows.
     """
-    half = max(size) // 128
-    return 2 * min(max(half, 2), 4)
+    half_side = max(size) // 128
+    return 2 * min(max(half_side, 2), 4)
 
 
 def match_patches(
@@ -70,7 +72,7 @@ def match_patches(
         replaced = patches[::stride, ::stride].reshape(-1, 3 * side**2)
         chosen = candidates[transport.best(replaced @ axes)]
         matched = _blended(chosen, size_of(painting), side, stride)
-    return matched - _large_forms(matched - painting) / 2
+    return matched - _KEPT_COLORS * _large_forms(matched - painting)
 
 
 def _patches(picture: torch.Tensor, side: int) -> torch.Tensor:

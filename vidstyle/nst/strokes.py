@@ -1,4 +1,4 @@
-"""Enlarges a picture, and adds fine strokes with the shallow layers of the network."""
+"""Enlarges a picture, and adds fine strokes: patches of the style, then the shallow layers."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _SETTLED = 0.3
 """Weight of the unchanged surroundings in a tile's statistics. Without them a small region would
 get all the style's contrast."""
 _KEPT = 0.35
-"""Share of a thing that patches do not replace. A face keeps twice as much."""
+"""Share of a thing that patches do not replace. A face is a thing, and keeps as much again."""
 _DETAIL = 0.5
 """Share of the source's fine detail that is added to an enlarged painting."""
 

@@ -85,14 +85,15 @@ class Styles:
             part = target.mapped(partial(cut, place=place))
             before = cut(painting, place)
             regions = part.blend.shares(before) * part.new
+            change = torch.zeros_like(before)
             for number, region in enumerate(regions[:, None]):
                 if region.mean() > _NOWHERE:
                     style = self._scaled(self.pictures[number], size)
                     weights = self._tones[number].style_weights(part.source, region)
                     matched = match_patches(before, region, style, weights, side)
                     after = clamp_colors(torch.lerp(before, matched, cut(amount, place)), style)
-                    share = self._strength * region * soft_edge(place, size).to(after)
-                    cut(result, place).lerp_(after, share)
+                    change += self._strength * region * (after - before)
+            cut(result, place).lerp_(before + change, soft_edge(place, size).to(before))
         return result
 
     def _at(self, size: tuple[int, int], layers: tuple[str, ...]) -> list[Features]:

@@ -54,11 +54,22 @@ class Effort(NamedTuple):
     """How much work a painting gets."""
 
     form_steps: int
-    """Steps of the optimiser at each size. With 0, the frame itself gets strokes."""
+    """Steps of the optimiser at each size but the last. With 0, the frame itself gets strokes."""
     stroke_steps: int
     is_bold: bool
     """Whether forms start without the frame's detail, and get the style's patches. That would
     flicker on what is painted again in every frame."""
+
+
+class Parts(NamedTuple):
+    """The parts of a frame that are painted again. All are (1, 1, h, w) in [0, 1]."""
+
+    new: torch.Tensor
+    """Where to paint."""
+    dropped: torch.Tensor
+    """Where to start from the frame, instead of the old paint."""
+    moving: torch.Tensor
+    """Where something moves by itself. It keeps its forms, so that it is not lost among strokes."""
 
 
 class Target(NamedTuple):
@@ -71,18 +82,11 @@ class Target(NamedTuple):
     new: torch.Tensor
     """(1, 1, H, W) in [0, 1]: where to paint. The rest keeps the old paint."""
     saliency: torch.Tensor
-    """(1, 1, H, W): how closely each place keeps the frame. Things have up to 10, a sky 0.2."""
+    """(1, 1, H, W): how closely each place keeps the frame. A face has 10, a sky 0.2.
+    Both grow with `content.weight`."""
     faces: torch.Tensor
     """(1, 1, H, W) in [0, 1]: where faces are, which must stay soft."""
     blend: Blend
-
-    @classmethod
-    def plain(
-        cls, source: torch.Tensor, old: torch.Tensor, new: torch.Tensor, blend: Blend
-    ) -> Target:
-        """Returns a target in which no things or faces have been found yet."""
-        nowhere = torch.zeros_like(new)
-        return cls(source, old, new, nowhere, nowhere, blend)
 
     @property
     def freedom(self) -> torch.Tensor:

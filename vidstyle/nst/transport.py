@@ -26,7 +26,8 @@ class Transport:
         likeness = torch.softmax(-distances(points, wanted, similar), dim=1) + 1e-20
         gain = torch.ones_like(likeness[0])
         for _ in range(_ROUNDS):
-            gain = 1 / (likeness.T @ (1 / (likeness @ gain)))
+            point_scales = 1 / (likeness @ gain)  # each point is given out once
+            gain = 1 / (likeness.T @ point_scales)  # each wanted one is taken alike
             gain = gain / gain.max()  # else it overflows if there are few colours
         self._bonus = gain.log()
 

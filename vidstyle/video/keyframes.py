@@ -22,11 +22,11 @@ import torch
 from vidstyle.flow.warp import joined
 from vidstyle.imaging import to_tensor
 from vidstyle.nst.painter import Painter
-from vidstyle.nst.target import Effort
+from vidstyle.nst.target import Effort, Parts
 from vidstyle.types import Flow, Frame, Picture
 from vidstyle.video.black import inside_bars, is_black
 from vidstyle.video.reuse import Painted, Side, mixed, remembered, with_paint_at_rest
-from vidstyle.video.temporal import Map, camera_rests, holes, strain_of
+from vidstyle.video.temporal import Map, camera_rests, entered, holes, strain_of
 from vidstyle.video.views import REACH, View, Viewer, as_array, as_tensor
 
 State = Mapping[str, Any]
@@ -224,36 +224,37 @@ class ShotPainter:
             resting = [*(side.painted for side in sides), behind]
             paint, fit = with_paint_at_rest(view.look, paint, fit, resting)
         new = holes(fit)
+        dropped = new
+        moving = np.zeros_like(new)
         if is_worn:
-            everywhere = np.ones_like(new)
+            effort = self._painter.renewal
             dropped = new.clip(_DROPPED)
-            return self._repainted(view, paint, everywhere, dropped, self._painter.renewal)
-        if not new.any():
+            new = np.ones_like(new)
+        elif not new.any():
             return paint
-        if is_key and not is_at_rest:  # what the camera has turned to stays for long
+        elif is_key and not is_at_rest:  # what the camera has turned to stays for long
             effort = self._painter.bold
+            moving = new * (1 - entered(sides[0].flow))
         elif new.mean() > _MUCH:
             effort = self._painter.quick
         else:
             effort = self._painter.strokes_only
-        return self._repainted(view, paint, new, new, effort)
-
-    def _repainted(
-        self, view: View, paint: Painted, new: Map, dropped: Map, effort: Effort
-    ) -> Painted:
-        """Paints the `new` parts of a frame; see `Painter.repaint`."""
         device = self._painter.device
+        parts = Parts(as_tensor(new, device), as_tensor(dropped, device), as_tensor(moving, device))
+        painted_from = paint.painted_from + new[..., None] * (view.look - paint.painted_from)
+        return Painted(self._repainted(view, paint.picture, parts, effort), painted_from)
+
+    def _repainted(self, view: View, picture: Map, parts: Parts, effort: Effort) -> Map:
+        """Paints some parts of the `picture` of a frame again; see `Painter.repaint`."""
         painting = self._painter.repaint(
-            as_tensor(paint.picture, device).clamp(0, 1),
+            as_tensor(picture, self._painter.device).clamp(0, 1),
             self._in_full_light(view),
-            as_tensor(new, device),
-            as_tensor(dropped, device),
+            parts,
             view.blend,
             effort,
             partial(self._tell, view.frame.index),
         )
-        painted_from = paint.painted_from + new[..., None] * (view.look - paint.painted_from)
-        return Painted(as_array(painting), painted_from)
+        return as_array(painting)
 
     def _in_full_light(self, view: View) -> torch.Tensor:
         """Returns a frame without its fade, (1, 3, H, W)."""

@@ -91,6 +91,12 @@ def holes(fit: Map) -> Map:
     return (2 * cv2.blur(is_hole.astype(np.float32), (9, 9))).clip(0, 1)
 
 
+def entered(flow: Flow) -> Map:
+    """Returns the `holes` that lie outside the other frame, given the flow into that one."""
+    is_inside = ~ends_outside(flow, _RESTING)
+    return holes(is_inside.astype(np.float32))
+
+
 def changed(look: Map, before: Map) -> Mask:
     """Returns where a frame differs from the one before by more than compression noise."""
     difference = np.abs(cv2.blur(look - before, (5, 5)))
