@@ -57,7 +57,7 @@ class Painter:
         self.device = resolve_device(settings.run.device)
         self._network = load_vgg19(settings.run.weights, self.device)
         pictures = [style.to(self.device) for style in styles]
-        self._styles = Styles(pictures, settings.style, self._network)
+        self._styles = Styles(pictures, settings, self._network)
         self._settings = settings
         self._start = start
         self._minimize = Minimizer(self._network, settings.optimize.optimizer)

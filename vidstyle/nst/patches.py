@@ -29,7 +29,7 @@ _SIMILAR = 0.2
 """Distance within which patches are similar, over the spread of the style's; see `Transport`."""
 _LARGE = 16
 """Size in pixels from which a form is large."""
-_KEPT_COLORS = 0.5
+_KEPT_COLORS = 0.8
 """Share of their colours that large forms keep, so that things still stand out."""
 
 
@@ -38,8 +38,9 @@ def patch_side(size: tuple[int, int]) -> int:
 
     Large patches give long strokes, but would hide what a small picture shows.
     """
-    half_side = max(size) // 128
-    return 2 * min(max(half_side, 2), 4)
+    if max(size) < 384:
+        return 4
+    return 6 if max(size) < 640 else 8
 
 
 def match_patches(

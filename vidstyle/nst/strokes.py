@@ -29,7 +29,7 @@ _LARGEST_STEP = 2.5
 _SETTLED = 0.3
 """Weight of the unchanged surroundings in a tile's statistics. Without them a small region would
 get all the style's contrast."""
-_KEPT = 0.35
+_KEPT = 0.45
 """Share of a thing that patches do not replace. A face is a thing, and keeps as much again."""
 _DETAIL = 0.5
 """Share of the source's fine detail that is added to an enlarged painting."""

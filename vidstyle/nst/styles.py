@@ -7,7 +7,7 @@ from functools import partial
 
 import torch
 
-from vidstyle.imaging import clamp_colors, resize, size_of
+from vidstyle.imaging import clamp_colors, fine_details, resize, size_of
 from vidstyle.nst.losses import STYLE_LOSSES, nearest, relative_error
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.patches import match_patches
@@ -15,7 +15,7 @@ from vidstyle.nst.target import Blend, Target
 from vidstyle.nst.tiles import TILE, boxes, cut, soft_edge
 from vidstyle.nst.tone import Tone
 from vidstyle.nst.vgg import VGG19, Features
-from vidstyle.settings import StyleSettings
+from vidstyle.settings import Settings
 
 _NEAREST_LAYERS = ("relu3_1", "relu4_1")
 """Layers for the nearest-neighbour loss."""
@@ -24,6 +24,9 @@ _LARGEST = 1 << 20
 for each."""
 _POSITIONS = 1 << 12
 """Approximate number of positions that are sampled from a style's activations."""
+_OUTLINES = 0.5
+"""Share of the frame's details that is added before patches are chosen, so that they follow its
+outlines."""
 _NOWHERE = 1e-3
 """Share of a box below which a style is left out."""
 
@@ -36,15 +39,16 @@ class Styles:
     """
 
     def __init__(
-        self, pictures: Sequence[torch.Tensor], settings: StyleSettings, network: VGG19
+        self, pictures: Sequence[torch.Tensor], settings: Settings, network: VGG19
     ) -> None:
         self.pictures = pictures
         self.layers: tuple[str, ...] = ()
-        if pictures and settings.weight:
-            self.layers = settings.layers
-        self._strength = min(settings.weight, 1.0)
-        self._scale = settings.scale
-        self._loss = STYLE_LOSSES[settings.loss]
+        if pictures and settings.style.weight:
+            self.layers = settings.style.layers
+        self._strength = min(settings.style.weight, 1.0)
+        self._outlines = _OUTLINES * min(settings.content.weight, 1.0)
+        self._scale = settings.style.scale
+        self._loss = STYLE_LOSSES[settings.style.loss]
         self._network = network
         self._activations: dict[object, list[Features]] = {}
 
@@ -85,16 +89,23 @@ class Styles:
             part = target.mapped(partial(cut, place=place))
             before = cut(painting, place)
             regions = part.blend.shares(before) * part.new
+            guide = self._with_outlines(before, part)
             change = torch.zeros_like(before)
             for number, region in enumerate(regions[:, None]):
                 if region.mean() > _NOWHERE:
                     style = self._scaled(self.pictures[number], size)
                     weights = self._tones[number].style_weights(part.source, region)
-                    matched = match_patches(before, region, style, weights, side)
-                    after = clamp_colors(torch.lerp(before, matched, cut(amount, place)), style)
+                    matched = match_patches(guide, region, style, weights, side)
+                    after = clamp_colors(torch.lerp(guide, matched, cut(amount, place)), style)
                     change += self._strength * region * (after - before)
             cut(result, place).lerp_(before + change, soft_edge(place, size).to(before))
         return result
+
+    def _with_outlines(self, painting: torch.Tensor, target: Target) -> torch.Tensor:
+        """Adds the frame's details to the new parts of a painting. Faces have them already."""
+        details = fine_details(target.source.mean(dim=1, keepdim=True), 9)
+        share = self._outlines * target.new * (1 - target.faces)
+        return (painting + share * details).clamp(0, 1)
 
     def _at(self, size: tuple[int, int], layers: tuple[str, ...]) -> list[Features]:
         """Returns some activations of every style, for a picture of this `size`. Cached."""
