@@ -92,11 +92,12 @@ def match_colors(image: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
 
 
 def fine_details(image: torch.Tensor, side: int) -> torch.Tensor:
-    """Returns each pixel of (N, C, H, W) minus the mean of a square around it. `side` is odd."""
+    """Returns the lightness of (1, 3, H, W) minus its mean in a square of an odd `side`."""
+    lightness = image.mean(dim=1, keepdim=True)
     around = functional.avg_pool2d(
-        image, side, stride=1, padding=side // 2, count_include_pad=False
+        lightness, side, stride=1, padding=side // 2, count_include_pad=False
     )
-    return image - around
+    return lightness - around
 
 
 def color_map(image: torch.Tensor, target: torch.Tensor) -> ColorMap:

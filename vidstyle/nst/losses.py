@@ -20,6 +20,7 @@ from torch.nn import functional
 from vidstyle.imaging import fine_details, resize_softly, size_of
 
 MOST_SALIENT = 10.0
+"""Upper limit of `saliency`. Faces get it."""
 _AT_ONCE = 1 << 10
 """Positions per batch of the nearest-neighbour search: its similarity matrix takes 64 MB at
 most."""
@@ -129,8 +130,8 @@ def edge_error(image: torch.Tensor, source: torch.Tensor) -> torch.Tensor:
 
     It keeps letters readable. Weak details hardly count, so that they give way to strokes.
     """
-    wanted = fine_details(source.mean(dim=1, keepdim=True), 5)
-    found = fine_details(image.mean(dim=1, keepdim=True), 5)
+    wanted = fine_details(source, 5)
+    found = fine_details(image, 5)
     return (wanted * (found - wanted)).square().mean()
 
 

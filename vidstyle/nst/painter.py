@@ -129,7 +129,7 @@ class Painter:
             return self._strokes.add(start, target, effort, tell)
         small = target.resized(size_of(start))
         saliency, faces = self._forms.salient(small)
-        saliency = torch.maximum(saliency, small.saliency)
+        saliency = torch.maximum(saliency, small.saliency)  # what moves is salient already
         small = small._replace(saliency=saliency, faces=faces)
         target = target._replace(saliency=saliency, faces=faces)
         forms = self._forms.paint(start, small, effort, part_of(tell, 0, _FORMS_SHARE))

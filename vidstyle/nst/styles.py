@@ -103,7 +103,7 @@ class Styles:
 
     def _with_outlines(self, painting: torch.Tensor, target: Target) -> torch.Tensor:
         """Adds the frame's details to the new parts of a painting. Faces have them already."""
-        details = fine_details(target.source.mean(dim=1, keepdim=True), 9)
+        details = fine_details(target.source, 9)
         share = self._outlines * target.new * (1 - target.faces)
         return (painting + share * details).clamp(0, 1)
 

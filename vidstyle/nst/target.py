@@ -57,7 +57,7 @@ class Effort(NamedTuple):
     """Steps of the optimiser at each size but the last. With 0, the frame itself gets strokes."""
     stroke_steps: int
     is_bold: bool
-    """Whether forms start without the frame's detail, and get the style's patches. That would
+    """Whether painting starts without the frame's detail, and uses the style's patches. That would
     flicker on what is painted again in every frame."""
 
 
@@ -82,8 +82,8 @@ class Target(NamedTuple):
     new: torch.Tensor
     """(1, 1, H, W) in [0, 1]: where to paint. The rest keeps the old paint."""
     saliency: torch.Tensor
-    """(1, 1, H, W): how closely each place keeps the frame. A face has 10, a sky 0.2.
-    Both grow with `content.weight`."""
+    """(1, 1, H, W): how closely each place keeps the frame. A face has 10 and a sky 0.2, times
+    `content.weight`."""
     faces: torch.Tensor
     """(1, 1, H, W) in [0, 1]: where faces are, which must stay soft."""
     blend: Blend
