@@ -128,7 +128,7 @@ class Forms:
             target_here = padded.resized(size)
             after = self._paint_new_parts(before, target_here, steps, tell_part)
             if effort.is_bold and not is_first:  # the largest forms stay those of the frame
-                amount = _PATCHES * target_here.freedom
+                amount = _PATCHES * target_here.freedom * target_here.dropped
                 after = self._styles.with_patches(after, target_here, amount, side)
             image = image + resize(after - before, largest)  # keeps finer detail
         return _unpadded(image, size_of(start)).clamp(0, 1)

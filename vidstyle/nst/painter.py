@@ -90,7 +90,7 @@ class Painter:
         start = resize(self._begin(source, coarse_to_fine(size)[0], blend), size)
         everywhere = torch.ones_like(start[:, :1])
         nowhere = torch.zeros_like(everywhere)
-        target = Target(source, source, everywhere, nowhere, nowhere, blend)
+        target = Target(source, source, everywhere, everywhere, nowhere, nowhere, blend)
         return self._paint(start, target, self.bold, tell)
 
     def repaint(
@@ -118,7 +118,8 @@ class Painter:
         if effort.is_bold:
             start = torch.lerp(start, without_detail(start), parts.dropped)
         saliency = _MOVING * self._settings.content.weight * parts.moving
-        target = Target(source, painting, parts.new, saliency, torch.zeros_like(saliency), blend)
+        faces = torch.zeros_like(saliency)
+        target = Target(source, painting, parts.new, parts.dropped, saliency, faces, blend)
         return self._paint(start, target, effort, part_of(tell, 0, 1, shows=False))
 
     def _paint(

@@ -81,6 +81,8 @@ class Target(NamedTuple):
     """(1, 3, H, W): paint of other frames, warped to this one."""
     new: torch.Tensor
     """(1, 1, H, W) in [0, 1]: where to paint. The rest keeps the old paint."""
+    dropped: torch.Tensor
+    """(1, 1, H, W) in [0, 1]: where even the forms of the old paint are given up."""
     saliency: torch.Tensor
     """(1, 1, H, W): how closely each place keeps the frame. A face has 10 and a sky 0.2, times
     `content.weight`."""
@@ -100,6 +102,7 @@ class Target(NamedTuple):
             resize(self.source, size),
             resize(self.old, size),
             masks(self.new),
+            masks(self.dropped),
             masks(self.saliency),
             masks(self.faces),
             self.blend.mapped(masks),
@@ -111,6 +114,7 @@ class Target(NamedTuple):
             change(self.source),
             change(self.old),
             change(self.new),
+            change(self.dropped),
             change(self.saliency),
             change(self.faces),
             self.blend.mapped(change),

@@ -26,7 +26,7 @@ from vidstyle.nst.target import Effort, Parts
 from vidstyle.types import Flow, Frame, Picture
 from vidstyle.video.black import inside_bars, is_black
 from vidstyle.video.reuse import Painted, Side, mixed, remembered, with_paint_at_rest
-from vidstyle.video.temporal import Map, camera_rests, entered, holes, strain_of
+from vidstyle.video.temporal import Map, camera_rests, entered, holes, strain_of, with_rim
 from vidstyle.video.views import REACH, View, Viewer, as_array, as_tensor
 
 State = Mapping[str, Any]
@@ -223,7 +223,10 @@ class ShotPainter:
         if is_at_rest:
             resting = [*(side.painted for side in sides), behind]
             paint, fit = with_paint_at_rest(view.look, paint, fit, resting)
+        is_bold = is_key and not is_at_rest  # what the camera has turned to stays for long
         new = holes(fit)
+        if not is_bold:  # bold paint would put other strokes in the place of those that fit
+            new = with_rim(new)
         dropped = new
         moving = np.zeros_like(new)
         if is_worn:
@@ -232,7 +235,7 @@ class ShotPainter:
             new = np.ones_like(new)
         elif not new.any():
             return paint
-        elif is_key and not is_at_rest:  # what the camera has turned to stays for long
+        elif is_bold:
             effort = self._painter.bold
             moving = new * (1 - entered(sides[0].flow))
         elif new.mean() > _MUCH:

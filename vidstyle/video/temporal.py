@@ -85,10 +85,16 @@ def _tint(colors: Map, others: Map) -> Map:
 
 
 def holes(fit: Map) -> Map:
-    """Returns what to paint, in [0, 1]. Ignores small specks, and adds a rim to the rest."""
+    """Returns what to paint, in [0, 1]. Ignores small specks, and closes small gaps."""
     wrong = (fit < 0.5).astype(np.float32)
-    is_hole = cv2.blur(wrong, (AROUND, AROUND)) > _SPECKS
-    return (2 * cv2.blur(is_hole.astype(np.float32), (9, 9))).clip(0, 1)
+    is_near = cv2.blur(wrong, (AROUND, AROUND)) > _SPECKS
+    inside = cv2.erode(is_near.astype(np.float32), np.ones((5, 5)))
+    return np.asarray(cv2.blur(inside, (5, 5)), np.float32)
+
+
+def with_rim(parts: Map) -> Map:
+    """Widens `holes`, so that they include the faint outline of what moves."""
+    return np.asarray(cv2.dilate(parts, np.ones((9, 9))), np.float32)
 
 
 def entered(flow: Flow) -> Map:
