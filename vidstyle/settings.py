@@ -174,6 +174,14 @@ class StyleSettings(_Section):
         gt=0,
         le=8,
     )
+    planes: int | None = _setting(
+        None,
+        "--planes",
+        "number of flat planes with straight edges to cut the picture into (default: 80 if the "
+        "style has long straight lines in all directions, else 0)",
+        ge=0,
+        le=1000,
+    )
     blend: tuple[Weight, ...] | None = _setting(
         None,
         "--style-blend",

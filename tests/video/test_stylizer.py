@@ -269,3 +269,8 @@ def test_arrays_that_cannot_be_painted_are_explained() -> None:
         stylizer().image(WIDE[:3, :96])
     with pytest.raises(UsageError, match=r"\(height, width, 3\) of uint8 or uint16"):
         stylizer().image(WIDE / 255)
+
+
+def test_a_key_frame_keeps_the_strokes_next_to_what_the_camera_turns_to() -> None:
+    first, key = images(list(stylizer().film(panning(2, speed=8))))
+    assert np.abs(key[8:-8, 78:82] - first[8:-8, 86:90]).mean() < 4

@@ -131,8 +131,10 @@ class Painter:
         small = target.resized(size_of(start))
         saliency, faces = self._forms.salient(small)
         saliency = torch.maximum(saliency, small.saliency)  # what moves is salient already
-        small = small._replace(saliency=saliency, faces=faces)
         target = target._replace(saliency=saliency, faces=faces)
+        if effort.is_bold:
+            target = target._replace(source=self._styles.in_planes(target))
+        small = target.resized(size_of(start))
         forms = self._forms.paint(start, small, effort, part_of(tell, 0, _FORMS_SHARE))
         kept = small.new * (1 - small.freedom)  # large strokes would distort eyes and mouths
         forms = torch.lerp(forms, small.source, kept)

@@ -7,10 +7,11 @@ from functools import partial
 
 import torch
 
-from vidstyle.imaging import clamp_colors, fine_details, resize, size_of
+from vidstyle.imaging import clamp_colors, fine_details, resize, resize_softly, size_of
 from vidstyle.nst.losses import STYLE_LOSSES, nearest, relative_error
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.patches import match_patches
+from vidstyle.nst.planes import as_planes, plane_count
 from vidstyle.nst.target import Blend, Target
 from vidstyle.nst.tiles import TILE, boxes, cut, soft_edge
 from vidstyle.nst.tone import Tone
@@ -47,6 +48,9 @@ class Styles:
             self.layers = settings.style.layers
         self._strength = min(settings.style.weight, 1.0)
         self._outlines = _OUTLINES * min(settings.content.weight, 1.0)
+        self._planes = [settings.style.planes or 0] * len(pictures)
+        if settings.style.planes is None:
+            self._planes = [plane_count(picture) for picture in pictures]
         self._scale = settings.style.scale
         self._loss = STYLE_LOSSES[settings.style.loss]
         self._network = network
@@ -63,6 +67,17 @@ class Styles:
     def toned(self, image: torch.Tensor, blend: Blend) -> torch.Tensor:
         """Also gives it their contrast and palette; see `Tone.toned`."""
         return self._mixed(image, [tone.toned(image) for tone in self._tones], blend)
+
+    def in_planes(self, target: Target) -> torch.Tensor:
+        """Returns the source, cut into planes where its style has them; see `nst.planes`."""
+        source = target.source
+        if not any(self._planes):
+            return source
+        faces = resize_softly(target.faces, size_of(source))
+        whole = faces.square()  # only what surely is a face
+        planes = torch.lerp(as_planes(source, max(self._planes)), source, whole)
+        versions = [planes if count else source for count in self._planes]
+        return self._mixed(source, versions, target.blend)
 
     def _mixed(
         self, image: torch.Tensor, versions: Sequence[torch.Tensor], blend: Blend
