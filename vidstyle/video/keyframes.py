@@ -39,8 +39,6 @@ _MUCH = 0.1
 look flat."""
 _WORN = 0.15
 """Strain from which all strokes are painted again; see `strain_of`."""
-_DROPPED = 0.3
-"""Share of worn paint that is given up. The rest keeps new strokes near the old ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,13 +223,12 @@ class ShotPainter:
             paint, fit = with_paint_at_rest(view.look, paint, fit, resting)
         is_bold = is_key and not is_at_rest  # what the camera has turned to stays for long
         new = holes(fit)
-        if not is_bold:  # bold paint would put other strokes in the place of those that fit
+        if not is_bold:  # a bold rim would replace strokes that fit with other ones
             new = with_rim(new)
         dropped = new
         moving = np.zeros_like(new)
         if is_worn:
             effort = self._painter.renewal
-            dropped = new.clip(_DROPPED)
             new = np.ones_like(new)
         elif not new.any():
             return paint
