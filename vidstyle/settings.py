@@ -178,7 +178,7 @@ class StyleSettings(_Section):
         None,
         "--planes",
         "number of flat planes with straight edges to cut the picture into (default: 80 if the "
-        "style has long straight lines in all directions, else 0)",
+        "style has long straight lines in many directions, else 0)",
         ge=0,
         le=1000,
     )

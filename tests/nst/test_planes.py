@@ -9,7 +9,9 @@ from benchmarks.looks import SAMPLES
 from vidstyle import Settings, Stylizer
 from vidstyle.imaging import to_tensor
 from vidstyle.media.images import read_style, resize_picture
+from vidstyle.nst.painter import Painter
 from vidstyle.nst.planes import as_planes, plane_count
+from vidstyle.nst.target import Blend, Parts
 
 
 def ruled():
@@ -20,7 +22,7 @@ def ruled():
     return paper
 
 
-def test_only_a_style_with_straight_lines_in_all_directions_gets_planes():
+def test_only_a_style_with_straight_lines_in_many_directions_gets_planes():
     assert plane_count(to_tensor(ruled()))
     grid = np.full((200, 300, 3), 230, np.uint8)
     grid[::25] = 0
@@ -63,3 +65,17 @@ def test_the_setting_overrules_the_style():
         paintings[planes] = Stylizer(ruled(), Settings.from_mapping(quick)).image(photo)
     np.testing.assert_array_equal(paintings[None], paintings[80])
     assert np.abs(paintings[0].astype(int) - paintings[80]).mean() > 2
+
+
+def test_worn_paint_gets_no_second_set_of_planes():
+    photo = to_tensor(resize_picture(read_style(SAMPLES / "photo.jpg"), (48, 72)))
+    everywhere = torch.ones_like(photo[:, :1])
+    worn = Parts(new=everywhere, dropped=0 * everywhere, moving=0 * everywhere)
+    paintings = []
+    for planes in (0, 80):
+        painter = Painter(
+            [to_tensor(ruled())], Settings.from_mapping({"style": {"planes": planes}})
+        )
+        painter.start_shot(photo)
+        paintings.append(painter.repaint(photo, photo, worn, Blend((1.0,)), painter.renewal))
+    assert torch.equal(*paintings)

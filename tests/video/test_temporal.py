@@ -6,7 +6,7 @@ import numpy as np
 
 from benchmarks.film import lamps
 from vidstyle.flow.estimators import make_flows
-from vidstyle.video.temporal import motion
+from vidstyle.video.temporal import match, motion
 
 
 def test_a_flash_is_not_taken_for_motion() -> None:
@@ -20,3 +20,13 @@ def test_a_flash_is_not_taken_for_motion() -> None:
         back, _ = motion(make_flows("farneback"), 1, frame, before, everywhere)
         camera = np.median(back, axis=(0, 1))
         assert np.abs(back - camera).mean() < 3
+
+
+def test_paint_that_the_flow_smears_does_not_fit_though_its_colour_does() -> None:
+    """Twenty columns all take their paint from one."""
+    look = np.full((32, 64, 4), 0.5, np.float32)
+    flow = np.zeros((32, 64, 2), np.float32)
+    flow[..., 0] = -(np.arange(64) - 20).clip(0, 20)
+    fit = match(look, look, flow).fit
+    assert fit[:, 24:36].max() < 0.1
+    assert fit[:, 46:].min() > 0.9

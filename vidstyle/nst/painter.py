@@ -90,7 +90,15 @@ class Painter:
         start = resize(self._begin(source, coarse_to_fine(size)[0], blend), size)
         everywhere = torch.ones_like(start[:, :1])
         nowhere = torch.zeros_like(everywhere)
-        target = Target(source, source, everywhere, everywhere, nowhere, nowhere, blend)
+        target = Target(
+            source=source,
+            old=source,
+            new=everywhere,
+            dropped=everywhere,
+            saliency=nowhere,
+            faces=nowhere,
+            blend=blend,
+        )
         return self._paint(start, target, self.bold, tell)
 
     def repaint(

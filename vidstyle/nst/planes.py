@@ -22,8 +22,8 @@ Points = npt.NDArray[np.float32]
 _PLANES = 80
 """Number of planes for a geometric style."""
 _GEOMETRIC = 0.04
-"""`_straightness` from which a style is geometric. Kandinsky's Composition VIII has 0.06, and other
-paintings and photos of buildings have less than 0.03."""
+"""`_straightness` from which a style is geometric. Kandinsky's Composition VIII has 0.07, and most
+paintings have less than 0.01."""
 _SMALL = 192
 """Longest side in pixels of the copy that is cut."""
 _ANGLES = np.linspace(0, np.pi, 24, endpoint=False, dtype=np.float32)
@@ -32,8 +32,8 @@ _SMALLEST = 40
 """Pixels of that copy below which a plane is not cut."""
 _TEXTURE = 0.4
 """Share of the frame that shows through a plane."""
-_STRONG = 0.1
-"""Difference from its plane from which a detail shows more, such as an eye or a letter."""
+_STRONG = 0.2
+"""Difference from its plane from which a detail shows fully, such as an eye or a letter."""
 _INK = 0.6
 """How much darker the lines between planes are."""
 
@@ -77,8 +77,8 @@ def _straightness(style: torch.Tensor) -> float:
 def as_planes(frame: torch.Tensor, count: int) -> torch.Tensor:
     """Returns a frame, (1, 3, H, W) in [0, 1], cut into up to `count` planes with outlines.
 
-    The plane whose colour fits worst is cut in two, again and again (binary space partitioning;
-    Radha et al. 1996). So there are small planes on things, and large ones on the background.
+    Each step takes the cut that brings the colours nearest to the frame (binary space
+    partitioning; Radha et al. 1996). So things get small planes, and a sky large ones.
     """
     height, width = size_of(frame)
     small_size = fitted_size(height, width, _SMALL, least=1)
@@ -94,8 +94,9 @@ def as_planes(frame: torch.Tensor, count: int) -> torch.Tensor:
     flat = to_tensor(colors, frame.device)
     outlined = flat * (1 - _INK * to_tensor(lines, frame.device))
     lost = resize_softly(frame - flat, small_size).abs().mean(dim=1, keepdim=True)
-    kept = (lost / _STRONG - 1).clamp(_TEXTURE, 1)
-    return torch.lerp(outlined, frame, resize_softly(kept, (height, width)))
+    strength = 2 * lost / _STRONG - 1  # from 0 at half of `_STRONG` to 1
+    shown = resize_softly(strength.clamp(_TEXTURE, 1), (height, width))
+    return torch.lerp(outlined, frame, shown)
 
 
 def _cut(picture: Picture, count: int) -> list[_Plane]:
@@ -106,11 +107,11 @@ def _cut(picture: Picture, count: int) -> list[_Plane]:
     planes = [_plane(picture, corners.astype(np.float32))]
     while len(planes) < count:
         planes.sort(key=lambda plane: plane.gain)
-        worst = planes[-1]
-        if worst.beyond is None:
+        best = planes[-1]
+        if best.beyond is None:
             break
-        one = _half(worst.corners, worst.beyond)
-        other = _half(worst.corners, -worst.beyond)
+        one = _half(best.corners, best.beyond)
+        other = _half(best.corners, -best.beyond)
         planes[-1:] = _plane(picture, one), _plane(picture, other)
     return planes
 
@@ -129,6 +130,7 @@ def _plane(picture: Picture, corners: Points) -> _Plane:
     order = distances.argsort(axis=1, kind="stable")
     counts = np.arange(total // 8, total - total // 8)  # of pixels before the cut: no slivers
     sums = errors[order].cumsum(axis=1)[:, counts - 1]
+    # The variance between the two parts, times the number of pixels.
     gains = np.square(sums).sum(axis=2) * total / (counts * (total - counts))
     direction, place = np.unravel_index(gains.argmax(), gains.shape)
     distance = distances[direction, order[direction, counts[place]]]

@@ -48,9 +48,9 @@ class Styles:
             self.layers = settings.style.layers
         self._strength = min(settings.style.weight, 1.0)
         self._outlines = _OUTLINES * min(settings.content.weight, 1.0)
-        self._planes = [settings.style.planes or 0] * len(pictures)
+        self._plane_counts = [settings.style.planes or 0] * len(pictures)
         if settings.style.planes is None:
-            self._planes = [plane_count(picture) for picture in pictures]
+            self._plane_counts = [plane_count(picture) for picture in pictures]
         self._scale = settings.style.scale
         self._loss = STYLE_LOSSES[settings.style.loss]
         self._network = network
@@ -69,14 +69,18 @@ class Styles:
         return self._mixed(image, [tone.toned(image) for tone in self._tones], blend)
 
     def in_planes(self, target: Target) -> torch.Tensor:
-        """Returns the source, cut into planes where its style has them; see `nst.planes`."""
+        """Returns the source, cut into planes where its style has them; see `nst.planes`.
+
+        Sure faces stay whole. Old paint gets no new planes, since their lines would pile up.
+        """
         source = target.source
-        if not any(self._planes):
+        if not any(self._plane_counts):
             return source
-        faces = resize_softly(target.faces, size_of(source))
-        whole = faces.square()  # only what surely is a face
-        planes = torch.lerp(as_planes(source, max(self._planes)), source, whole)
-        versions = [planes if count else source for count in self._planes]
+        amount = resize_softly(target.dropped * (1 - target.faces.square()), size_of(source))
+        versions = []
+        for count in self._plane_counts:
+            planes = as_planes(source, count) if count else source
+            versions.append(torch.lerp(source, planes, amount))
         return self._mixed(source, versions, target.blend)
 
     def _mixed(

@@ -57,8 +57,8 @@ class Effort(NamedTuple):
     """Steps of the optimiser at each size but the last. With 0, the frame itself gets strokes."""
     stroke_steps: int
     is_bold: bool
-    """Whether painting starts without the frame's detail, and uses the style's patches and planes.
-    That would flicker on what is painted again in every frame."""
+    """Whether new paint starts without the frame's detail, and gets patches and planes. That
+    would flicker on what is painted again in every frame."""
 
 
 class Parts(NamedTuple):

@@ -221,9 +221,9 @@ class ShotPainter:
         if is_at_rest:
             resting = [*(side.painted for side in sides), behind]
             paint, fit = with_paint_at_rest(view.look, paint, fit, resting)
-        is_bold = is_key and not is_at_rest  # what the camera has turned to stays for long
+        stays_long = is_key and not is_at_rest  # such as what the camera has turned to
         new = holes(fit)
-        if not is_bold:  # a bold rim would replace strokes that fit with other ones
+        if not stays_long:  # only quick paint gets a rim: bold paint would change good strokes
             new = with_rim(new)
         dropped = new
         moving = np.zeros_like(new)
@@ -232,7 +232,7 @@ class ShotPainter:
             new = np.ones_like(new)
         elif not new.any():
             return paint
-        elif is_bold:
+        elif stays_long:
             effort = self._painter.bold
             moving = new * (1 - entered(sides[0].flow))
         elif new.mean() > _MUCH:

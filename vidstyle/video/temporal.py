@@ -15,7 +15,7 @@ import numpy as np
 import numpy.typing as npt
 
 from vidstyle.flow.estimators import Flows
-from vidstyle.flow.warp import ends_outside, sample
+from vidstyle.flow.warp import area_taken, ends_outside, sample
 from vidstyle.types import Flow, Frame
 
 COLORS = slice(3)
@@ -26,6 +26,8 @@ Mask = npt.NDArray[np.bool_]
 
 _NOISE = 14 / 255
 """Difference of colours up to which paint fits: the fit is 0.5 then."""
+_STRETCHED = 0.5
+"""`area_taken` below which paint fits less: the flow smears it over what is disoccluded."""
 _SAME_LIGHT = 0.05
 """Change of colours by light that is ignored."""
 _FLASH = 0.02
@@ -58,6 +60,7 @@ def match(look: Map, other: Map, flow: Flow) -> Match:
     moved[..., COLORS] += tint
     difference = np.abs(_blur((look - moved)[..., COLORS], 1)).mean(axis=2)
     fit = cv2.blur(1 / (1 + (difference / _NOISE) ** 2), (5, 5))
+    fit *= (area_taken(_blur(flow, 1.5)) / _STRETCHED).clip(0, 1)
     fit[ends_outside(flow, _RESTING)] = 0
     missing_styles = (look - moved)[..., STYLES].clip(0).sum(axis=2)
     return Match(moved, tint, fit * (1 - missing_styles))
