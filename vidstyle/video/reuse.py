@@ -49,8 +49,8 @@ class Side(NamedTuple):
 def mixed(look: Map, sides: Sequence[Side]) -> tuple[Painted, Map]:
     """Mixes the paint of other frames by how near they are, and how well it fits a new one.
 
-    Its finest strokes keep their energy (mean square), so it is as sharp as those frames. Also
-    returns how well the best of it fits, (h, w).
+    Its finest strokes get back most of the energy (mean square) that they had in those frames.
+    Also returns how well the best of it fits, (h, w).
     """
     paint, fit = _moved(look, sides[0].painted, sides[0].flow)
     energy = _moved_energy(sides[0])
