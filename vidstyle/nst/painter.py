@@ -125,9 +125,15 @@ class Painter:
         start = extend_colors(resize(source, size), resize(painting, size), parts.dropped)
         if effort.is_bold:
             start = torch.lerp(start, without_detail(start), parts.dropped)
-        saliency = _MOVING * self._settings.content.weight * parts.moving
-        faces = torch.zeros_like(saliency)
-        target = Target(source, painting, parts.new, parts.dropped, saliency, faces, blend)
+        target = Target(
+            source=source,
+            old=painting,
+            new=parts.new,
+            dropped=parts.dropped,
+            saliency=_MOVING * self._settings.content.weight * parts.moving,
+            faces=torch.zeros_like(parts.new),
+            blend=blend,
+        )
         return self._paint(start, target, effort, part_of(tell, 0, 1, shows=False))
 
     def _paint(
@@ -139,10 +145,11 @@ class Painter:
         small = target.resized(size_of(start))
         saliency, faces = self._forms.salient(small)
         saliency = torch.maximum(saliency, small.saliency)  # what moves is salient already
+        small = small._replace(saliency=saliency, faces=faces)
         target = target._replace(saliency=saliency, faces=faces)
-        if effort.is_bold:
+        if effort.is_bold and self._styles.has_planes:
             target = target._replace(source=self._styles.in_planes(target))
-        small = target.resized(size_of(start))
+            small = target.resized(size_of(start))
         forms = self._forms.paint(start, small, effort, part_of(tell, 0, _FORMS_SHARE))
         kept = small.new * (1 - small.freedom)  # large strokes would distort eyes and mouths
         forms = torch.lerp(forms, small.source, kept)

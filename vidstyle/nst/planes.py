@@ -38,13 +38,22 @@ _INK = 0.6
 """How much darker the lines between planes are."""
 
 
+class _Line(NamedTuple):
+    """The points that lie at a `distance` from the origin, along a unit `normal`."""
+
+    normal: npt.NDArray[np.float32]
+    distance: np.float32
+    gain: float
+    """Square error of the colours that a cut along it would remove."""
+
+
 class _Plane(NamedTuple):
     """A convex part of a picture, and the line along which it is best cut."""
 
     corners: Points
     color: tuple[float, ...]
     gain: float = 0.0
-    """Square error of the colours that the cut would remove. 0 if there is no cut."""
+    """That of the line. 0 if there is no cut."""
     beyond: Points | None = None
     """How far each corner lies beyond that line, (n,)."""
 
@@ -117,27 +126,42 @@ def _cut(picture: Picture, count: int) -> list[_Plane]:
 
 
 def _plane(picture: Picture, corners: Points) -> _Plane:
-    """Returns the plane with these corners. Its cut is Otsu's threshold, in the best direction."""
+    """Returns the plane with these corners: its mean colour, and its best cut."""
     mask = np.zeros(picture.shape[:2], np.uint8)
     cv2.fillConvexPoly(mask, corners.round().astype(np.int32), 1)
     color = tuple(cv2.mean(picture, mask)[:3])
     rows, columns = mask.nonzero()
-    total = len(rows)
-    if total < _SMALLEST:
+    if len(rows) < _SMALLEST:
         return _Plane(corners, color)
-    errors = picture[rows, columns] - np.array(color, np.float32)
-    distances = _DIRECTIONS @ np.stack([columns, rows])  # (directions, pixels)
+    errors = picture[rows, columns].astype(np.float32) - np.array(color, np.float32)
+    line = _best_line(np.stack([columns, rows]), errors)
+    beyond = corners @ line.normal - line.distance
+    crosses = beyond.min() < 0 < beyond.max()
+    if line.gain and crosses:
+        return _Plane(corners, color, line.gain, beyond)
+    return _Plane(corners, color)
+
+
+def _best_line(places: npt.NDArray[np.intp], errors: npt.NDArray[np.float32]) -> _Line:
+    """Returns the line that best parts some pixels by their colours.
+
+    A line sweeps over them in each direction, and stops where the variance between its two sides
+    is largest, as in Otsu's threshold.
+
+    Args:
+        places: (2, n): x and y of each pixel.
+        errors: (n, 3): its colour minus the mean of all.
+    """
+    total = len(errors)
+    distances = _DIRECTIONS @ places  # (directions, n)
     order = distances.argsort(axis=1, kind="stable")
-    counts = np.arange(total // 8, total - total // 8)  # of pixels before the cut: no slivers
-    sums = errors[order].cumsum(axis=1)[:, counts - 1]
-    # The variance between the two parts, times the number of pixels.
-    gains = np.square(sums).sum(axis=2) * total / (counts * (total - counts))
-    direction, place = np.unravel_index(gains.argmax(), gains.shape)
-    distance = distances[direction, order[direction, counts[place]]]
-    beyond = corners @ _DIRECTIONS[direction] - np.float32(distance)
-    if not (gains.max() and beyond.min() < 0 < beyond.max()):
-        return _Plane(corners, color)
-    return _Plane(corners, color, float(gains.max()), beyond)
+    passed = np.arange(total // 8, total - total // 8)  # pixels behind the line: no slivers
+    sums = errors[order].cumsum(axis=1)[:, passed - 1]
+    gains = np.square(sums).sum(axis=2) * total / (passed * (total - passed))
+    direction, stop = np.unravel_index(gains.argmax(), gains.shape)
+    next_pixel = order[direction, passed[stop]]
+    distance = np.float32(distances[direction, next_pixel])
+    return _Line(_DIRECTIONS[direction], distance, float(gains.max()))
 
 
 def _half(corners: Points, beyond: Points) -> Points:

@@ -37,6 +37,7 @@ class Styles:
 
     Attributes:
         layers: those that are compared with the styles; none if no style is wanted.
+        has_planes: whether frames are cut into planes for any of them.
     """
 
     def __init__(
@@ -48,9 +49,11 @@ class Styles:
             self.layers = settings.style.layers
         self._strength = min(settings.style.weight, 1.0)
         self._outlines = _OUTLINES * min(settings.content.weight, 1.0)
-        self._plane_counts = [settings.style.planes or 0] * len(pictures)
         if settings.style.planes is None:
             self._plane_counts = [plane_count(picture) for picture in pictures]
+        else:
+            self._plane_counts = [settings.style.planes] * len(pictures)
+        self.has_planes = any(self._plane_counts)
         self._scale = settings.style.scale
         self._loss = STYLE_LOSSES[settings.style.loss]
         self._network = network
@@ -74,8 +77,6 @@ class Styles:
         Sure faces stay whole. Old paint gets no new planes, since their lines would pile up.
         """
         source = target.source
-        if not any(self._plane_counts):
-            return source
         amount = resize_softly(target.dropped * (1 - target.faces.square()), size_of(source))
         versions = []
         for count in self._plane_counts:
