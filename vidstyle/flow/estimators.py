@@ -31,6 +31,10 @@ size of `current`."""
 
 _DIS_SMALLEST_SIDE = 64
 """OpenCV's DIS crashes at some sizes just above 12 pixels."""
+_NOISE = 0.5
+"""Difference between vectors, in pixels, up to which it counts as noise."""
+_GRAIN = 6
+"""Distance in pixels over which that noise is averaged."""
 _RAFT_SMALLEST_SIDE = 128
 _RAFT_UNIT = 8
 """RAFT needs sides that are multiples of this."""
@@ -144,7 +148,7 @@ def farneback(current: Rgb, reference: Rgb) -> Flow:
     search.setPatchStride(4)
     height, width = current.shape[:2]
     flow = search.calc(one, other, coarse)
-    return np.ascontiguousarray(flow[:height, :width], np.float32)
+    return _denoised(np.asarray(flow[:height, :width], np.float32))
 
 
 def none(current: Rgb, reference: Rgb) -> Flow:
@@ -161,6 +165,12 @@ def _prepared(picture: Rgb) -> Gray:
     gray = cv2.cvtColor(picture, cv2.COLOR_RGB2GRAY)
     blurred = cv2.GaussianBlur(gray, (0, 0), 1)
     return _padded(np.asarray(blurred, np.uint8), _DIS_SMALLEST_SIDE, _DIS_SMALLEST_SIDE)
+
+
+def _denoised(flow: Flow) -> Flow:
+    """Smooths out noise, which would make strokes wobble. Motion boundaries stay sharp."""
+    parts = [cv2.bilateralFilter(part, 0, _NOISE, _GRAIN) for part in cv2.split(flow)]
+    return np.asarray(np.dstack(parts), np.float32)
 
 
 def _padded(values: npt.NDArray[np.uint8], height: int, width: int) -> npt.NDArray[np.uint8]:

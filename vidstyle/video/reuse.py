@@ -7,24 +7,23 @@ stopped is remembered: when a car parks and drives off again, the road has its o
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import cv2
 import numpy as np
+import numpy.typing as npt
 
 from vidstyle.flow.warp import sample, warp
 from vidstyle.types import Flow
 from vidstyle.video.temporal import AROUND, Map, holes, match, with_rim
 
-_STRICT = 6
+_STRICT = 3
 """Power of the fit by which paint is mixed. If it is low, what fits badly shines through. If it is
 high, strokes jump from one side to the other."""
 _CLEARLY = 0.05
 """By how much paint at rest must fit better, so that it does not shine through things that move."""
 _FINE = 0.7
 """Standard deviation in pixels of the blur that takes the finest strokes out of a painting."""
-_SHARPEST = 1.5
-"""Largest factor on those strokes. Mixing two unrelated paintings divides them by 1.4."""
 
 
 class Painted(NamedTuple):
@@ -49,11 +48,11 @@ class Side(NamedTuple):
 def mixed(look: Map, sides: Sequence[Side]) -> tuple[Painted, Map]:
     """Mixes the paint of other frames by how near they are, and how well it fits a new one.
 
-    Its finest strokes get back most of the energy (mean square) that they had in those frames.
+    Its finest strokes get back the contrast that they had in those frames.
     Also returns how well the best of it fits, (h, w).
     """
     paint, fit = _moved(look, sides[0].painted, sides[0].flow)
-    energy = _moved_energy(sides[0])
+    contrast = _moved_contrast(sides[0])
     weights = sides[0].weight * fit**_STRICT
     for side in sides[1:]:
         other, other_fit = _moved(look, side.painted, side.flow)
@@ -61,9 +60,9 @@ def mixed(look: Map, sides: Sequence[Side]) -> tuple[Painted, Map]:
         weights = weights + weight
         share = weight / (weights + 1e-6)
         paint = _blended(paint, other, share)
-        energy = energy + share * (_moved_energy(side) - energy)
+        contrast = contrast + share * (_moved_contrast(side) - contrast)
         fit = np.maximum(fit, other_fit)
-    return Painted(_sharpened(paint.picture, energy), paint.painted_from), fit
+    return Painted(_sharpened(paint.picture, contrast), paint.painted_from), fit
 
 
 def with_paint_at_rest(
@@ -97,33 +96,35 @@ def _blended(paint: Painted, other: Painted, share: Map) -> Painted:
     return Painted(paint.picture + added, paint.painted_from + added_from)
 
 
-def _sharpened(picture: Map, energy: Map) -> Map:
-    """Gives the finest strokes of a painting the `energy`, (h, w), that they had.
+def _sharpened(picture: Map, contrast: Map) -> Map:
+    """Gives the finest strokes of a painting the `contrast`, (h, w), by unsharp masking.
 
     Moving and mixing blur them, so a film would be sharp only in its key frames.
     """
-    strokes = _finest_strokes(picture)
-    found = _energy(strokes, energy.shape)
-    gain = np.sqrt((energy + 1e-6) / (found + 1e-6)).clip(max=_SHARPEST)
-    return picture + resized_to(gain - 1, picture) * strokes[..., None]
+    strokes = _finest(cv2.cvtColor(picture, cv2.COLOR_RGB2GRAY))
+    missing = contrast - _contrast(strokes, contrast.shape)
+    # If we add the strokes once, only their own finest part counts as contrast.
+    gained = _contrast(_finest(strokes), contrast.shape)
+    amount = (missing / gained).clip(-1, 1)
+    return picture + resized_to(amount, picture) * strokes[..., None]
 
 
-def _moved_energy(side: Side) -> Map:
-    """Returns the energy of a side's finest strokes, at their places in the new frame, (h, w)."""
-    strokes = _finest_strokes(side.painted.picture)
-    return sample(_energy(strokes, side.flow.shape[:2]), side.flow)
+def _moved_contrast(side: Side) -> Map:
+    """Returns the contrast of a side's finest strokes, at their places in the new frame, (h, w)."""
+    strokes = _finest(cv2.cvtColor(side.painted.picture, cv2.COLOR_RGB2GRAY))
+    return sample(_contrast(strokes, side.flow.shape[:2]), side.flow)
 
 
-def _finest_strokes(picture: Map) -> Map:
-    """Returns the lightness of (H, W, 3) without anything but the finest details, (H, W)."""
-    lightness = cv2.cvtColor(picture, cv2.COLOR_RGB2GRAY)
+def _finest(lightness: npt.NDArray[Any]) -> Map:
+    """Returns (H, W) without anything but the finest details."""
     return np.asarray(lightness - cv2.GaussianBlur(lightness, (0, 0), _FINE), np.float32)
 
 
-def _energy(strokes: Map, size: tuple[int, ...]) -> Map:
-    """Returns the mean square of `strokes` around each place, at a `size` (height, width)."""
+def _contrast(strokes: Map, size: tuple[int, ...]) -> Map:
+    """Returns the root mean square of `strokes` around each place, at a `size` (height, width)."""
     squares = cv2.resize(np.square(strokes), size[::-1], interpolation=cv2.INTER_AREA)
-    return np.asarray(cv2.GaussianBlur(squares, (9, 9), 0), np.float32)
+    mean = cv2.GaussianBlur(squares, (9, 9), 0)
+    return np.sqrt(mean + 1e-6, dtype=np.float32)
 
 
 def remembered(behind: Painted, previous: Painted, look: Map) -> Painted:
