@@ -41,6 +41,13 @@ def test_torchvision_and_original_weights_give_the_same_network(
     np.testing.assert_allclose(found, truth, rtol=1e-3, atol=1e-2)
 
 
+def test_the_border_does_not_look_like_an_edge(network):
+    """Else a narrow strip of new paint gets coloured lines along it."""
+    plain = torch.full((1, 3, 32, 32), 0.2)
+    found = network(plain, ["relu3_1"])["relu3_1"]
+    np.testing.assert_allclose(found[..., 0, 0], found[..., 4, 4], rtol=1e-3, atol=1e-2)
+
+
 def test_download_is_pinned_and_falls_back_to_the_tests_copy(tmp_path, monkeypatch, caplog):
     monkeypatch.setattr(
         "huggingface_hub.hf_hub_download", lambda model, name, revision: tmp_path / revision / name

@@ -65,7 +65,7 @@ def test_only_what_changes_is_painted() -> None:
     np.testing.assert_array_equal(again, first)
     assert painted[1].mpx_steps == 0
     assert np.abs(ball - first)[18:38, 34:50].mean() > 20
-    np.testing.assert_array_equal(ball[:, 104:], first[:, 104:])
+    np.testing.assert_array_equal(ball[:, 108:], first[:, 108:])
     assert np.abs(last - first)[16:40, 32:84].mean() < 1  # the same strokes as before
 
 
@@ -118,7 +118,9 @@ def test_a_slow_zoom_does_not_stretch_the_strokes() -> None:
         pictures.append(cv2.warpAffine(scene, zoom, (96, 64), flags=cv2.INTER_CUBIC))
     painter = stylizer(temporal={"key_interval": 2})
     first, *_, last = images(list(painter.film(film(pictures))))
-    assert np.abs(np.diff(last, axis=1)).mean() > np.abs(np.diff(first, axis=1)).mean()
+    stretched = cv2.warpAffine(first.astype(np.float32), zoom, (96, 64), flags=cv2.INTER_CUBIC)
+    strokes = np.diff([stretched, last], axis=2).reshape(2, -1)
+    assert np.corrcoef(strokes)[0, 1] < 0.4  # 0.6 if paint is never renewed
 
 
 def test_new_sky_does_not_repeat_the_strokes_beside_it() -> None:

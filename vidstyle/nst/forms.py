@@ -37,9 +37,6 @@ _PATCHES = 0.7
 """Share of the forms that the style's patches replace. With more, arms and masts melt away."""
 _COARSEST = 80
 """Smallest longest side in pixels at which a picture is painted."""
-_BORDER = 16
-"""Pixels that are painted beyond each side of the picture. Strokes follow the edge there, and
-would move into the picture in a pan."""
 
 Size = tuple[int, int]
 """Height and width."""
@@ -84,22 +81,20 @@ class Forms:
         """Returns `saliency` and `faces` of the new places, by `content.weight`; see `Target`."""
         if not self._content_weight:
             return torch.zeros_like(target.new), torch.zeros_like(target.new)
-        source = _padded(target.source)
-        around = _widened(_padded(target.new), _CONTEXT)
-        energies = self._energies(size_of(source), target.blend, _SALIENT_LAYERS)
+        around = _widened(target.new, _CONTEXT)
+        energies = self._energies(size_of(around), target.blend, _SALIENT_LAYERS)
         things = torch.zeros_like(around)
         faces = torch.zeros_like(around)
         for place in boxes(around):
-            part = cut(source, place)
+            part = cut(target.source, place)
             activations = self._network(part, _SALIENT_LAYERS)
             layers = [saliency(activations[name], energies[name]) for name in _SALIENT_LAYERS]
             mean = total(layers) / len(layers)
             cut(things, place).copy_(resize_softly(mean, size_of(part)))
             found = find_faces(activations[FACE_LAYER], self._network)
             cut(faces, place).copy_(resize_softly(found, size_of(part)))
-        size = size_of(target.new)
-        faces = _unpadded(_widened(faces, _CHEEKS), size)
-        both = torch.maximum(_unpadded(things, size), MOST_SALIENT * faces)
+        faces = _widened(faces, _CHEEKS)
+        both = torch.maximum(things, MOST_SALIENT * faces)
         protected = min(self._content_weight, 1.0) * faces
         return self._content_weight * both, protected
 
@@ -107,31 +102,24 @@ class Forms:
         self, start: torch.Tensor, target: Target, effort: Effort, tell: Tell
     ) -> torch.Tensor:
         """Paints what is new, coarse to fine. The result has the size of `start`."""
-        image = _padded(start)
-        padded = target.mapped(_padded)
+        image = start
         largest = size_of(image)
         sizes = coarse_to_fine(largest)
         side = patch_side(largest)  # at smaller sizes too, where it gives longer strokes
-
-        def show(fraction: float, picture: torch.Tensor | None) -> None:
-            if picture is not None:
-                picture = _unpadded(resize(picture, largest), size_of(start))
-            tell(fraction, picture)
-
-        for size, tell_part in zip(sizes, by_pixels(show, sizes), strict=True):
+        for size, tell_part in zip(sizes, by_pixels(tell, sizes), strict=True):
             is_first = size == sizes[0]
             is_last = size == largest
             steps = effort.form_steps
             if is_last and not is_first:  # it costs most, and the forms are there
                 steps = max(steps // 3, 1)
             before = resize(image, size)
-            target_here = padded.resized(size)
+            target_here = target.resized(size)
             after = self._paint_new_parts(before, target_here, steps, tell_part)
             if effort.is_bold and not is_first:  # the largest forms stay those of the frame
                 amount = _PATCHES * target_here.freedom * target_here.dropped
                 after = self._styles.with_patches(after, target_here, amount, side)
             image = image + resize(after - before, largest)  # keeps finer detail
-        return _unpadded(image, size_of(start)).clamp(0, 1)
+        return image.clamp(0, 1)
 
     def _paint_new_parts(
         self, image: torch.Tensor, target: Target, steps: int, tell: Tell
@@ -220,15 +208,3 @@ def _widened(mask: torch.Tensor, pixels: int) -> torch.Tensor:
     side = 2 * pixels + 1
     wide = functional.max_pool2d(mask, (1, side), stride=1, padding=(0, pixels))
     return functional.max_pool2d(wide, (side, 1), stride=1, padding=(pixels, 0))
-
-
-def _padded(picture: torch.Tensor) -> torch.Tensor:
-    """Adds a mirrored margin to (N, C, H, W)."""
-    margin = min(_BORDER, min(size_of(picture)) - 1)
-    return functional.pad(picture, (margin,) * 4, "reflect")
-
-
-def _unpadded(picture: torch.Tensor, size: Size) -> torch.Tensor:
-    """Returns the middle of (N, C, H, W), which has the given size (height, width)."""
-    margin = (size_of(picture)[0] - size[0]) // 2
-    return picture[..., margin : margin + size[0], margin : margin + size[1]].contiguous()

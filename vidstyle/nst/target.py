@@ -15,7 +15,7 @@ _SALIENT = 3.0
 """Saliency at which a place is half free."""
 
 Change = Callable[[torch.Tensor], torch.Tensor]
-"""Resizes, pads or cuts (N, C, H, W)."""
+"""Resizes or cuts (N, C, H, W)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +109,7 @@ class Target(NamedTuple):
         )
 
     def mapped(self, change: Change) -> Target:
-        """Returns a target whose parts are all padded or cut in the same way."""
+        """Returns a target whose parts are all cut in the same way."""
         return Target(
             change(self.source),
             change(self.old),

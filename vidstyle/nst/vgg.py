@@ -49,8 +49,8 @@ class VGG19:
     """The convolutional part of VGG-19.
 
     Average pooling gives larger and smoother forms (Gatys et al. 2015). The first pooling layer
-    takes maxima, which keeps fine strokes crisp. The first convolution replicates the border,
-    since zero padding would darken the picture's edge.
+    takes maxima, which keeps fine strokes crisp. Convolutions replicate the border. Zero padding
+    would look like an edge, and the optimiser would paint coloured lines along it.
     """
 
     def __init__(self, convolutions: Convolutions, device: torch.device) -> None:
@@ -72,8 +72,7 @@ class VGG19:
 
         `image` is (1, 3, H, W) RGB in [0, 1], with sides of at least 16 pixels.
         """
-        x = functional.pad(image, (1, 1, 1, 1), mode="replicate")
-        x = x.contiguous(memory_format=self._layout)
+        x = image.contiguous(memory_format=self._layout)
         features: Features = {}
         for name, (weight, bias) in self.convolutions.items():
             if len(features) == len(layers):
@@ -82,8 +81,8 @@ class VGG19:
                 x = functional.max_pool2d(x, 2)
             elif name in ("relu3_1", "relu4_1", "relu5_1"):
                 x = _AVERAGE_GAIN * functional.avg_pool2d(x, 2)
-            padding = 0 if name == "relu1_1" else 1
-            x = functional.conv2d(x, weight, bias, padding=padding).relu_()
+            padded = functional.pad(x, (1, 1, 1, 1), mode="replicate")
+            x = functional.conv2d(padded, weight, bias).relu_()
             if name in layers:
                 features[name] = x
         return features
