@@ -10,7 +10,7 @@ from collections.abc import Sequence
 import torch
 
 from vidstyle.errors import UsageError
-from vidstyle.imaging import fitted_size, resize, size_of
+from vidstyle.imaging import fitted_size, resize, resize_softly, size_of
 from vidstyle.nst.forms import Forms, coarse_to_fine, without_detail
 from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.progress import Tell, nothing, part_of
@@ -105,7 +105,7 @@ class Painter:
         self,
         painting: torch.Tensor,
         frame: torch.Tensor,
-        parts: Parts,
+        parts: Parts[torch.Tensor],
         blend: Blend,
         effort: Effort,
         tell: Tell = nothing,
@@ -134,7 +134,12 @@ class Painter:
             faces=torch.zeros_like(parts.new),
             blend=blend,
         )
-        return self._paint(start, target, effort, part_of(tell, 0, 1, shows=False))
+        painted = self._paint(start, target, effort, part_of(tell, 0, 1, shows=False))
+        if effort.is_bold:
+            return painted
+        # Without patches, a few steps leave fringes in colours that no style has.
+        new = resize_softly(parts.new, size_of(painted))
+        return torch.lerp(painted, self._styles.clamped(painted, blend), new)
 
     def _paint(
         self, start: torch.Tensor, target: Target, effort: Effort, tell: Tell

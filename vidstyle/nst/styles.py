@@ -71,6 +71,10 @@ class Styles:
         """Also gives it their contrast and palette; see `Tone.toned`."""
         return self._mixed(image, [tone.toned(image) for tone in self._tones], blend)
 
+    def clamped(self, image: torch.Tensor, blend: Blend) -> torch.Tensor:
+        """Limits a picture to the colours that the styles have; see `clamp_colors`."""
+        return self._mixed(image, [clamp_colors(image, style) for style in self.pictures], blend)
+
     def in_planes(self, target: Target) -> torch.Tensor:
         """Returns the source, cut into planes where its style has them; see `nst.planes`.
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import NamedTuple
+from typing import Generic, NamedTuple, TypeVar
 
 import torch
 
@@ -16,6 +16,8 @@ _SALIENT = 3.0
 
 Change = Callable[[torch.Tensor], torch.Tensor]
 """Resizes or cuts (N, C, H, W)."""
+Mask = TypeVar("Mask")
+"""An array, (h, w), or a tensor, (1, 1, h, w)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,14 +63,14 @@ class Effort(NamedTuple):
     would flicker on what is painted again in every frame."""
 
 
-class Parts(NamedTuple):
-    """The parts of a frame that are painted again. All are (1, 1, h, w) in [0, 1]."""
+class Parts(NamedTuple, Generic[Mask]):
+    """The parts of a frame that are painted again. All are masks in [0, 1]."""
 
-    new: torch.Tensor
+    new: Mask
     """Where to paint."""
-    dropped: torch.Tensor
+    dropped: Mask
     """Where to start from the frame, instead of the old paint."""
-    moving: torch.Tensor
+    moving: Mask
     """Where something moves by itself. It keeps its forms, so that it is not lost among strokes."""
 
 

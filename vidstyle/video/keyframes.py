@@ -37,6 +37,9 @@ Tell = Callable[[int, float, torch.Tensor | None], None]
 _MUCH = 0.1
 """Share of new paint above which the whole network paints it in any frame. Else large parts would
 look flat."""
+_STRIP = 0.005
+"""Share of new background above which it is painted boldly in any frame. A mere corner is not worth
+the time."""
 _WORN = 0.15
 """Strain from which all strokes are painted again; see `strain_of`."""
 
@@ -221,40 +224,40 @@ class ShotPainter:
         if is_at_rest:
             resting = [*(side.painted for side in sides), behind]
             paint, fit = with_paint_at_rest(view.look, paint, fit, resting)
-        stays_long = is_key and not is_at_rest  # such as what the camera has turned to
-        new = holes(fit)
-        if not stays_long:  # only quick paint gets a rim: bold paint would change good strokes
-            new = with_rim(new)
-        dropped = new
-        moving = np.zeros_like(new)
+        missing = holes(fit)
+        nowhere = np.zeros_like(missing)
         if is_worn:
-            effort = self._painter.renewal
-            new = np.ones_like(new)
-        elif not new.any():
-            return paint
-        elif stays_long:
-            effort = self._painter.bold
-            moving = new * (1 - entered(sides[0].flow))
-        elif new.mean() > _MUCH:
-            effort = self._painter.quick
-        else:
-            effort = self._painter.strokes_only
-        device = self._painter.device
-        parts = Parts(as_tensor(new, device), as_tensor(dropped, device), as_tensor(moving, device))
-        painted_from = paint.painted_from + new[..., None] * (view.look - paint.painted_from)
-        return Painted(self._repainted(view, paint.picture, parts, effort), painted_from)
+            parts = Parts(new=np.ones_like(missing), dropped=missing, moving=nowhere)
+            return self._repainted(view, paint, parts, self._painter.renewal)
 
-    def _repainted(self, view: View, picture: Map, parts: Parts, effort: Effort) -> Map:
-        """Paints some parts of the `picture` of a frame again; see `Painter.repaint`."""
+        background = entered([side.flow for side in sides])
+        if is_key and not is_at_rest:  # all new paint stays long
+            parts = Parts(new=missing, dropped=missing, moving=missing * (1 - background))
+            return self._repainted(view, paint, parts, self._painter.bold)
+
+        if background.mean() > _STRIP:  # a shaking camera shows it only between keys
+            parts = Parts(new=background, dropped=background, moving=nowhere)
+            paint = self._repainted(view, paint, parts, self._painter.bold)
+            missing = holes(np.maximum(fit, background > 0))
+        rest = with_rim(missing)  # only here, since bold paint would change good strokes
+        effort = self._painter.quick if rest.mean() > _MUCH else self._painter.strokes_only
+        return self._repainted(view, paint, Parts(new=rest, dropped=rest, moving=nowhere), effort)
+
+    def _repainted(self, view: View, paint: Painted, parts: Parts[Map], effort: Effort) -> Painted:
+        """Paints some parts of a frame again, if there are any; see `Painter.repaint`."""
+        if not parts.new.any():
+            return paint
+        device = self._painter.device
         painting = self._painter.repaint(
-            as_tensor(picture, self._painter.device).clamp(0, 1),
+            as_tensor(paint.picture, device).clamp(0, 1),
             self._in_full_light(view),
-            parts,
+            Parts(*(as_tensor(part, device) for part in parts)),
             view.blend,
             effort,
             partial(self._tell, view.frame.index),
         )
-        return as_array(painting)
+        change = parts.new[..., None] * (view.look - paint.painted_from)
+        return Painted(as_array(painting), paint.painted_from + change)
 
     def _in_full_light(self, view: View) -> torch.Tensor:
         """Returns a frame without its fade, (1, 3, H, W)."""

@@ -7,6 +7,7 @@ are (h, w).
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from fractions import Fraction
 from typing import Any, NamedTuple
 
@@ -100,10 +101,15 @@ def with_rim(parts: Map) -> Map:
     return np.asarray(cv2.dilate(parts, np.ones((9, 9))), np.float32)
 
 
-def entered(flow: Flow) -> Map:
-    """Returns the `holes` that lie outside the other frame, given the flow into that one."""
-    is_inside = ~ends_outside(flow, _RESTING)
-    return holes(is_inside.astype(np.float32))
+def entered(flows: Sequence[Flow]) -> Map:
+    """Returns the `holes` that the camera has turned to, given the flows into other frames.
+
+    They lie outside all of those frames. What walks in past a resting camera does not count.
+    """
+    is_seen = np.zeros(flows[0].shape[:2], bool)
+    for flow in flows:
+        is_seen |= camera_rests(flow) | ~ends_outside(flow, _RESTING)
+    return holes(is_seen.astype(np.float32))
 
 
 def changed(look: Map, before: Map) -> Mask:
