@@ -47,6 +47,14 @@ def test_farneback_is_refined() -> None:
     assert (np.hypot(wrong[..., 0], wrong[..., 1]) > 1)[film.visible(1, 0)].mean() < 0.03
 
 
+def test_noise_does_not_make_the_flow_ripple() -> None:
+    noises = np.random.default_rng(0).normal(0, 4, (2, 96, 128, 3))
+    one, other = (FILM.frame(0) + noises).clip(0, 255).astype(np.uint8)
+    flow = ESTIMATORS["farneback"](one, other)
+    ripples = flow - cv2.GaussianBlur(flow, (0, 0), 3)
+    assert ripples.std() < 0.005  # 0.007 without the bilateral filter
+
+
 def test_small_pictures_have_flow_too() -> None:
     for size in ((1, 1), (12, 40), (40, 12), (65, 33)):
         picture = np.random.default_rng(0).integers(0, 255, (*size, 3), dtype=np.uint8)

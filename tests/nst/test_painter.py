@@ -93,6 +93,14 @@ def test_what_moves_keeps_its_forms_among_bold_strokes():
     assert errors[0] < 0.9 * errors[1]
 
 
+def test_quick_paint_has_only_the_colours_of_the_style():
+    ready = painter(STYLE.mean(dim=1, keepdim=True).expand(-1, 3, -1, -1))
+    everywhere = torch.ones_like(SOURCE[:, :1])
+    parts = Parts(new=everywhere, dropped=everywhere, moving=0 * everywhere)
+    painted = ready.repaint(SOURCE, SOURCE, parts, WHOLE, ready.quick)
+    assert painted.std(dim=1).max() < 0.005
+
+
 def test_a_high_content_weight_keeps_the_source(paintings, network):
     faithful = painter(STYLE, content={"weight": 10}).paint(SOURCE, WHOLE)
     kept = difference(network, faithful, SOURCE, "relu4_2")

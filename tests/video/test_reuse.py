@@ -20,4 +20,4 @@ def test_paint_stays_sharp_when_it_is_moved_or_mixed(sides: list[Side]) -> None:
     paint, _ = mixed(LOOK, sides)
     before = np.diff(sides[0].painted.picture, axis=1).std()
     after = np.diff(paint.picture[:, :-4], axis=1).std()
-    assert after / before == pytest.approx(1, abs=0.12)
+    assert after / before == pytest.approx(1, abs=0.07)

@@ -96,6 +96,17 @@ def test_the_painting_moves_with_the_camera_and_resumes_at_a_key_frame() -> None
     np.testing.assert_array_equal(images(rest), images(painted)[after:])
 
 
+def test_what_a_shaking_camera_shows_only_between_keys_is_painted_boldly() -> None:
+    """Only the cost of bold paint grows with `first_iterations`."""
+    frames = film([WIDE[:, left : left + 96] for left in (0, 8, 0)])
+    costs = []
+    for steps in (2, 8):
+        painter = stylizer(optimize={"first_iterations": steps})
+        _, between, _ = painter.film(frames)
+        costs.append(between.mpx_steps)
+    assert costs[1] > 2 * costs[0] > 0
+
+
 def test_the_painting_moves_with_a_very_slow_camera() -> None:
     """0.08 pixels a frame look like noise."""
     wide = cv2.GaussianBlur(WIDE, (0, 0), 3)
