@@ -77,5 +77,5 @@ def test_worn_paint_gets_no_second_set_of_planes():
             [to_tensor(ruled())], Settings.from_mapping({"style": {"planes": planes}})
         )
         painter.start_shot(photo)
-        paintings.append(painter.repaint(photo, photo, worn, Blend((1.0,)), painter.renewal))
+        paintings.append(painter.repaint(photo, photo, worn, Blend((1.0,)), painter.half_bold))
     assert torch.equal(*paintings)

@@ -39,7 +39,7 @@ class Painter:
 
     Attributes:
         bold: the effort for a picture, and for paint that stays long.
-        renewal: for such paint when it is worn. Its forms are there already.
+        half_bold: with fewer steps for forms: for worn paint, and for strips beside old paint.
         quick: for paint that is soon replaced.
         strokes_only: like `quick`, for small parts.
     """
@@ -65,7 +65,7 @@ class Painter:
         first = settings.optimize.first_iterations
         self.bold = Effort(first, max(first // 2, 1), is_bold=True)
         later = settings.optimize.iterations
-        self.renewal = self.bold._replace(form_steps=later)
+        self.half_bold = self.bold._replace(form_steps=later)
         self.quick = Effort(later, later, is_bold=False)
         self.strokes_only = Effort(0, later, is_bold=False)
 

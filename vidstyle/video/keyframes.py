@@ -38,8 +38,8 @@ _MUCH = 0.1
 """Share of new paint above which the whole network paints it in any frame. Else large parts would
 look flat."""
 _STRIP = 0.005
-"""Share of new background above which it is painted boldly in any frame. A mere corner is not worth
-the time."""
+"""Share of new background above which it is painted boldly between keys too. A mere corner is not
+worth the time."""
 _WORN = 0.15
 """Strain from which all strokes are painted again; see `strain_of`."""
 
@@ -217,7 +217,8 @@ class ShotPainter:
     ) -> Painted:
         """Mixes the paint of other frames, and paints what none of them shows.
 
-        If that paint `is_worn`, all strokes are painted again.
+        `is_key` is also true where as much is missing as in a key. If the old paint `is_worn`, all
+        strokes are painted again.
         """
         paint, fit = mixed(view.look, sides)
         is_at_rest = camera_rests(view.back)
@@ -228,7 +229,7 @@ class ShotPainter:
         nowhere = np.zeros_like(missing)
         if is_worn:
             parts = Parts(new=np.ones_like(missing), dropped=missing, moving=nowhere)
-            return self._repainted(view, paint, parts, self._painter.renewal)
+            return self._repainted(view, paint, parts, self._painter.half_bold)
 
         background = entered([side.flow for side in sides])
         if is_key and not is_at_rest:  # all new paint stays long
@@ -237,8 +238,9 @@ class ShotPainter:
 
         if background.mean() > _STRIP:  # a shaking camera shows it only between keys
             parts = Parts(new=background, dropped=background, moving=nowhere)
-            paint = self._repainted(view, paint, parts, self._painter.bold)
-            missing = holes(np.maximum(fit, background > 0))
+            paint = self._repainted(view, paint, parts, self._painter.half_bold)
+            fit = np.where(background > 0, np.float32(1), fit)  # it is painted now
+            missing = holes(fit)
         rest = with_rim(missing)  # only here, since bold paint would change good strokes
         effort = self._painter.quick if rest.mean() > _MUCH else self._painter.strokes_only
         return self._repainted(view, paint, Parts(new=rest, dropped=rest, moving=nowhere), effort)

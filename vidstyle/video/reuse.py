@@ -97,15 +97,14 @@ def _blended(paint: Painted, other: Painted, share: Map) -> Painted:
 
 
 def _sharpened(picture: Map, contrast: Map) -> Map:
-    """Gives the finest strokes of a painting the `contrast`, (h, w), by unsharp masking.
+    """Raises or lowers the `contrast`, (h, w), of a painting's finest strokes: unsharp masking.
 
     Moving and mixing blur them, so a film would be sharp only in its key frames.
     """
     strokes = _finest(cv2.cvtColor(picture, cv2.COLOR_RGB2GRAY))
     missing = contrast - _contrast(strokes, contrast.shape)
-    # If we add the strokes once, only their own finest part counts as contrast.
-    gained = _contrast(_finest(strokes), contrast.shape)
-    amount = (missing / gained).clip(-1, 1)
+    gain_per_amount = _contrast(_finest(strokes), contrast.shape)  # `_finest` is linear
+    amount = (missing / gain_per_amount).clip(-1, 1)
     return picture + resized_to(amount, picture) * strokes[..., None]
 
 
