@@ -10,9 +10,10 @@ from vidstyle import Stylizer
 from vidstyle.errors import UsageError
 from vidstyle.imaging import resize, to_tensor
 from vidstyle.media.images import read_style, resize_picture
-from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest, relative_error, saliency
+from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest, relative_error
 from vidstyle.nst.optimizers import OPTIMIZERS
 from vidstyle.nst.painter import Painter, resolve_device
+from vidstyle.nst.saliency import saliency
 from vidstyle.nst.target import Blend, Effort, Parts
 from vidstyle.nst.tiles import boxes, soft_edge
 from vidstyle.nst.tone import Tone

@@ -5,16 +5,9 @@ from __future__ import annotations
 from functools import partial
 
 import torch
-from torch.nn import functional
 
 from vidstyle.imaging import resize, resize_softly, size_of
-from vidstyle.nst.faces import FACE_LAYER, find_faces
-from vidstyle.nst.losses import (
-    MOST_SALIENT,
-    relative_error,
-    saliency,
-    temporal_error,
-)
+from vidstyle.nst.losses import relative_error, temporal_error
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.patches import patch_side
@@ -25,12 +18,6 @@ from vidstyle.nst.tiles import boxes, cut, soft_edge
 from vidstyle.nst.vgg import VGG19, Features
 from vidstyle.settings import Settings
 
-_SALIENT_LAYERS = (FACE_LAYER, "relu5_4")
-"""Layers that show where faces and things are; see `saliency`."""
-_CONTEXT = 24
-"""Pixels around what is new that are searched too: a mouth alone is not seen as a face."""
-_CHEEKS = 8
-"""Pixels by which a face reaches beyond where it is found."""
 _BLUR = 3.0
 """Standard deviation in pixels of the blur on steps."""
 _PATCHES = 0.7
@@ -69,34 +56,12 @@ class Forms:
         self._content_layers: tuple[str, ...] = ()
         if settings.content.weight:
             self._content_layers = settings.content.layers
-        self._content_weight = settings.content.weight
         self._weights = {
             "content": 3.5,  # times the saliency, which has the content's weight in it
             "style": 3.0 * settings.style.weight,
             "nearest": 10.0 * settings.style.weight,
             "temporal": 1000.0 * settings.temporal.weight,
         }
-
-    def salient(self, target: Target) -> tuple[torch.Tensor, torch.Tensor]:
-        """Returns `saliency` and `faces` of the new places, by `content.weight`; see `Target`."""
-        if not self._content_weight:
-            return torch.zeros_like(target.new), torch.zeros_like(target.new)
-        around = _widened(target.new, _CONTEXT)
-        energies = self._energies(size_of(around), target.blend, _SALIENT_LAYERS)
-        things = torch.zeros_like(around)
-        faces = torch.zeros_like(around)
-        for place in boxes(around):
-            part = cut(target.source, place)
-            activations = self._network(part, _SALIENT_LAYERS)
-            layers = [saliency(activations[name], energies[name]) for name in _SALIENT_LAYERS]
-            mean = total(layers) / len(layers)
-            cut(things, place).copy_(resize_softly(mean, size_of(part)))
-            found = find_faces(activations[FACE_LAYER], self._network)
-            cut(faces, place).copy_(resize_softly(found, size_of(part)))
-        faces = _widened(faces, _CHEEKS)
-        both = torch.maximum(things, MOST_SALIENT * faces)
-        protected = min(self._content_weight, 1.0) * faces
-        return self._content_weight * both, protected
 
     def paint(
         self, start: torch.Tensor, target: Target, effort: Effort, tell: Tell
@@ -127,7 +92,7 @@ class Forms:
         """Paints what is new, at one size."""
         whole = size_of(image)
         layers = (*self._styles.layers, *self._content_layers)
-        energies = self._energies(whole, target.blend, self._content_layers)
+        energies = self._energies(whole, target.blend)
         places = boxes(target.new)
         painting = image.clone()
         for number, place in enumerate(places):
@@ -175,13 +140,14 @@ class Forms:
 
         return loss
 
-    def _energies(self, size: Size, blend: Blend, layers: tuple[str, ...]) -> Features:
-        """Returns what errors at a size are divided by: a scalar for each layer. Cached.
+    def _energies(self, size: Size, blend: Blend) -> Features:
+        """Returns what errors at a size are divided by: a scalar for each content layer. Cached.
 
         They are those of the frame that gives the shot its colours. With its own energies, a flat
         part of a frame would get no strokes.
         """
-        key = size, blend.weights, layers
+        layers = self._content_layers
+        key = size, blend.weights
         if key not in self._energies_of_shot:
             tone_frame = self._styles.toned(resize(self._tone_frame, size), Blend(blend.weights))
             found = self._network(tone_frame, layers)
@@ -201,10 +167,3 @@ def without_detail(picture: torch.Tensor) -> torch.Tensor:
     """Returns what is left of a picture, (1, 3, H, W), at the coarsest size."""
     size = size_of(picture)
     return resize(resize(picture, coarse_to_fine(size)[0]), size)
-
-
-def _widened(mask: torch.Tensor, pixels: int) -> torch.Tensor:
-    """Dilates (1, 1, H, W)."""
-    side = 2 * pixels + 1
-    wide = functional.max_pool2d(mask, (1, side), stride=1, padding=(0, pixels))
-    return functional.max_pool2d(wide, (side, 1), stride=1, padding=(pixels, 0))

@@ -19,8 +19,6 @@ from torch.nn import functional
 
 from vidstyle.imaging import fine_details, resize_softly, size_of
 
-MOST_SALIENT = 10.0
-"""Upper limit of `saliency`. Faces get it."""
 _AT_ONCE = 1 << 10
 """Positions per batch of the nearest-neighbour search: its similarity matrix takes 64 MB at
 most."""
@@ -40,16 +38,6 @@ def relative_error(
     """Mean square error, weighted by `weight`, over the `energy` (default: of the target)."""
     scale = target.square().mean() if energy is None else energy
     return (weight * (value - target).square()).mean() / scale.clamp_min(_TINY)
-
-
-def saliency(activations: torch.Tensor, energy: torch.Tensor) -> torch.Tensor:
-    """Estimates how important each position is for the content, (1, 1, H, W), from 0.2 to 10.
-
-    It grows with the squared norm of a deep layer's `activations`, which is high on faces and
-    things, and low on background, over the mean square of the whole picture, its `energy`.
-    """
-    strength = activations.square().mean(dim=1, keepdim=True)
-    return ((strength / energy.clamp_min(_TINY)) ** 1.5).clamp(0.2, MOST_SALIENT)
 
 
 def gram(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.Tensor:

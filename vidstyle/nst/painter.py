@@ -14,6 +14,7 @@ from vidstyle.imaging import fitted_size, resize, resize_softly, size_of
 from vidstyle.nst.forms import Forms, coarse_to_fine, without_detail
 from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.progress import Tell, nothing, part_of
+from vidstyle.nst.saliency import Finder
 from vidstyle.nst.strokes import Strokes
 from vidstyle.nst.styles import Styles
 from vidstyle.nst.target import Blend, Effort, Parts, Target
@@ -78,6 +79,7 @@ class Painter:
         """Sets the frame, (1, 3, h, w), that gives a shot its colours; see `nst.tone`."""
         self._styles.start_shot(tone_frame)
         self._forms = Forms(self._network, self._styles, self._settings, self._minimize, tone_frame)
+        self._finder = Finder(self._network, tone_frame, self._settings.content.weight)
 
     def for_comparing(self, frame: torch.Tensor, blend: Blend) -> torch.Tensor:
         """Gives a frame the colours of the styles, to compare it with others of the shot."""
@@ -99,7 +101,7 @@ class Painter:
             faces=nowhere,
             blend=blend,
         )
-        return self._paint(start, target, self.bold, tell)
+        return self._paint(frame, start, target, self.bold, tell)
 
     def repaint(
         self,
@@ -134,7 +136,7 @@ class Painter:
             faces=torch.zeros_like(parts.new),
             blend=blend,
         )
-        painted = self._paint(start, target, effort, part_of(tell, 0, 1, shows=False))
+        painted = self._paint(frame, start, target, effort, part_of(tell, 0, 1, shows=False))
         if effort.is_bold:
             return painted
         # Without patches, a few steps leave fringes in colours that no style has.
@@ -142,13 +144,13 @@ class Painter:
         return torch.lerp(painted, self._styles.clamped(painted, blend), new)
 
     def _paint(
-        self, start: torch.Tensor, target: Target, effort: Effort, tell: Tell
+        self, frame: torch.Tensor, start: torch.Tensor, target: Target, effort: Effort, tell: Tell
     ) -> torch.Tensor:
         """Paints what is new: its forms at the size of `start`, then strokes at full size."""
         if not effort.form_steps:
             return self._strokes.add(start, target, effort, tell)
         small = target.resized(size_of(start))
-        saliency, faces = self._forms.salient(small)
+        saliency, faces = self._finder.find(frame, small.new)
         saliency = torch.maximum(saliency, small.saliency)  # what moves is salient already
         small = small._replace(saliency=saliency, faces=faces)
         target = target._replace(saliency=saliency, faces=faces)
