@@ -104,7 +104,7 @@ def test_what_a_shaking_camera_shows_only_between_keys_is_painted_boldly() -> No
         painter = stylizer(optimize={"first_iterations": steps})
         _, between, _ = painter.film(frames)
         costs.append(between.mpx_steps)
-    assert costs[1] > costs[0] > 0
+    assert costs[1] > 1.2 * costs[0] > 0
 
 
 def test_the_painting_moves_with_a_very_slow_camera() -> None:

@@ -5,6 +5,8 @@ The network knows them best in their own colours, so it sees the frame before it
 
 from __future__ import annotations
 
+from functools import cached_property
+
 import torch
 from torch.nn import functional
 
@@ -32,6 +34,7 @@ class Finder:
     Args:
         network: sees them.
         tone_frame: (1, 3, h, w): the frame that sets the exposure and the scale of the saliency.
+            It has the size at which forms are painted.
         weight: `content.weight`.
     """
 
@@ -39,20 +42,18 @@ class Finder:
         self._network = network
         self._tone_frame = tone_frame
         self._weight = weight
-        self._energies_by_size: dict[tuple[int, int], Features] = {}
 
     def find(self, frame: torch.Tensor, new: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
         """Returns `saliency` and `faces` of the `new` places, at their size; see `Target`."""
         if not self._weight:
             return torch.zeros_like(new), torch.zeros_like(new)
-        image = self._exposed(frame, size_of(new))
-        energies = self._energies(size_of(new))
+        image = self._exposed(resize(frame, size_of(new)))
         things = torch.zeros_like(new)
         faces = torch.zeros_like(new)
         for place in boxes(_widened(new, _CONTEXT)):
             part = cut(image, place)
             activations = self._network(part, _LAYERS)
-            layers = [saliency(activations[name], energies[name]) for name in _LAYERS]
+            layers = [saliency(activations[name], self._energies[name]) for name in _LAYERS]
             mean = torch.stack(layers).mean(dim=0)
             cut(things, place).copy_(resize_softly(mean, size_of(part)))
             found = find_faces(activations[FACE_LAYER], self._network)
@@ -61,18 +62,17 @@ class Finder:
         both = torch.maximum(things, _MOST * faces)
         return self._weight * both, min(self._weight, 1.0) * faces
 
-    def _exposed(self, frame: torch.Tensor, size: tuple[int, int]) -> torch.Tensor:
-        """Resizes a frame, and gives it the brightness and contrast of an ordinary photo."""
+    def _exposed(self, frame: torch.Tensor) -> torch.Tensor:
+        """Gives a frame the brightness and contrast of an ordinary photo."""
         deviation = self._tone_frame.std().clamp_min(0.04)  # a frame may be of one colour
-        standardized = (resize(frame, size) - self._tone_frame.mean()) / deviation
+        standardized = (frame - self._tone_frame.mean()) / deviation
         return (_PHOTO_MEAN + _PHOTO_DEVIATION * standardized).clamp(0, 1)
 
-    def _energies(self, size: tuple[int, int]) -> Features:
-        """Returns the mean square of each layer for the tone frame at a size. Cached."""
-        if size not in self._energies_by_size:
-            found = self._network(self._exposed(self._tone_frame, size), _LAYERS)
-            self._energies_by_size[size] = {name: found[name].square().mean() for name in found}
-        return self._energies_by_size[size]
+    @cached_property
+    def _energies(self) -> Features:
+        """The mean square of each layer for the tone frame."""
+        found = self._network(self._exposed(self._tone_frame), _LAYERS)
+        return {name: found[name].square().mean() for name in _LAYERS}
 
 
 def saliency(activations: torch.Tensor, energy: torch.Tensor) -> torch.Tensor:

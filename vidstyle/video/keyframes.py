@@ -225,23 +225,29 @@ class ShotPainter:
         if is_at_rest:
             resting = [*(side.painted for side in sides), behind]
             paint, fit = with_paint_at_rest(view.look, paint, fit, resting)
-        missing = holes(fit)
-        nowhere = np.zeros_like(missing)
         if is_worn:
-            parts = Parts(new=np.ones_like(missing), dropped=missing, moving=nowhere)
+            parts = Parts(new=np.ones_like(fit), dropped=holes(fit), moving=np.zeros_like(fit))
             return self._repainted(view, paint, parts, self._painter.half_bold)
 
         background = entered([side.flow for side in sides])
         if is_key and not is_at_rest:  # all new paint stays long
+            missing = holes(fit)
             parts = Parts(new=missing, dropped=missing, moving=missing * (1 - background))
             return self._repainted(view, paint, parts, self._painter.bold)
+        return self._touched_up(view, paint, fit, background)
 
-        if background.mean() > _STRIP:  # a shaking camera shows it only between keys
+    def _touched_up(self, view: View, paint: Painted, fit: Map, background: Map) -> Painted:
+        """Paints the holes of a frame whose new paint is soon replaced.
+
+        Most of them are things that move, and get quick paint. But a shaking camera also shows
+        strips of new `background`, which must look like the bold paint beside them.
+        """
+        nowhere = np.zeros_like(fit)
+        if background.mean() > _STRIP:
             parts = Parts(new=background, dropped=background, moving=nowhere)
             paint = self._repainted(view, paint, parts, self._painter.half_bold)
             fit = np.where(background > 0, np.float32(1), fit)  # it is painted now
-            missing = holes(fit)
-        rest = with_rim(missing)  # only here, since bold paint would change good strokes
+        rest = with_rim(holes(fit))  # only here, since bold paint would change good strokes
         effort = self._painter.quick if rest.mean() > _MUCH else self._painter.strokes_only
         return self._repainted(view, paint, Parts(new=rest, dropped=rest, moving=nowhere), effort)
 
