@@ -1,2 +1,1 @@
-"""What the documentation says of speed, steadiness and looks, measured anew with one command
-each."""
+"""Scripts that reproduce the documented figures for speed, consistency and quality."""

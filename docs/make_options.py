@@ -1,37 +1,39 @@
-"""Writes `docs/options.md`: `python docs/make_options.py`."""
+"""Generates `docs/options.md` from the settings: `python docs/make_options.py`."""
 
 from pathlib import Path
 from typing import Any
 
-from vidstyle.settings import Settings, flag_table, presets
+from vidstyle.config.settings import Settings, flag_table, presets
 
-HEAD = """\
+HEADER = """\
 # Options
 
-Every flag has a key in settings files, which `--config FILE` reads: `--style-scale 2` is
-`scale = 2` under `[style]`. In Python and in its messages, the same setting is `style.scale`.
+Every flag below has a key in the TOML files that `--config FILE` reads: `--style-scale 2` is
+`scale = 2` under `[style]`. In Python and in its error messages, that setting is `style.scale`.
 Flags override `--config`, which overrides `--preset`, which overrides the defaults.
+Every boolean flag has a negation: `--no-loop` turns off `loop = true` from a preset or a file.
 """
 
 
 def page() -> str:
     """Returns the page as Markdown."""
-    lines = [HEAD]
+    lines = [HEADER]
     section = ""
-    for row in flag_table():
-        if row.section != section:
-            section = row.section
-            about = type(getattr(Settings(), section)).__doc__
-            lines += [f"## {section}", "", f"{about}", ""]
+    for info in flag_table():
+        if info.section != section:
+            section = info.section
+            summary = type(getattr(Settings(), section)).__doc__
+            lines += [f"## {section}", "", f"{summary}", ""]
             lines += ["| flag | key | default | description |", "|---|---|---|---|"]
-        lines.append(f"| `{row.flag}` | `{row.key}` | {shown(row.default)} | {row.text} |")
+        default = format_default(info.default)
+        lines.append(f"| `{info.flag}` | `{info.key}` | {default} | {info.help} |")
     lines += ["## Presets", "", "| preset | description |", "|---|---|"]
-    lines += [f"| `{name}` | {text} |" for name, text in presets().items()]
+    lines += [f"| `{name}` | {description} |" for name, description in presets().items()]
     return "\n".join(lines).replace("|\n## ", "|\n\n## ") + "\n"
 
 
-def shown(default: Any) -> str:
-    """Returns how the page shows a default value."""
+def format_default(default: Any) -> str:
+    """Formats a default value for a table cell."""
     if default in (None, ()):
         return ""
     if default is False:

@@ -1,4 +1,4 @@
-"""Makes clips with known properties, and reads films without vidstyle."""
+"""Synthetic test clips, and video readers that are independent of vidstyle."""
 
 from __future__ import annotations
 
@@ -9,36 +9,35 @@ from typing import Any
 
 import av
 import numpy as np
-import numpy.typing as npt
 
-Rgb = npt.NDArray[np.uint8]
+from vidstyle.types import ImageUint8
 
 
-def moving(index: int, width: int = 64, height: int = 48) -> Rgb:
-    """Frame `index` of a film: a bright square moves right on a smooth gradient."""
+def moving(index: int, width: int = 64, height: int = 48) -> ImageUint8:
+    """Returns frame `index` of a clip in which a bright square moves right over a gradient."""
     y, x = np.mgrid[0:height, 0:width].astype(np.float32)
-    picture = np.stack(
+    image = np.stack(
         [40 + 150 * x / width, 60 + 120 * y / height, 200 - 100 * (x + y) / (width + height)],
         axis=-1,
     )
     left, top, side = (4 * index) % max(width - 12, 1), height // 3, max(min(width, height) // 4, 2)
-    picture[top : top + side, left : left + side] = (240, 220, 40)
-    return picture.astype(np.uint8)
+    image[top : top + side, left : left + side] = (240, 220, 40)
+    return image.astype(np.uint8)
 
 
-def quadrants(width: int = 64, height: int = 48) -> Rgb:
-    """Red, green, blue and white quarters, so that every orientation looks different."""
-    picture = np.empty((height, width, 3), np.uint8)
-    picture[: height // 2, : width // 2] = (220, 30, 30)
-    picture[: height // 2, width // 2 :] = (30, 200, 30)
-    picture[height // 2 :, : width // 2] = (30, 30, 220)
-    picture[height // 2 :, width // 2 :] = (230, 230, 230)
-    return picture
+def quadrants(width: int = 64, height: int = 48) -> ImageUint8:
+    """Returns red, green, blue and white quadrants, which make every orientation distinct."""
+    image = np.empty((height, width, 3), np.uint8)
+    image[: height // 2, : width // 2] = (220, 30, 30)
+    image[: height // 2, width // 2 :] = (30, 200, 30)
+    image[height // 2 :, : width // 2] = (30, 30, 220)
+    image[height // 2 :, width // 2 :] = (230, 230, 230)
+    return image
 
 
 def make_clip(
     path: Path,
-    pictures: list[Rgb] | int = 12,
+    images: list[ImageUint8] | int = 12,
     *,
     size: tuple[int, int] = (64, 48),
     pts: list[int] | None = None,
@@ -60,21 +59,22 @@ def make_clip(
     metadata: dict[str, str] | None = None,
     container_options: dict[str, str] | None = None,
 ) -> Path:
-    """Writes a film and returns its path.
+    """Writes a video and returns its path.
 
     Args:
-        pictures: the frames, (H, W, 3) uint8, or how many of `moving` at `size` (width, height).
-        pts, time_base: exact times; counting in frames of `rate` when left out.
-        matrix, color_range: FFmpeg's integers; how the colours are coded, and tagged if `tagged`.
-        audio: codec of a mono tone (`aac`, `libopus`, …), or several codecs.
-        seconds: length of the tone (default: that of the film).
-        subtitles, chapters: (start, end, text) in seconds. Subtitles are SubRip in Matroska, else
-            mov_text.
+        images: the frames, (H, W, 3) uint8, or the number of `moving` frames to generate.
+        size: (width, height) of the generated frames.
+        pts, time_base: exact timestamps. By default, frames are evenly spaced at `rate`.
+        matrix, color_range: FFmpeg's codes for the YUV encoding. Stored only if `tagged`.
+        audio: the codec of a mono sine track (`aac`, `libopus`, …), or one codec per track.
+        seconds: duration of the audio. Defaults to that of the video.
+        subtitles, chapters: (start, end, text), in seconds. Subtitles are SubRip in Matroska and
+            mov_text elsewhere.
     """
-    frames = [moving(i, *size) for i in range(pictures)] if isinstance(pictures, int) else pictures
+    frames = [moving(i, *size) for i in range(images)] if isinstance(images, int) else images
     pts = list(range(len(frames))) if pts is None else pts
     time_base = time_base or 1 / Fraction(rate)
-    length = seconds or float((pts[-1] + 1) * time_base)
+    duration = seconds or float((pts[-1] + 1) * time_base)
     if codec == "libx264":
         options = {"crf": "10", **(options or {})}
     with av.open(str(path), "w", container_options=container_options or {}) as container:
@@ -94,15 +94,15 @@ def make_clip(
         if rotation:
             video.set_display_rotation(rotation)
         packets: list[av.Packet] = []
-        for one in [audio] if isinstance(audio, str) else audio or ():
-            packets += _tone(container, one, length)
+        for audio_codec in [audio] if isinstance(audio, str) else audio or ():
+            packets += _add_sine_audio(container, audio_codec, duration)
         if subtitles:
-            packets += _subtitles(container, subtitles)
+            packets += _add_subtitles(container, subtitles)
         if chapters:
             container.set_chapters([_chapter(*chapter) for chapter in chapters])
-        for picture, moment in zip(frames, pts, strict=True):
+        for image, timestamp in zip(frames, pts, strict=True):
             # 4 | 0x6000 | 0x40000: bicubic, full chroma, accurate rounding.
-            frame = av.VideoFrame.from_ndarray(picture).reformat(
+            frame = av.VideoFrame.from_ndarray(image).reformat(
                 format=pix_fmt,
                 dst_colorspace={6: 5}.get(matrix, matrix),
                 dst_color_range=color_range,
@@ -110,7 +110,7 @@ def make_clip(
             )
             if not tagged:
                 frame.colorspace, frame.color_range = 2, 0
-            frame.pts, frame.time_base = moment, time_base
+            frame.pts, frame.time_base = timestamp, time_base
             packets += video.encode(frame)
         packets += video.encode(None)
         packets.sort(key=lambda p: float((p.dts if p.dts is not None else p.pts) * p.time_base))
@@ -129,17 +129,17 @@ def _chapter(start: float, end: float, title: str) -> dict[str, Any]:
     }
 
 
-def make_changing_clip(path: Path, sizes: list[tuple[int, int]]) -> Path:
-    """Writes a film in VP8 with four frames of `moving` for each of the `sizes`."""
+def make_variable_size_clip(path: Path, sizes: list[tuple[int, int]]) -> Path:
+    """Writes a VP8 video with four `moving` frames at each (width, height) in `sizes`."""
     with av.open(str(path), "w") as container:
         stream = container.add_stream("libvpx", rate=25)
         stream.width, stream.height = sizes[0]
-        for part, (width, height) in enumerate(sizes):
+        for segment, (width, height) in enumerate(sizes):
             encoder = av.CodecContext.create("libvpx", "w")
             encoder.width, encoder.height, encoder.pix_fmt = width, height, "yuv420p"
             encoder.time_base, encoder.bit_rate = Fraction(1, 25), 2_000_000
             packets = []
-            for index in range(4 * part, 4 * part + 4):
+            for index in range(4 * segment, 4 * segment + 4):
                 frame = av.VideoFrame.from_ndarray(moving(index, width, height))
                 frame.pts, frame.time_base = index, Fraction(1, 25)
                 packets += encoder.encode(frame.reformat(format="yuv420p"))
@@ -149,7 +149,9 @@ def make_changing_clip(path: Path, sizes: list[tuple[int, int]]) -> Path:
     return path
 
 
-def _tone(container: av.container.OutputContainer, codec: str, seconds: float) -> list[av.Packet]:
+def _add_sine_audio(
+    container: av.container.OutputContainer, codec: str, seconds: float
+) -> list[av.Packet]:
     stream, packets = container.add_stream(codec, rate=48000), []
     stream.codec_context.layout = "mono"
     stream.metadata.update({"language": "fra", "title": "La voix"})
@@ -157,8 +159,8 @@ def _tone(container: av.container.OutputContainer, codec: str, seconds: float) -
     size = stream.codec_context.frame_size or 1024
     for start in range(0, int(seconds * 48000), size):
         format_name = stream.codec_context.format.name
-        moments = np.arange(start, start + size) / 48000
-        samples = 0.3 * np.sin(2 * np.pi * 440 * moments, dtype=np.float32)[None]
+        times = np.arange(start, start + size) / 48000
+        samples = 0.3 * np.sin(2 * np.pi * 440 * times, dtype=np.float32)[None]
         if format_name in ("s16", "s16p"):
             samples = (samples * 32767).astype(np.int16)
         frame = av.AudioFrame.from_ndarray(samples, format=format_name, layout="mono")
@@ -167,11 +169,11 @@ def _tone(container: av.container.OutputContainer, codec: str, seconds: float) -
     return packets + stream.encode(None)
 
 
-def _subtitles(
+def _add_subtitles(
     container: av.container.OutputContainer, subtitles: list[tuple[float, float, str]]
 ) -> list[av.Packet]:
-    is_plain, packets = container.format.name == "matroska", []
-    stream = container.add_stream("subrip" if is_plain else "mov_text")
+    is_subrip, packets = container.format.name == "matroska", []
+    stream = container.add_stream("subrip" if is_subrip else "mov_text")
     stream.codec_context.subtitle_header = (
         b"[Script Info]\nScriptType: v4.00+\n\n[V4+ Styles]\n\n[Events]\n"
     )
@@ -179,7 +181,7 @@ def _subtitles(
     stream.metadata["language"] = "deu"
     for start, end, text in subtitles:
         data = text.encode()
-        packet = av.Packet(data if is_plain else len(data).to_bytes(2, "big") + data)
+        packet = av.Packet(data if is_subrip else len(data).to_bytes(2, "big") + data)
         packet.stream, packet.time_base = stream, Fraction(1, 1000)
         packet.pts = packet.dts = int(start * 1000)
         packet.duration = int((end - start) * 1000)
@@ -188,35 +190,37 @@ def _subtitles(
     return packets
 
 
-def destroy_packets(path: Path, into: Path, numbers: Iterable[int]) -> Path:
-    """Copies a film, and damages the video packets with these numbers, in decoding order."""
+def corrupt_packets(path: Path, output: Path, numbers: Iterable[int]) -> Path:
+    """Copies a video, corrupting the video packets with these numbers in decoding order."""
     with av.open(str(path)) as container:
-        places = [(packet.pos, packet.size) for packet in container.demux(video=0) if packet.size]
+        spans = [(packet.pos, packet.size) for packet in container.demux(video=0) if packet.size]
     data = bytearray(path.read_bytes())
-    for position, size in (places[number] for number in numbers):
-        data[position + _FRAMED : position + size] = bytes([0x5A]) * (size - _FRAMED)
-    into.write_bytes(data)
-    return into
+    for position, size in (spans[number] for number in numbers):
+        data[position + _PACKET_HEADER_BYTES : position + size] = bytes([0x5A]) * (
+            size - _PACKET_HEADER_BYTES
+        )
+    output.write_bytes(data)
+    return output
 
 
-_FRAMED = 8
-"""Bytes at the start of a packet to keep, since they can belong to the container."""
+_PACKET_HEADER_BYTES = 8
+"""Left intact, because they can hold the container's framing."""
 
 
-def read_pictures(path: Path) -> list[Rgb]:
-    """Every frame of a film as (H, W, 3) uint8, with colours as tagged."""
+def read_frames(path: Path) -> list[ImageUint8]:
+    """Decodes all frames to (H, W, 3) uint8, according to their colour tags."""
     with av.open(str(path)) as container:
         return [frame.to_ndarray(format="rgb24") for frame in container.decode(video=0)]
 
 
 def read_times(path: Path) -> list[Fraction]:
-    """The time of every frame in seconds, exactly."""
+    """Returns the exact presentation time of every frame in seconds."""
     with av.open(str(path)) as container:
         return [frame.pts * frame.time_base for frame in container.decode(video=0)]
 
 
 def read_packets(path: Path, kind: str, number: int = 0) -> list[tuple[Fraction, bytes]]:
-    """(time in seconds, payload) of every packet of a stream: number 0, 1, … of its kind."""
+    """Returns (time in seconds, payload) for each packet of the `number`-th stream of a kind."""
     with av.open(str(path)) as container:
         stream = [stream for stream in container.streams if stream.type == kind][number]
         return [

@@ -1,4 +1,4 @@
-"""Fixtures for all tests."""
+"""Shared fixtures and environment variables."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ import pytest
 if TYPE_CHECKING:
     from vidstyle.nst.vgg import VGG19
 
-# For all tests and their subprocesses, before torch is loaded.
+# Set before torch is imported. Subprocesses inherit them.
 os.environ.update(
-    HF_HUB_OFFLINE="1",  # so the tests' copy of the weights is used
+    HF_HUB_OFFLINE="1",  # selects the test weights; see `weights_file`
     HF_HUB_CACHE=os.devnull,
-    MKL_CBWR="AUTO",  # the command sets it, and Ray's workers have to round like the tests
+    MKL_CBWR="AUTO",  # as in the CLI, so that Ray workers give bit-identical results
     OMP_NUM_THREADS="1",
     OMP_WAIT_POLICY="PASSIVE",
 )
@@ -22,7 +22,7 @@ os.environ.update(
 
 @pytest.fixture(scope="session")
 def network() -> VGG19:
-    """VGG-19 with the weights of the tests' copy."""
-    from vidstyle.nst.vgg import load_vgg19  # loads torch, which xdist's own process does not need
+    """VGG-19 with the test weights."""
+    from vidstyle.nst.vgg import load_vgg19  # keeps torch out of the xdist controller
 
     return load_vgg19()

@@ -1,41 +1,96 @@
-"""Checks which packages import which; see `docs/architecture.md`."""
+"""Checks the import rules of `docs/architecture.md`.
+
+Imports inside functions and under `TYPE_CHECKING` count like any other.
+"""
 
 import ast
+from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
-ROOT = Path(__file__).parent.parent / "vidstyle"
+import pytest
+
+ROOT = Path(__file__).parent.parent
 LEVELS = [
-    {"types", "errors", "settings", "imaging"},
-    {"nst", "flow", "media"},
-    {"video"},
-    {"job"},
-    {"ui"},
+    {"_version", "errors", "types", "progress"},
+    {"device", "config", "ops"},
+    {"console", "nst", "flow", "media"},
+    {"tracking"},
+    {"temporal"},
+    {"stylizer"},
+    {"pipeline"},
+    {"studio"},
+    {"cli"},
+    {"__init__", "__main__"},
 ]
-"""From the lowest up. Only packages of the lowest level may import each other."""
-ONLY_IN = {"av": "media", "ray": "job/cluster.py", "gradio": "ui/studio"}
+"""From lowest to highest. Within a level, only the modules of the lowest may import each other."""
+CONFINED_DEPENDENCIES = {
+    "av": "vidstyle.media",
+    "ray": "vidstyle.pipeline.cluster",
+    "gradio": "vidstyle.studio",
+}
+"""Third-party packages, and the only part of vidstyle that may import each."""
 
 
-def imported(path):
+def import_graph(root):
+    """Maps every module of the package in `root` to the modules that it imports."""
+    paths = {
+        ".".join(path.relative_to(root).with_suffix("").parts).removesuffix(".__init__"): path
+        for path in (root / "vidstyle").rglob("*.py")
+    }
+    return {module: set(imported_modules(path, paths)) for module, path in paths.items()}
+
+
+def imported_modules(path, known_modules):
     for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
-            yield node.module
+            assert node.level == 0, f"{path} has a relative import"
+            for alias in node.names:
+                submodule = f"{node.module}.{alias.name}"
+                yield submodule if submodule in known_modules else node.module
 
 
-def test_packages_import_only_lower_levels():
-    for path in ROOT.rglob("*.py"):
-        place = path.relative_to(ROOT).as_posix()
-        own = place.split("/")[0].removesuffix(".py")
-        if own in ("__init__", "__main__"):
-            continue
-        level = level_of(own)
-        for module in imported(path):
-            package, *rest = module.split(".")
-            assert place.startswith(ONLY_IN.get(package, "")), f"{place} imports {package}"
-            if package == "vidstyle" and rest and rest[0] != own:
-                assert level_of(rest[0]) < level or level == 0, f"{place} imports {module}"
+def subpackage_of(module):
+    return "__init__" if module == "vidstyle" else module.split(".")[1]
 
 
-def level_of(package):
-    return next(number for number, packages in enumerate(LEVELS) if package in packages)
+def level_of(module):
+    levels = {name: level for level, names in enumerate(LEVELS) for name in names}
+    return levels[subpackage_of(module)]
+
+
+@pytest.fixture(scope="module")
+def graph():
+    return import_graph(ROOT)
+
+
+def test_packages_import_only_from_lower_levels(graph):
+    violations = [
+        f"{module} imports {target}"
+        for module, targets in graph.items()
+        for target in targets & graph.keys()
+        if subpackage_of(target) != subpackage_of(module)
+        and level_of(target) >= max(level_of(module), 1)
+    ]
+    assert not violations
+
+
+def test_confined_dependencies_are_imported_nowhere_else(graph):
+    for module, targets in graph.items():
+        for target in targets:
+            allowed = CONFINED_DEPENDENCIES.get(target.split(".")[0], "")
+            assert module.startswith(allowed), f"{module} imports {target}"
+
+
+def test_modules_have_no_import_cycle(graph):
+    TopologicalSorter(graph).prepare()  # raises a CycleError that lists the cycle
+
+
+def test_cycle_through_the_package_root_is_detected(tmp_path):
+    package = tmp_path / "vidstyle"
+    package.mkdir()
+    (package / "__init__.py").write_text("def load():\n    from vidstyle.job import Job")
+    (package / "job.py").write_text("from vidstyle import __version__")
+    with pytest.raises(CycleError):
+        TopologicalSorter(import_graph(tmp_path)).prepare()

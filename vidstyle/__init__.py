@@ -1,9 +1,10 @@
-"""vidstyle paints films and pictures in the style of another picture.
+"""Neural style transfer for videos and images.
 
-import vidstyle
+Example:
+    import vidstyle
 
-picture = vidstyle.stylize_image("photo.jpg", "style.jpg")
-vidstyle.stylize("clip.mp4", "style.jpg", "painted.mp4", progress=vidstyle.ProgressBar())
+    image = vidstyle.stylize_image("photo.jpg", "style.jpg")
+    vidstyle.stylize("clip.mp4", "style.jpg", "stylized.mp4", progress=vidstyle.ProgressBar())
 """
 
 from __future__ import annotations
@@ -11,53 +12,52 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from vidstyle._version import __version__
+from vidstyle.config.settings import Settings
+from vidstyle.console import ProgressBar
 from vidstyle.errors import (
     BatchError,
     MediaError,
-    StoreError,
     UsageError,
     VidstyleError,
     WeightsError,
+    WorkspaceError,
 )
-from vidstyle.settings import Settings
-from vidstyle.ui.console import ProgressBar
 
 if TYPE_CHECKING:
-    from vidstyle.job.batch import stylize_batch
-    from vidstyle.job.pipeline import stylize, stylize_image
-    from vidstyle.video.stylizer import Stylizer
-
-__version__ = "0.3.0"
+    from vidstyle.pipeline.batch import stylize_batch
+    from vidstyle.pipeline.run import stylize, stylize_image
+    from vidstyle.stylizer import Stylizer
 
 __all__ = [
     "BatchError",
     "MediaError",
     "ProgressBar",
     "Settings",
-    "StoreError",
     "Stylizer",
     "UsageError",
     "VidstyleError",
     "WeightsError",
+    "WorkspaceError",
     "__version__",
     "stylize",
     "stylize_batch",
     "stylize_image",
 ]
 
-_LATER = {
-    "Stylizer": "vidstyle.video.stylizer",
-    "stylize": "vidstyle.job.pipeline",
-    "stylize_batch": "vidstyle.job.batch",
-    "stylize_image": "vidstyle.job.pipeline",
+_LAZY_IMPORTS = {
+    "Stylizer": "vidstyle.stylizer",
+    "stylize": "vidstyle.pipeline.run",
+    "stylize_batch": "vidstyle.pipeline.batch",
+    "stylize_image": "vidstyle.pipeline.run",
 }
-"""Names that are imported on first use, since FFmpeg and torch take seconds to load."""
+"""Names that are imported on first use, because FFmpeg and torch take seconds to load."""
 
 
 def __getattr__(name: str) -> Any:
-    if name not in _LATER:
+    if name not in _LAZY_IMPORTS:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module(_LATER[name]), name)
+    return getattr(import_module(_LAZY_IMPORTS[name]), name)
 
 
 def __dir__() -> list[str]:

@@ -1,30 +1,67 @@
-"""All errors that vidstyle raises on purpose.
+"""Exceptions raised by vidstyle.
 
     VidstyleError        exit code 1: the job failed
-    ├── UsageError       exit code 2: flags, settings or paths are wrong; nothing was started
+    ├── UsageError       exit code 2: invalid flags, settings or paths; nothing was started
     ├── MediaError       an input cannot be read, or an output cannot be written
-    ├── WeightsError     the network's weights cannot be loaded
-    ├── StoreError       the directory with the finished frames is in use, or cannot be written
-    └── BatchError       some inputs of a batch failed, the others are done
+    ├── WeightsError     model weights cannot be loaded
+    ├── WorkspaceError   the workspace is locked or cannot be written
+    └── BatchError       some inputs of a batch failed
 
-A message is one line: what is wrong, with which file or setting, and what to do. It names settings
-as in Python (`style.scale`, `overwrite=True`). `renamed` puts in what another program calls them.
+A message is one line: what is wrong, with which file or setting, and what to do.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+
+
+class SettingName(str):
+    """The Python name of a setting or argument in a message: `run.size`, `overwrite=True`.
+
+    Pass it as a formatting argument to an exception or a logger, so that a front end can show its
+    own label instead, such as a flag.
+    """
+
+
+def format_message(template: str, arguments: Iterable[object], labels: Mapping[str, str]) -> str:
+    """Formats a message as `logging` does, replacing each `SettingName` by its label, if any."""
+    values = tuple(
+        labels.get(argument, argument) if isinstance(argument, SettingName) else argument
+        for argument in arguments
+    )
+    return template % values if values else template
 
 
 class VidstyleError(Exception):
-    """Base class of all errors that vidstyle raises on purpose."""
+    """Base class of vidstyle's exceptions.
+
+    Args:
+        message: the text. It is a %-format if there are `arguments`.
+        arguments: values for the format, among them the names of other settings.
+        setting: the setting that the error is about, such as `style.scale`. It is printed before
+            the message.
+    """
 
     exit_code = 1
 
+    def __init__(self, message: str, *arguments: object, setting: str | None = None) -> None:
+        super().__init__(message, *arguments)
+        self.setting = setting
+
+    def describe(self, labels: Mapping[str, str]) -> str:
+        """Returns the message, with `labels` in place of the Python names of settings."""
+        template, *arguments = self.args
+        message = format_message(template, arguments, labels)
+        if self.setting is None:
+            return message
+        return f"{labels.get(self.setting, self.setting)}: {message}"
+
+    def __str__(self) -> str:
+        return self.describe({})
+
 
 class UsageError(VidstyleError):
-    """Wrong flags, settings or paths: nothing was started."""
+    """Flags, settings or paths are invalid. Nothing was started."""
 
     exit_code = 2
 
@@ -34,18 +71,12 @@ class MediaError(VidstyleError):
 
 
 class WeightsError(VidstyleError):
-    """The network's weights are missing, damaged or of another network."""
+    """Model weights are missing, damaged or belong to another architecture."""
 
 
-class StoreError(VidstyleError):
-    """The directory that holds a job's frames is in use, or cannot be written."""
+class WorkspaceError(VidstyleError):
+    """The directory that holds a job's frames is locked or cannot be written."""
 
 
 class BatchError(VidstyleError):
-    """Some inputs of a batch failed; the message counts them, the others are done."""
-
-
-def renamed(message: object, names: Mapping[str, str]) -> str:
-    """Returns a message with other names: `names` maps those of Python to them."""
-    found = re.compile("|".join(rf"\b{re.escape(name)}\b" for name in names))
-    return found.sub(lambda match: names[match[0]], str(message))
+    """Some inputs of a batch failed. The others were completed."""

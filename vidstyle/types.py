@@ -1,4 +1,4 @@
-"""Types that all modules share: frames, media information, shots, flow."""
+"""Array aliases and the records that pass between stages."""
 
 from __future__ import annotations
 
@@ -14,49 +14,63 @@ import numpy.typing as npt
 
 MediaKind = Literal["video", "image", "frames"]
 
-Picture = npt.NDArray[np.uint8] | npt.NDArray[np.uint16]
-"""(H, W, 3) RGB, full range, 8 or 16 bits per channel."""
+Size = tuple[int, int]
+"""(height, width) in pixels."""
 
-Rgb = npt.NDArray[np.uint8]
-"""The same, with 8 bits."""
+Region = tuple[slice, slice]
+"""The rows and columns of a rectangle."""
+
+ImageArray = npt.NDArray[np.uint8] | npt.NDArray[np.uint16]
+"""(H, W, 3) RGB, full range, with 8 or 16 bits per channel."""
+
+ImageUint8 = npt.NDArray[np.uint8]
+"""(H, W, 3) RGB with 8 bits per channel."""
+
+FloatArray = npt.NDArray[np.float32]
+
+Mask = npt.NDArray[np.float32]
+"""(H, W) in [0, 1]."""
+
+BoolMask = npt.NDArray[np.bool_]
+"""(H, W)."""
 
 Flow = npt.NDArray[np.float32]
-"""(H, W, 2) in pixels, (dx, dy), from the current frame into a reference: current(x, y) ≈
-reference(x + dx, y + dy)."""
+"""(H, W, 2) as (dx, dy) in pixels, from the current frame into a reference frame:
+current(x, y) ≈ reference(x + dx, y + dy)."""
 
 
-def to_8_bit(picture: Picture) -> Rgb:
-    """Converts uint8 or uint16 to uint8, rounded."""
-    if picture.dtype == np.uint8:
-        return np.asarray(picture, np.uint8)
-    return ((picture.astype(np.uint32) + 128) // 257).astype(np.uint8)
+def to_uint8(image: ImageArray) -> ImageUint8:
+    """Converts uint8 or uint16 to uint8, with rounding."""
+    if image.dtype == np.uint8:
+        return np.asarray(image, np.uint8)
+    return ((image.astype(np.uint32) + 128) // 257).astype(np.uint8)
 
 
-def to_16_bit(picture: Picture) -> npt.NDArray[np.uint16]:
+def to_uint16(image: ImageArray) -> npt.NDArray[np.uint16]:
     """Converts uint8 or uint16 to uint16."""
-    if picture.dtype == np.uint16:
-        return np.asarray(picture, np.uint16)
-    return picture.astype(np.uint16) * np.uint16(257)
+    if image.dtype == np.uint16:
+        return np.asarray(image, np.uint16)
+    return image.astype(np.uint16) * np.uint16(257)
 
 
 @dataclass(frozen=True)
 class Frame:
-    """A decoded frame, upright, with its time."""
+    """A decoded, upright frame and its timestamp."""
 
     index: int
-    """Position in the job's input, from 0, without gaps."""
+    """Position in the selected part of the input, counted from 0 without gaps."""
     time: Fraction
-    """When it is shown, in seconds, exactly."""
-    picture: Picture = field(repr=False)
+    """Presentation time in seconds."""
+    image: ImageArray = field(repr=False)
     name: str = ""
-    """File name, without the directory. Frames of films are numbered."""
+    """File name without the directory. Video frames get numbered names."""
     alpha: npt.NDArray[np.uint8] | npt.NDArray[np.uint16] | None = field(default=None, repr=False)
-    """Opacity, (H, W) uint8 or uint16; None if the frame is opaque."""
+    """Opacity, (H, W). None if the frame is opaque."""
 
     @cached_property
-    def rgb(self) -> Rgb:
-        """The picture as uint8."""
-        return to_8_bit(self.picture)
+    def rgb(self) -> ImageUint8:
+        """The image as uint8."""
+        return to_uint8(self.image)
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,16 +83,15 @@ class MediaInfo:
     """In pixels, after rotation and scaling to `run.size`."""
     height: int
     rate: Fraction
-    """Nominal frames per second; an estimate if the rate varies. See `Frame.time`."""
+    """Nominal frames per second. An estimate if the frame rate is variable."""
     frames: int
     duration: Fraction
-    """Seconds from the first frame to the end of the last."""
+    """Seconds from the start of the first frame to the end of the last."""
     start: Fraction = Fraction(0)
-    """Time of the first frame in seconds."""
+    """Presentation time of the first frame in seconds."""
     has_alpha: bool = False
-    """Whether some of it may be transparent."""
     number: int = 1
-    """Number of the first frame: that in its file name (`shot.%04d.png`), else counted from 1."""
+    """Number of the first frame: that in its file name (`shot.%04d.png`), or counted from 1."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,5 +100,5 @@ class Shot:
 
     index: int
     first: int
-    """Index of the shot's first frame in the job."""
+    """`Frame.index` of the shot's first frame."""
     frames: Iterator[Frame]

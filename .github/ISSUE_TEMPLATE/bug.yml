@@ -1,34 +1,34 @@
-name: Something went wrong
-description: An error, or a painting that is not as it should be
+name: Bug report
+description: An error, or an unexpected stylization result
 labels: [bug]
 body:
   - type: textarea
     id: command
     attributes:
-      label: The command
-      description: The whole line, and what it printed.
-      placeholder: vidstyle clip.mp4 style.jpg -o painted.mp4
+      label: Command
+      description: The full command line and its output.
+      placeholder: vidstyle clip.mp4 style.jpg -o stylized.mp4
       render: text
     validations:
       required: true
   - type: textarea
     id: version
     attributes:
-      label: The version
-      description: What `vidstyle --version` prints.
+      label: Version
+      description: The output of `vidstyle --version`.
       render: text
     validations:
       required: true
   - type: textarea
     id: clip
     attributes:
-      label: A short clip
+      label: Short clip
       description: >-
-        Drop in a second or two of the film that shows it, and the style picture. Everybody can see what you upload.
-        To cut a part out: ffmpeg -ss 12 -i clip.mp4 -t 2 part.mp4
+        Attach a second or two of video that reproduces the problem, and the style image. Uploads are public.
+        To extract a clip: ffmpeg -ss 12 -i clip.mp4 -t 2 part.mp4
     validations:
       required: true
   - type: textarea
     id: expected
     attributes:
-      label: What did you expect?
+      label: Expected behaviour

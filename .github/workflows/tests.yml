@@ -25,7 +25,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
-      # Not by make, which looks for .venv/bin: Windows has none.
+      # The Makefile expects .venv/bin, which does not exist on Windows.
       - run: python -m pip install --constraint constraints.txt --editable ".[test]"
       - run: python -m pytest -n 2 --dist loadfile --max-worker-restart 0
 

@@ -1,4 +1,4 @@
-"""Two nodes for ComfyUI: Paint a film, and Paint pictures."""
+"""ComfyUI nodes: Stylize Video and Stylize Images."""
 
 from __future__ import annotations
 
@@ -7,194 +7,202 @@ from pathlib import Path
 from typing import Any
 
 import folder_paths
+import torch
 from comfy import model_management, utils
 from comfy_api.latest import ComfyExtension, InputImpl, io
 from PIL import Image
 
-from .painting import load, paint, save
+from vidstyle.ops.convert import to_array
+
+from .stylization import INPUT_LABELS, load_batch, save_batch, stylize
 
 PRESETS = ["balanced", "draft", "fine", "bold", "broad-strokes", "mosaic"]
-SEARCHED = ["style transfer", "stylize", "painting", "artistic style", "vidstyle"]
-"""What people look for who need these nodes."""
+SEARCH_ALIASES = ["style transfer", "stylize", "painting", "artistic style", "vidstyle"]
+
+_PREVIEW_SIDE_PX = 512
 
 
-def knobs(what: str) -> list[Any]:
-    """Returns the inputs that both nodes have, in the words of `vidstyle studio`."""
+def common_inputs() -> list[Any]:
+    """Returns the inputs of both nodes. Their IDs are keyword arguments of `stylize`."""
     return [
         io.Image.Input(
             "style",
-            "painted like",
-            tooltip="A picture you love. Several, as a batch, are mixed.",
+            "style",
+            tooltip="The style image. The images of a batch are blended.",
         ),
         io.Image.Input(
             "second_style",
             "second style",
             optional=True,
-            tooltip="Mixed in, or painted where the mask is black.",
+            tooltip="Blended with the first style, or applied where the mask is black.",
         ),
         io.Mask.Input(
             "mask",
-            "mask",
+            INPUT_LABELS["mask.paths"],
             optional=True,
-            tooltip="White is painted. Black stays as it is, or gets the second style.",
+            tooltip="White regions are stylized. Black ones are kept, or get the second style.",
         ),
         io.Combo.Input(
             "preset",
             PRESETS,
             "preset",
-            tooltip="draft: a quick look. fine: the final work. The last three: other strokes.",
+            tooltip="draft for previews, fine for final output. The last three vary the strokes.",
         ),
         io.Float.Input(
             "weight",
-            "how much of the style",
+            INPUT_LABELS["style.weight"],
             default=1,
             min=0.2,
             max=4,
             step=0.1,
-            tooltip=f"Low: a hint of it. High: less of the {what}.",
+            tooltip="Higher values give a stronger style and preserve less content.",
         ),
         io.Float.Input(
             "scale",
-            "size of the strokes",
+            INPUT_LABELS["style.scale"],
             default=1,
             min=0.3,
             max=2.5,
             step=0.1,
-            tooltip="Low: fine. High: broad.",
+            tooltip="Higher values give larger strokes.",
         ),
         io.Float.Input(
             "strength",
-            "strength",
+            INPUT_LABELS["color.strength"],
             default=1,
             min=0.05,
             max=1,
             step=0.05,
-            tooltip=f"Below 1, the {what} shines through.",
+            tooltip="Opacity of the stylized image over the input.",
         ),
         io.Boolean.Input(
-            "colors",
-            f"keep the colours of the {what}",
+            "preserve_color",
+            "preserve colours",
             default=False,
-            tooltip="Takes only the strokes from the style.",
+            tooltip="Keeps the colours of the input and transfers luminance only.",
         ),
         io.Int.Input(
             "size",
-            "size in pixels",
+            INPUT_LABELS["run.size"],
             default=0,
             min=0,
             max=8192,
             step=2,
-            tooltip="Of the longest side. Smaller is faster. 0 leaves it as it is.",
+            tooltip="Longest side in pixels. Smaller is faster. 0 keeps the input size.",
         ),
     ]
 
 
-def painted(source: Path, name: str, turned: dict[str, Any]) -> Path:
-    """Paints a film or pictures, and returns the output. The node shows the picture in work.
+def run_with_progress(source: Path, output_name: str, inputs: dict[str, Any]) -> Path:
+    """Runs `stylize` with a progress bar and live preview on the node, and returns the output.
 
-    If Stop is pressed, the progress bar raises an error. It ends the painting.
+    When the user cancels, ComfyUI's progress bar raises an exception, which ends the job.
     """
     bar = utils.ProgressBar(100)
 
-    def tell(done: float, picture: Image.Image | None) -> None:
-        bar.update_absolute(100 * done, preview=picture and ("JPEG", picture, 512))
+    def on_progress(fraction: float, image: torch.Tensor | None) -> None:
+        preview = None
+        if image is not None:
+            preview = ("JPEG", Image.fromarray(to_array(image)), _PREVIEW_SIDE_PX)
+        bar.update_absolute(100 * fraction, preview=preview)
 
-    model_management.unload_all_models()  # painting needs their place on the GPU
-    return paint(source, name, work_folder(), tell, **turned)
-
-
-def work_folder() -> Path:
-    """Returns the folder for films and frames. ComfyUI empties it when it starts."""
-    folder = Path(folder_paths.get_temp_directory()) / "vidstyle"
-    folder.mkdir(parents=True, exist_ok=True)
-    return folder
+    model_management.unload_all_models()  # frees GPU memory for the optimisation
+    return stylize(source, output_name, temp_directory(), on_progress, **inputs)
 
 
-class PaintFilm(io.ComfyNode):
-    """A film in, a film out. It stays on the disk: a minute of 1080p takes 36 GB as an IMAGE."""
-
-    @classmethod
-    def define_schema(cls) -> io.Schema:
-        """Says what the node looks like."""
-        return io.Schema(
-            node_id="VidstylePaintFilm",
-            display_name="Paint a film",
-            category="vidstyle",
-            inputs=[io.Video.Input("film", "film", tooltip="With its sound."), *knobs("film")],
-            outputs=[io.Video.Output(display_name="painting")],
-            description="Paints a film like a picture you love. Strokes stay on the things "
-            "that they were painted on, and the sound is kept.",
-            search_aliases=SEARCHED,
-        )
-
-    @classmethod
-    def execute(cls, film: Any, **turned: Any) -> io.NodeOutput:
-        """Paints the film."""
-        output = painted(file_of(film), "painted.mp4", turned)
-        return io.NodeOutput(InputImpl.VideoFromFile(str(output)))
+def temp_directory() -> Path:
+    """Creates and returns the directory for intermediate files. ComfyUI clears it at startup."""
+    directory = Path(folder_paths.get_temp_directory()) / "vidstyle"
+    directory.mkdir(parents=True, exist_ok=True)
+    return directory
 
 
-def file_of(film: Any) -> Path:
-    """Returns the file of a VIDEO. Writes one if it is made of pictures, or a part of its file."""
-    if isinstance(film, InputImpl.VideoFromFile):
-        source = film.get_stream_source()
+def to_video_file(video: Any) -> Path:
+    """Returns the file of a VIDEO, encoding a new one if it is in memory, trimmed or cropped."""
+    if isinstance(video, InputImpl.VideoFromFile):
+        source = video.get_stream_source()
         if isinstance(source, str):
-            whole = InputImpl.VideoFromFile(source)
-            is_as_long = whole.get_duration() == film.get_duration()
-            if is_as_long and whole.get_dimensions() == film.get_dimensions():
+            original = InputImpl.VideoFromFile(source)
+            same_duration = original.get_duration() == video.get_duration()
+            if same_duration and original.get_dimensions() == video.get_dimensions():
                 return Path(source)
-    path = work_folder() / "film.mp4"
-    film.save_to(str(path))
+    path = temp_directory() / "video.mp4"
+    video.save_to(str(path))
     return path
 
 
-class PaintPictures(io.ComfyNode):
-    """An IMAGE in, an IMAGE out."""
+class StylizeVideo(io.ComfyNode):
+    """VIDEO to VIDEO. Frames stay on disk, since a minute of 1080p takes 36 GB as an IMAGE."""
 
     @classmethod
     def define_schema(cls) -> io.Schema:
-        """Says what the node looks like."""
-        as_film = io.Boolean.Input(
-            "as_film",
-            "paint them",
-            default=False,
-            label_on="as a film",
-            label_off="one by one",
-            tooltip="As a film, strokes stay in place from one picture to the next.",
-        )
-        pictures = io.Image.Input("pictures", "pictures", tooltip="One, or a batch.")
+        """Returns the node's name, inputs and outputs."""
+        video = io.Video.Input("video", "video", tooltip="Its audio is kept.")
         return io.Schema(
-            node_id="VidstylePaintPictures",
-            display_name="Paint pictures",
+            node_id="VidstyleStylizeVideo",
+            display_name="Stylize Video",
             category="vidstyle",
-            inputs=[pictures, *knobs("pictures"), as_film],
-            outputs=[io.Image.Output(display_name="paintings")],
-            description="Paints pictures like one you love: one by one, or as the frames "
-            "of a film, whose strokes stay in place.",
-            search_aliases=SEARCHED,
+            inputs=[video, *common_inputs()],
+            outputs=[io.Video.Output(display_name="stylized")],
+            description="Transfers the style of an image to a video. The result is temporally "
+            "consistent and keeps the audio.",
+            search_aliases=SEARCH_ALIASES,
         )
 
     @classmethod
-    def execute(cls, pictures: Any, **turned: Any) -> io.NodeOutput:
-        """Paints the pictures."""
-        source = save(pictures, work_folder(), "pictures")
-        output = painted(source, "painted", turned)
-        paintings = load(output)
+    def execute(cls, video: Any, **inputs: Any) -> io.NodeOutput:
+        """Stylizes the video."""
+        output = run_with_progress(to_video_file(video), "stylized.mp4", inputs)
+        return io.NodeOutput(InputImpl.VideoFromFile(str(output)))
+
+
+class StylizeImages(io.ComfyNode):
+    """IMAGE to IMAGE."""
+
+    @classmethod
+    def define_schema(cls) -> io.Schema:
+        """Returns the node's name, inputs and outputs."""
+        images = io.Image.Input("images", "images", tooltip="One image or a batch.")
+        as_video = io.Boolean.Input(
+            "as_video",
+            "treat batch as",
+            default=False,
+            label_on="video frames",
+            label_off="separate images",
+            tooltip="Video frames are stylized with temporal consistency.",
+        )
+        return io.Schema(
+            node_id="VidstyleStylizeImages",
+            display_name="Stylize Images",
+            category="vidstyle",
+            inputs=[images, *common_inputs(), as_video],
+            outputs=[io.Image.Output(display_name="stylized")],
+            description="Transfers the style of an image to a batch of images, either "
+            "independently or as temporally consistent video frames.",
+            search_aliases=SEARCH_ALIASES,
+        )
+
+    @classmethod
+    def execute(cls, images: Any, **inputs: Any) -> io.NodeOutput:
+        """Stylizes the images."""
+        source = save_batch(images, temp_directory(), "images")
+        output = run_with_progress(source, "stylized", inputs)
+        stylized = load_batch(output)
         shutil.rmtree(output.parent)
         shutil.rmtree(source.parent)
-        return io.NodeOutput(paintings)
+        return io.NodeOutput(stylized)
 
 
 class Vidstyle(ComfyExtension):
     """The node pack."""
 
     async def get_node_list(self) -> list[type[io.ComfyNode]]:
-        """Returns both nodes."""
-        return [PaintFilm, PaintPictures]
+        """Returns the nodes to register."""
+        return [StylizeVideo, StylizeImages]
 
 
 async def comfy_entrypoint() -> ComfyExtension:
-    """Is called by ComfyUI. The example workflows find their samples in `input/vidstyle`."""
+    """Copies the example workflows' samples to `input/vidstyle`, and returns the extension."""
     samples = Path(__file__).parent / "samples"
     inputs = Path(folder_paths.get_input_directory())
     shutil.copytree(samples, inputs / "vidstyle", dirs_exist_ok=True)

@@ -1,0 +1,1 @@
+"""Tests for `vidstyle.flow`."""

@@ -1,4 +1,4 @@
-"""Reads films, and converts them without painting."""
+"""Helpers that read, transcode and compare media without stylizing it."""
 
 from __future__ import annotations
 
@@ -9,38 +9,38 @@ import numpy as np
 import numpy.typing as npt
 
 from tests.clips import moving
-from vidstyle.media.reader import open_source
-from vidstyle.media.writer import check_output, write_frames
-from vidstyle.settings import EncodeSettings, RunSettings
+from vidstyle.config.settings import EncodeSettings, RunSettings
+from vidstyle.media.encode import check_output, write_frames
+from vidstyle.media.source import open_source
 from vidstyle.types import Frame
 
 
 def read(path: Path, **run: Any) -> list[Frame]:
-    """Every frame of an input."""
+    """Returns all frames of an input."""
     return list(open_source(path, RunSettings(**run)).frames())
 
 
 def convert(
     source: Path,
-    target: Path,
+    output: Path,
     encode: dict[str, Any] | None = None,
     overwrite: bool = False,
     **run: Any,
 ) -> Path:
-    """Writes every frame of an input to an output, with its sound and so on."""
+    """Transcodes an input, including its audio, subtitles and metadata."""
     encoding = EncodeSettings(**(encode or {}))
-    film = open_source(source, RunSettings(**run))
-    check_output(target, encoding, overwrite, film.info)
-    write_frames(target, film.frames(), film.info, encoding)
-    return target
+    opened = open_source(source, RunSettings(**run))
+    check_output(output, encoding, overwrite, opened.info)
+    write_frames(output, opened.frames(), opened.info, encoding)
+    return output
 
 
-def off(picture: npt.NDArray[Any], truth: npt.NDArray[Any]) -> float:
-    """Mean difference of two pictures."""
-    return float(np.abs(picture.astype(float) - truth).mean())
+def mean_abs_error(image: npt.NDArray[Any], expected: npt.NDArray[Any]) -> float:
+    """Returns the mean absolute difference between two images."""
+    return float(np.abs(image.astype(float) - expected).mean())
 
 
-def shows(picture: npt.NDArray[Any], number: int) -> bool:
-    """Whether a picture is frame `number` of `moving`, and not one of those beside it."""
-    before, found, after = (off(picture, moving(number + step)) for step in (-1, 0, 1))
-    return found < min(before, after, 9)
+def matches_frame(image: npt.NDArray[Any], number: int) -> bool:
+    """Returns whether an image matches frame `number` of `moving` better than its neighbours."""
+    before, error, after = (mean_abs_error(image, moving(number + step)) for step in (-1, 0, 1))
+    return error < min(before, after, 9)

@@ -1,1 +1,1 @@
-"""Tests of `vidstyle.nst`."""
+"""Tests for `vidstyle.nst`."""

@@ -1,5 +1,7 @@
-"""What users of the command `vidstyle` can rely on."""
+"""Tests of the `vidstyle` command."""
 
+import logging
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -7,12 +9,21 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
-from tests.clips import make_clip, read_pictures
-from vidstyle.job.job import Job
-from vidstyle.settings import Settings, flag_table
-from vidstyle.ui import cli
+from tests.clips import make_clip, read_frames
+from vidstyle import cli
+from vidstyle.config.flags import format_command
+from vidstyle.config.settings import Settings, flag_table
 
-QUICK = ["--iterations", "1", "--first-iterations", "1"]
+FEW_STEPS = ["--iterations", "1", "--first-iterations", "1"]
+
+
+@pytest.fixture(autouse=True)
+def restore_logger():
+    logger = logging.getLogger("vidstyle")
+    level, handlers = logger.level, list(logger.handlers)
+    yield
+    logger.setLevel(level)
+    logger.handlers[:] = handlers
 
 
 def settings_of(*words):
@@ -26,13 +37,37 @@ def test_flags_override_the_config_which_overrides_the_preset(tmp_path):
     config = tmp_path / "config.toml"
     config.write_text("[style]\nscale = 3.0\n[run]\nsize = 64\n")
     assert settings_of() == Settings()
-    chosen = settings_of("--preset", str(preset), "--config", str(config), "--style-scale", "1")
-    assert chosen.style.weight == 2
-    assert chosen.run.size == 64
-    assert chosen.style.scale == 1
+    settings = settings_of("--preset", str(preset), "--config", str(config), "--style-scale", "1")
+    assert settings.style.weight == 2
+    assert settings.run.size == 64
+    assert settings.style.scale == 1
 
 
-def test_flags_may_stand_between_paths():
+@pytest.mark.parametrize(
+    "info", [info for info in flag_table() if info.annotation is bool], ids=lambda info: info.flag
+)
+def test_negated_flag_overrides_a_preset(info, tmp_path):
+    preset = tmp_path / "preset.toml"
+    preset.write_text(f"[{info.section}]\n{info.key} = true\n")
+    negation = "--no-" + info.flag.removeprefix("--")
+    assert info.value_in(settings_of(info.flag)) is True
+    assert info.value_in(settings_of("--preset", str(preset))) is True
+    assert info.value_in(settings_of("--preset", str(preset), negation)) is False
+
+
+@pytest.mark.parametrize(
+    "name", ["overwrite", "preview", "batch", "fresh", "keep-workspace", "quiet", "verbose"]
+)
+def test_boolean_flags_of_the_command_can_be_negated(name):
+    def value(*flags):
+        return getattr(cli.parse(["clip.mp4", *flags]), name.replace("-", "_"))
+
+    assert value() is False
+    assert value(f"--{name}") is True
+    assert value(f"--{name}", f"--no-{name}") is False
+
+
+def test_flags_and_paths_can_be_interleaved():
     for words in ("clip a b --size 9", "--size 9 clip a b", "clip --size 9 a --loop b"):
         arguments = cli.parse(words.split())
         assert arguments.source == Path("clip")
@@ -46,26 +81,26 @@ def test_help_is_short_and_help_all_has_every_setting(capsys, monkeypatch):
     assert len(capsys.readouterr().out.splitlines()) <= 40
     cli.main(["--help-all"])
     text = capsys.readouterr().out
-    assert all(row.flag in text for row in flag_table())
+    assert all(info.flag in text for info in flag_table())
 
 
-def test_the_studio_has_its_own_help(capsys):
+def test_studio_has_its_own_help(capsys):
     with pytest.raises(SystemExit):
         cli.main(["studio", "clip.mp4", "--help"])
     assert capsys.readouterr().out.startswith("usage: vidstyle studio [-h] [INPUT] [STYLE ...]")
 
 
-def test_a_command_to_copy_is_quoted_for_the_shell(monkeypatch):
-    job = Job.of("my clip.mp4", r"styles\a.jpg", "a.mp4", Settings.preset("own-colors"))
+def test_formatted_command_is_quoted_for_the_shell(monkeypatch):
+    job = Path("my clip.mp4"), [Path(r"styles\a.jpg")], Path("a.mp4"), Settings.preset("own-colors")
     monkeypatch.setattr("sys.platform", "linux")
-    assert cli.command_of(job).startswith(r"vidstyle 'my clip.mp4' 'styles\a.jpg' -o a.mp4 --")
+    assert format_command(*job).startswith(r"vidstyle 'my clip.mp4' 'styles\a.jpg' -o a.mp4 --")
     monkeypatch.setattr("sys.platform", "win32")
-    assert cli.command_of(job).startswith(r'vidstyle "my clip.mp4" styles\a.jpg -o a.mp4 --')
+    assert format_command(*job).startswith(r'vidstyle "my clip.mp4" styles\a.jpg -o a.mp4 --')
 
 
-def test_a_command_to_copy_has_all_frames_painted_by_hand():
-    settings = Settings.from_mapping({"style": {"keys": ["a.png", "b.png"]}})
-    words = cli.command_of(Job.of("clip.mp4", "style.jpg", "a.mp4", settings)).split()
+def test_formatted_command_keeps_every_user_keyframe():
+    settings = Settings.from_mapping({"style": {"keyframes": ["a.png", "b.png"]}})
+    words = format_command(Path("clip.mp4"), [Path("style.jpg")], Path("a.mp4"), settings).split()
     arguments = cli.parse(words[1:])
     assert arguments.styles == [Path("style.jpg")]
     assert cli.settings_of(arguments) == settings
@@ -80,66 +115,67 @@ def files(tmp_path, monkeypatch):
     Image.new("RGBA", (64, 48), (255, 255, 255, 0)).save("empty.png")
     Image.new("L", (50, 50), "white").save("square.png")
     Image.new("RGB", (50, 50)).save("frame_000001.png")
-    Path("notes.txt").write_text("no picture")
+    Path("notes.txt").write_text("not an image")
     Path("clips").mkdir()
     make_clip(Path("clips/one.mp4"), 1)
 
 
-MISTAKES = {
-    "clip.mp4 style.jpg": "there is no output; write vidstyle clip.mp4 style.jpg -o painted.mp4",
-    "clip.mp4 -o a.mp4": "there is no style picture",
+USAGE_ERRORS = {
+    "clip.mp4 style.jpg": "no output given; use -o, as in vidstyle clip.mp4 style.jpg -o",
+    "clip.mp4 -o a.mp4": "no style image given",
     "clip.mpf style.jpg -o a.mp4": "clip.mpf: no such file or directory; check the name",
-    "style.jpg clip.mp4 -o a.png": "clip.mp4: is not a picture",
+    "style.jpg clip.mp4 -o a.png": "clip.mp4: a style must be an image",
     "clip.mp4 style.jpg -o a.mp4 --init gone.png": "gone.png: no such file or directory",
-    "clip.mp4 notes.txt -o a.mp4": "notes.txt: is not a picture",
-    "clip.mp4 style.jpg -o a.mp4 --compare style.jpg": "style.jpg: exists already",
+    "clip.mp4 notes.txt -o a.mp4": "notes.txt: a style must be an image",
+    "clip.mp4 style.jpg -o a.mp4 --compare style.jpg": "style.jpg already exists",
     "clip.mp4 style.jpg -o a.mp4 --compare b.png": "b.png: this format holds only one frame",
-    "clip.mp4 style.jpg -o a.mp4 --compare a.mp4 -y": "a.mp4: is also an input of this job",
-    "clip.mp4 clips/one.mp4 --compare clip.mp4 -y": "clip.mp4: is also an input of this job",
-    "clip.mp4 style.jpg -o a.mp4 --sise 32": "there is no --sise; did you mean --size?",
+    "clip.mp4 style.jpg -o a.mp4 --compare a.mp4 -y": "a.mp4 is also an input of this job",
+    "clip.mp4 clips/one.mp4 --compare clip.mp4 -y": "clip.mp4 is also an input of this job",
+    "clip.mp4 style.jpg -o a.mp4 --sise 32": "unknown flag --sise; did you mean --size?",
     "clip.mp4 style.jpg -o a.mp4 --invert-mask": "did you mean --mask-invert?",
-    "studio clip.mpf": "clip.mpf: no such file; check the name",
-    "clip.mp4 style.jpg -o style.jpg": "style.jpg: is also an input of this job",
+    "studio clip.mpf": "clip.mpf: no such file; check the path",
+    "clip.mp4 style.jpg -o style.jpg": "style.jpg is also an input of this job",
     "clip.mp4 style.jpg -o a.png": "a.png: this format holds only one frame",
-    "clip.mp4 style.jpg -o a.mp4 --size big": "--size: has to be a whole number, not 'big'",
-    "clip.mp4 style.jpg -o a.mp4 --strength 7": "--strength: has to be 1 or less, not '7'",
-    "clip.mp4 style.jpg -o a.mp4 --flow farnebak": "--flow: 'farnebak' is no estimator and no",
-    "clip.mp4 style.jpg -o a.mp4 --weights a.pth": "--weights: has to be the path of a file",
-    "clip.mp4 style.jpg -o a.mp4 --preset drat": "drat: is no preset and no file; presets are",
-    "clip.mp4 style.jpg -o a.mp4 --mask black.png": "black.png: is black or transparent all over",
-    "clip.mp4 style.jpg -o a.mp4 --mask empty.png": "empty.png: is black or transparent all over",
-    "clip.mp4 style.jpg -o a.mp4 --mask square.png": "has another shape, 50×50 pixels, than the",
-    "clip.mp4 style.jpg -o a.mp4 --mask-follow": "--mask-follow: there is no mask to follow",
-    "clip.mp4 style.jpg -o a.mp4 --keys black.png": "black.png: clip.mp4 has no frame of this",
-    "clip.mp4 --keys frame_000001.png -o a.mp4": "frame_000001.png: has another shape, 50×50",
-    "clip.mp4 style.jpg -o a.mp4 --flow clips": "'clips' is no estimator and no folder of flow",
-    "clip.mp4 style.jpg -o a.mp4 --workers 0": "--workers 0: has to be 1 or more",
-    "clip.mp4 style.jpg -o notes.txt/a.mp4": "notes.txt is no folder that you can write to",
-    "clip.mp4 --export-keys style.jpg": "style.jpg: is a file; name a folder",
+    "clip.mp4 style.jpg -o a.mp4 --size big": "--size: must be an integer, not 'big'",
+    "clip.mp4 style.jpg -o a.mp4 --strength 7": "--strength: must be at most 1, not '7'",
+    "clip.mp4 style.jpg -o a.mp4 --flow farnebak": "--flow: 'farnebak' is neither a flow",
+    "clip.mp4 style.jpg -o a.mp4 --weights a.pth": "--weights: must be the path of an existing",
+    "clip.mp4 style.jpg -o a.mp4 --preset drat": "drat: no such preset or file; choose from",
+    "clip.mp4 style.jpg -o a.mp4 --mask black.png": "black.png is entirely black or transparent",
+    "clip.mp4 style.jpg -o a.mp4 --mask empty.png": "empty.png is entirely black or transparent",
+    "clip.mp4 style.jpg -o a.mp4 --mask square.png": "different aspect ratio (50×50) from the",
+    "clip.mp4 style.jpg -o a.mp4 --mask-track": "--mask-track: no mask to track",
+    "clip.mp4 style.jpg -o a.mp4 --keyframes black.png": "black.png: clip.mp4 has no frame with",
+    "clip.mp4 --keyframes frame_000001.png -o a.mp4": (
+        "frame_000001.png has a different aspect ratio (50×50)"
+    ),
+    "clip.mp4 style.jpg -o a.mp4 --flow clips": "'clips' is neither a flow estimator nor a",
+    "clip.mp4 style.jpg -o a.mp4 --workers 0": "--workers: must be at least 1, got 0",
+    "clip.mp4 style.jpg -o notes.txt/a.mp4": "notes.txt is not a writable directory",
+    "clip.mp4 --export-keyframes style.jpg": "style.jpg is a file; choose a directory",
     "clip.mp4 style.jpg -o a.mp4 --start 2f --end 1f": "no frame between --start and --end",
-    "clip.mp4 style.jpg -o a.mp4 --style-blend 1 2": "--style-blend: 2 weights for 1 styles",
-    "clip.mp4 style.jpg -o a.mp4 --style-schedule 0s:style.jpg": "--style-schedule names the",
-    "clip.mp4 style.jpg -o clips/one.mp4": "clips/one.mp4: exists already; give -y to replace it",
-    "clips style.jpg -o clips --batch": "clips: is no other folder",
-    "clips gone.jpg -o painted --batch --fresh": "gone.jpg: no such file or directory",
+    "clip.mp4 style.jpg -o a.mp4 --style-blend 1 2": "--style-blend: got 2 weights for 1 styles",
+    "clip.mp4 style.jpg -o a.mp4 --style-schedule 0s:style.jpg": "--style-schedule: already",
+    "clip.mp4 style.jpg -o clips/one.mp4": "clips/one.mp4 already exists; pass -y to replace it",
+    "clips style.jpg -o clips --batch": "clips: the output of a batch must be a separate",
+    "clips gone.jpg -o stylized --batch --fresh": "gone.jpg: no such file or directory",
 }
 
 
-def test_mistakes_are_explained_in_one_line(files, capsys):
-    for command, said in MISTAKES.items():
+def test_usage_errors_are_reported_in_one_line(files, capsys):
+    for command, expected in USAGE_ERRORS.items():
         assert cli.main(command.split()) == 2, command
         error = capsys.readouterr().err
         assert error.startswith("error: ")
         assert error.count("\n") == 1
-        assert said in error
+        assert expected in error
 
 
-def test_mistakes_are_found_before_torch_is_loaded(files):
-    """Also files that cannot be read."""
-    Path("text.jpg").write_text("no picture")
-    commands = [*MISTAKES, "clip.mp4 text.jpg -o a.mp4", "studio notes.txt"]
+def test_usage_errors_and_unreadable_files_are_reported_before_torch_is_imported(files):
+    Path("text.jpg").write_text("not an image")
+    commands = [*USAGE_ERRORS, "clip.mp4 text.jpg -o a.mp4", "studio notes.txt"]
     program = (
-        "import sys; from vidstyle.ui.cli import main\n"
+        "import sys; from vidstyle.cli import main\n"
         f"for command in {commands}:\n"
         "    assert main(command.split()), command\n"
         "    assert 'torch' not in sys.modules, command"
@@ -147,22 +183,41 @@ def test_mistakes_are_found_before_torch_is_loaded(files):
     subprocess.run([sys.executable, "-c", program], check=True)
 
 
-def test_films_are_painted_and_compared_with_their_source(files, capsys):
-    command = ["clip.mp4", "style.jpg", "-o", "painted.mp4", "--compare", "both.mp4"]
-    assert cli.main([*command, *QUICK]) == 0
-    assert capsys.readouterr().out.startswith("Wrote painted.mp4 in ")
-    assert len(read_pictures(Path("painted.mp4"))) == 2
-    assert len(read_pictures(Path("both.mp4"))) == 2
+def test_stylization_comparison_and_quiet_batch(files, capsys):
+    command = ["clip.mp4", "style.jpg", "-o", "stylized.mp4", "--compare", "both.mp4"]
+    assert cli.main([*command, *FEW_STEPS]) == 0
+    assert capsys.readouterr().out.startswith("Wrote stylized.mp4 in ")
+    assert len(read_frames(Path("stylized.mp4"))) == 2
+    assert len(read_frames(Path("both.mp4"))) == 2
     capsys.readouterr()
-    assert cli.main(["clips", "style.jpg", "-o", "painted", "--batch", "--quiet", *QUICK]) == 0
+    assert cli.main(["clips", "style.jpg", "-o", "stylized", "--batch", "--quiet", *FEW_STEPS]) == 0
     assert capsys.readouterr() == ("", "")
-    assert len(read_pictures(Path("painted/one.mp4"))) == 1
+    assert len(read_frames(Path("stylized/one.mp4"))) == 1
 
 
-def test_an_interrupted_job_says_how_to_resume(files, capsys, monkeypatch):
-    def stop(*_, **__):
+def test_verbose_logs_device_model_shots_and_stage_times(files, capsys):
+    command = ["clip.mp4", "style.jpg", "-o", "a.mp4", "-y", *FEW_STEPS]
+    # A new process, because the model is loaded, and logged, only once per process.
+    result = subprocess.run(
+        [sys.executable, "-m", "vidstyle", *command, "-v", "--device", "cpu"],
+        capture_output=True,
+        text=True,
+        errors="replace",
+        check=True,
+    )
+    assert "info: device: cpu" in result.stderr
+    assert "info: model: VGG-19" in result.stderr
+    assert "info: clip.mp4: shot 1 starts at frame 1" in result.stderr
+    stages = re.findall(r"info: (.+): \d+\.\d s", result.stderr)
+    assert {"decoding", "optical flow", "optimisation", "encoding"} <= set(stages)
+    assert cli.main(command) == 0
+    assert "info: " not in capsys.readouterr().err
+
+
+def test_interrupted_job_explains_how_to_resume(files, capsys, monkeypatch):
+    def interrupt(*_, **__):
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("vidstyle.job.pipeline.stylize", stop)
+    monkeypatch.setattr("vidstyle.pipeline.run.stylize", interrupt)
     assert cli.main(["clip.mp4", "style.jpg", "-o", "a.mp4"]) == 130
     assert "To resume, run the same command" in capsys.readouterr().err

@@ -1,4 +1,4 @@
-"""What the terminal shows."""
+"""Tests of the progress bar and of log output."""
 
 import logging
 from pathlib import Path
@@ -6,23 +6,46 @@ from types import SimpleNamespace
 
 import pytest
 
-from vidstyle.ui import console
-from vidstyle.video.stylizer import Step
+from vidstyle import console
+from vidstyle.errors import SettingName
+from vidstyle.progress import Step
 
 
-def test_times_are_easy_to_read():
-    assert console.duration(0.2) == "1 s"
-    assert console.duration(85) == "85 s"
-    assert console.duration(200) == "3 min"
-    assert console.duration(3599) == "1 h 0 min"
-    assert console.duration(7500) == "2 h 5 min"
+@pytest.fixture(autouse=True)
+def restore_logger():
+    logger = logging.getLogger("vidstyle")
+    level, handlers = logger.level, list(logger.handlers)
+    yield
+    logger.setLevel(level)
+    logger.handlers[:] = handlers
 
 
-def test_a_repeated_warning_is_printed_once(capsys):
+def test_format_duration():
+    assert console.format_duration(0.2) == "1 s"
+    assert console.format_duration(85) == "85 s"
+    assert console.format_duration(200) == "3 min"
+    assert console.format_duration(3599) == "1 h 0 min"
+    assert console.format_duration(7500) == "2 h 5 min"
+
+
+def test_repeated_warning_is_printed_once(capsys):
     console.log_to_terminal()
     for _ in range(6):
-        logging.getLogger("vidstyle.media").warning("film.mov: HDR is tone mapped to SDR")
-    assert capsys.readouterr().err == "warning: film.mov: HDR is tone mapped to SDR\n"
+        logging.getLogger("vidstyle.media").warning("clip.mov: HDR is tone mapped to SDR")
+    assert capsys.readouterr().err == "warning: clip.mov: HDR is tone mapped to SDR\n"
+
+
+def test_repeated_info_is_printed_every_time(capsys):
+    console.log_to_terminal(logging.INFO)
+    for _ in range(2):
+        logging.getLogger("vidstyle.pipeline").info("encoding: %.1f s", 0.5)
+    assert capsys.readouterr().err == "info: encoding: 0.5 s\n" * 2
+
+
+def test_log_shows_flags_for_setting_names_but_leaves_paths_unchanged(capsys):
+    console.log_to_terminal()
+    logging.getLogger("vidstyle").warning("%s: lower %s", "run.size", SettingName("run.size"))
+    assert capsys.readouterr().err == "warning: run.size: lower --size\n"
 
 
 @pytest.fixture
@@ -32,29 +55,29 @@ def clock(monkeypatch):
     return clock
 
 
-def test_the_first_frame_of_a_film_tells_how_long_all_of_it_takes(capsys, clock):
+def test_remaining_time_is_extrapolated_from_the_first_frame(capsys, clock):
     bar = console.ProgressBar()
     bar.start(Path("clip.mp4"), 101, 0)
     clock.now = 30.0
-    bar.step(Step(0, 0.5, None))  # the others take 8 % of its minute each
+    bar.step(Step(0, 0.5, None))  # 60 s for this frame, and 8 % of that for each later one
     assert "frame 1 of 101, about 8 min left" in capsys.readouterr().err
 
 
-def test_the_time_left_of_a_resumed_job_counts_only_what_is_painted_now(capsys, clock):
+def test_remaining_time_of_a_resumed_job_ignores_earlier_frames(capsys, clock):
     bar = console.ProgressBar()
     bar.start(Path("clip.mp4"), 100, 60)
-    assert "Resuming: 60 of 100 frames are painted." in capsys.readouterr().err
+    assert "Resuming: 60 of 100 frames are already stylized." in capsys.readouterr().err
     clock.now = 20.0
     for index in range(60, 70):
         bar.frame(index, Path(f"{index}.png"))
     assert "frame 71 of 100, about 60 s left" in capsys.readouterr().err
 
 
-def test_a_picture_shows_its_progress_and_the_time_left(capsys, clock):
+def test_single_image_shows_progress_and_remaining_time(capsys, clock):
     bar = console.ProgressBar()
     bar.start(Path("photo.jpg"), 1, 0)
     clock.now = 10.0
     bar.step(Step(0, 0.5, None))
-    shown = capsys.readouterr().err
-    assert "50%" in shown
-    assert "painting photo.jpg, about 10 s left" in shown
+    output = capsys.readouterr().err
+    assert "50%" in output
+    assert "stylizing photo.jpg, about 10 s left" in output

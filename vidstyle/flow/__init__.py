@@ -1,1 +1,1 @@
-"""Estimates optical flow, and warps pictures."""
+"""Optical flow estimation, warping and occlusion reasoning."""

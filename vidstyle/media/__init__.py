@@ -1,1 +1,1 @@
-"""Reads and writes files. Only this package imports `av`."""
+"""Reading and writing of videos, images and image sequences. Only this package imports `av`."""

@@ -1,4 +1,4 @@
-"""Reads and writes OpenEXR pictures, which hold linear light."""
+"""Reading and writing of OpenEXR images, which store linear light with premultiplied alpha."""
 
 from __future__ import annotations
 
@@ -11,72 +11,71 @@ import numpy.typing as npt
 import OpenEXR
 
 from vidstyle.errors import MediaError
-from vidstyle.media.color import srgb_from_linear, srgb_to_linear
-from vidstyle.types import Picture, to_16_bit
+from vidstyle.media.color import linear_to_srgb, srgb_to_linear
+from vidstyle.types import ImageArray, Size, to_uint16
 
 
-def exr_size(path: Path) -> tuple[int, int]:
-    """Reads (width, height) from the header. Raises MediaError if it is damaged."""
-    first, last = _opened(path, header_only=True).header()["displayWindow"]
-    width, height = (last - first + 1).tolist()
-    return width, height
+def read_exr_size(path: Path) -> Size:
+    """Reads the size of the display window. Raises MediaError if the header is corrupt."""
+    top_left, bottom_right = _open_exr(path, header_only=True).header()["displayWindow"]
+    width, height = (bottom_right - top_left + 1).tolist()
+    return height, width
 
 
 def read_exr(path: Path) -> npt.NDArray[np.uint16]:
-    """Decodes a picture to (H, W, 3) sRGB, or (H, W, 4) if it has alpha.
+    """Reads an image as (H, W, 3) sRGB, or (H, W, 4) with straight alpha.
 
-    Values above white (1.0) are clipped. Alpha is premultiplied, and that is undone.
+    Linear values above 1 are clipped.
 
     Raises:
-        MediaError: it is damaged, or has no colours.
+        MediaError: the file is corrupt or has no colour channels.
     """
-    file = _opened(path)
-    stored = np.dstack([plane.pixels for plane in _planes(path, file.channels())])
-    # The window of what is stored may be larger or smaller than the picture.
-    shift = file.header()["dataWindow"][0] - file.header()["displayWindow"][0]
-    place = np.array([[1, 0, shift[0]], [0, 1, shift[1]]], np.float32)
+    file = _open_exr(path)
+    data = np.dstack([channel.pixels for channel in _select_channels(path, file.channels())])
+    # Crop or pad the data window to the display window.
+    offset = file.header()["dataWindow"][0] - file.header()["displayWindow"][0]
+    translation = np.array([[1, 0, offset[0]], [0, 1, offset[1]]], np.float32)
+    height, width = read_exr_size(path)
     linear: Any = cv2.warpAffine(
-        stored.astype(np.float32), place, exr_size(path), flags=cv2.INTER_NEAREST
+        data.astype(np.float32), translation, (width, height), flags=cv2.INTER_NEAREST
     )
     if linear.shape[2] == 3:
-        return srgb_from_linear(linear)
+        return linear_to_srgb(linear)
     alpha = np.nan_to_num(linear[..., 3:]).clip(0, 1)
     colors = np.divide(linear[..., :3], alpha, where=alpha > 0, out=linear[..., :3])
-    opacity = (alpha * 65535).round().astype(np.uint16)
-    return np.dstack([srgb_from_linear(colors), opacity])
+    alpha_uint16 = (alpha * 65535).round().astype(np.uint16)
+    return np.dstack([linear_to_srgb(colors), alpha_uint16])
 
 
-def _planes(path: Path, channels: dict[str, Any]) -> list[Any]:
-    """Returns the channels R, G, B, and maybe A, of the picture among all layers.
+def _select_channels(path: Path, channels: dict[str, Any]) -> list[Any]:
+    """Returns the R, G, B and, if present, A channels of the main layer.
 
-    That is the layer without a name, or Blender's `ViewLayer.Combined`, or the first in colour.
+    Prefers the unnamed layer, then Blender's `ViewLayer.Combined`, then the first RGB layer.
     """
-    if "Y" in channels:  # grey
+    if "Y" in channels:  # greyscale
         return 3 * [channels["Y"]]
     layers = [name.removesuffix("R") for name in channels if name.endswith("R")]
     if not layers:
-        raise MediaError(f"{path}: the EXR picture has no channels R, G and B; save it with them")
-    best = min(layers, key=lambda layer: (layer != "", "Combined" not in layer))
-    return [channels[best + letter] for letter in "RGBA" if best + letter in channels]
+        raise MediaError(f"{path}: the EXR image has no R, G and B channels; export it as RGB")
+    prefix = min(layers, key=lambda layer: (layer != "", "Combined" not in layer))
+    return [channels[prefix + letter] for letter in "RGBA" if prefix + letter in channels]
 
 
-def write_exr(path: Path, picture: Picture) -> None:
-    """Writes (H, W, 3 or 4) as half floats, premultiplied by alpha."""
-    deep = to_16_bit(picture)
-    linear = srgb_to_linear(deep[..., :3])
-    if deep.shape[2] == 4:
-        share = deep[..., 3:] / np.float32(65535)
-        linear = np.dstack([linear * share, share])
+def write_exr(path: Path, image: ImageArray) -> None:
+    """Writes (H, W, 3 or 4) sRGB as linear half floats with premultiplied alpha."""
+    pixels = to_uint16(image)
+    linear = srgb_to_linear(pixels[..., :3])
+    if pixels.shape[2] == 4:
+        alpha = pixels[..., 3:] / np.float32(65535)
+        linear = np.dstack([linear * alpha, alpha])
     header = {"compression": OpenEXR.ZIP_COMPRESSION, "type": OpenEXR.scanlineimage}
     OpenEXR.File(header, {"RGBA"[: linear.shape[2]]: linear.astype(np.float16)}).write(str(path))
 
 
-def _opened(path: Path, header_only: bool = False) -> Any:
+def _open_exr(path: Path, header_only: bool = False) -> Any:
     try:
         file = OpenEXR.File(str(path), separate_channels=True, header_only=header_only)
-        file.header()  # fails if the pixels are damaged
+        file.header()  # raises if the pixel data is corrupt
         return file
     except (RuntimeError, ValueError, TypeError) as error:
-        raise MediaError(
-            f"{path}: the EXR picture cannot be read ({error}); save it again"
-        ) from None
+        raise MediaError(f"cannot read {path} as an EXR image: {error}; export it again") from None

@@ -1,4 +1,4 @@
-"""Reads and writes picture files. Colours are sRGB, whatever profile a file has."""
+"""Reading and writing of image files. Embedded colour profiles are converted to sRGB."""
 
 from __future__ import annotations
 
@@ -13,103 +13,116 @@ from typing import Any
 import av
 import cv2
 import numpy as np
-import numpy.typing as npt
 from PIL import Image, ImageCms
 from PIL.ExifTags import Base as Tag
 
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.color import to_rgb
-from vidstyle.media.exr import exr_size, read_exr, write_exr
-from vidstyle.types import Frame, MediaInfo, Picture, Rgb, to_8_bit, to_16_bit
+from vidstyle.media.exr import read_exr, read_exr_size, write_exr
+from vidstyle.types import Frame, ImageArray, ImageUint8, MediaInfo, Size, to_uint8, to_uint16
 
-with suppress(ImportError):  # optional
+with suppress(ImportError):  # optional dependency
     import pillow_heif
 
     pillow_heif.register_heif_opener()
 
-READABLE = frozenset(
+READABLE_SUFFIXES = frozenset(
     {".png", ".apng", ".jpg", ".jpeg", ".jfif", ".webp", ".gif", ".avif", ".heic", ".heif", ".hif"}
     | {".tif", ".tiff", ".exr", ".bmp", ".tga", ".jp2", ".ppm", ".pgm"}
 )
-"""Extensions, in lower case, of pictures that can be read."""
-WRITABLE = (".png", ".jpg", ".jpeg", ".webp", ".tif", ".tiff", ".bmp", ".exr", ".gif", ".apng")
-"""Extensions, in lower case, of pictures that can be written."""
-ANIMATED = (".gif", ".webp", ".apng")
-"""Extensions of formats that can be animated."""
+"""Lower-case suffixes of the supported input image formats."""
+WRITABLE_SUFFIXES = (
+    ".png",
+    ".jpg",
+    ".jpeg",
+    ".webp",
+    ".tif",
+    ".tiff",
+    ".bmp",
+    ".exr",
+    ".gif",
+    ".apng",
+)
+"""Lower-case suffixes of the supported output image formats."""
+ANIMATED_SUFFIXES = (".gif", ".webp", ".apng")
+"""Suffixes of the output image formats that hold several frames."""
 
-_WITHOUT_ALPHA = (".jpg", ".jpeg", ".bmp")
-_WITH_16_BITS = (".png", ".tif", ".tiff")
-_CAN_MOVE = frozenset({*ANIMATED, ".png", ".avif"})
-_STRETCH = 0.03
-"""Largest change of the aspect ratio that is not cropping."""
+_OPAQUE_SUFFIXES = (".jpg", ".jpeg", ".bmp")
+_16_BIT_SUFFIXES = (".png", ".tif", ".tiff")
+_POSSIBLY_ANIMATED_SUFFIXES = frozenset({*ANIMATED_SUFFIXES, ".png", ".avif"})
+_MAX_ASPECT_RATIO_ERROR = 0.03
+"""Larger relative differences indicate cropping rather than rounding."""
 
 
 # Reading --------------------------------------------------------------------------------------
 
 
 @contextmanager
-def opened_picture(path: Path) -> Iterator[Image.Image]:
-    """Opens a picture with Pillow, which reads only the header at first.
+def open_image(path: Path) -> Iterator[Image.Image]:
+    """Opens an image lazily with Pillow.
 
     Raises:
-        MediaError: it is not a picture, or damaged; also if that shows only inside the block.
+        MediaError: the file is not an image or is corrupt, even if decoding fails only inside the
+            `with` block.
     """
     try:
         with Image.open(path) as image:
             yield image
     except (OSError, EOFError, ValueError, SyntaxError, Image.DecompressionBombError) as error:
         raise MediaError(
-            f"{path}: cannot be read as a picture ({error}); save it again as PNG or JPEG"
-            " (HEIC pictures need: pip install pillow-heif)"
+            f"cannot read {path} as an image: {error}; convert it to PNG or JPEG"
+            " (for HEIC, run: pip install pillow-heif)"
         ) from None
 
 
 def is_animated(path: Path) -> bool:
-    """Whether a picture moves. Raises MediaError if it is damaged."""
-    if path.suffix.lower() not in _CAN_MOVE:
+    """Returns whether an image has several frames. Raises MediaError if it is corrupt."""
+    if path.suffix.lower() not in _POSSIBLY_ANIMATED_SUFFIXES:
         return False
-    with opened_picture(path) as image:
+    with open_image(path) as image:
         return bool(getattr(image, "is_animated", False))
 
 
-def picture_size(path: Path) -> tuple[int, int]:
-    """Reads the stored (width, height) from the header.
+def read_image_size(path: Path) -> Size:
+    """Reads the size from the header, without applying the EXIF orientation.
 
     Raises:
-        MediaError: see `read_picture`.
+        MediaError: the file is not an image or is corrupt.
     """
     if path.suffix.lower() == ".exr":
-        return exr_size(path)
-    with opened_picture(path) as image:
-        return image.size
+        return read_exr_size(path)
+    with open_image(path) as image:
+        return image.height, image.width
 
 
-def read_picture(path: Path) -> Picture:
-    """Decodes a picture file to (H, W, 3) sRGB, upright, uint8 or uint16.
+def read_image(path: Path) -> ImageArray:
+    """Reads an image as sRGB, and applies its EXIF orientation.
 
-    It is (H, W, 4) if it is not opaque.
+    Returns:
+        (H, W, 3), or (H, W, 4) if any pixel is not opaque. uint16 for EXR and 16-bit files,
+        otherwise uint8.
 
     Raises:
-        MediaError: it cannot be read, or is damaged.
+        MediaError: the file is not an image or is corrupt.
     """
     if path.suffix.lower() == ".exr":
-        return without_opaque_alpha(read_exr(path))
-    with opened_picture(path) as image:
-        pixels = _deep_pixels(path, image) if _has_16_bits(image) else srgb_pixels(image)
-        # After the pixels, since Pillow turns TIFFs itself, and then forgets the tag.
+        return drop_opaque_alpha(read_exr(path))
+    with open_image(path) as image:
+        pixels = _read_16_bit(path, image) if _is_16_bit(image) else to_srgb_array(image)
+        # Read the tag after decoding: Pillow orients TIFFs itself and then removes the tag.
         orientation = image.getexif().get(Tag.Orientation, 1)
-        return without_opaque_alpha(_upright(pixels, orientation))
+        return drop_opaque_alpha(_apply_orientation(pixels, orientation))
 
 
-def _has_16_bits(image: Image.Image) -> bool:
-    if image.mode == "CMYK":  # FFmpeg cannot read these
+def _is_16_bit(image: Image.Image) -> bool:
+    if image.mode == "CMYK":  # FFmpeg cannot decode 16-bit CMYK
         return False
-    tags = getattr(image, "tag_v2", {})  # of a TIFF
+    tags = getattr(image, "tag_v2", {})  # TIFF only
     return 16 in tags.get(Tag.BitsPerSample, ()) or ";16" in str(getattr(image, "tile", ""))
 
 
-def _upright(pixels: Picture, orientation: int) -> Picture:
-    """Turns and mirrors a picture by its EXIF orientation, 1 to 8."""
+def _apply_orientation(pixels: ImageArray, orientation: int) -> ImageArray:
+    """Rotates and flips an image according to its EXIF orientation, 1 to 8."""
     if orientation >= 5:
         pixels = pixels.swapaxes(0, 1)
     if orientation in (2, 3, 6, 7):
@@ -119,107 +132,104 @@ def _upright(pixels: Picture, orientation: int) -> Picture:
     return pixels
 
 
-def srgb_pixels(image: Image.Image) -> Rgb:
-    """Converts a picture to (H, W, 3) uint8 sRGB, or (H, W, 4) if it can be transparent."""
-    colors = _to_srgb(image, image.info.get("icc_profile"))
+def to_srgb_array(image: Image.Image) -> ImageUint8:
+    """Converts a Pillow image to (H, W, 3) uint8 sRGB, or (H, W, 4) if it has transparency data."""
+    colors = _convert_profile(image, image.info.get("icc_profile"))
     if image.has_transparency_data:
         colors.putalpha(image.convert("RGBA").getchannel("A"))
     return np.asarray(colors)
 
 
-def _to_srgb(image: Image.Image, profile: bytes | None) -> Image.Image:
-    """Converts a picture from its colour profile to sRGB. Ignores damaged profiles."""
+def _convert_profile(image: Image.Image, profile: bytes | None) -> Image.Image:
+    """Converts an image from an ICC profile to sRGB. A missing or corrupt profile is ignored."""
     with suppress(ImageCms.PyCMSError, OSError):
-        given = ImageCms.ImageCmsProfile(io.BytesIO(profile or b""))
-        if "sRGB" not in (given.profile.profile_description or ""):
+        source_profile = ImageCms.ImageCmsProfile(io.BytesIO(profile or b""))
+        if "sRGB" not in (source_profile.profile.profile_description or ""):
             colors = image if image.mode in ("L", "CMYK") else image.convert("RGB")
             srgb = ImageCms.createProfile("sRGB")
             intent = ImageCms.Intent.RELATIVE_COLORIMETRIC
-            converted = ImageCms.profileToProfile(colors, given, srgb, intent, outputMode="RGB")
+            converted = ImageCms.profileToProfile(
+                colors, source_profile, srgb, intent, outputMode="RGB"
+            )
             assert converted is not None
             return converted
     return image.convert("RGB")
 
 
-def _deep_pixels(path: Path, image: Image.Image) -> Picture:
-    """Reads a picture with 16 bits per channel, (H, W, 3 or 4). Pillow would return 8."""
+def _read_16_bit(path: Path, image: Image.Image) -> ImageArray:
+    """Reads (H, W, 3 or 4) uint16 with FFmpeg, because Pillow would truncate it to 8 bits."""
     with av.open(f"file:{path}") as container:
         pixels = to_rgb(next(container.decode(video=0)))
     profile = image.info.get("icc_profile")
-    if profile:  # Pillow converts only 8 bits; the finer differences stay as they are
-        coarse = to_8_bit(pixels[..., :3])
-        finer = pixels[..., :3].astype(np.int32) - to_16_bit(coarse)
-        converted = np.asarray(_to_srgb(Image.fromarray(coarse), profile))
-        pixels[..., :3] = (to_16_bit(converted) + finer).clip(0, 65535)
+    if profile:  # Pillow converts only 8 bits, so add the quantisation residual back afterwards
+        quantized = to_uint8(pixels[..., :3])
+        residual = pixels[..., :3].astype(np.int32) - to_uint16(quantized)
+        converted = np.asarray(_convert_profile(Image.fromarray(quantized), profile))
+        pixels[..., :3] = (to_uint16(converted) + residual).clip(0, 65535)
     return pixels
 
 
-def without_opaque_alpha(pixels: Picture) -> Picture:
+def drop_opaque_alpha(pixels: ImageArray) -> ImageArray:
     """Drops the alpha channel of (H, W, 4) if all pixels are opaque."""
-    kept: Any = pixels
+    result: Any = pixels
     if pixels.shape[2] == 4 and pixels[..., 3].min() == np.iinfo(pixels.dtype).max:
-        kept = pixels[..., :3]
-    return np.ascontiguousarray(kept)
+        result = pixels[..., :3]
+    return np.ascontiguousarray(result)
 
 
-def flatten(picture: Picture) -> Picture:
-    """Composites (H, W, 3 or 4) on white. Returns (H, W, 3)."""
-    if picture.shape[2] == 3:
-        return picture
-    white = np.float32(np.iinfo(picture.dtype).max)
-    share = picture[..., 3:] / white
-    flat: Any = white - share * (white - picture[..., :3])
-    return flat.round().astype(picture.dtype)
+def flatten_alpha(image: ImageArray) -> ImageArray:
+    """Composites (H, W, 3 or 4) over white. Returns (H, W, 3) with the same dtype."""
+    if image.shape[2] == 3:
+        return image
+    white = np.float32(np.iinfo(image.dtype).max)
+    alpha = image[..., 3:] / white
+    composite: Any = white - alpha * (white - image[..., :3])
+    return composite.round().astype(image.dtype)
 
 
-def with_alpha(frame: Frame) -> Picture:
-    """Returns a frame's picture: (H, W, 4) if it has alpha, else (H, W, 3)."""
+def stack_alpha(frame: Frame) -> ImageArray:
+    """Returns a frame as (H, W, 4) RGBA, or as (H, W, 3) if it has no alpha."""
     if frame.alpha is None:
-        return frame.picture
-    is_deep = frame.picture.dtype == np.uint16
-    opacity: Any = to_16_bit(frame.alpha) if is_deep else to_8_bit(frame.alpha)
-    return np.dstack([frame.picture, opacity])
+        return frame.image
+    is_16_bit = frame.image.dtype == np.uint16
+    alpha: Any = to_uint16(frame.alpha) if is_16_bit else to_uint8(frame.alpha)
+    return np.dstack([frame.image, alpha])
 
 
-def read_style(path: Path) -> Rgb:
-    """Reads a style picture as (H, W, 3) uint8 sRGB, upright, at its own size.
+def read_style(path: Path) -> ImageUint8:
+    """Reads a style image as (H, W, 3) uint8 sRGB at its original resolution.
 
-    Crops away transparent borders, and puts the rest on white.
+    Transparent borders are cropped, and the rest is composited over white.
 
     Raises:
-        MediaError: see `read_picture`.
+        MediaError: the file is not an image or is corrupt.
     """
-    picture = read_picture(path)
-    if picture.shape[2] == 4 and picture[..., 3].any():
-        shown = (picture[..., 3] > 0).astype(np.uint8)
-        left, top, width, height = cv2.boundingRect(shown)
-        picture = picture[top : top + height, left : left + width]
-    return to_8_bit(flatten(picture))
+    image = read_image(path)
+    if image.shape[2] == 4 and image[..., 3].any():
+        visible = (image[..., 3] > 0).astype(np.uint8)
+        left, top, width, height = cv2.boundingRect(visible)
+        image = image[top : top + height, left : left + width]
+    return to_uint8(flatten_alpha(image))
 
 
-def resize_picture(picture: npt.NDArray[Any], size: tuple[int, int]) -> npt.NDArray[Any]:
-    """Resizes (H, W) or (H, W, C) to `size` (height, width).
+def check_aspect_ratio(name: str, size: Size, frame_size: Size, setting: str | None = None) -> None:
+    """Checks that a mask or keyframe has the aspect ratio of the frames, within 3 %.
 
-    Takes area averages if it shrinks, else bicubic interpolation.
+    Args:
+        name: identifies the image in the error message.
+        setting: the setting that supplied the image, if any.
+
+    Raises:
+        UsageError: the aspect ratios differ.
     """
     height, width = size
-    if picture.shape[:2] == size:
-        return picture
-    shrinks = height * width < picture.shape[0] * picture.shape[1]
-    method = cv2.INTER_AREA if shrinks else cv2.INTER_CUBIC
-    return cv2.resize(picture, (width, height), interpolation=method)
-
-
-def check_shape(name: str, size: tuple[int, int], frame: tuple[int, int]) -> None:
-    """Raises UsageError if a picture that was made from a frame is cropped.
-
-    `name` is for the message. Sizes are (height, width).
-    """
-    stretch = size[1] * frame[0] / (size[0] * frame[1])
-    if abs(stretch - 1) > _STRETCH:
+    frame_height, frame_width = frame_size
+    relative_aspect = width * frame_height / (height * frame_width)
+    if abs(relative_aspect - 1) > _MAX_ASPECT_RATIO_ERROR:
         raise UsageError(
-            f"{name}: has another shape, {size[1]}×{size[0]} pixels, than the frames, "
-            f"{frame[1]}×{frame[0]}; make it from one of them, and do not crop it"
+            f"{name} has a different aspect ratio ({width}×{height}) from the frames"
+            f" ({frame_width}×{frame_height}); create it from an uncropped frame",
+            setting=setting,
         )
 
 
@@ -227,112 +237,115 @@ def check_shape(name: str, size: tuple[int, int], frame: tuple[int, int]) -> Non
 
 
 @contextmanager
-def replacing(path: Path) -> Iterator[Path]:
-    """Yields a temporary path to write to. Makes its directory, if there is none.
+def atomic_write(path: Path) -> Iterator[Path]:
+    """Yields a temporary path that atomically replaces `path` if the block succeeds.
 
-    If the block succeeds, that file replaces `path` atomically.
+    Missing parent directories are created.
 
     Raises:
-        MediaError: it cannot be written.
+        MediaError: the file cannot be written.
     """
-    place = path.resolve()  # a link's target
-    partial = place.with_name(f".{place.stem}.part{place.suffix}")
+    target = path.resolve()  # write through symbolic links
+    temporary = target.with_name(f".{target.stem}.part{target.suffix}")
     try:
-        place.parent.mkdir(parents=True, exist_ok=True)
-        yield partial
-        partial.replace(place)
+        target.parent.mkdir(parents=True, exist_ok=True)
+        yield temporary
+        temporary.replace(target)
     except (av.FFmpegError, OSError) as error:
-        raise MediaError(f"{path}: cannot be written: {error}") from error
+        raise MediaError(f"cannot write to {path}: {error}") from error
     finally:
-        partial.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
 
 
-def write_picture(path: Path, picture: Picture, metadata: Mapping[str, Any] | None = None) -> None:
-    """Writes (H, W, 3 or 4) in the format of `path`'s extension, atomically.
+def write_image(path: Path, image: ImageArray, metadata: Mapping[str, Any] | None = None) -> None:
+    """Atomically writes (H, W, 3 or 4) sRGB in the format given by the suffix of `path`.
 
-    It has 16 bits per channel if picture and format have them. If the format does not support
-    alpha, the picture is put on white.
+    PNG and TIFF keep 16 bits per channel. For formats without alpha, the image is composited over
+    white.
 
     Args:
-        metadata: such as `exif` and `dpi`, as Pillow saves them. Pictures with 16 bits get none.
+        metadata: arguments of Pillow's `save`, such as `exif` and `dpi`. Ignored for EXR and 16-bit
+            files.
 
     Raises:
-        MediaError: it cannot be written.
+        MediaError: the file cannot be written.
     """
     suffix = path.suffix.lower()
-    shown = flatten(picture) if suffix in _WITHOUT_ALPHA else picture
-    with replacing(path) as partial:
+    pixels = flatten_alpha(image) if suffix in _OPAQUE_SUFFIXES else image
+    with atomic_write(path) as temporary:
         if suffix == ".exr":
-            write_exr(partial, shown)
-        elif shown.dtype == np.uint16 and suffix in _WITH_16_BITS:
-            _save_deep(partial, shown)
+            write_exr(temporary, pixels)
+        elif pixels.dtype == np.uint16 and suffix in _16_BIT_SUFFIXES:
+            _write_16_bit(temporary, pixels)
         else:
-            # PNGs are a tenth larger with this level, and written five times as fast.
+            # PNG compression level 1 is five times faster than the default, for 10 % more bytes.
             options: dict[str, Any] = {"quality": 95, "subsampling": 0, "compress_level": 1}
-            _image(shown, suffix).save(partial, **options, **(metadata or {}))
+            _to_pillow(pixels, suffix).save(temporary, **options, **(metadata or {}))
 
 
-def _save_deep(path: Path, picture: Picture) -> None:
+def _write_16_bit(path: Path, image: ImageArray) -> None:
     """Writes a PNG or TIFF with 16 bits per channel."""
-    order = [2, 1, 0, 3][: picture.shape[2]]  # as OpenCV expects them
-    _, data = cv2.imencode(path.suffix, np.ascontiguousarray(picture[..., order]))
+    order = [2, 1, 0, 3][: image.shape[2]]  # OpenCV expects BGR(A)
+    _, data = cv2.imencode(path.suffix, np.ascontiguousarray(image[..., order]))
     path.write_bytes(data.tobytes())
 
 
-def _image(picture: Picture, suffix: str) -> Image.Image:
-    """Converts (H, W, 3 or 4) to a Pillow image with 8 bits per channel."""
-    pixels = to_8_bit(picture).copy()
-    if suffix == ".gif":  # has no half transparent pixels
+def _to_pillow(image: ImageArray, suffix: str) -> Image.Image:
+    """Converts (H, W, 3 or 4) to an 8-bit Pillow image."""
+    pixels = to_uint8(image).copy()
+    if suffix == ".gif":  # GIF has only binary transparency
         pixels[..., 3:] = np.where(pixels[..., 3:] > 127, 255, 0)
     return Image.fromarray(pixels)
 
 
-def write_image(path: Path, frames: Iterable[Frame], info: MediaInfo) -> None:
-    """Writes a picture or an animation. `info` describes the source.
+def write_image_output(path: Path, frames: Iterable[Frame], info: MediaInfo) -> None:
+    """Writes one frame as an image, or several as an animation.
+
+    If the source `info` is an image, its EXIF data and DPI are copied.
 
     Raises:
-        MediaError: it cannot be written.
+        MediaError: the file cannot be written.
     """
-    shown = list(frames)
-    if len(shown) == 1:
-        metadata = _metadata(info.path) if info.kind == "image" else {}
-        write_picture(path, with_alpha(shown[0]), metadata)
+    frames = list(frames)
+    if len(frames) == 1:
+        metadata = _read_metadata(info.path) if info.kind == "image" else {}
+        write_image(path, stack_alpha(frames[0]), metadata)
         return
-    with replacing(path) as partial:
-        _save_animation(partial, shown, info.start + info.duration)
+    with atomic_write(path) as temporary:
+        _write_animation(temporary, frames, info.start + info.duration)
 
 
-def _metadata(path: Path) -> dict[str, Any]:
-    """Reads `exif` and `dpi` of a picture, as Pillow saves them, without orientation and place."""
+def _read_metadata(path: Path) -> dict[str, Any]:
+    """Returns `exif` and `dpi` for Pillow's `save`, without the orientation and GPS tags."""
     if path.suffix.lower() == ".exr":
         return {}
-    with opened_picture(path) as image:
+    with open_image(path) as image:
         metadata = {"dpi": image.info["dpi"]} if image.info.get("dpi") else {}
         exif = image.getexif()
         exif.pop(Tag.Orientation, None)
         exif.pop(Tag.GPSInfo, None)  # for privacy
-        if exif and image.format != "TIFF":  # there these tags describe the file format
+        if exif and image.format != "TIFF":  # a TIFF's tags describe its own pixel layout
             with suppress(Exception):  # Pillow reads some values that it cannot write
                 metadata["exif"] = exif.tobytes()
         return metadata
 
 
-def _save_animation(path: Path, frames: list[Frame], end: Fraction) -> None:
-    """Writes a GIF, WebP or APNG, which lasts until `end`, in seconds.
+def _write_animation(path: Path, frames: list[Frame], end: Fraction) -> None:
+    """Writes a GIF, WebP or APNG whose last frame ends at `end` seconds.
 
-    Leaves out frames after less than 20 ms, since browsers slow down those of 10 ms.
+    Frames are dropped to keep at least 20 ms between them, because browsers slow down 10 ms frames.
     """
     images: list[Image.Image] = []
-    begins: list[int] = []
+    starts_ms: list[int] = []
     for frame in frames:
-        begin = round(frame.time * 100) * 10  # GIF counts in hundredths of a second
-        if not begins or begin >= begins[-1] + 20:
-            images.append(_image(with_alpha(frame), path.suffix.lower()))
-            begins.append(begin)
-    durations = [after - before for before, after in pairwise([*begins, round(end * 1000)])]
+        start_ms = round(frame.time * 100) * 10  # GIF delays are multiples of 10 ms
+        if not starts_ms or start_ms >= starts_ms[-1] + 20:
+            images.append(_to_pillow(stack_alpha(frame), path.suffix.lower()))
+            starts_ms.append(start_ms)
+    durations_ms = [stop - start for start, stop in pairwise([*starts_ms, round(end * 1000)])]
     options: dict[str, Any] = {"quality": 90, "kmax": 1}  # without kmax, WebP loses transparency
     if path.suffix.lower() == ".gif":
-        options = {"disposal": 2}  # each frame replaces the one before
+        options = {"disposal": 2}  # clear the canvas between frames
     images[0].save(
-        path, save_all=True, append_images=images[1:], duration=durations, loop=0, **options
+        path, save_all=True, append_images=images[1:], duration=durations_ms, loop=0, **options
     )

@@ -1,6 +1,6 @@
-"""What to show, and when. This list is made before anything is decoded.
+"""The timeline: which source frame is shown when, computed before anything is decoded.
 
-So a part of a film, another frame rate, and a job that resumes are all one loop over the list.
+Trimming, frame rate conversion and resuming all reduce to iterating over this list.
 """
 
 from __future__ import annotations
@@ -12,74 +12,82 @@ from fractions import Fraction
 from itertools import pairwise
 from typing import NamedTuple
 
-from vidstyle.settings import Position, RunSettings
+from vidstyle.config.settings import Position, RunSettings
 
-_ROUNDING = Fraction(1, 1000)
-"""Many containers and phones round times to milliseconds."""
+_TIMESTAMP_TOLERANCE_SECONDS = Fraction(1, 1000)
+"""Many containers and phones round timestamps to milliseconds."""
 
 
-class Shown(NamedTuple):
-    """When to show a frame, in seconds, and its number in the file, from 0."""
+class TimelineEntry(NamedTuple):
+    """A display interval in seconds, and the zero-based number of its source frame."""
 
-    begin: Fraction
+    start: Fraction
     end: Fraction
     number: int
 
 
-def select(times: Sequence[Fraction], rate: Fraction, run: RunSettings) -> list[Shown]:
-    """Returns what `--start`, `--end` and `--fps` select.
+def build_timeline(
+    times: Sequence[Fraction], rate: Fraction, run: RunSettings
+) -> list[TimelineEntry]:
+    """Applies `run.start`, `run.end` and `run.fps` to the frames of an input.
 
-    `times` are the beginnings of all frames, and the end of the last one.
+    Args:
+        times: the start of every frame and the end of the last one, in seconds.
+        rate: the input's nominal frames per second.
     """
-    start = _moment(run.start, times) if run.start else times[0]
-    end = _moment(run.end, times) if run.end else times[-1]
-    shown = [
-        Shown(max(begin, start), min(until, end), number)
-        for number, (begin, until) in enumerate(pairwise(times))
-        # A still that began before the part is shown in it, too.
-        if begin < end and (begin >= start or until - start >= 1 / rate)
+    start = _to_seconds(run.start, times) if run.start else times[0]
+    end = _to_seconds(run.end, times) if run.end else times[-1]
+    entries = [
+        TimelineEntry(max(frame_start, start), min(frame_end, end), number)
+        for number, (frame_start, frame_end) in enumerate(pairwise(times))
+        # Include a held frame that starts before the range and extends into it.
+        if frame_start < end and (frame_start >= start or frame_end - start >= 1 / rate)
     ]
-    if run.fps is not None and shown:
-        return _resampled(shown, 1 / exact_rate(run.fps))
-    return shown
+    if run.fps is not None and entries:
+        return _resample(entries, 1 / exact_rate(run.fps))
+    return entries
 
 
-def _moment(position: Position, times: Sequence[Fraction]) -> Fraction:
-    """Converts a position to seconds."""
+def _to_seconds(position: Position, times: Sequence[Fraction]) -> Fraction:
     if position.frames is None:
         return position.seconds or Fraction(0)
     return times[min(position.frames, len(times) - 1)]
 
 
-def _resampled(shown: list[Shown], step: Fraction) -> list[Shown]:
-    """Returns a frame for every `step` seconds: the one that is shown a little later.
+def _resample(entries: list[TimelineEntry], step: Fraction) -> list[TimelineEntry]:
+    """Resamples a timeline to one frame every `step` seconds, by dropping or repeating frames.
 
-    A quarter of a step, since the times of phones and GIFs are inexact.
+    It samples a quarter of a step late, to tolerate the timestamp jitter of phones and GIFs.
     """
-    begins = [one.begin for one in shown]
-    length = shown[-1].end - begins[0]
-    moments = [begins[0] + index * step for index in range(math.ceil(length / step - 0.25) or 1)]
+    starts = [entry.start for entry in entries]
+    duration = entries[-1].end - starts[0]
+    times = [starts[0] + index * step for index in range(math.ceil(duration / step - 0.25) or 1)]
     return [
-        Shown(moment, moment + step, shown[bisect_right(begins, moment + step / 4) - 1].number)
-        for moment in moments
+        TimelineEntry(time, time + step, entries[bisect_right(starts, time + step / 4) - 1].number)
+        for time in times
     ]
 
 
 def exact_rate(fps: float) -> Fraction:
     """Returns the exact fraction for a rounded frame rate.
 
-    That is 24000/1001 for 23.976 and 23.98, and 25/2 for 12.5.
+    For example, 23.976 and 23.98 give 24000/1001, and 12.5 gives 25/2.
     """
-    for whole in (24, 30, 60, 120):
-        ntsc = Fraction(whole * 1000, 1001)
+    for nominal in (24, 30, 60, 120):
+        ntsc = Fraction(nominal * 1000, 1001)
         if abs(fps - ntsc) < 0.005:
             return ntsc
     return Fraction(fps).limit_denominator(100_000)
 
 
-def evened(times: Sequence[Fraction], rate: Fraction) -> Sequence[Fraction]:
-    """Restores a constant frame rate whose times were rounded to milliseconds."""
+def snap_to_frame_rate(times: Sequence[Fraction], rate: Fraction) -> Sequence[Fraction]:
+    """Snaps timestamps to the grid of a constant frame rate, undoing millisecond rounding.
+
+    Returns `times` unchanged if any is more than 1 ms off the grid (variable frame rate).
+    """
     first = times[0]
-    even = [first + round((time - first) * rate) / rate for time in times]
-    is_constant = all(abs(a - b) <= _ROUNDING for a, b in zip(times, even, strict=True))
-    return even if is_constant else times
+    snapped = [first + round((time - first) * rate) / rate for time in times]
+    is_constant = all(
+        abs(a - b) <= _TIMESTAMP_TOLERANCE_SECONDS for a, b in zip(times, snapped, strict=True)
+    )
+    return snapped if is_constant else times

@@ -1,6 +1,6 @@
-"""Copies the sound and subtitles of a film into its painting.
+"""Copying of audio, subtitles and metadata from the source video to the output.
 
-What the output cannot hold is converted if it is sound, and left out if it is subtitles.
+If the output container does not support a codec, audio is transcoded and subtitles are dropped.
 """
 
 from __future__ import annotations
@@ -14,29 +14,30 @@ import av
 from av.container import InputContainer, OutputContainer
 from av.stream import Stream
 
-from vidstyle.media.films import decode_time, packets
+from vidstyle.media.decode import decode_time, demux_packets
 
-_MP4 = {"aac", "mp3float", "ac3", "eac3", "alac", "mov_text"}
-_PLAYABLE = {
-    "mp4": _MP4,
-    "mov": _MP4 | {"pcm_s16le", "pcm_s16be", "pcm_s24le", "pcm_s24be"},
+_MP4_CODECS = {"aac", "mp3float", "ac3", "eac3", "alac", "mov_text"}
+_PLAYABLE_CODECS = {
+    "mp4": _MP4_CODECS,
+    "mov": _MP4_CODECS | {"pcm_s16le", "pcm_s16be", "pcm_s24le", "pcm_s24be"},
     "webm": {"opus", "vorbis", "webvtt"},
 }
-"""Container → decoders of what players expect in it. Matroska holds nearly all."""
-_PRIMING = Fraction(1, 20)
-"""Seconds of sound that a decoder may need before the film begins."""
+"""The codecs that players support in each container, by decoder name. Matroska has no limits."""
+_AUDIO_PRIMING_SECONDS = Fraction(1, 20)
+"""Pre-roll that an audio decoder may need before the first frame."""
 
 
 def add_tracks(source: InputContainer, output: OutputContainer) -> dict[Stream, Any]:
-    """Adds the tags, and tracks for the sound and subtitles, of a film to an output.
+    """Copies the source's metadata, and adds output streams for its audio and subtitles.
 
-    Returns the track of the output for each one of the source. Without subtitles that it cannot
-    hold, and sound that FFmpeg cannot read, such as the spatial sound of phones.
+    Returns:
+        The output stream for each source stream. Unsupported subtitles are omitted, as is audio
+        that FFmpeg cannot decode, such as the spatial audio of phones.
     """
-    for name, text in source.metadata.items():
-        if "location" not in name.lower():  # phones record the place
-            output.metadata[name] = text
-    playable = _PLAYABLE.get(output.format.name, output.supported_codecs)
+    for name, value in source.metadata.items():
+        if "location" not in name.lower():  # for privacy: phones record GPS coordinates
+            output.metadata[name] = value
+    playable = _PLAYABLE_CODECS.get(output.format.name, output.supported_codecs)
     tracks: dict[Stream, Any] = {}
     streams: list[Any] = [*source.streams.audio, *source.streams.subtitles]
     for stream in streams:
@@ -55,23 +56,26 @@ def add_tracks(source: InputContainer, output: OutputContainer) -> dict[Stream, 
 
 
 def track_packets(
-    source: InputContainer, tracks: Mapping[Stream, Any], start: Fraction, length: Fraction
+    source: InputContainer, tracks: Mapping[Stream, Any], start: Fraction, duration: Fraction
 ) -> Iterator[av.Packet[Any]]:
-    """Yields the packets for the output from `start`, which becomes 0. Times are in seconds."""
-    converted = [track for track in tracks.values() if track.codec_context.is_encoder]
-    for packet in packets(source, list(tracks), start):
-        begin = decode_time(packet)
-        if not -_PRIMING <= begin < length:
+    """Yields the output packets for `duration` seconds from `start`, shifted to begin at 0.
+
+    `tracks` is the result of `add_tracks`.
+    """
+    transcoded = [track for track in tracks.values() if track.codec_context.is_encoder]
+    for packet in demux_packets(source, list(tracks), start):
+        time = decode_time(packet)
+        if not -_AUDIO_PRIMING_SECONDS <= time < duration:
             continue
-        left = round((length - begin) / packet.time_base)
-        packet.duration = min(packet.duration or 0, left)
+        remaining = round((duration - time) / packet.time_base)
+        packet.duration = min(packet.duration or 0, remaining)
         track = tracks[packet.stream]
-        if track not in converted:
+        if track not in transcoded:
             packet.stream = track
             yield packet
             continue
-        with suppress(av.FFmpegError):  # skips damaged packets
+        with suppress(av.FFmpegError):  # skip corrupt packets
             for frame in packet.decode():
                 yield from track.encode(frame)
-    for track in converted:
+    for track in transcoded:
         yield from track.encode(None)

@@ -1,1 +1,1 @@
-"""Neural style transfer for one picture."""
+"""Neural style transfer for a single image."""

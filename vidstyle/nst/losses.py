@@ -1,8 +1,8 @@
 """Loss functions, and the statistics of activations that they compare.
 
 Activations are (1, C, H, W). Losses with a target are divided by the target's energy, so that a
-weight means the same for every layer, style and size: 0 is a perfect match, 1 is as far off as all
-zeros.
+weight means the same for every layer, style and size: 0 is a perfect match, 1 is the error of an
+all-zero input.
 
 To add a style loss, write a statistic of activations and a distance of two statistics, and add a
 row to `STYLE_LOSSES`, which the tests check. Then add its name to the choices and the text of
@@ -11,22 +11,28 @@ row to `STYLE_LOSSES`, which the tests check. Then add its name to the choices a
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 import torch
 from torch.nn import functional
 
-from vidstyle.imaging import fine_details, resize_softly, size_of
+from vidstyle.ops.filters import luminance_detail
+from vidstyle.ops.resize import resize, size_of
 
-_AT_ONCE = 1 << 10
+_SEARCH_BATCH_SIZE = 1 << 10
 """Positions per batch of the nearest-neighbour search: its similarity matrix takes 64 MB at
 most."""
-_QUANTILES = 1024
-_SMOOTHING = 0.02
+_QUANTILE_COUNT = 1024
+_TV_EPSILON = 0.02
 """Smooths the total variation at 0, where it is not differentiable and would stop L-BFGS."""
-_TINY = 1e-12
+_EPSILON = 1e-12
 """Keeps divisors above 0."""
+
+
+def sum_losses(losses: Iterable[torch.Tensor]) -> torch.Tensor:
+    """Sums scalar tensors."""
+    return torch.stack([*losses]).sum(dim=0)
 
 
 def relative_error(
@@ -35,9 +41,9 @@ def relative_error(
     weight: torch.Tensor | float = 1.0,
     energy: torch.Tensor | None = None,
 ) -> torch.Tensor:
-    """Mean square error, weighted by `weight`, over the `energy` (default: of the target)."""
+    """Weighted mean squared error, divided by `energy` (default: the target's mean square)."""
     scale = target.square().mean() if energy is None else energy
-    return (weight * (value - target).square()).mean() / scale.clamp_min(_TINY)
+    return (weight * (value - target).square()).mean() / scale.clamp_min(_EPSILON)
 
 
 def gram(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.Tensor:
@@ -71,7 +77,9 @@ def sorted_activations(activations: torch.Tensor, mask: torch.Tensor | None = No
     flat = activations.flatten(2)[0]
     weights = _position_weights(activations, mask)
     ordered = flat[:, weights >= 0.5 * weights.max()].sort(dim=1).values
-    return functional.interpolate(ordered[None], _QUANTILES, mode="linear", align_corners=True)[0]
+    return functional.interpolate(
+        ordered[None], _QUANTILE_COUNT, mode="linear", align_corners=True
+    )[0]
 
 
 def wasserstein(value: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
@@ -82,23 +90,25 @@ def wasserstein(value: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
     """
     mean = value[:, -1]
     target_mean = target[:, -1]
-    covariance = _regularized(value[:, :-1])
-    target_covariance = _regularized(target[:, :-1])
-    # On the CPU, since MPS cannot find eigenvalues.
+    covariance = _regularize(value[:, :-1])
+    target_covariance = _regularize(target[:, :-1])
+    # On the CPU, since MPS has no `eigh`.
     variances, axes = torch.linalg.eigh(target_covariance.cpu())
     root = (axes * variances.clamp_min(0).sqrt()) @ axes.T
-    shared = torch.linalg.eigvalsh(root @ covariance.cpu() @ root)
-    shared = shared.clamp_min(1e-8 * shared.detach().max()).sqrt().sum().to(value.device)
+    cross_term = torch.linalg.eigvalsh(root @ covariance.cpu() @ root)
+    cross_term = (
+        cross_term.clamp_min(1e-8 * cross_term.detach().max()).sqrt().sum().to(value.device)
+    )
     distance = (
         (mean - target_mean).square().sum()
         + covariance.trace()
         + target_covariance.trace()
-        - 2 * shared
+        - 2 * cross_term
     )
     return distance / (target_mean.square().sum() + target_covariance.trace())
 
 
-def nearest(activations: torch.Tensor, style: torch.Tensor) -> torch.Tensor:
+def nearest_neighbors(activations: torch.Tensor, style: torch.Tensor) -> torch.Tensor:
     """Replaces each position by its nearest neighbour in the `style`, by cosine similarity.
 
     After "Neural Neighbor Style Transfer" (Kolkin et al. 2022, arXiv 2203.13215). The result is as
@@ -106,24 +116,24 @@ def nearest(activations: torch.Tensor, style: torch.Tensor) -> torch.Tensor:
     """
     candidates = style.flatten(2)[0]
     directions = functional.normalize(candidates, dim=0)
-    found = []
-    for positions in torch.split(activations.flatten(2)[0], _AT_ONCE, dim=1):
-        similarity = positions.T @ directions  # times their length, which changes no maximum
-        found.append(similarity.argmax(dim=1))
-    return candidates[:, torch.cat(found)].view_as(activations)
+    indices = []
+    for positions in torch.split(activations.flatten(2)[0], _SEARCH_BATCH_SIZE, dim=1):
+        similarity = positions.T @ directions  # their norm does not affect the argmax
+        indices.append(similarity.argmax(dim=1))
+    return candidates[:, torch.cat(indices)].view_as(activations)
 
 
-def edge_error(image: torch.Tensor, source: torch.Tensor) -> torch.Tensor:
-    """Square error of the fine details of two pictures, (1, 3, H, W), weighted by the source's.
+def edge_loss(image: torch.Tensor, content: torch.Tensor) -> torch.Tensor:
+    """Squared error of the luminance detail of (1, 3, H, W), weighted by the content's detail.
 
-    It keeps letters readable. Weak details hardly count, so that they give way to strokes.
+    It keeps text legible. Weak detail has little weight, so strokes can replace it.
     """
-    wanted = fine_details(source, 5)
-    found = fine_details(image, 5)
-    return (wanted * (found - wanted)).square().mean()
+    target = luminance_detail(content, 5)
+    detail = luminance_detail(image, 5)
+    return (target * (detail - target)).square().mean()
 
 
-def temporal_error(
+def temporal_loss(
     image: torch.Tensor, warped: torch.Tensor, confidence: torch.Tensor
 ) -> torch.Tensor:
     """Mean square distance from the `warped` frame, (1, 3, H, W), weighted by `confidence`.
@@ -141,7 +151,7 @@ def total_variation(image: torch.Tensor) -> torch.Tensor:
     total = torch.zeros((), device=image.device)
     for axis in (2, 3):
         distance = image.diff(dim=axis).square().sum(dim=1)
-        total = total + (distance + _SMOOTHING**2).sqrt().mean()
+        total = total + (distance + _TV_EPSILON**2).sqrt().mean()
     return total
 
 
@@ -152,17 +162,17 @@ class StyleLoss:
     statistic: Callable[[torch.Tensor, torch.Tensor | None], torch.Tensor]
     """(activations, mask) → statistic. For the mask, see `gram`."""
     distance: Callable[[torch.Tensor, torch.Tensor], torch.Tensor]
-    """(statistic of the picture, statistic of the style) → scalar."""
-    is_absolute: bool = False
+    """(statistic of the image, statistic of the style) → scalar."""
+    weights_by_energy: bool = False
     """Whether layers are weighted by their energy, as in Gatys' paper, instead of equally."""
-    is_local: bool = False
-    """Whether to match each position to its `nearest` neighbour in the style too."""
+    matches_neighbors: bool = False
+    """Whether to match each position to its nearest neighbour in the style too."""
 
 
 STYLE_LOSSES = {
-    "nearest": StyleLoss(gram, relative_error, is_local=True),
+    "nearest": StyleLoss(gram, relative_error, matches_neighbors=True),
     "gram": StyleLoss(gram, relative_error),
-    "gatys": StyleLoss(gram, relative_error, is_absolute=True),
+    "gatys": StyleLoss(gram, relative_error, weights_by_energy=True),
     "wasserstein": StyleLoss(moments, wasserstein),
     "histogram": StyleLoss(sorted_activations, relative_error),
 }
@@ -173,11 +183,11 @@ def _position_weights(activations: torch.Tensor, mask: torch.Tensor | None) -> t
     """Returns the weight of each position of a layer by a mask, (H·W,). Their sum is 1."""
     if mask is None:
         mask = torch.ones_like(activations[:, :1])
-    weights = resize_softly(mask, size_of(activations)).flatten()
-    return weights / weights.sum().clamp_min(_TINY)
+    weights = resize(mask, size_of(activations), "bilinear").flatten()
+    return weights / weights.sum().clamp_min(_EPSILON)
 
 
-def _regularized(covariance: torch.Tensor) -> torch.Tensor:
+def _regularize(covariance: torch.Tensor) -> torch.Tensor:
     """Adds a little to the variances, so that the root is differentiable."""
     variance = covariance.diagonal().mean()
-    return covariance + (1e-4 * variance + _TINY) * torch.eye(len(covariance)).to(covariance)
+    return covariance + (1e-4 * variance + _EPSILON) * torch.eye(len(covariance)).to(covariance)

@@ -9,15 +9,15 @@ import torch
 from vidstyle.nst.vgg import VGG19, Features
 
 Loss = Callable[[Features], torch.Tensor]
-"""(activations, with the picture itself as "input") → scalar."""
+"""(activations, with the image itself as "input") → scalar."""
 
-_OVERFLOW_WEIGHT = 1000.0
+_OUT_OF_RANGE_WEIGHT = 1000.0
 
 
 class Objective:
-    """Computes the sum of `terms`, (weight, loss), for a picture, (1, 3, H, W), and its gradient.
+    """Computes the sum of `terms`, (weight, loss), for an image, (1, 3, H, W), and its gradient.
 
-    The losses get the picture clamped to [0, 1], as it would be saved. A penalty pulls values
+    The losses get the image clamped to [0, 1], as it would be saved. A penalty pulls values
     outside back. Without it, 1 % of the values would end outside, and clipping them would raise
     the loss by a fifth.
 
@@ -38,9 +38,9 @@ class Objective:
     def __call__(self, image: torch.Tensor) -> tuple[float, torch.Tensor]:
         """Returns loss and gradient."""
         variable = image.detach().requires_grad_()
-        shown = variable.clamp(0, 1)
-        features = {**self._network(shown, self._layers), "input": shown}
-        loss = _OVERFLOW_WEIGHT * (variable - shown).square().mean()
+        clamped = variable.clamp(0, 1)
+        features = {**self._network(clamped, self._layers), "input": clamped}
+        loss = _OUT_OF_RANGE_WEIGHT * (variable - clamped).square().mean()
         for weight, term in self._terms:
             loss = loss + weight * term(features)
         (gradient,) = torch.autograd.grad(loss, variable)

@@ -1,92 +1,83 @@
-"""Finds what a frame is about: faces and things, which keep their form.
-
-The network knows them best in their own colours, so it sees the frame before it is toned.
-"""
+"""Estimates a per-pixel content weight from deep VGG activations."""
 
 from __future__ import annotations
 
 from functools import cached_property
 
 import torch
-from torch.nn import functional
 
-from vidstyle.imaging import resize, resize_softly, size_of
-from vidstyle.nst.faces import FACE_LAYER, find_faces
-from vidstyle.nst.tiles import boxes, cut
+from vidstyle.nst.faces import FACE_LAYER, detect_faces
 from vidstyle.nst.vgg import VGG19, Features
+from vidstyle.ops.filters import dilate
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.tiling import crop, split_into_tiles
 
 _LAYERS = (FACE_LAYER, "relu5_4")
-"""Layers that show where faces and things are."""
-_MOST = 10.0
-"""Upper limit of `saliency`. Faces get it."""
-_CONTEXT = 24
-"""Pixels around what is new that are searched too: a mouth alone is not seen as a face."""
-_CHEEKS = 8
-"""Pixels by which a face reaches beyond where it is found."""
+_MAX_SALIENCY = 10.0
+"""Also the saliency of faces."""
+_CONTEXT_PX = 24
+"""Margin around the update mask that is analysed too, since part of a face is not detected."""
+_FACE_DILATION_PX = 8
 _PHOTO_MEAN = 0.45
-_PHOTO_DEVIATION = 0.25
-"""Of an ordinary photo. A pale or dark film gets both first."""
+_PHOTO_STD = 0.25
+"""Pixel statistics of a typical photo, to which frames are normalised."""
 
 
-class Finder:
-    """Finds faces and things in the frames of a shot.
+class SaliencyEstimator:
+    """Finds faces and salient objects in the frames of a shot, before colour transfer.
 
     Args:
-        network: sees them.
-        tone_frame: (1, 3, h, w): the frame that sets the exposure and the scale of the saliency.
-            It has the size at which forms are painted.
-        weight: `content.weight`.
+        reference_frame: (1, 3, h, w) at the working resolution. It fixes the exposure and the
+            scale of the saliency for the shot.
+        weight: the `content.weight` setting.
     """
 
-    def __init__(self, network: VGG19, tone_frame: torch.Tensor, weight: float) -> None:
+    def __init__(self, network: VGG19, reference_frame: torch.Tensor, weight: float) -> None:
         self._network = network
-        self._tone_frame = tone_frame
+        self._reference_frame = reference_frame
         self._weight = weight
 
-    def find(self, frame: torch.Tensor, new: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
-        """Returns `saliency` and `faces` of the `new` places, at their size; see `Target`."""
-        if not self._weight:
-            return torch.zeros_like(new), torch.zeros_like(new)
-        image = self._exposed(resize(frame, size_of(new)))
-        things = torch.zeros_like(new)
-        faces = torch.zeros_like(new)
-        for place in boxes(_widened(new, _CONTEXT)):
-            part = cut(image, place)
-            activations = self._network(part, _LAYERS)
-            layers = [saliency(activations[name], self._energies[name]) for name in _LAYERS]
-            mean = torch.stack(layers).mean(dim=0)
-            cut(things, place).copy_(resize_softly(mean, size_of(part)))
-            found = find_faces(activations[FACE_LAYER], self._network)
-            cut(faces, place).copy_(resize_softly(found, size_of(part)))
-        faces = _widened(faces, _CHEEKS)
-        both = torch.maximum(things, _MOST * faces)
-        return self._weight * both, min(self._weight, 1.0) * faces
+    def estimate(
+        self, frame: torch.Tensor, mask: torch.Tensor
+    ) -> tuple[torch.Tensor, torch.Tensor]:
+        """Returns the content weight map and the face mask of a frame, (1, 3, H, W).
 
-    def _exposed(self, frame: torch.Tensor) -> torch.Tensor:
-        """Gives a frame the brightness and contrast of an ordinary photo."""
-        deviation = self._tone_frame.std().clamp_min(0.04)  # a frame may be of one colour
-        standardized = (frame - self._tone_frame.mean()) / deviation
-        return (_PHOTO_MEAN + _PHOTO_DEVIATION * standardized).clamp(0, 1)
+        Both have the shape of `mask`, (1, 1, h, w), and are valid where it is nonzero.
+        """
+        if not self._weight:
+            return torch.zeros_like(mask), torch.zeros_like(mask)
+        image = self._normalize_exposure(resize(frame, size_of(mask)))
+        objects = torch.zeros_like(mask)
+        faces = torch.zeros_like(mask)
+        for tile in split_into_tiles(dilate(mask, _CONTEXT_PX)):
+            tile_image = crop(image, tile)
+            size = size_of(tile_image)
+            features = self._network(tile_image, _LAYERS)
+            maps = [saliency(features[name], self._energies[name]) for name in _LAYERS]
+            crop(objects, tile).copy_(resize(torch.stack(maps).mean(dim=0), size, "bilinear"))
+            tile_faces = detect_faces(features[FACE_LAYER], self._network)
+            crop(faces, tile).copy_(resize(tile_faces, size, "bilinear"))
+        faces = dilate(faces, _FACE_DILATION_PX)
+        combined = torch.maximum(objects, _MAX_SALIENCY * faces)
+        return self._weight * combined, min(self._weight, 1.0) * faces
+
+    def _normalize_exposure(self, frame: torch.Tensor) -> torch.Tensor:
+        std = self._reference_frame.std().clamp_min(0.04)  # the frame may be a flat colour
+        standardized = (frame - self._reference_frame.mean()) / std
+        return (_PHOTO_MEAN + _PHOTO_STD * standardized).clamp(0, 1)
 
     @cached_property
     def _energies(self) -> Features:
-        """The mean square of each layer for the tone frame."""
-        found = self._network(self._exposed(self._tone_frame), _LAYERS)
-        return {name: found[name].square().mean() for name in _LAYERS}
+        """The reference frame's mean squared activation per layer."""
+        features = self._network(self._normalize_exposure(self._reference_frame), _LAYERS)
+        return {name: features[name].square().mean() for name in _LAYERS}
 
 
 def saliency(activations: torch.Tensor, energy: torch.Tensor) -> torch.Tensor:
-    """Estimates how important each position is for the content, (1, 1, H, W), from 0.2 to 10.
+    """Returns the saliency of each position, (1, 1, H, W) in [0.2, 10].
 
-    It grows with the squared norm of a deep layer's `activations`, which is high on faces and
-    things, and low on background, over the mean square of the whole picture, its `energy`.
+    It grows with the mean square of a deep layer's `activations`, (1, C, H, W), relative to
+    `energy`, their mean square over a whole image.
     """
-    strength = activations.square().mean(dim=1, keepdim=True)
-    return ((strength / energy.clamp_min(1e-12)) ** 1.5).clamp(0.2, _MOST)
-
-
-def _widened(mask: torch.Tensor, pixels: int) -> torch.Tensor:
-    """Dilates (1, 1, H, W)."""
-    side = 2 * pixels + 1
-    wide = functional.max_pool2d(mask, (1, side), stride=1, padding=(0, pixels))
-    return functional.max_pool2d(wide, (side, 1), stride=1, padding=(pixels, 0))
+    local_energy = activations.square().mean(dim=1, keepdim=True)
+    return ((local_energy / energy.clamp_min(1e-12)) ** 1.5).clamp(0.2, _MAX_SALIENCY)

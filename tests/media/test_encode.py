@@ -1,0 +1,239 @@
+"""Tests of video and animation output."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from fractions import Fraction
+from pathlib import Path
+from typing import Any
+
+import av
+import numpy as np
+import pytest
+
+from tests.clips import make_clip, moving, quadrants, read_frames, read_times
+from tests.media.helpers import convert, matches_frame, mean_abs_error, read
+from vidstyle.config.settings import EncodeSettings, RunSettings
+from vidstyle.errors import MediaError, UsageError
+from vidstyle.media.encode import check_no_overlap, check_output, output_kind, write_frames
+from vidstyle.media.images import flatten_alpha
+from vidstyle.media.source import open_source
+from vidstyle.types import Frame, MediaInfo, to_uint8
+
+IMAGES = [moving(number) for number in range(8)]
+RGBA_IMAGES = [
+    np.dstack([np.full((48, 64, 3), 90, np.uint8), moving(number)[..., 0] // 200 * 255])
+    for number in (0, 3)
+]
+"""An opaque square on a transparent background."""
+
+
+def make_info(images: list[Any]) -> MediaInfo:
+    height, width, channels = images[0].shape
+    return MediaInfo(
+        Path("synthetic"),
+        "frames",
+        width,
+        height,
+        rate=Fraction(25),
+        frames=len(images),
+        duration=Fraction(len(images), 25),
+        has_alpha=channels == 4,
+    )
+
+
+def frames(images: list[Any]) -> Iterator[Frame]:
+    for number, image in enumerate(images):
+        alpha = image[..., 3] if image.shape[2] == 4 else None
+        yield Frame(number, Fraction(number, 25), image[..., :3], f"{number}.png", alpha)
+
+
+def interrupt_after(images: list[Any]) -> Iterator[Frame]:
+    yield from frames(images)
+    raise KeyboardInterrupt
+
+
+def write(path: Path, images: list[Any], **encode: Any) -> Path:
+    write_frames(path, frames(images), make_info(images), EncodeSettings(**encode))
+    return path
+
+
+@pytest.mark.parametrize(
+    ("name", "encode", "codec", "pix_fmt"),
+    [
+        ("a.mp4", {}, "h264", "yuv420p"),
+        ("a.webm", {}, "vp9", "yuv420p"),
+        ("a.MOV", {}, "prores", "yuv422p10le"),
+        ("a.mkv", {"codec": "ffv1"}, "ffv1", "bgr0"),
+        ("a.mp4", {"codec": "hevc", "crf": 20}, "hevc", "yuv420p"),
+        ("a.mp4", {"codec": "libsvtav1"}, "libdav1d", "yuv420p"),
+        ("a.mp4", {"pix_fmt": "yuv444p10le"}, "h264", "yuv444p10le"),
+    ],
+)
+def test_suffix_and_settings_select_codec_and_pixel_format(
+    name: str,
+    encode: dict[str, Any],
+    codec: str,
+    pix_fmt: str,
+    tmp_path: Path,
+    capfd: pytest.CaptureFixture[str],
+) -> None:
+    path = write(tmp_path / name, IMAGES, **encode)
+    assert read_times(path) == [Fraction(number, 25) for number in range(8)]
+    assert all(matches_frame(image, number) for number, image in enumerate(read_frames(path)))
+    with av.open(str(path)) as container:
+        context = container.streams.video[0].codec_context
+        assert (context.name, context.pix_fmt) == (codec, pix_fmt)
+        tags = (0, 2) if codec == "ffv1" else (1, 1)  # RGB, or BT.709 in limited range
+        assert (context.colorspace, context.color_range) == tags
+    assert capfd.readouterr() == ("", "")  # some encoders log to the terminal by default
+
+
+@pytest.mark.skipif(not hasattr(os, "sched_getscheduler"), reason="Linux only")
+def test_av1_does_not_set_real_time_priority(tmp_path: Path) -> None:
+    """When run as root, SVT-AV1 raises the priority of the thread that opens it."""
+    write(tmp_path / "a.mp4", IMAGES, codec="libsvtav1")
+    assert os.sched_getscheduler(0) == os.SCHED_OTHER
+
+
+@pytest.mark.parametrize("suffix", [".mp4", ".mov", ".mkv", ".webm"])
+def test_variable_frame_durations_are_preserved(tmp_path: Path, suffix: str) -> None:
+    """Includes a frame that is held for seconds, in the middle and at the end."""
+    times = [0, 1, 3, 4, 305, 306, 307, 308]
+    source = make_clip(tmp_path / "in.mp4", 8, pts=times, options={"bf": "0"})
+    full = convert(source, tmp_path / f"a{suffix}")
+    assert [round(time * 25, 3) for time in read_times(full)] == times
+    trimmed = convert(source, tmp_path / f"b{suffix}", end="5")
+    for path, seconds in ((full, 309 / 25), (trimmed, 5)):
+        with av.open(str(path)) as container:
+            assert container.duration / 1e6 == pytest.approx(seconds, abs=0.002)
+
+
+def test_missing_directories_are_created(tmp_path: Path) -> None:
+    for name in ("new/a.mp4", "newer/a.png", "a new/one/"):
+        assert write(tmp_path / name, IMAGES[:1]).exists()
+
+
+def test_nonstandard_frame_rate(tmp_path: Path) -> None:
+    """The frame duration, 1/29.873 s, is not a multiple of the source's time base."""
+    time_base = Fraction(1, 90000)
+    source = make_clip(
+        tmp_path / "in.mp4", 4, pts=[0, 3000, 6001, 9000], time_base=time_base, rate=30
+    )
+    times = read_times(convert(source, tmp_path / "a.mp4", fps=29.873))
+    expected = [number / 29.873 for number in range(4)]
+    assert [float(time) for time in times] == pytest.approx(expected, abs=1e-6)
+
+
+def test_odd_sizes_are_kept_except_in_mp4(tmp_path: Path) -> None:
+    """Few players support odd dimensions in H.264."""
+    odd = quadrants(67, 45)
+    for name, expected in (("a.webm", odd), ("a.mov", odd), ("a.mp4", odd[:44, :66])):
+        (image,) = read_frames(write(tmp_path / name, [odd]))
+        assert image.shape == expected.shape
+        assert mean_abs_error(image, expected) < 5
+
+
+def test_ten_bit_depth_is_preserved(tmp_path: Path) -> None:
+    ramp = np.linspace(20000, 24000, 64).astype(np.uint16)
+    image = np.broadcast_to(ramp[None, :, None], (48, 64, 3))
+    ten_bit = {"codec": "ffv1", "pix_fmt": "yuv444p10le"}
+    transcoded = convert(write(tmp_path / "a.mkv", [image], **ten_bit), tmp_path / "b.mkv", ten_bit)
+    (frame,) = read(transcoded)
+    assert len(np.unique(frame.image[..., 1])) > 45
+
+
+@pytest.mark.parametrize(
+    "name", ["a.webm", "a.mov", "a.mkv", "a.webp", "a.apng", "a.gif", "frames"]
+)
+def test_alpha_is_preserved(name: str, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    """Alpha survives both writing the format and transcoding from it."""
+    lossless = {"codec": "ffv1"} if name == "a.mkv" else {}
+    first = write(tmp_path / name, RGBA_IMAGES, **lossless)
+    for path in (first, convert(first, tmp_path / "b.webm")):
+        for frame, expected in zip(read(path), RGBA_IMAGES, strict=True):
+            assert frame.alpha is not None
+            assert mean_abs_error(to_uint8(frame.alpha), expected[..., 3]) < 3
+    assert not caplog.messages
+    if name == "a.webm":
+        opaque = convert(first, tmp_path / "a.mp4")
+        assert "background will be white" in caplog.text
+        assert mean_abs_error(read(opaque)[1].rgb, flatten_alpha(RGBA_IMAGES[1])) < 12
+
+
+@pytest.mark.parametrize("suffix", [".gif", ".webp", ".apng"])
+def test_animation_timing_is_preserved(tmp_path: Path, suffix: str) -> None:
+    """At high frame rates, frames are dropped but the duration is preserved."""
+    video = make_clip(tmp_path / "in.mp4", 24, rate=Fraction(24000, 1001))
+    frames = read(convert(video, tmp_path / f"a{suffix}"))
+    expected = [number * 1001 / 24000 for number in range(24)]
+    assert [float(frame.time) for frame in frames] == pytest.approx(expected, abs=0.0051)
+    assert matches_frame(frames[9].rgb, 9)
+    fast = convert(make_clip(tmp_path / "fast.mp4", 30, rate=60), tmp_path / f"b{suffix}")
+    assert open_source(fast, RunSettings()).info.duration == Fraction(1, 2)
+
+
+def test_output_kind_is_inferred_from_the_path() -> None:
+    kinds = {
+        "a.mp4": "video",
+        "a.PNG": "image",
+        "a": "frames",
+        "s.%04d.exr": "frames",
+    }
+    assert {name: output_kind(Path(name)) for name in kinds} == kinds
+    with pytest.raises(UsageError, match=r"cannot write \.avi files; choose \.mp4"):
+        output_kind(Path("a.avi"))
+
+
+@pytest.mark.parametrize(
+    ("name", "encode", "pattern"),
+    [
+        ("a.mp4", {"codec": "libx2644"}, "change .*codec"),
+        ("a.webm", {"codec": "libx264"}, "change .*codec"),
+        ("a.mp4", {"pix_fmt": "yuv42op"}, "change .*codec, .*pix.fmt"),
+        ("existing.mp4", {}, "pass overwrite=True to replace it"),
+    ],
+)
+def test_invalid_output_raises_usage_error(
+    tmp_path: Path, name: str, encode: dict[str, Any], pattern: str
+) -> None:
+    (tmp_path / "existing.mp4").write_bytes(b"previous output")
+    with pytest.raises(UsageError, match=pattern) as caught:
+        check_output(tmp_path / name, EncodeSettings(**encode), False, make_info(IMAGES))
+    assert "\n" not in str(caught.value)
+    assert len(list(tmp_path.iterdir())) == 1
+
+
+def test_inputs_are_never_overwritten(tmp_path: Path) -> None:
+    """Links stand in for A.mp4 and a.mp4 on a case-insensitive file system."""
+    video = tmp_path / "a.mp4"
+    video.touch()
+    (tmp_path / "link.mp4").symlink_to(video)
+    (tmp_path / "twin.mp4").hardlink_to(video)
+    check_no_overlap(tmp_path / "b.mp4", [video])
+    for output in (video, tmp_path / "link.mp4", tmp_path / "twin.mp4"):
+        with pytest.raises(UsageError, match="choose another name"):
+            check_no_overlap(output, [video])
+
+
+@pytest.mark.parametrize("name", ["a.mp4", "a.png"])
+def test_interruption_keeps_the_existing_file(tmp_path: Path, name: str) -> None:
+    (tmp_path / name).write_bytes(b"previous output")
+    with pytest.raises(KeyboardInterrupt):
+        write_frames(tmp_path / name, interrupt_after(IMAGES), make_info(IMAGES), EncodeSettings())
+    (remaining,) = tmp_path.iterdir()
+    assert (remaining.name, remaining.read_bytes()) == (name, b"previous output")
+
+
+def test_full_disk_raises_and_leaves_no_file(tmp_path: Path) -> None:
+    resource = pytest.importorskip("resource")  # not on Windows
+    noise = list(np.random.default_rng(0).integers(0, 256, (6, 96, 128, 3), dtype=np.uint8))
+    limit = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (20_000, limit[1]))
+    try:
+        with pytest.raises(MediaError, match=r"cannot write to .*a\.mkv: "):
+            write(tmp_path / "a.mkv", noise)
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limit)
+    assert not list(tmp_path.iterdir())

@@ -1,0 +1,290 @@
+"""Tests of video input: frames, timestamps and colours."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from fractions import Fraction
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from tests.clips import corrupt_packets, make_clip, make_variable_size_clip, moving, quadrants
+from tests.media.helpers import matches_frame, mean_abs_error, read
+from vidstyle.config.settings import RunSettings
+from vidstyle.errors import MediaError, UsageError
+from vidstyle.media.color import tone_map
+from vidstyle.media.source import input_kind, open_source
+
+
+@pytest.fixture(scope="module")
+def clip(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A clip of 60 frames at 24 fps."""
+    return make_clip(tmp_path_factory.mktemp("clip") / "clip.mp4", 60, rate=24, options={"g": "12"})
+
+
+PRORES: dict[str, Any] = {"codec": "prores_ks", "pix_fmt": "yuv422p10le"}
+# AVI has no colour tags, and untagged videos of this size are BT.601.
+MPEG4: dict[str, Any] = {"codec": "mpeg4", "matrix": 6, "options": {"bf": "2"}}
+
+
+@pytest.mark.parametrize(
+    ("name", "clip_options"),
+    [
+        ("phone.mp4", {}),
+        ("recording.mkv", {}),
+        ("master.mov", PRORES),
+        ("web.webm", {"codec": "libvpx-vp9"}),
+        ("old.avi", MPEG4),
+        ("new.avi", {"options": {"bf": "2"}}),
+    ],
+)
+def test_all_frames_are_decoded(
+    name: str, clip_options: dict[str, Any], tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Includes AVI, which stores no presentation timestamps."""
+    video = make_clip(tmp_path / name, 12, **clip_options)
+    frames = read(video)
+    assert [frame.time * 25 for frame in frames] == list(range(12))
+    assert all(matches_frame(frame.rgb, frame.index) for frame in frames)
+    half = read(video, fps=12.5)
+    assert [frame.time * 25 for frame in half] == list(range(0, 12, 2))
+    assert all(matches_frame(frame.rgb, 2 * frame.index) for frame in half)
+    assert not caplog.records
+
+
+def test_timestamps_are_exact(tmp_path: Path) -> None:
+    """Covers a variable frame rate, and a constant one that Matroska rounds to milliseconds."""
+    times = [0, 1, 5, 6, 20, 21, 22, 90]
+    variable = make_clip(tmp_path / "a.mp4", 8, pts=times, time_base=Fraction(1, 90))
+    assert [frame.time * 90 for frame in read(variable)] == times
+    rate = Fraction(24000, 1001)
+    source = open_source(make_clip(tmp_path / "b.mkv", 40, rate=rate), RunSettings())
+    assert [frame.time * rate for frame in source.frames()] == list(range(40))
+    assert (source.info.rate, source.info.duration) == (rate, 40 / rate)
+
+
+@pytest.mark.parametrize(
+    ("start", "end", "first", "stop"),
+    [
+        ("10f", "20f", 10, 20),
+        ("0.5", "1", 12, 24),
+        ("0.51", None, 13, 60),
+        ("1", "30f", 24, 30),
+        (None, "99", 0, 60),
+    ],
+)
+def test_range_is_selected_in_seconds_or_frames(
+    clip: Path, start: str | None, end: str | None, first: int, stop: int
+) -> None:
+    source = open_source(clip, RunSettings(start=start, end=end))
+    frames = list(source.frames())
+    assert [frame.time * 24 for frame in frames] == list(range(first, stop))
+    assert [frame.index for frame in frames] == list(range(stop - first))
+    assert source.info.duration == Fraction(stop - first, 24)
+    assert matches_frame(frames[0].rgb, first)
+
+
+def test_empty_range_raises_usage_error(clip: Path) -> None:
+    for start, end in (("60f", None), ("2.5", "3"), ("20f", "10f")):
+        with pytest.raises(UsageError, match=r"no frame between .* input has 60 frames, 2\.50 s\)"):
+            open_source(clip, RunSettings(start=start, end=end))
+
+
+def test_start_time_matches_video_players(tmp_path: Path) -> None:
+    """Time counts from the container's start, and a held frame may begin before the range."""
+    late_pts = list(range(20, 40))
+    audio_first = make_clip(tmp_path / "a.mov", 20, rate=10, pts=late_pts, audio="aac", seconds=4)
+    frames = read(audio_first, start="2.5", end="3")
+    assert len(frames) == 5
+    assert all(matches_frame(frame.rgb, 5 + frame.index) for frame in frames)
+
+    recording = make_clip(tmp_path / "screen.mp4", 6, pts=[0, 1, 2, 300, 301, 302])
+    source = open_source(recording, RunSettings(start="5", end="7"))
+    (held,) = source.frames()
+    assert (held.time, source.info.duration) == (5, 2)
+    assert matches_frame(held.rgb, 2)
+
+    broadcast = make_clip(tmp_path / "a.ts", 10, container_options={"output_ts_offset": "100"})
+    assert [round(frame.time * 25) for frame in read(broadcast, start="0.2")] == [5, 6, 7, 8, 9]
+
+
+@pytest.mark.parametrize("run", [{}, {"start": "3f"}, {"fps": 7, "start": "0.3"}])
+def test_random_access_matches_sequential_decoding(tmp_path: Path, run: dict[str, Any]) -> None:
+    """A resumed job depends on this to get identical frames."""
+    path = make_clip(tmp_path / "a.mkv", 120, rate=4, size=(32, 32), options={"g": "12"})
+    source = open_source(path, RunSettings(**run))
+    all_frames = list(source.frames())
+    for frame in source.frames_at([0, 1, 50, 99]):
+        assert frame.time == all_frames[frame.index].time
+        assert np.array_equal(frame.rgb, all_frames[frame.index].rgb)
+
+
+def test_resampling_drops_or_repeats_frames_evenly(tmp_path: Path) -> None:
+    """The timestamps have 2 ms of jitter, as in phone recordings."""
+    times = [3000 * number + (0, 180, -180)[number % 3] for number in range(12)]
+    phone = make_clip(tmp_path / "a.mp4", 12, pts=times, time_base=Fraction(1, 90000), rate=30)
+    frames = read(phone, fps=15)
+    assert len(frames) == 6
+    assert all(matches_frame(frame.rgb, 2 * frame.index) for frame in frames)
+    uneven = make_clip(tmp_path / "b.mp4", 3, pts=[0, 1, 4], rate=10)
+    assert [frame.time * 10 for frame in read(uneven, fps=10)] == [0, 1, 2, 3, 4]
+
+
+def test_frames_are_upright_and_have_square_pixels(tmp_path: Path) -> None:
+    for rotation, turns in ((90, 1), (180, 2), (-90, 3)):
+        path = make_clip(tmp_path / f"{turns}.mp4", [quadrants(96, 48)] * 2, rotation=rotation)
+        assert mean_abs_error(read(path)[0].rgb, np.rot90(quadrants(96, 48), turns)) < 4
+    wide = make_clip(tmp_path / "wide.mp4", 1, aspect=Fraction(4, 3))
+    assert read(wide)[0].rgb.shape == (48, 85, 3)
+    source = open_source(wide, RunSettings(size=50))
+    assert (source.info.width, source.info.height) == (50, 28)
+    assert next(source.frames()).rgb.shape == (28, 50, 3)
+
+
+def test_tagged_and_untagged_colors_are_decoded(tmp_path: Path) -> None:
+    """Untagged video is BT.601 up to 576 lines, and BT.709 above."""
+    lossless: dict[str, Any] = {"codec": "ffv1", "pix_fmt": "yuv444p"}
+    for matrix, color_range in ((1, 1), (6, 2)):
+        tagged = {"matrix": matrix, "color_range": color_range, **lossless}
+        path = make_clip(tmp_path / f"{matrix}.mkv", [quadrants()], **tagged)
+        assert mean_abs_error(read(path)[0].rgb, quadrants()) < 0.9
+    for matrix, height in ((6, 576), (1, 720)):
+        image = quadrants(64, height)
+        untagged = {"matrix": matrix, "tagged": False, **lossless}
+        path = make_clip(tmp_path / f"{height}.mkv", [image], **untagged)
+        assert mean_abs_error(read(path)[0].rgb, image) < 0.9
+
+
+def test_ten_bits_are_kept_and_hdr_is_tone_mapped(tmp_path: Path) -> None:
+    (frame,) = read(make_clip(tmp_path / "a.mov", 1, **PRORES))
+    assert frame.image.dtype == np.uint16
+    for transfer in (16, 18):  # PQ and HLG
+        hdr = make_clip(tmp_path / f"{transfer}.mov", 1, transfer=transfer, matrix=9, **PRORES)
+        expected = tone_map(moving(0).astype(np.uint16) * 257, transfer)
+        assert mean_abs_error(read(hdr)[0].rgb, expected) < 8
+
+
+def test_interlaced_video_is_deinterlaced(tmp_path: Path) -> None:
+    """A bar that moves between the two fields shows no combing."""
+    images = []
+    for number in range(6):
+        image = np.full((48, 64, 3), 40, np.uint8)
+        for field in (0, 1):
+            left = 8 * number + 4 * field
+            image[field::2, left : left + 12] = 220
+        images.append(image)
+    options = {"flags": "+ildct+ilme", "x264-params": "interlaced=1"}
+    frames = read(make_clip(tmp_path / "a.mp4", images, options=options, pix_fmt="yuv444p"))
+    assert [frame.time * 25 for frame in frames] == list(range(6))
+
+    def combing(image: Any) -> float:
+        return float(np.abs(np.diff(image[..., 1].astype(int), axis=0)).mean())
+
+    assert combing(frames[3].rgb) < combing(images[3]) / 4
+
+
+def test_variable_size_video_is_resized_to_its_first_frame(tmp_path: Path) -> None:
+    """Browsers record such videos. `run.size` overrides the size."""
+    video = make_variable_size_clip(tmp_path / "a.webm", [(32, 24), (64, 48)])
+    assert {frame.rgb.shape for frame in read(video)} == {(24, 32, 3)}
+    large = read(video, size=64)
+    assert mean_abs_error(large[0].rgb, moving(0)) < 12
+    assert matches_frame(large[-1].rgb, len(large) - 1)
+
+
+@pytest.mark.parametrize("suffix", [".gif", ".webp", ".png"])
+def test_animations_are_read_as_videos(tmp_path: Path, suffix: str) -> None:
+    noise = np.random.default_rng(0).integers(0, 256, (3, 60, 80, 3), dtype=np.uint8)
+    first, *others = [Image.fromarray(image // 8 + 60 * n) for n, image in enumerate(noise, 1)]
+    path = tmp_path / f"a{suffix}"
+    first.save(path, save_all=True, append_images=others, duration=[100, 50, 300])
+    assert input_kind(path) == "video"
+    source = open_source(path, RunSettings())
+    frames = list(source.frames())
+    assert source.info.duration == Fraction(45, 100)
+    assert [frame.time for frame in frames] == [0, Fraction(1, 10), Fraction(15, 100)]
+    assert [round(frame.rgb.mean() / 60) for frame in frames] == [1, 2, 3]
+    path.write_bytes(path.read_bytes()[: path.stat().st_size * 5 // 8])
+    with pytest.raises(MediaError, match=r"cannot read .* as an image"):
+        read(path)
+
+
+def test_corrupt_frames_are_replaced_to_keep_audio_in_sync(clip: Path, tmp_path: Path) -> None:
+    intact = make_clip(tmp_path / "whole.mkv", 24, codec="ffv1", pix_fmt="bgr0")
+    frames = read(corrupt_packets(intact, tmp_path / "a.mkv", [10, 11]))
+    assert [frame.time * 25 for frame in frames] == list(range(24))
+    expected_indices = [12 if index in (10, 11) else index for index in range(24)]
+    for frame, index in zip(frames, expected_indices, strict=True):
+        assert np.array_equal(frame.rgb, moving(index))
+
+    corrupt_start = read(corrupt_packets(clip, tmp_path / "late.mp4", [0]))
+    assert len(corrupt_start) == 60
+    assert matches_frame(corrupt_start[50].rgb, 50)
+    source = open_source(corrupt_packets(clip, tmp_path / "b.mp4", range(24, 60)), RunSettings())
+    *_, last = source.frames()
+    assert last.index == 59
+    assert matches_frame(last.rgb, 23)
+
+
+PLAYLIST = b"#EXTM3U\n#EXT-X-TARGETDURATION:1\n#EXTINF:1,\nvideo.mp4\n#EXT-X-ENDLIST\n"
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "pattern"),
+    [
+        ("a.mp4", b"", "cannot read .* as a video"),
+        ("a.txt", b"This is only plain text.\n" * 40, "cannot read .* as a video"),
+        ("a.m3u8", PLAYLIST, "cannot read .* as a video"),
+        ("a.mp4", b"ffconcat version 1.0\nfile video.mp4\n", "cannot read .* as a video"),
+        ("a.png", b"This is only plain text.\n" * 40, "cannot read .* as an image"),
+    ],
+)
+def test_invalid_files_and_playlists_raise_media_error(
+    tmp_path: Path, name: str, content: bytes, pattern: str
+) -> None:
+    """Playlists are rejected because they can open arbitrary files."""
+    (tmp_path / name).write_bytes(content)
+    make_clip(tmp_path / "video.mp4", 2)
+    with pytest.raises(MediaError, match=pattern) as caught:
+        read(tmp_path / name)
+    assert "\n" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    "name", ["#1 100%.video", "誕生日 😀 .video", "12:30.video", "\udce9.video"]
+)
+def test_special_characters_in_file_names(tmp_path: Path, name: str) -> None:
+    """The last name is not valid UTF-8."""
+    if sys.platform != "linux" and name[0] in "1\udce9":
+        pytest.skip("the file system does not allow this name")
+    make_clip(tmp_path / "a.mp4", 2).rename(tmp_path / name)
+    assert len(read(tmp_path / name)) == 2
+
+
+@pytest.mark.skipif(os.name == "nt", reason="Windows has no fork")
+def test_process_can_fork_while_a_thread_decodes(clip: Path) -> None:
+    """Ray forks when it starts."""
+    program = f"""
+import subprocess, threading
+from pathlib import Path
+from vidstyle.media.source import open_source
+from vidstyle.config.settings import RunSettings
+
+def read():
+    source = open_source(Path({str(clip)!r}), RunSettings())
+    next(source.frames())
+    has_read.set()
+    forked.wait()
+
+has_read, forked = threading.Event(), threading.Event()
+threading.Thread(target=read, daemon=True).start()
+has_read.wait()
+subprocess.run(["true"], preexec_fn=lambda: None)
+forked.set()
+"""
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=60)

@@ -1,0 +1,286 @@
+"""Tests for single-image stylization and its components."""
+
+import numpy as np
+import pytest
+import torch
+from PIL import Image, ImageDraw, ImageFont
+
+from benchmarks.styles import SAMPLES, contrast_over_style
+from vidstyle import Stylizer
+from vidstyle.config.settings import Settings
+from vidstyle.device import resolve_device
+from vidstyle.errors import UsageError
+from vidstyle.media.images import read_style
+from vidstyle.nst.color_transfer import ColorTransfer
+from vidstyle.nst.image_stylizer import ImageStylizer
+from vidstyle.nst.inputs import Schedule, StyleBlend, UpdateMasks
+from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest_neighbors, relative_error
+from vidstyle.nst.optimizers import OPTIMIZERS
+from vidstyle.nst.saliency import saliency
+from vidstyle.nst.style_targets import StyleBank
+from vidstyle.nst.vgg import load_vgg19
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.resize import resize
+from vidstyle.ops.tiling import feather_weights, split_into_tiles
+
+
+def smooth_noise(seed, size=(32, 48), cell_size=8):
+    """Returns bicubically upsampled noise, (1, 3, H, W) in [0, 1]."""
+    generator = torch.Generator().manual_seed(seed)
+    noise = torch.rand((1, 3, size[0] // cell_size, size[1] // cell_size), generator=generator)
+    return torch.nn.functional.interpolate(noise, size, mode="bicubic").clamp(0, 1)
+
+
+CONTENT = smooth_noise(0)
+STYLE = smooth_noise(1, (48, 64), cell_size=4)
+OTHER_STYLE = smooth_noise(2, (48, 64), cell_size=16)
+SINGLE_STYLE = StyleBlend((1.0,))
+
+
+def make_stylizer(*styles, reference_frame=CONTENT, **sections):
+    settings = Settings.from_mapping({"optimize": {"first_iterations": 4}}, sections)
+    return ImageStylizer(StyleBank(styles, settings, load_vgg19()), settings, reference_frame)
+
+
+def content_error(network, image, other, layer):
+    """Returns the relative error between the activations of two images."""
+    return float(relative_error(network(image, [layer])[layer], network(other, [layer])[layer]))
+
+
+def style_error(network, image, style):
+    value, target = (gram(network(x, ["relu3_1"])["relu3_1"]) for x in (image, style))
+    return float(relative_error(value, target))
+
+
+@pytest.fixture(scope="module")
+def results_by_loss():
+    """The content image, stylized with each style loss."""
+    return {
+        loss: make_stylizer(STYLE, style={"loss": loss}, content={"weight": 0.1}).stylize(
+            CONTENT, SINGLE_STYLE
+        )
+        for loss in STYLE_LOSSES
+    }
+
+
+def test_every_style_loss_reduces_gram_error(results_by_loss, network):
+    before = style_error(network, CONTENT, STYLE)
+    for loss, stylized in results_by_loss.items():
+        assert stylized.shape == CONTENT.shape
+        assert stylized.min() >= 0
+        assert stylized.max() <= 1
+        assert style_error(network, stylized, STYLE) < 0.95 * before, loss
+
+
+def test_nearest_neighbor_loss_matches_local_features_better_than_gram(network):
+    ones = torch.ones_like(CONTENT[:, :1])
+    masks = UpdateMasks(update=ones, reinitialize=ones, moving=0 * ones)
+    without_patches = Schedule(4, 2, replace_patches=False)
+    style_features = network(STYLE, ["relu3_1"])["relu3_1"]
+    errors = {}
+    for loss in ("nearest", "gram"):
+        stylizer = make_stylizer(STYLE, style={"loss": loss}, content={"weight": 0.1})
+        stylized = stylizer.stylize_warm_start(
+            CONTENT, CONTENT, masks, SINGLE_STYLE, without_patches
+        )
+        features = network(stylized, ["relu3_1"])["relu3_1"]
+        errors[loss] = float(relative_error(features, nearest_neighbors(features, style_features)))
+    assert errors["nearest"] < 0.95 * errors["gram"]
+
+
+def test_moving_objects_stay_closer_to_content():
+    stylizer = make_stylizer(STYLE)
+    ones = torch.ones_like(CONTENT[:, :1])
+    recolored = ColorTransfer(STYLE, CONTENT).apply(CONTENT)
+    errors = []
+    for moving in (ones, 0 * ones):
+        masks = UpdateMasks(update=ones, reinitialize=ones, moving=moving)
+        stylized = stylizer.stylize_warm_start(CONTENT, CONTENT, masks, SINGLE_STYLE, stylizer.full)
+        errors.append((stylized - recolored).abs().mean())
+    assert errors[0] < 0.9 * errors[1]
+
+
+def test_short_schedule_stays_in_style_gamut():
+    stylizer = make_stylizer(STYLE.mean(dim=1, keepdim=True).expand(-1, 3, -1, -1))
+    ones = torch.ones_like(CONTENT[:, :1])
+    masks = UpdateMasks(update=ones, reinitialize=ones, moving=0 * ones)
+    stylized = stylizer.stylize_warm_start(CONTENT, CONTENT, masks, SINGLE_STYLE, stylizer.short)
+    assert stylized.std(dim=1).max() < 0.005
+
+
+def test_high_content_weight_preserves_content(results_by_loss, network):
+    faithful = make_stylizer(STYLE, content={"weight": 10}).stylize(CONTENT, SINGLE_STYLE)
+    error = content_error(network, faithful, CONTENT, "relu4_2")
+    assert error < content_error(network, results_by_loss["nearest"], CONTENT, "relu4_2")
+
+
+def test_weights_and_masks_select_styles(network):
+    stylizer = make_stylizer(STYLE, OTHER_STYLE)
+    first = stylizer.stylize(CONTENT, StyleBlend((0.9, 0.1)))
+    second = stylizer.stylize(CONTENT, StyleBlend((0.1, 0.9)))
+    assert style_error(network, first, STYLE) < style_error(network, second, STYLE)
+    left = torch.zeros(1, 1, 32, 48)
+    left[..., :24] = 1
+    masked = stylizer.stylize(CONTENT, StyleBlend((0.5, 0.5), torch.cat([left, 1 - left])))
+    errors = [style_error(network, half, STYLE) for half in masked.split(24, dim=3)]
+    assert errors[0] < errors[1]
+
+
+def test_style_order_does_not_matter():
+    blend = StyleBlend((0.5, 0.5))
+    forward = make_stylizer(STYLE, OTHER_STYLE).stylize(CONTENT, blend)
+    reverse = make_stylizer(OTHER_STYLE, STYLE).stylize(CONTENT, blend)
+    assert (forward - reverse).abs().mean() < 0.02
+
+
+def test_linocut_contrast_is_reproduced():
+    photo = resize(read_style(SAMPLES / "photo.jpg"), (96, 144))
+    linocut = read_style(SAMPLES / "styles" / "linocut.jpg")
+    stylized = Stylizer(linocut, Settings.preset("draft")).image(photo)
+    assert contrast_over_style(stylized, linocut).min() > 0.7
+
+
+def test_region_is_assigned_style_pixels_of_similar_color():
+    """The whole frame uses the style uniformly, although the style is darker."""
+    style = torch.full((1, 3, 32, 32), 0.2)
+    style[..., :8, :] = 0.8
+    frame = torch.linspace(1, 0, 32).view(32, 1).expand(1, 3, 32, 32)
+    transfer = ColorTransfer(style, frame)
+    sky = torch.zeros(1, 1, 32, 32)
+    sky[..., :4, :] = 1
+    for region, bright_fraction in ((sky, 1.0), (torch.ones_like(sky), 0.25)):
+        weights = transfer.style_weights(transfer.apply(frame), region)
+        assert weights[..., :8, :].sum() / weights.sum() == pytest.approx(bright_fraction, abs=0.1)
+
+
+def test_color_transfer_boosts_weak_detail_without_halos():
+    style = torch.linspace(0, 1, 160).expand(1, 3, 80, 160)
+    frame = torch.linspace(0.6, 0.7, 80).view(80, 1).repeat(1, 3, 1, 160)
+    frame[..., :60] -= 0.5
+    frame[..., 120:123] -= 0.03
+    transfer = ColorTransfer(style, frame)
+    linear = transfer.apply_linear(frame)[0, 0, 40]
+    boosted = transfer.apply(frame)[0, 0, 40]
+    assert boosted[100] - boosted[121] > 1.5 * (linear[100] - linear[121])
+    halo = boosted[61:80].max() - boosted[100]
+    assert halo < 0.1 * (boosted[100] - boosted[30])
+
+
+def test_color_transfer_approaches_style_palette():
+    palette = torch.tensor([[0.1, 0.1, 0.3], [0.9, 0.3, 0.1], [0.9, 0.9, 0.8]])
+    style = palette.T.repeat_interleave(16, dim=1)[None, :, None].expand(1, 3, 32, 48)
+    transfer = ColorTransfer(style, CONTENT)
+
+    def distance(image):
+        return torch.cdist(image[0].flatten(1).T, palette).amin(dim=1).mean()
+
+    assert distance(transfer.apply(CONTENT)) < 0.7 * distance(transfer.apply_linear(CONTENT))
+
+
+def test_color_transfer_is_finite_for_single_row():
+    strip = CONTENT[..., :1, :]
+    square = STYLE[..., :32, :32]
+    assert ColorTransfer(square, strip).apply(strip).isfinite().all()
+
+
+def test_white_page_stays_light():
+    page = torch.ones_like(CONTENT)
+    page[..., 14:18, 6:42] = 0
+    stylizer = make_stylizer(STYLE, reference_frame=page)
+    assert stylizer.stylize(page, SINGLE_STYLE).mean() > STYLE.mean() + 0.15
+
+
+def test_init_and_seed_change_result():
+    images = []
+    for init, seed in (("content", 0), ("style", 0), ("noise", 0), ("noise", 1)):
+        optimize = {"first_iterations": 1, "init": init}
+        stylizer = make_stylizer(STYLE, optimize=optimize, run={"seed": seed})
+        images.append(stylizer.stylize(CONTENT, SINGLE_STYLE))
+    assert all((a - b).abs().mean() > 1e-3 for i, a in enumerate(images) for b in images[:i])
+
+
+def test_content_is_reconstructed_from_noise_without_style(network):
+    stylizer = make_stylizer(
+        optimize={"init": "noise", "first_iterations": 30}, style={"weight": 0}
+    )
+    result = stylizer.stylize(CONTENT, StyleBlend(()))
+    assert content_error(network, result, CONTENT, "relu3_1") < 0.5
+
+
+@pytest.mark.parametrize("name", OPTIMIZERS)
+def test_optimizer_minimizes_quadratic(name):
+    curvature = torch.tensor([1.0, 5.0, 20.0]).view(1, 3, 1, 1)
+    target = torch.full((1, 3, 4, 4), 0.4)
+
+    def objective(image):
+        residual = image - target
+        return float((curvature * residual.square()).sum()), 2 * curvature * residual
+
+    for blur_sigma in (0.5, 3.0):
+        start = torch.zeros_like(target)
+        result = OPTIMIZERS[name](objective, start, 60, lambda image: None, blur_sigma)
+        assert (result - target).abs().max() < 0.02
+
+
+def test_upsampling_preserves_coarse_structure():
+    content = smooth_noise(3, (144, 192), cell_size=24)
+    stylizer = make_stylizer(STYLE, run={"working_size": 64})
+    small, large = (
+        stylizer.stylize(image, SINGLE_STYLE) for image in (resize(content, (48, 64)), content)
+    )
+    assert large.shape[-2:] == (144, 192)
+    thumbnails = torch.stack([resize(image, (12, 16)).flatten() for image in (small, large)])
+    assert torch.corrcoef(thumbnails)[0, 1] > 0.95
+
+
+def test_tiles_cover_little_more_than_mask():
+    mask = torch.zeros((1, 1, 100, 200))
+    mask[..., 40:48, 32:56] = mask[..., 80:88, 144:160] = 0.1
+    assert split_into_tiles(mask) == [
+        (slice(24, 64), slice(16, 72)),
+        (slice(64, 100), slice(128, 176)),
+    ]
+    corner = torch.zeros((1, 1, 200, 400))
+    corner[..., :16, :] = corner[..., 384:] = 1
+    areas = [
+        (rows.stop - rows.start) * (columns.stop - columns.start)
+        for rows, columns in split_into_tiles(corner)
+    ]
+    assert sum(areas) < 0.35 * 200 * 400
+
+
+@pytest.mark.parametrize("size", [(40, 70), (512, 512), (513, 1300)])
+def test_tiles_cover_large_image_without_seams(size):
+    coverage = torch.zeros(size)
+    for rows, columns in split_into_tiles(torch.ones((1, 1, *size)), 100_000):
+        assert (rows.stop - rows.start) * (columns.stop - columns.start) <= 100_000
+        coverage[rows, columns].lerp_(torch.ones(1), feather_weights((rows, columns), size))
+    assert coverage.min() == 1
+
+
+def test_building_is_more_salient_than_sky(network):
+    photo = to_tensor(read_style(SAMPLES / "photo.jpg"))
+    features = network(resize(photo, (160, 240)), ["relu5_4"])["relu5_4"]
+    weights = resize(saliency(features, features.square().mean()), (160, 240))[0, 0]
+    pagoda, sky = weights[20:120, 40:120], weights[:60, 150:]
+    assert pagoda.mean() > 3 * sky.mean()
+
+
+def test_unknown_device_raises():
+    available = r"this machine has (cuda and |mps and )?cpu$"
+    with pytest.raises(UsageError, match=rf"^run.device: cud is not available; {available}"):
+        resolve_device("cud")
+
+
+def test_subtitle_stays_legible():
+    photo = Image.open(SAMPLES / "photo.jpg").resize((160, 106))
+    font = ImageFont.load_default(16)
+    ImageDraw.Draw(photo).text(
+        (20, 80), "Where are you?", "white", font, stroke_width=1, stroke_fill="black"
+    )
+    titled = np.array(photo)
+    linocut = read_style(SAMPLES / "styles" / "linocut.jpg")
+    stylized = Stylizer([linocut], Settings()).image(titled)
+    line = np.s_[82:98, 20:130]
+    edges = [np.diff(image[line].mean(axis=2)).ravel() for image in (stylized, titled)]
+    assert np.corrcoef(edges)[0, 1] > 0.8

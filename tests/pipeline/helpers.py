@@ -1,0 +1,73 @@
+"""Test inputs, fast settings, and a progress recorder that can interrupt a job."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import cv2
+import numpy as np
+import numpy.typing as npt
+
+from tests.clips import make_clip, moving
+from tests.scenes import Scene, procedural_image
+from vidstyle.config.settings import Settings
+from vidstyle.progress import Progress
+
+FRAMES = 3
+"""Length of each of the two shots of `make_video`."""
+
+
+def write_png(path: Path, image: npt.NDArray[np.uint8]) -> Path:
+    """Writes an (H, W, 3) RGB or (H, W) grayscale image."""
+    assert cv2.imwrite(str(path), image[:, :, ::-1] if image.ndim == 3 else image)
+    return path
+
+
+def make_video(path: Path) -> Path:
+    """Writes a lossless 48×32 video of two shots."""
+    images = [Scene(size=(32, 48)).frame(t) for t in range(FRAMES)] + [
+        moving(t, 48, 32) for t in range(FRAMES)
+    ]
+    return make_clip(path, images, codec="ffv1", pix_fmt="bgr0")
+
+
+def make_style(path: Path, seed: int = 3) -> Path:
+    return write_png(path, procedural_image(40, 40, seed)[:, :, ::-1])
+
+
+def fast_settings(**sections: dict[str, Any]) -> Settings:
+    """Returns settings with shallow layers and one optimiser step per frame."""
+    shallow = {"style": {"layers": ["relu1_1", "relu2_1"]}, "content": {"layers": ["relu2_2"]}}
+    one_step = {"optimize": {"iterations": 1, "first_iterations": 1}}
+    return Settings.from_mapping(shallow, one_step, sections)
+
+
+def read_files(directory: Path) -> list[bytes]:
+    """Returns the contents of the files in a directory, sorted by name."""
+    return [path.read_bytes() for path in sorted(directory.iterdir())]
+
+
+class Interrupted(Exception):
+    """Simulates Ctrl-C."""
+
+
+class Recorder(Progress):
+    """Records progress events, and interrupts the job after `stop_after` frames."""
+
+    def __init__(self, stop_after: int | None = None) -> None:
+        self.started: list[tuple[int, int]] = []
+        self.frames: list[int] = []
+        self.is_closed = False
+        self._stop_after = stop_after
+
+    def start(self, source: Path, total: int, done: int) -> None:
+        self.started.append((total, done))
+
+    def frame(self, index: int, file: Path) -> None:
+        self.frames.append(index)
+        if len(self.frames) == self._stop_after:
+            raise Interrupted
+
+    def close(self) -> None:
+        self.is_closed = True

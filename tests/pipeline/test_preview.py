@@ -1,0 +1,76 @@
+"""Tests of the `--preview` contact sheet."""
+
+from dataclasses import replace
+
+import cv2
+import numpy as np
+import pytest
+from PIL import Image
+
+from tests.clips import make_clip
+from tests.pipeline.helpers import fast_settings, make_style, write_png
+from tests.scenes import Scene
+from vidstyle.config.settings import Settings
+from vidstyle.media.images import read_style
+from vidstyle.media.source import open_source
+from vidstyle.ops.resize import resize
+from vidstyle.pipeline.preview import preview, relative_cost
+from vidstyle.progress import Progress
+from vidstyle.stylizer import Stylizer
+
+PRESETS = {"one": fast_settings(), "two": fast_settings(color={"preserve": True})}
+
+
+def test_sheet_shows_middle_frame_with_every_preset(tmp_path):
+    """The audio starts two seconds before the video."""
+    style = make_style(tmp_path / "style.png")
+    red, blue = (np.full((48, 64, 3), color, np.uint8) for color in ((200, 30, 30), (30, 30, 200)))
+    images = [red, red, blue, blue]
+    clip = make_clip(tmp_path / "late.mov", images, rate=10, pts=[20, 21, 22, 23], audio="aac")
+    preview(clip, [style], PRESETS, tmp_path / "sheet.png", Progress())
+    with Image.open(tmp_path / "sheet.png") as sheet:
+        assert sheet.width > 4 * 64  # source, style and both presets
+        r, _, b = sheet.getpixel((40, 40))
+    assert b > r
+
+
+def test_preview_of_single_frame_10_bit_video(tmp_path):
+    style = make_style(tmp_path / "style.png")
+    clip = make_clip(tmp_path / "short.mp4", 1, pix_fmt="yuv420p10le")
+    preview(clip, [style], PRESETS, tmp_path / "sheet.png", Progress())
+    assert (tmp_path / "sheet.png").exists()
+
+
+def test_preview_refines_rough_mask_to_be_tracked(tmp_path):
+    scene = Scene(size=(192, 256), disc_start=(0.5, 0.5), disc_radius=0.25)
+    clip = make_clip(tmp_path / "clip.mp4", [scene.frame(0)])
+    rough = cv2.dilate(scene.on_disc(0).astype(np.uint8), np.ones((15, 15)))
+    write_png(tmp_path / "rough.png", 255 * rough)
+    mask = {"paths": [str(tmp_path / "rough.png")], "track": True}
+    style = write_png(tmp_path / "red.png", np.full((64, 64, 3), (250, 20, 20), np.uint8))
+    preview(clip, [style], {"one": fast_settings(mask=mask)}, tmp_path / "sheet.png", Progress())
+    sheet = cv2.imread(str(tmp_path / "sheet.png")).astype(int)
+    left = 24 + 2 * (256 + 24)  # after source and style
+    change = np.abs(sheet[24:216, left : left + 256] - sheet[24:216, 24:280]).max(axis=2) > 30
+    on_disc = scene.on_disc(0)
+    assert (change & on_disc).sum() > 0.8 * (change | on_disc).sum()
+
+
+def test_estimated_cost_is_close_to_actual_cost(tmp_path):
+    """Uses a pan, since a static camera costs less."""
+    style = make_style(tmp_path / "style.png")
+    panorama = np.random.default_rng(0).integers(0, 256, (24, 40, 3), dtype=np.uint8)
+    panorama = panorama.repeat(4, axis=0).repeat(4, axis=1)
+    images = [np.ascontiguousarray(panorama[:, left : left + 128]) for left in (0, 4, 8, 12)]
+    clip = make_clip(tmp_path / "clip.mp4", images)
+    settings = Settings.from_mapping(
+        {"run": {"working_size": 64}, "optimize": {"first_iterations": 4}}
+    )
+    source = open_source(clip, settings.run)
+    frame = next(source.frames())
+    downscaled = replace(frame, image=resize(frame.rgb, (48, 64)))
+    stylizer = Stylizer([read_style(style)], settings)
+    single_frame = next(stylizer.video([downscaled]))
+    actual = sum(stylized.mpx_steps for stylized in stylizer.video(source.frames()))
+    estimate = single_frame.mpx_steps * relative_cost(single_frame, source.info, settings)
+    assert estimate == pytest.approx(actual, rel=0.5)

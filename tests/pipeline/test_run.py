@@ -1,0 +1,214 @@
+"""Tests of running, interrupting and resuming a job."""
+
+from __future__ import annotations
+
+import gc
+import logging
+import subprocess
+import sys
+import weakref
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+
+from tests.clips import make_clip, read_packets, read_times
+from tests.pipeline.helpers import (
+    FRAMES,
+    Interrupted,
+    Recorder,
+    fast_settings,
+    make_style,
+    make_video,
+    read_files,
+    write_png,
+)
+from tests.scenes import procedural_image
+from vidstyle.config.settings import RunSettings
+from vidstyle.errors import UsageError
+from vidstyle.media.source import open_source
+from vidstyle.pipeline.run import stylize, stylize_image
+
+
+@pytest.fixture(scope="module")
+def video(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A video of two shots."""
+    return make_video(tmp_path_factory.mktemp("video") / "video.mkv")
+
+
+@pytest.fixture(scope="module")
+def style(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return make_style(tmp_path_factory.mktemp("style") / "style.png")
+
+
+@pytest.fixture(scope="module")
+def expected(video: Path, style: Path, tmp_path_factory: pytest.TempPathFactory) -> list[bytes]:
+    """The output frames of an uninterrupted job."""
+    output = tmp_path_factory.mktemp("uninterrupted") / "out"
+    progress = Recorder()
+    stylize(video, style, output, fast_settings(), progress=progress)
+    assert progress.started == [(2 * FRAMES, 0)]
+    assert progress.frames == list(range(2 * FRAMES))
+    assert list(output.parent.iterdir()) == [output]
+    return read_files(output)
+
+
+def read_stack(path: Path) -> Any:
+    source = open_source(path, RunSettings())
+    return np.stack([frame.rgb for frame in source.frames()]).astype(int)
+
+
+KILL_WHILE_SAVING = """
+import os, sys
+from tests.pipeline.helpers import fast_settings
+from vidstyle.pipeline import run, workspace
+
+write, remaining = workspace.write_image, int(sys.argv[1])
+
+def write_or_exit(path, image):
+    global remaining
+    remaining -= 1
+    if not remaining:
+        path.with_suffix(".part").write_bytes(b"truncated")
+        os._exit(9)  # skips all cleanup
+    write(path, image)
+
+workspace.write_image = write_or_exit
+run.stylize(*sys.argv[2:], fast_settings())
+"""
+
+
+def test_killed_job_resumes_with_identical_frames(
+    video: Path, style: Path, expected: list[bytes], tmp_path: Path
+) -> None:
+    """The process is killed while it is saving a frame."""
+    job = str(video), str(style), str(tmp_path / "out")
+    killed = subprocess.run([sys.executable, "-c", KILL_WHILE_SAVING, "3", *job])
+    assert killed.returncode == 9
+    stylize(*job, fast_settings())
+    assert read_files(tmp_path / "out") == expected
+    assert [path.name for path in tmp_path.iterdir()] == ["out"]
+
+
+def test_job_resumes_with_earlier_end_but_not_with_different_style_scale(
+    video: Path, style: Path, expected: list[bytes], tmp_path: Path
+) -> None:
+    output = tmp_path / "out"
+    stopped = Recorder(stop_after=4)
+    with pytest.raises(Interrupted):
+        stylize(video, style, output, fast_settings(), progress=stopped)
+    assert stopped.is_closed  # otherwise a notebook keeps a stale progress bar
+    with pytest.raises(UsageError, match=r"stylized with a different style\.scale"):
+        stylize(video, style, output, fast_settings(style={"scale": 2.0}))
+    progress = Recorder()
+    stylize(
+        video, style, output, fast_settings(run={"end": "2f", "device": "cpu"}), progress=progress
+    )
+    assert read_files(output) == expected[:2]
+    assert progress.frames == []
+    stylize(video, style, output, fast_settings(), progress=progress, overwrite=True)
+    assert read_files(output) == expected
+    assert progress.frames == [4, 5]
+
+
+@pytest.mark.parametrize("feature", ["schedule", "loop with tracked mask"])
+def test_resuming_gives_identical_frames(
+    feature: str, video: Path, style: Path, tmp_path: Path
+) -> None:
+    if feature == "schedule":
+        other = make_style(tmp_path / "other.png", seed=8)
+        schedule = f"0s: {style}, 0.04s: {other}"
+        settings = fast_settings(style={"schedule": schedule, "fade": 0.1})
+        styles = []
+    else:
+        mask = np.zeros((32, 48), np.uint8)
+        mask[8:24, 12:36] = 255
+        masks = [str(write_png(tmp_path / "mask.png", mask))]
+        settings = fast_settings(
+            mask={"paths": masks, "track": True},
+            temporal={"loop": True},
+            run={"end": f"{FRAMES}f"},
+        )
+        styles = [style]
+    stylize(video, styles, tmp_path / "uninterrupted", settings)
+    with pytest.raises(Interrupted):
+        stylize(video, styles, tmp_path / "out", settings, progress=Recorder(stop_after=2))
+    stylize(video, styles, tmp_path / "out", settings)
+    assert read_files(tmp_path / "out") == read_files(tmp_path / "uninterrupted")
+
+
+def test_color_settings_reuse_frames_of_kept_workspace(
+    video: Path, style: Path, tmp_path: Path
+) -> None:
+    output = tmp_path / "out"
+    stylize(video, style, output, fast_settings(), keep_workspace=True)
+    source = read_stack(video)
+    stylized = read_stack(output)
+
+    def recomposite(**color: object) -> Any:
+        progress = Recorder()
+        settings = fast_settings(color=color)
+        stylize(
+            video, style, output, settings, overwrite=True, keep_workspace=True, progress=progress
+        )
+        assert progress.frames == []
+        return read_stack(output)
+
+    np.testing.assert_array_equal(recomposite(strength=0.0), source)
+    assert np.abs(recomposite(strength=0.5) - (source + stylized) / 2).max() <= 1
+    preserved = recomposite(preserve=True)
+    assert np.abs(preserved.mean(axis=(1, 2)) - source.mean(axis=(1, 2))).max() < 3
+
+
+def test_only_masked_region_is_stylized(video: Path, style: Path, tmp_path: Path) -> None:
+    mask = np.zeros((32, 48), np.uint8)
+    mask[:, 24:] = 255
+    masks = [str(write_png(tmp_path / "mask.png", mask))]
+    seams = {}
+    for blend in ("alpha", "poisson"):
+        output = tmp_path / blend
+        stylize(video, style, output, fast_settings(mask={"paths": masks, "blend": blend}))
+        change = np.abs(read_stack(output) - read_stack(video))
+        assert change[:, :, :24].max() == 0
+        assert change[:, :, 24:].mean() > 2
+        seams[blend] = change[:, :, 24].mean()
+    assert seams["poisson"] < seams["alpha"] / 2
+
+
+def test_shots_and_stage_times_are_logged(
+    video: Path, style: Path, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    mask = np.zeros((32, 48), np.uint8)
+    mask[8:24, 12:36] = 255
+    masks = [str(write_png(tmp_path / "mask.png", mask))]
+    with caplog.at_level(logging.INFO, "vidstyle"):
+        stylize(video, style, tmp_path / "out", fast_settings(mask={"paths": masks, "track": True}))
+    assert "video.mkv: shot 1 starts at frame 1" in caplog.messages
+    assert f"video.mkv: shot 2 starts at frame {FRAMES + 1}" in caplog.messages
+    stages = {message.partition(":")[0] for message in caplog.messages}
+    assert stages >= {"decoding", "mask tracking", "saving", "encoding"}
+
+
+def test_timestamps_and_audio_are_preserved(style: Path, tmp_path: Path) -> None:
+    clip = make_clip(tmp_path / "clip.mp4", 4, pts=[0, 1, 3, 4], audio="aac")
+    stylize(clip, style, tmp_path / "out.mp4", fast_settings())
+    assert read_times(tmp_path / "out.mp4") == read_times(clip)
+    assert read_packets(tmp_path / "out.mp4", "audio") == read_packets(clip, "audio")
+
+
+def test_image_file_matches_stylize_image_and_leaves_no_reference_cycle(
+    style: Path, tmp_path: Path
+) -> None:
+    photo = write_png(tmp_path / "photo.png", procedural_image(32, 48, seed=2))
+    gc.disable()  # a reference cycle would keep the network in GPU memory
+    try:
+        progress = Recorder()
+        reference = weakref.ref(progress)
+        stylize(photo, style, tmp_path / "stylized.png", fast_settings(), progress=progress)
+        del progress
+        assert reference() is None
+    finally:
+        gc.enable()
+    stylized = stylize_image(photo, style, fast_settings())
+    np.testing.assert_array_equal(stylized, read_stack(tmp_path / "stylized.png")[0])

@@ -1,0 +1,102 @@
+"""Tests of user keyframes."""
+
+import shutil
+
+import cv2
+import numpy as np
+import pytest
+from PIL import Image
+
+from tests.clips import read_frames
+from tests.pipeline.helpers import FRAMES, fast_settings, make_video
+from vidstyle.config.settings import Settings
+from vidstyle.errors import UsageError
+from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.run import stylize
+from vidstyle.pipeline.user_keyframes import export_keyframes
+
+
+@pytest.fixture(scope="module")
+def exported(tmp_path_factory):
+    """A video of two shots, and the directory of its exported keyframes."""
+    directory = tmp_path_factory.mktemp("exported")
+    video = make_video(directory / "video.mkv")
+    export_keyframes(video, directory / "keyframes", Settings(), overwrite=False)
+    names = ["frame_000000.png", f"frame_{FRAMES:06}.png"]
+    assert sorted(path.name for path in (directory / "keyframes").iterdir()) == names
+    return video, directory / "keyframes"
+
+
+@pytest.fixture
+def video(exported):
+    return exported[0]
+
+
+@pytest.fixture
+def keyframes(exported, tmp_path):
+    return shutil.copytree(exported[1], tmp_path / "keyframes")
+
+
+def stylize_from_keyframes(video, keyframes, tmp_path):
+    """Returns the frames stylized from the user keyframes alone, without a style image."""
+    stylize(video, [], tmp_path / "out", fast_settings(style={"keyframes": [str(keyframes)]}))
+    return [np.array(Image.open(path)) for path in sorted((tmp_path / "out").iterdir())]
+
+
+@pytest.mark.parametrize("saved_as", ["png", "jpg", "layer", "upscaled 16-bit"])
+def test_user_keyframe_is_reproduced_in_any_format(saved_as, video, keyframes, tmp_path):
+    """The second keyframe is not edited, only re-saved as JPEG."""
+    first, second = sorted(keyframes.iterdir())
+    Image.open(second).save(second.with_suffix(".jpg"), quality=75)
+    second.unlink()
+    image = 255 - np.array(Image.open(first))
+    if saved_as == "jpg":  # next to the unchanged PNG
+        Image.fromarray(image).save(first.with_suffix(".jpg"), quality=95)
+    elif saved_as == "layer":
+        alpha = np.full(image.shape[:2], 255, np.uint8)
+        alpha[:4] = 0
+        Image.fromarray(np.dstack([image, alpha])).save(first)
+        image[:4] = read_frames(video)[0][:4]
+    elif saved_as == "png":
+        Image.fromarray(image).save(first)
+    else:
+        upscaled = image.repeat(2, axis=0).repeat(2, axis=1)
+        cv2.imwrite(str(first), upscaled[..., ::-1].astype(np.uint16) * 257)
+    result = stylize_from_keyframes(video, keyframes, tmp_path)[0].astype(int)
+    assert np.abs(result - image).mean() < (8 if saved_as == "jpg" else 1)
+
+
+def test_without_style_only_overlay_changes_video(video, keyframes, tmp_path):
+    first = min(keyframes.iterdir())
+    image = np.array(Image.open(first))
+    image[10:16, 20:26] = (250, 10, 250)
+    Image.fromarray(image).save(first)
+    frames = stylize_from_keyframes(video, keyframes, tmp_path)
+    np.testing.assert_array_equal(frames[0], image)
+    for index, (output, source) in enumerate(zip(frames, read_frames(video), strict=True)):
+        changed = np.abs(output.astype(int) - source).max(axis=2) > 2
+        assert changed.any() == (index < FRAMES)  # the second shot has no overlay
+        assert changed.sum() < 100
+
+
+def test_renaming_keyframe_changes_fingerprint(video, keyframes, tmp_path):
+    settings = fast_settings(style={"keyframes": [str(keyframes)]})
+    before = Job.create(video, [], tmp_path / "out", settings).fingerprint
+    (keyframes / "frame_000000.png").rename(keyframes / "frame_000001.png")
+    assert Job.create(video, [], tmp_path / "out", settings).fingerprint != before
+
+
+def test_invalid_keyframes_are_rejected(video, keyframes, tmp_path):
+    last = max(keyframes.iterdir())
+    with pytest.raises(UsageError, match="no keyframe was edited; paint over one"):
+        stylize_from_keyframes(video, keyframes, tmp_path)
+    Image.open(last).crop((0, 0, 40, 32)).save(last)
+    with pytest.raises(UsageError, match=r"aspect ratio \(40×32\) from the frames \(48×32\)"):
+        stylize_from_keyframes(video, keyframes, tmp_path)
+    last.rename(keyframes / "frame_000099.png")
+    with pytest.raises(
+        UsageError, match=r"99.png: video.mkv has no frame with this name; keep the"
+    ):
+        stylize_from_keyframes(video, keyframes, tmp_path)
+    with pytest.raises(UsageError, match="none does not exist; create it with"):
+        stylize_from_keyframes(video, keyframes / "none", tmp_path)

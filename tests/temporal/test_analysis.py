@@ -1,0 +1,39 @@
+"""Tests for per-frame analysis."""
+
+from fractions import Fraction
+from itertools import islice
+
+import numpy as np
+
+from benchmarks.video import lamps
+from tests.scenes import procedural_image
+from vidstyle.config.settings import Settings
+from vidstyle.flow.estimators import create_flow_estimator
+from vidstyle.nst.image_stylizer import ImageStylizer
+from vidstyle.nst.inputs import StyleBlend
+from vidstyle.nst.style_targets import StyleBank
+from vidstyle.nst.vgg import VGG19
+from vidstyle.ops.convert import to_tensor
+from vidstyle.temporal.analysis import FrameAnalyzer
+from vidstyle.types import Frame
+
+
+def test_flash_is_not_mistaken_for_motion(network: VGG19) -> None:
+    """The camera moves by up to 3 pixels while a lamp switches on and off.
+
+    Without high-pass filtering, the flow is off by 19 pixels.
+    """
+    frames = [Frame(t, Fraction(t, 24), image) for t, image in enumerate(islice(lamps(), 5))]
+    reference_frame = frames[0].rgb / np.float32(255)
+    settings = Settings()
+    styles = StyleBank([to_tensor(procedural_image(40, 40))], settings, network)
+    analyzer = FrameAnalyzer(
+        ImageStylizer(styles, settings, to_tensor(reference_frame)),
+        reference_frame,
+        create_flow_estimator("farneback"),
+        lambda frame: StyleBlend((1.0,)),
+    )
+    for analysis in analyzer.analyze(frames, {}, None):
+        assert analysis.has_changed
+        camera_motion = np.median(analysis.backward_flow, axis=(0, 1))
+        assert np.abs(analysis.backward_flow - camera_motion).mean() < 3

@@ -1,0 +1,140 @@
+"""Tests of shot boundary detection."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from fractions import Fraction
+from pathlib import Path
+
+import cv2
+import numpy as np
+import pytest
+
+from tests.clips import read_frames
+from tests.scenes import Scene, procedural_image
+from vidstyle.temporal.shots import split_shots
+from vidstyle.types import Frame
+
+MEDIA = Path(__file__).parents[2] / "sample_media"
+SIZE = 72, 128
+OTHER_BACKGROUND = 255 - procedural_image(144, 256, seed=3)
+PAN = [Scene(size=SIZE).frame(t) for t in range(24)]
+FAST = [Scene(size=SIZE, pan=(9, 3)).frame(t) for t in range(12)]
+OTHER = [
+    Scene(size=SIZE, background=OTHER_BACKGROUND, pan=(-1.2, 0.5), disc_radius=0).frame(t)
+    for t in range(18)
+]
+BLACK = [np.zeros_like(PAN[0])]
+
+
+def to_frames(images: list[np.ndarray]) -> Iterator[Frame]:
+    for index, image in enumerate(images):
+        yield Frame(index, Fraction(index, 25), image)
+
+
+def cuts(images: list[np.ndarray]) -> list[int]:
+    """Returns the index of the first frame after each cut."""
+    return [shot.first for shot in split_shots(to_frames(images))][1:]
+
+
+def add_brightness(
+    images: list[np.ndarray], first: int, length: int, offset: int
+) -> list[np.ndarray]:
+    """Adds `offset` to `length` frames, starting at `first`."""
+    changed = list(images)
+    for index in range(first, min(first + length, len(images))):
+        changed[index] = (images[index] + float(offset)).clip(0, 255).astype(np.uint8)
+    return changed
+
+
+def dissolve(
+    images: list[np.ndarray], others: list[np.ndarray], alphas: np.ndarray
+) -> list[np.ndarray]:
+    """Cross-fades two videos. `alphas` are the weights of the second one."""
+    return [
+        cv2.addWeighted(first, 1 - alpha, other, alpha, 0)
+        for first, other, alpha in zip(images, others, alphas, strict=True)
+    ]
+
+
+def repeat_frames(images: list[np.ndarray], times: int) -> list[np.ndarray]:
+    return [image for image in images for _ in range(times)]
+
+
+def test_cut_is_detected_at_any_position() -> None:
+    for position in (1, 2, 6, 11):
+        assert cuts(PAN[:position] + OTHER[position:12]) == [position]
+    assert cuts(PAN[:6] + OTHER[:2] + PAN[6:12]) == [6, 8]
+    for times in (2, 3, 8):  # as in animation
+        assert cuts(repeat_frames(PAN[:6] + OTHER[:6], times)) == [6 * times]
+
+
+def test_cut_is_detected_in_dark_video_and_across_blank_frames() -> None:
+    both = PAN[:6] + OTHER[:6]
+    assert cuts([(image * 0.1).astype(np.uint8) for image in both]) == [6]
+    assert cuts([np.repeat(image[..., 1:2], 3, axis=2) for image in both]) == [6]
+    for level in (0, 255):
+        for length in (1, 4, 12):
+            blank = [np.full_like(PAN[0], level)] * length
+            assert cuts(PAN[:6] + blank + OTHER[:6]) == [6 + length]
+            alphas = np.linspace(0, 1, length + 1)[1:]
+            fades_out = dissolve(PAN[6 : 6 + length], blank, alphas)
+            fades_in = dissolve(blank, OTHER[:length], alphas)
+            video = PAN[:6] + fades_out + fades_in + OTHER[length : length + 6]
+            assert cuts(video) == [6 + length]
+
+
+def test_motion_is_not_a_cut() -> None:
+    """Includes fast action, in which consecutive frames are uncorrelated."""
+    for times in (1, 2, 5):
+        assert cuts(repeat_frames(PAN[:12], times)) == []
+        assert cuts(repeat_frames(FAST, times)) == []
+    random = np.random.default_rng(0)
+    street = procedural_image(360, 640)
+    action = []
+    for _ in range(50):
+        top, left = random.integers(0, (288, 512))
+        action.append(cv2.blur(street[top : top + 72, left : left + 128], (5, 1)))
+    assert cuts(action) == []
+    assert cuts(PAN[:6] + action + PAN[:6]) == []
+
+
+def test_flashes_fades_and_subtitles_are_not_cuts() -> None:
+    for offset in (-60, 60, 150):
+        for length in (1, 2, 20):
+            assert cuts(add_brightness(PAN[:12], 6, length, offset)) == []
+            assert cuts(add_brightness(FAST, 6, length, offset)) == []
+    for level in (0, 255):
+        for length in (1, 4, 12):
+            assert cuts(PAN[:6] + [np.full_like(PAN[0], level)] * length + PAN[6:12]) == []
+    alphas = np.clip((np.arange(18) - 4) / 10, 0, 1)
+    assert cuts(dissolve(PAN[:18], OTHER, alphas)) == []
+    fade = [(PAN[t] * (abs(t - 10) / 10)).astype(np.uint8) for t in range(21)]
+    assert cuts(fade) == []
+    assert cuts(3 * BLACK + fade[10:] + 3 * BLACK + PAN[20:]) == []
+    titled = []
+    for t, image in enumerate(PAN[:12]):
+        text = "Who is there?" if t < 6 else "Only the wind."
+        titled.append(cv2.putText(image.copy(), text, (4, 66), 0, 0.4, (255, 255, 255)))
+    assert cuts(titled) == []
+
+
+@pytest.mark.parametrize(("clip", "expected"), [("clip.mp4", []), ("cut.mp4", [12])])
+def test_cuts_in_sample_videos_are_detected(clip: str, expected: list[int]) -> None:
+    images = [
+        cv2.resize(image, (192, 108), interpolation=cv2.INTER_AREA)
+        for image in read_frames(MEDIA / clip)
+    ]
+    for offset in (0, -60, 60, 150):
+        assert cuts(add_brightness(images, 5, 2, offset)) == expected
+
+
+def test_shots_partition_the_frames_and_are_read_lazily() -> None:
+    video = PAN[:6] + OTHER[:5] + PAN[12:16]
+    shots = [[frame.index for frame in shot.frames] for shot in split_shots(to_frames(video))]
+    assert shots == [[0, 1, 2, 3, 4, 5], [6, 7, 8, 9, 10], [11, 12, 13, 14]]
+    assert cuts([]) == cuts(PAN[:1]) == []
+    unread = to_frames(PAN)
+    shot = next(split_shots(unread))
+    next(shot.frames)
+    assert next(unread).index <= 7

@@ -1,0 +1,199 @@
+"""Tests of style blends, schedules and masks."""
+
+from __future__ import annotations
+
+from fractions import Fraction
+from pathlib import Path
+
+import cv2
+import numpy as np
+import pytest
+
+from tests.clips import make_clip
+from tests.scenes import Scene
+from vidstyle.config.settings import Settings
+from vidstyle.errors import UsageError
+from vidstyle.media.source import open_source
+from vidstyle.temporal.style_schedule import StyleSchedule
+from vidstyle.types import Frame, MediaInfo
+
+SIZE = (48, 64)
+SCENE = Scene(size=SIZE)
+
+
+def make_schedule(
+    styles: int, size: tuple[int, int] = SIZE, start: int = 0, **sections: dict[str, object]
+) -> StyleSchedule:
+    info = MediaInfo(
+        Path("x"),
+        "frames",
+        size[1],
+        size[0],
+        Fraction(24),
+        100,
+        Fraction(100, 24),
+        Fraction(start, 24),
+    )
+    return StyleSchedule(Settings.from_mapping(sections), styles, info)
+
+
+def frame(t: int, scene: Scene = SCENE, pts: int | None = None) -> Frame:
+    return Frame(t, Fraction(t if pts is None else pts, 24), scene.frame(t))
+
+
+def masks_at(schedule: StyleSchedule, target: Frame) -> np.ndarray:
+    masks = schedule.at(target).masks
+    assert masks is not None
+    return masks[:, 0].numpy()
+
+
+def write_mask(path: Path, mask: np.ndarray) -> str:
+    assert cv2.imwrite(str(path), np.asarray(mask * 255, np.uint8))
+    return str(path)
+
+
+@pytest.fixture
+def left_mask(tmp_path: Path) -> str:
+    mask = np.zeros((96, 128))
+    mask[:, :64] = 1
+    return write_mask(tmp_path / "left.png", mask)
+
+
+def test_blend_weights_sum_to_1() -> None:
+    assert make_schedule(4).at(frame(0)).weights == (0.25,) * 4
+    assert make_schedule(2, style={"blend": [1, 3]}).at(frame(0)).weights == (0.25, 0.75)
+
+
+@pytest.mark.parametrize(
+    ("schedule", "fade", "expected"),
+    [
+        ("0s: a, 0.5s: b", 0.25, {0: (1, 0), 12: (1, 0), 15: (0.5, 0.5), 18: (0, 1), 99: (0, 1)}),
+        ("0s: a, 12f: b", 0, {11: (1, 0), 12: (0, 1)}),
+        (
+            "0s: a, 1s: b, 1.5s: c",
+            1,
+            {42: (0.1875, 0.5625, 0.25)},
+        ),  # c fades in before b is complete
+    ],
+)
+def test_schedule_cross_fades_between_styles(
+    schedule: str, fade: float, expected: dict[int, tuple[float, ...]]
+) -> None:
+    """The weights do not depend on the order of access or on `--start`."""
+    for start in (0, 240):
+        styles = make_schedule(
+            schedule.count(":"), start=start, style={"schedule": schedule, "fade": fade}
+        )
+        for t, weights in reversed(expected.items()):
+            assert styles.at(frame(t, pts=start + t)).weights == pytest.approx(weights)
+
+
+def test_mask_is_resized_and_last_style_fills_the_background(left_mask: str) -> None:
+    schedule = make_schedule(2, mask={"paths": [left_mask]})
+    assert schedule.covers
+    for t in (3, 0):
+        masks = masks_at(schedule, frame(t))
+        assert masks.shape == (2, *SIZE)
+        np.testing.assert_allclose(masks.sum(axis=0), 1)
+        assert masks[0, :, :31].min() == masks[1, :, 33:].min() == 1
+
+
+def test_transparent_mask_uses_its_alpha_channel(tmp_path: Path) -> None:
+    """The colour channels are ignored."""
+    for color in (20, 255):
+        rgba = np.full((*SIZE, 4), color, np.uint8)
+        rgba[:, :32, 3] = 255
+        rgba[:, 32:, 3] = 0
+        assert cv2.imwrite(str(tmp_path / f"{color}.png"), rgba)
+        schedule = make_schedule(1, mask={"paths": [str(tmp_path / f"{color}.png")]})
+        mask = masks_at(schedule, frame(0))[0]
+        assert (mask[:, :32] == 1).all()
+        assert (mask[:, 32:] == 0).all()
+
+
+def test_opaque_mask_uses_its_color_channels(tmp_path: Path) -> None:
+    mask = np.zeros((*SIZE, 4), np.uint8)
+    mask[:, :32] = 255
+    mask[..., 3] = 255
+    assert cv2.imwrite(str(tmp_path / "mask.png"), mask)
+    schedule = make_schedule(1, mask={"paths": [str(tmp_path / "mask.png")]})
+    assert masks_at(schedule, frame(0))[0].mean() == pytest.approx(0.5)
+
+
+def test_background_is_unstylized_with_one_mask_per_style(left_mask: str) -> None:
+    schedule = make_schedule(1, mask={"paths": [left_mask]})
+    assert not schedule.covers
+    assert masks_at(schedule, frame(0)).mean() == pytest.approx(0.5, abs=0.01)
+    schedule = make_schedule(2, mask={"paths": [left_mask, left_mask]})
+    # Overlapping masks are normalised.
+    np.testing.assert_allclose(masks_at(schedule, frame(0))[:, :, :31], 0.5)
+
+
+def test_feather_is_the_width_of_the_edge(left_mask: str) -> None:
+    schedule = make_schedule(1, mask={"paths": [left_mask], "feather": 10})
+    row = masks_at(schedule, frame(0))[0, 24]
+    assert 8 <= ((row > 0.1) & (row < 0.9)).sum() <= 12
+
+
+def test_mask_can_be_inverted(left_mask: str) -> None:
+    plain, inverted = (
+        masks_at(make_schedule(1, mask={"paths": [left_mask], "invert": invert}), frame(0))
+        for invert in (False, True)
+    )
+    np.testing.assert_array_equal(inverted, 1 - plain)
+
+
+def test_mask_video_supports_random_access(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """If the video is too short, its last frame is repeated with a warning."""
+    discs = [SCENE.on_disc(4 * t) for t in range(4)]
+    (tmp_path / "masks").mkdir()
+    for t, disc in enumerate(discs):
+        write_mask(tmp_path / "masks" / f"{t}.png", disc)
+    images = [np.repeat(disc[..., None], 3, axis=2).astype(np.uint8) * 255 for disc in discs]
+    video, half_rate = (
+        make_clip(tmp_path / "masks.mp4", images, rate=24),
+        make_clip(tmp_path / "half.mp4", images[::2], rate=12),
+    )
+    schedule = make_schedule(1, mask={"paths": [str(half_rate)]})
+    assert [
+        ((masks_at(schedule, frame(t))[0] > 0.5) == discs[t // 2 * 2]).mean() > 0.99
+        for t in range(4)
+    ] == [True] * 4
+    for path in (video, tmp_path / "masks"):
+        schedule = make_schedule(1, mask={"paths": [str(path)]})
+        assert "has only 4 frames, but the input has 100" in caplog.messages[-1]
+        for t in (0, 1, 1, 3, 2, 5):
+            assert ((masks_at(schedule, frame(t))[0] > 0.5) == discs[min(t, 3)]).mean() > 0.99, (
+                path.name,
+                t,
+            )
+
+
+def test_mask_directory_stays_in_sync_at_another_frame_rate(tmp_path: Path) -> None:
+    for t in range(8):
+        mask = np.zeros(SIZE)
+        mask[:, : 8 * t] = 1
+        write_mask(tmp_path / f"{t}.png", mask)
+    settings = Settings.from_mapping(
+        {"mask": {"paths": [str(tmp_path)]}, "run": {"fps": 12, "start": "2f"}}
+    )
+    info = open_source(make_clip(tmp_path / "video.mp4", 8, rate=24), settings.run).info
+    schedule = StyleSchedule(settings, 1, info)
+    assert [round(8 * masks_at(schedule, frame(t)).mean()) for t in range(3)] == [2, 4, 6]
+
+
+def test_mismatched_weights_and_masks_are_rejected(left_mask: str) -> None:
+    for styles, sections, message in (
+        (2, {"style": {"blend": [1, 2, 3]}}, "3 weights for 2 styles"),
+        (1, {"mask": {"paths": [left_mask, left_mask]}}, "2 masks for 1 style"),
+        (
+            2,
+            {"mask": {"paths": [left_mask]}, "style": {"blend": [1, 1]}},
+            "mask.paths: cannot be combined with style.blend",
+        ),
+        (1, {"mask": {"paths": ["gone.png"]}}, r"gone\.png"),
+    ):
+        with pytest.raises(UsageError, match=message):
+            make_schedule(styles, **sections)  # type: ignore[arg-type]

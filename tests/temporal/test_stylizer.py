@@ -1,0 +1,314 @@
+"""Tests for video stylization with `Stylizer`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from fractions import Fraction
+from typing import Any
+
+import cv2
+import numpy as np
+import pytest
+
+from vidstyle.config.settings import Settings
+from vidstyle.errors import UsageError
+from vidstyle.nst.inputs import StyleBlend
+from vidstyle.progress import Step
+from vidstyle.stylizer import StylizedFrame, Stylizer
+from vidstyle.types import Frame, ImageArray
+
+SIZE = 64, 96
+RED = 250, 10, 10
+
+
+def random_blocks(seed: int, size: tuple[int, int] = SIZE, block_size: int = 8) -> Any:
+    """Returns randomly coloured squares, (H, W, 3) uint8."""
+    height, width = size
+    small = (height // block_size + 1, width // block_size + 1, 3)
+    colors = (255 * np.random.default_rng(seed).random(small)).astype(np.uint8)
+    return np.kron(colors, np.ones((block_size, block_size, 1), np.uint8))[:height, :width]
+
+
+STYLE = random_blocks(1, block_size=4)
+PANORAMA = random_blocks(0, (64, 160), 4)
+
+
+def to_frames(images: list[Any]) -> list[Frame]:
+    return [
+        Frame(index, Fraction(index, 24), np.ascontiguousarray(image))
+        for index, image in enumerate(images)
+    ]
+
+
+def panning(count: int, speed: int = 2) -> list[Frame]:
+    """Returns a pan to the right by `speed` pixels per frame."""
+    return to_frames([PANORAMA[:, speed * index : speed * index + 96] for index in range(count)])
+
+
+def make_stylizer(*styles: ImageArray, **sections: dict[str, Any]) -> Stylizer:
+    """Returns a fast stylizer: few steps and shallow layers."""
+    few_steps = {"optimize": {"first_iterations": 3, "iterations": 2}}
+    shallow = {"style": {"layers": ["relu1_1", "relu2_1"]}, "content": {"layers": ["relu2_1"]}}
+    return Stylizer(styles or [STYLE], Settings.from_mapping(few_steps, shallow, sections))
+
+
+def stack_images(results: Iterable[StylizedFrame]) -> Any:
+    return np.stack([result.image for result in results]).astype(int)
+
+
+def test_only_changed_regions_are_optimized() -> None:
+    """The first frame is repeated, then an object crosses a static background."""
+    wall = random_blocks(0, (64, 128), 16)
+    images = [wall.copy() for _ in range(6)]
+    for index in (2, 3, 4):
+        images[index][16:40, 16 * index : 16 * index + 20] = (240, 240, 20)
+    results = list(make_stylizer(run={"working_size": 128}).video(to_frames(images)))
+    first, repeated, ball, *_, last = stack_images(results)
+    np.testing.assert_array_equal(repeated, first)
+    assert results[1].mpx_steps == 0
+    assert np.abs(ball - first)[18:38, 34:50].mean() > 20
+    np.testing.assert_array_equal(ball[:, 108:], first[:, 108:])
+    assert np.abs(last - first)[16:40, 32:84].mean() < 1  # the background is restored
+
+
+def test_background_plate_survives_occlusion_over_two_keyframes() -> None:
+    wall = random_blocks(0, (64, 128), 16)
+    parked = wall.copy()
+    parked[16:40, 32:56] = (240, 240, 20)
+    frames = to_frames([wall, parked, parked, parked, parked, wall])
+    first, *_, last = stack_images(make_stylizer(temporal={"keyframe_interval": 2}).video(frames))
+    assert np.abs(last - first)[20:36, 36:52].mean() < 2
+
+
+def test_stylization_follows_camera_and_resumes_from_checkpoint() -> None:
+    """The video is animated on twos and has two black frames after the first interval.
+
+    The working resolution is half the frame size.
+    """
+    images = [frame.image for frame in panning(6) for _ in range(2)]
+    images[5:7] = [np.zeros_like(images[0])] * 2
+    frames = to_frames(images)
+    stylizer = make_stylizer(
+        STYLE, random_blocks(5), run={"working_size": 48}, temporal={"keyframe_interval": 4}
+    )
+    results = list(stylizer.video(frames))
+    first, *_, last = stack_images(results)
+    static_error = np.abs(last[:, 8:76] - first[:, 8:76]).mean()
+    shifted_error = np.abs(last[:, 8:76] - first[:, 18:86]).mean()
+    assert shifted_error < 0.7 * static_error
+    keyframe = next(result for result in results[1:] if result.checkpoint is not None)
+    after = keyframe.frame.index + 1
+    resumed = list(stylizer.video(frames[after:], keyframe.checkpoint))
+    np.testing.assert_array_equal(stack_images(resumed), stack_images(results)[after:])
+
+
+def test_region_revealed_between_keyframes_gets_keyframe_refinement() -> None:
+    """The `reduced` schedule depends on `first_iterations`; the short schedules do not."""
+    frames = to_frames([PANORAMA[:, left : left + 96] for left in (0, 8, 0)])
+    costs = []
+    for steps in (2, 8):
+        stylizer = make_stylizer(optimize={"first_iterations": steps})
+        _, between, _ = stylizer.video(frames)
+        costs.append(between.mpx_steps)
+    assert costs[1] > 1.2 * costs[0] > 0
+
+
+def test_stylization_follows_subpixel_camera_motion() -> None:
+    """A motion of 0.08 pixels per frame is below the flow's noise level."""
+    wide = cv2.GaussianBlur(PANORAMA, (0, 0), 3)
+    images = []
+    for index in range(32):
+        shift = np.array([[1, 0, -0.08 * index], [0, 1, 0]])
+        images.append(cv2.warpAffine(wide, shift, (160, 64), flags=cv2.INTER_CUBIC)[:, :96])
+    first, *_, last = stack_images(make_stylizer().video(to_frames(images))).mean(axis=3)
+    window = cv2.createHanningWindow((80, 48), cv2.CV_64F)
+    (dx, _), _ = cv2.phaseCorrelate(first[8:-8, 8:-8], last[8:-8, 8:-8], window)
+    assert dx == pytest.approx(-0.08 * 31, abs=0.9)
+
+
+def test_slow_zoom_does_not_stretch_strokes() -> None:
+    """The zoom is only 4 % per keyframe interval, so the distortion has to accumulate."""
+    scene = cv2.GaussianBlur(random_blocks(3), (0, 0), 2)
+    images = []
+    for index in range(33):
+        zoom = cv2.getRotationMatrix2D((48, 32), 0, 1.02**index)
+        images.append(cv2.warpAffine(scene, zoom, (96, 64), flags=cv2.INTER_CUBIC))
+    stylizer = make_stylizer(temporal={"keyframe_interval": 2})
+    first, *_, last = stack_images(stylizer.video(to_frames(images)))
+    stretched = cv2.warpAffine(first.astype(np.float32), zoom, (96, 64), flags=cv2.INTER_CUBIC)
+    strokes = np.diff([stretched, last], axis=2).reshape(2, -1)
+    assert np.corrcoef(strokes)[0, 1] < 0.4  # 0.6 with propagation alone
+
+
+def test_revealed_sky_does_not_repeat_adjacent_strokes() -> None:
+    sky = cv2.GaussianBlur(random_blocks(3, (40, 128), 16), (0, 0), 10) // 8 + 170
+    ground = random_blocks(4, (56, 96), 4)
+    images = [np.vstack([sky[:, 4 * t : 4 * t + 96], ground]) for t in range(8)]
+    *_, last = stack_images(make_stylizer(run={"working_size": 96}).video(to_frames(images)))
+    assert np.abs(last[4:32, 72:92] - last[4:32, 76:96]).mean() > 6
+
+
+def test_fades_letterbox_and_subtitles_are_preserved() -> None:
+    image = PANORAMA[:, :96].copy()
+    image[:12] = image[52:] = 0
+    titled = image.copy()
+    titled[56:60, 30:60:2] = 255
+    images = [0 * image, image // 4, image // 2, image, titled, 0 * image]
+    black, dim, dusk, full, subtitled, end = stack_images(make_stylizer().video(to_frames(images)))
+    assert not black.any()
+    assert not end.any()
+    assert not full[:12].any()
+    assert full[12].any()
+    np.testing.assert_array_equal(subtitled[52:], titled[52:])
+    assert dim.mean() / full.mean() == pytest.approx(0.25, abs=0.1)
+    assert dusk.mean() / full.mean() == pytest.approx(0.5, abs=0.15)
+
+
+def test_moving_object_stays_opaque_during_fade() -> None:
+    """The frame after the fade resembles its stylization as a single image."""
+    faded = []
+    for index in range(8):
+        image = random_blocks(0, (64, 128), 16) // 2 + 40
+        image[16:44, 12 * index : 12 * index + 24] = 230, 225, 200
+        faded.append((image * min((index + 1) / 6, 1)).astype(np.uint8))
+    *_, after_fade = stack_images(make_stylizer().video(to_frames(faded)))
+    expected = make_stylizer().image(image)
+    coarse_error = np.abs(cv2.blur((after_fade - expected).astype(np.float32), (8, 8)))
+    assert coarse_error.mean() < 18
+
+
+def test_flat_title_card_is_not_the_reference_frame() -> None:
+    card = np.full((*SIZE, 3), (0, 0, 255), np.uint8)
+    image = PANORAMA[:, :96] // 2 + 64
+    *_, after_card = stack_images(make_stylizer().video(to_frames([card, image])))
+    mean = after_card.mean(axis=(0, 1))
+    assert np.abs(mean - STYLE.mean(axis=(0, 1))).max() < 20
+
+
+def test_illumination_change_is_applied_without_optimization() -> None:
+    """Light from the left brightens the existing strokes; the right edge is unchanged."""
+    falloff = np.linspace(1, 0, 96)[:, None]
+    room = 100 + 0.3 * PANORAMA[:, :96]
+    images = [(room + light * falloff).astype(np.uint8) for light in (0, 8, 16)]
+    results = list(make_stylizer().video(to_frames(images)))
+    assert [result.mpx_steps for result in results[1:]] == [0, 0]
+    dark, _, lit = stack_images(results)
+    assert lit[:, :30].mean() > 1.2 * dark[:, :30].mean()
+    assert np.abs(lit - dark)[:, 90:].mean() < 2
+
+
+def test_flash_does_not_affect_later_frames() -> None:
+    night = PANORAMA[:, :96] // 4
+    before, lightning, after = stack_images(
+        make_stylizer().video(to_frames([night, 4 * night, night]))
+    )
+    assert lightning.mean() > 1.5 * before.mean()
+    assert after.mean() == pytest.approx(before.mean(), rel=0.1)
+
+
+def test_abrupt_content_change_is_stylized_again() -> None:
+    frames = to_frames([random_blocks(seed) for seed in (3, 4, 4)])
+    *_, last = stack_images(make_stylizer().video(frames))
+    new, old = (make_stylizer().image(random_blocks(seed)).astype(int) for seed in (4, 3))
+    assert np.abs(last - new).mean() < 0.7 * np.abs(last - old).mean()
+
+
+def test_static_video_follows_style_schedule() -> None:
+    class StepSchedule:
+        def at(self, frame: Frame) -> StyleBlend:
+            return StyleBlend((1.0, 0.0) if frame.index < 1 else (0.0, 1.0))
+
+    light, dark = np.full_like(STYLE, 230), np.full_like(STYLE, 20)
+    frames = to_frames([PANORAMA[:, :96]] * 4)
+    schedule: Any = StepSchedule()
+    first, *_, last = stack_images(make_stylizer(light, dark).video(frames, schedule=schedule))
+    assert last.mean() < first.mean() - 10
+
+
+def test_loop_ends_like_its_first_frame() -> None:
+    """The keyframe interval would otherwise make the last frame a keyframe."""
+    frames = to_frames([PANORAMA[:, left : left + 96] for left in (0, 24, 0)])
+    looping = make_stylizer(temporal={"loop": True, "keyframe_interval": 2})
+    first, _, last = stack_images(looping.video(frames))
+    assert np.abs(last - first).mean() < 2
+
+
+def test_zero_temporal_weight_stylizes_frames_independently() -> None:
+    frames = panning(2)
+    _, second = make_stylizer(temporal={"weight": 0}).video(frames)
+    np.testing.assert_array_equal(second.image, make_stylizer().image(frames[1].image))
+
+
+def make_user_keyframe(frame: Frame, left: int) -> Any:
+    """Returns the frame in inverted colours, with a red square at column `left`."""
+    image = 255 - frame.image // 2
+    image[20:44, left : left + 24] = RED
+    return image
+
+
+def test_user_keyframes_propagate_in_both_directions() -> None:
+    """Propagation spans several keyframe intervals, and can be resumed."""
+    frames = panning(12, speed=1)
+    user_keyframes = {index: make_user_keyframe(frames[index], 40 - index) for index in (4, 9)}
+    stylizer = make_stylizer(temporal={"keyframe_interval": 2})
+    results = list(stylizer.video(frames, user_keyframes=user_keyframes))
+    for index, image in user_keyframes.items():
+        np.testing.assert_array_equal(results[index].image, image)
+    for index in (0, 6, 11):
+        inside = results[index].image[22:42, 42 - index : 62 - index]
+        assert (np.abs(inside.astype(int) - RED).max(axis=2) < 60).mean() > 0.9
+    resumed = list(stylizer.video(frames[5:], results[4].checkpoint, user_keyframes=user_keyframes))
+    np.testing.assert_array_equal(stack_images(resumed), stack_images(results)[5:])
+
+
+def test_frames_between_user_keyframes_are_blended() -> None:
+    frames = to_frames([PANORAMA[:, left : left + 96] for left in (0, 0, 1, 1, 1)])
+    user_keyframes = {0: np.full((*SIZE, 3), 40, np.uint8), 4: np.full((*SIZE, 3), 200, np.uint8)}
+    stylized = stack_images(make_stylizer().video(frames, user_keyframes=user_keyframes))
+    brightness = list(stylized[:, 8:-8, 8:-8].mean(axis=(1, 2, 3)))
+    assert brightness == sorted(brightness)
+    assert (brightness[0], brightness[4]) == (40, 200)
+    assert 60 < brightness[2] < 180
+
+
+def test_image_keeps_16_bits_and_reports_every_step() -> None:
+    steps: list[Step] = []
+    settings = Settings.from_mapping({"optimize": {"first_iterations": 3}})
+    image = PANORAMA[:, :96].astype(np.uint16) * 257
+    stylized = Stylizer(STYLE, settings, steps.append).image(image)
+    assert stylized.dtype == np.uint16
+    assert stylized.shape == image.shape
+    fractions = [step.fraction for step in steps]
+    assert fractions == sorted(fractions)
+    assert fractions[-1] == pytest.approx(1)
+    preview = steps[0].image
+    assert preview is not None
+    assert preview().dtype == np.uint8
+
+
+def test_invalid_arrays_raise() -> None:
+    with pytest.raises(UsageError, match="an image of 96×3 pixels is too small to stylize"):
+        make_stylizer().image(PANORAMA[:3, :96])
+    with pytest.raises(UsageError, match=r"\(H, W, 3\) of uint8 or uint16"):
+        make_stylizer().image(PANORAMA / 255)
+
+
+def test_keyframe_preserves_strokes_next_to_disocclusion() -> None:
+    first, keyframe = stack_images(make_stylizer().video(panning(2, speed=8)))
+    assert np.abs(keyframe[8:-8, 78:82] - first[8:-8, 86:90]).mean() < 4
+
+
+def test_interleaved_videos_match_sequential_results() -> None:
+    """The videos differ in colour and motion, but share the cached style activations."""
+    dark_pan = to_frames([random_blocks(7, (80, 96))[2 * t : 2 * t + 64] // 2 for t in range(5)])
+    videos = panning(5, speed=4), dark_pan
+    stylizer = make_stylizer(temporal={"keyframe_interval": 2})
+    pairs = list(zip(*(stylizer.video(frames) for frames in videos), strict=True))
+    stylizer = make_stylizer(temporal={"keyframe_interval": 2})
+    for index, frames in enumerate(videos):
+        interleaved = [pair[index] for pair in pairs]
+        sequential = list(stylizer.video(frames))
+        np.testing.assert_array_equal(stack_images(interleaved), stack_images(sequential))
+        costs = [result.mpx_steps for result in sequential]
+        assert [result.mpx_steps for result in interleaved] == costs
+        assert sum(costs[1:]) > 0  # both videos are still being optimised while they alternate

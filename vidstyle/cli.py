@@ -1,0 +1,266 @@
+"""The `vidstyle` command. The flags of the settings come from `vidstyle.config.flags`.
+
+Modules that load FFmpeg or torch are imported inside functions, so that the help and usage errors
+appear without delay.
+"""
+
+from __future__ import annotations
+
+import argparse
+import ctypes
+import difflib
+import logging
+import os
+import platform
+import sys
+import time
+from collections.abc import Sequence
+from contextlib import closing
+from functools import partial
+from importlib.metadata import version
+from importlib.util import find_spec
+from pathlib import Path
+
+from vidstyle._version import __version__
+from vidstyle.config.flags import add_setting_flags, flag_values
+from vidstyle.config.settings import RunSettings, Settings, preset_values, presets
+from vidstyle.console import (
+    ProgressBar,
+    flag_labels,
+    format_duration,
+    log_to_terminal,
+    print_message,
+)
+from vidstyle.errors import UsageError, VidstyleError
+from vidstyle.progress import Progress
+
+_DESCRIPTION = """\
+Neural style transfer for videos and images.
+
+  vidstyle clip.mp4 style.jpg --preview          compare presets on one frame
+  vidstyle clip.mp4 style.jpg -o stylized.mp4    stylize a video
+  vidstyle photo.jpg style.jpg -o stylized.png   stylize an image
+  vidstyle studio clip.mp4                       adjust the settings in a browser"""
+_SHORT_HELP_FLAGS = (
+    "--size",
+    "--style-scale",
+    "--style-weight",
+    "--content-weight",
+    "--start",
+    "--end",
+)
+_PREVIEW_PRESETS = ("balanced", "bold", "broad-strokes", "mosaic", "own-colors")
+"""The presets that `--preview` compares, unless `--preset` lists others."""
+_LOG_FILE_INTERVAL_SECONDS = 30
+"""Time between redraws of the progress bar when stderr is not a terminal."""
+
+
+def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
+    """Builds the parser. Without `full_help`, its help lists only the most common settings."""
+    parser = argparse.ArgumentParser(
+        "vidstyle",
+        usage="vidstyle INPUT STYLE [STYLE ...] -o OUTPUT [options]",
+        description=_DESCRIPTION,
+        formatter_class=partial(argparse.RawDescriptionHelpFormatter, max_help_position=27),
+        allow_abbrev=False,
+    )
+    add = parser.add_argument
+    add_boolean = partial(add, action=argparse.BooleanOptionalAction, default=False)
+    add("source", metavar="INPUT", type=Path, help="video, image or directory of frames")
+    add("styles", metavar="STYLE", type=Path, nargs="*", help="style image")
+    add("-o", "--output", metavar="FILE", help="output path: .mp4, .png, …")
+    add_boolean("-y", "--overwrite", help="replace the output if it exists")
+    add_boolean("--preview", help="stylize only one frame, with several presets")
+    add("--compare", metavar="FILE", type=Path, help="also write input and output side by side")
+    add("--export-keyframes", metavar="DIR", type=Path, help="export frames to paint over by hand")
+    add_boolean("--batch", help="stylize every video and image in the directory INPUT")
+    add("--preset", metavar="NAME", help=f"built-in settings: {', '.join(presets())}")
+    add("--config", metavar="FILE", help="TOML settings file, in the format of a preset")
+    add_setting_flags(parser, None if full_help else _SHORT_HELP_FLAGS)
+    add_boolean("--fresh", help="discard the frames of an earlier run instead of resuming")
+    add_boolean("--keep-workspace", help="keep the stylized frames after encoding")
+    add("--workers", metavar="N", type=int, help="stylize N shots in parallel, with Ray")
+    add_boolean("-q", "--quiet", help="print errors only")
+    add_boolean("-v", "--verbose", help="log the device, the model, the shots and stage times")
+    add("--help-all", action="store_true", help="show all settings")
+    add("--version", action="version", version=_versions(), help="show versions for a bug report")
+    return parser
+
+
+def _versions() -> str:
+    python = f"Python {platform.python_version()}"
+    return f"vidstyle {__version__}, torch {version('torch')}, {python}, {platform.platform()}"
+
+
+def parse(argv: Sequence[str]) -> argparse.Namespace:
+    """Parses a command line without the program name. Settings are validated by `settings_of`.
+
+    Raises:
+        UsageError: a flag is unknown. The message suggests the closest one.
+    """
+    parser = build_parser()
+    arguments, unknown = parser.parse_known_intermixed_args(argv)
+    if unknown:
+        flags = {_sort_words(flag): flag for flag in parser._option_string_actions}
+        closest = flags[difflib.get_close_matches(_sort_words(unknown[0]), flags, cutoff=0)[0]]
+        raise UsageError(f"unknown flag {unknown[0]}; did you mean {closest}? See --help-all")
+    return arguments
+
+
+def _sort_words(flag: str) -> str:
+    """Sorts the words of a flag, so that `--invert-mask` matches `--mask-invert`."""
+    return "-".join(sorted(flag.split("-")))
+
+
+def settings_of(arguments: argparse.Namespace, preset: str | None = None) -> Settings:
+    """Merges the defaults, `preset`, `--config` and the flags, in increasing precedence.
+
+    Raises:
+        UsageError: a value is invalid, or the preset or settings file cannot be read.
+    """
+    layers = [preset_values(name) for name in (preset, arguments.config) if name]
+    return Settings.from_mapping(*layers, flag_values(arguments))
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Runs the command and returns its exit code: 0, that of a `VidstyleError`, or 130 (Ctrl-C)."""
+    argv = sys.argv[1:] if argv is None else list(argv)
+    _configure_runtime()
+    if not argv or "--help-all" in argv:
+        build_parser(full_help=bool(argv)).print_help()
+        return 0
+    try:
+        if argv[0] == "studio":
+            _run_studio(argv[1:])
+            return 0
+        arguments = parse(argv)
+        if arguments.quiet:
+            log_to_terminal(logging.ERROR)
+            progress = Progress()
+        else:
+            log_to_terminal(logging.INFO if arguments.verbose else logging.WARNING)
+            progress = ProgressBar(min_interval=0 if os.isatty(2) else _LOG_FILE_INTERVAL_SECONDS)
+        with closing(progress):
+            summary = _dispatch(arguments, progress)
+    except KeyboardInterrupt:
+        print_message("Interrupted. To resume, run the same command without --fresh.")
+        return 130
+    except VidstyleError as error:
+        print_message(f"error: {error.describe(flag_labels())}")
+        return error.exit_code
+    if not arguments.quiet:
+        print(summary)
+    return 0
+
+
+def _configure_runtime() -> None:
+    """Configures OpenMP, MKL and the memory allocators. Must run before torch is imported."""
+    os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")  # idle threads sleep instead of spinning
+    os.environ.setdefault("MKL_CBWR", "AUTO")  # reproducible results
+    os.environ.setdefault("THP_MEM_ALLOC_ENABLE", "1")  # huge pages cause fewer page faults
+    if sys.platform == "linux":
+        for option in (-1, -3):  # M_TRIM_THRESHOLD, M_MMAP_THRESHOLD: reuse freed memory
+            ctypes.CDLL(None).mallopt(option, 1 << 30)
+
+
+def _dispatch(arguments: argparse.Namespace, progress: Progress) -> str:
+    """Runs the action that the flags select, and returns a summary for the user."""
+    if arguments.preview:
+        return _run_preview(arguments, progress)
+    settings = settings_of(arguments, arguments.preset)
+    if arguments.export_keyframes:
+        return _run_keyframe_export(arguments, settings)
+    if arguments.output:
+        return _run_stylization(arguments, settings, progress)
+    if arguments.compare and arguments.styles:  # the second path is an existing stylized output
+        return _run_comparison(arguments, settings, arguments.styles[0], progress)
+    raise UsageError("no output given; use -o, as in vidstyle clip.mp4 style.jpg -o stylized.mp4")
+
+
+def _run_studio(argv: Sequence[str]) -> None:
+    """Serves the studio until Ctrl-C is pressed. `argv` follows the word `studio`."""
+    from vidstyle.media.images import read_image_size
+    from vidstyle.media.source import open_source
+
+    parser = argparse.ArgumentParser(
+        "vidstyle studio", description="Stylize videos and images interactively in a browser."
+    )
+    parser.add_argument("source", metavar="INPUT", type=Path, nargs="?", help="video or image")
+    parser.add_argument("styles", metavar="STYLE", type=Path, nargs="*", help="extra style image")
+    arguments = parser.parse_args(argv)
+    for path in filter(None, [arguments.source, *arguments.styles]):
+        if not path.is_file():
+            raise UsageError(f"{path}: no such file; check the path")
+    # Reject unreadable files before Gradio and torch are loaded.
+    if arguments.source:
+        open_source(arguments.source, RunSettings())
+    for style in arguments.styles:
+        read_image_size(style)
+    if find_spec("gradio") is None:
+        raise UsageError("the studio requires Gradio: pip install gradio")
+    log_to_terminal()
+
+    from vidstyle import studio
+
+    studio.main(arguments.source, arguments.styles)
+
+
+def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress: Progress) -> str:
+    """Stylizes one input, or with `--batch` every input in a directory."""
+    from vidstyle.media.encode import check_no_overlap, check_output
+    from vidstyle.media.source import open_source
+    from vidstyle.pipeline.batch import stylize_batch
+    from vidstyle.pipeline.run import stylize
+
+    if arguments.compare:  # fail now rather than after hours of stylization
+        info = open_source(arguments.source, settings.run).info
+        check_no_overlap(arguments.compare, [arguments.source, Path(arguments.output)])
+        check_output(arguments.compare, settings.encode, arguments.overwrite, info)
+    start_time = time.monotonic()
+    run = stylize_batch if arguments.batch else stylize
+    run(
+        arguments.source,
+        arguments.styles,
+        arguments.output,
+        settings,
+        overwrite=arguments.overwrite,
+        fresh=arguments.fresh,
+        keep_workspace=arguments.keep_workspace,
+        workers=arguments.workers,
+        progress=progress,
+    )
+    summary = f"Wrote {arguments.output} in {format_duration(time.monotonic() - start_time)}."
+    if arguments.compare:
+        summary += " " + _run_comparison(arguments, settings, Path(arguments.output), progress)
+    return summary
+
+
+def _run_comparison(
+    arguments: argparse.Namespace, settings: Settings, stylized: Path, progress: Progress
+) -> str:
+    """Writes the input and its stylized version side by side."""
+    from vidstyle.pipeline.compare import compare
+
+    compare(arguments.source, stylized, arguments.compare, settings, arguments.overwrite, progress)
+    return f"Wrote the comparison to {arguments.compare}."
+
+
+def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
+    """Writes a contact sheet of one frame, stylized with several presets."""
+    from vidstyle.pipeline.preview import preview
+
+    names = arguments.preset.split(",") if arguments.preset else _PREVIEW_PRESETS
+    variants = {name: settings_of(arguments, name) for name in names}
+    sheet = Path(arguments.output or f"{arguments.source.stem}.preview.png")
+    overwrite = arguments.overwrite or not arguments.output
+    preview(arguments.source, arguments.styles, variants, sheet, progress, overwrite)
+    return f"Wrote {sheet}. To apply a preset, replace --preview with --preset NAME -o FILE."
+
+
+def _run_keyframe_export(arguments: argparse.Namespace, settings: Settings) -> str:
+    """Exports frames for the user to paint over."""
+    from vidstyle.pipeline.user_keyframes import export_keyframes
+
+    directory = arguments.export_keyframes
+    export_keyframes(arguments.source, directory, settings, arguments.overwrite)
+    return f"Paint over one or more of the images in {directory}, then add --keyframes {directory}"

@@ -1,0 +1,1 @@
+"""Settings, presets and the command-line flags derived from them."""

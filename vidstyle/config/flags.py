@@ -1,0 +1,68 @@
+"""Conversion between settings and command-line flags."""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+import subprocess
+import sys
+from collections.abc import Container, Sequence
+from pathlib import Path
+from typing import Any
+
+from vidstyle.config.settings import FlagInfo, Settings, flag_table
+
+
+def add_setting_flags(
+    parser: argparse.ArgumentParser, visible: Container[str] | None = None
+) -> None:
+    """Adds a flag for every setting. A boolean one also gets its negation, such as `--no-loop`.
+
+    Values are left as strings, for `Settings` to parse and validate.
+
+    Args:
+        visible: the flags that the help lists. All of them by default.
+    """
+    for info in flag_table():
+        text = info.help if visible is None or info.flag in visible else argparse.SUPPRESS
+        parser.add_argument(info.flag, dest=info.name, help=text, **_argparse_options(info))
+
+
+def _argparse_options(info: FlagInfo) -> dict[str, Any]:
+    if info.annotation is bool:
+        return {"action": argparse.BooleanOptionalAction}
+    if info.key == "keyframes":  # one value per flag, so that a positional STYLE can follow
+        return {"action": "append", "metavar": "PATH"}
+    if "tuple" in str(info.annotation):
+        return {"action": "extend", "metavar": info.key.upper(), "nargs": "+"}
+    return {"metavar": info.key.upper()}
+
+
+def flag_values(arguments: argparse.Namespace) -> dict[str, dict[str, Any]]:
+    """Returns the settings that were given as flags, as a layer for `Settings.from_mapping`."""
+    values: dict[str, dict[str, Any]] = {}
+    for info in flag_table():
+        value = getattr(arguments, info.name)
+        if value is not None:
+            values.setdefault(info.section, {})[info.key] = value
+    return values
+
+
+def format_command(source: Path, styles: Sequence[Path], output: Path, settings: Settings) -> str:
+    """Returns the equivalent command line, quoted for the system's shell.
+
+    It omits the directory of `source` and all settings that have their default value.
+    """
+    words = ["vidstyle", source.name, *map(str, styles), "-o", str(output)]
+    for info in flag_table():
+        value = info.value_in(settings)
+        if value == info.default:
+            continue
+        if isinstance(value, bool):
+            words.append(info.flag if value else info.flag.replace("--", "--no-", 1))
+        else:
+            for item in value if isinstance(value, tuple) else [value]:
+                words += [info.flag, str(item)]
+    if sys.platform == "win32":
+        return subprocess.list2cmdline(words)
+    return shlex.join(words)

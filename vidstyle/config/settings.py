@@ -1,0 +1,615 @@
+"""The settings model, with one section per stage, and the presets.
+
+This is the only place where defaults and limits are defined. The command-line flags, the format of
+presets (`configs/*.toml`), `docs/options.md` and a workspace's fingerprint are derived from it.
+"""
+
+from __future__ import annotations
+
+import difflib
+import json
+import re
+import tomllib
+import typing
+from collections.abc import Mapping
+from dataclasses import dataclass
+from fractions import Fraction
+from pathlib import Path
+from typing import Annotated, Any, Literal, Self
+
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    ConfigDict,
+    Field,
+    FilePath,
+    PlainValidator,
+    ValidationError,
+)
+
+from vidstyle.errors import SettingName, UsageError
+
+VggLayer = Literal[
+    "relu1_1",
+    "relu1_2",
+    "relu2_1",
+    "relu2_2",
+    "relu3_1",
+    "relu3_2",
+    "relu3_3",
+    "relu3_4",
+    "relu4_1",
+    "relu4_2",
+    "relu4_3",
+    "relu4_4",
+    "relu5_1",
+    "relu5_2",
+    "relu5_3",
+    "relu5_4",
+]
+"""The name of a VGG-19 activation that a loss can use."""
+VGG_LAYERS: tuple[str, ...] = typing.get_args(VggLayer)
+"""All layer names, from shallow to deep."""
+
+
+# Values parsed from strings -----------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Position:
+    """An offset from the start of a video, in either seconds or frames."""
+
+    seconds: Fraction | None = None
+    frames: int | None = None
+
+    @classmethod
+    def parse(cls, value: object) -> Self:
+        """Parses `12.5` or `12.5s`, `[HH:]MM:SS.mmm`, or `48f`.
+
+        Raises:
+            ValueError: the value has none of these formats.
+        """
+        text = str(value)
+        if re.fullmatch(r"[0-9]{1,12}f", text):
+            return cls(frames=int(text[:-1]))
+        if not re.fullmatch(r"([0-9]{1,4}:){0,2}[0-9]{1,9}(\.[0-9]*)?s?", text):
+            raise ValueError(
+                f"{text!r} is not a time; use seconds (12.5), [HH:]MM:SS.mmm or frames (48f)"
+            )
+        seconds = Fraction(0)
+        for part in text.removesuffix("s").split(":"):
+            seconds = 60 * seconds + Fraction(part)
+        return cls(seconds=seconds.limit_denominator(1_000_000))  # 0.6666667 becomes 2/3
+
+    def __str__(self) -> str:
+        if self.frames is not None:
+            return f"{self.frames}f"
+        return f"{float(self.seconds or 0):.10g}"
+
+
+_SCHEDULE_ENTRY = re.compile(r"\s*(?P<time>[0-9][0-9:.]*[sf]?)\s*:\s*(?P<path>\S.*?)\s*")
+_SCHEDULE_SEPARATOR = re.compile(r",(?=\s*[0-9][0-9:.]*[sf]?\s*:)")
+
+
+def schedule_entries(text: str) -> list[tuple[Position, str]]:
+    """Parses `0s: a.jpg, 3s: b.jpg` into the start time and path of each style.
+
+    Raises:
+        ValueError: the syntax is invalid, or the first time is not 0.
+    """
+    entries = []
+    for part in _SCHEDULE_SEPARATOR.split(text):
+        match = _SCHEDULE_ENTRY.fullmatch(part)
+        if match is None:
+            raise ValueError(
+                f"{part.strip()!r} is not of the form TIME: IMAGE; "
+                "a schedule looks like '0s: a.jpg, 3s: b.jpg'"
+            )
+        entries.append((Position.parse(match["time"]), match["path"]))
+    if entries[0][0] not in (Position(seconds=Fraction(0)), Position(frames=0)):
+        raise ValueError("the first style of a schedule must start at 0s")
+    return entries
+
+
+def _check_schedule(text: str) -> str:
+    schedule_entries(text)
+    return text
+
+
+def _check_flow(name: str) -> str:
+    has_files = any(Path(name).glob("backward_*.flo"))
+    if name not in ("farneback", "raft", "none") and not has_files:
+        raise ValueError(
+            f"{name!r} is neither a flow estimator nor a directory of .flo files; "
+            "use farneback, raft, none or a directory with backward_2_1.flo, forward_1_2.flo, …"
+        )
+    return name
+
+
+FlowName = Annotated[str, AfterValidator(_check_flow)]
+Layers = Annotated[tuple[VggLayer, ...], Field(min_length=1)]
+Timestamp = Annotated[Position, PlainValidator(Position.parse)]
+ScheduleText = Annotated[str, AfterValidator(_check_schedule)]
+Weight = Annotated[float, Field(ge=0)]
+
+
+# Sections -----------------------------------------------------------------------------------------
+
+
+def _setting(
+    default: Any, flag: str, help: str, *, affects_frames: bool = True, **limits: Any
+) -> Any:
+    """Defines a field and its flag; see `FlagInfo`. `limits` are constraints of `Field`."""
+    extra: dict[str, Any] = {"flag": flag, "help": help, "affects_frames": affects_frames}
+    return Field(default, json_schema_extra=extra, **limits)
+
+
+class _Section(BaseModel):
+    model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False)
+
+
+class StyleSettings(_Section):
+    """The style images and the style loss."""
+
+    weight: Weight = _setting(
+        1.0,
+        "--style-weight",
+        "weight of the style loss: 0.3 is subtle, 3 is very strong",
+    )
+    loss: Literal["nearest", "gram", "gatys", "wasserstein", "histogram"] = _setting(
+        "nearest",
+        "--style-loss",
+        "style loss: nearest (matches each feature with its nearest neighbour in the style "
+        "image), or one of the feature statistics gram, gatys (the original Gram loss), "
+        "wasserstein, histogram",
+    )
+    layers: Layers = _setting(
+        ("relu1_1", "relu2_1", "relu3_1", "relu4_1", "relu5_1"),
+        "--style-layers",
+        "VGG-19 layers of the style loss: shallow ones capture colour and fine texture, deep ones "
+        "large structures",
+    )
+    scale: float = _setting(
+        1.0,
+        "--style-scale",
+        "stroke size: 2 doubles it, 0.5 halves it",
+        gt=0,
+        le=8,
+    )
+    planes: int | None = _setting(
+        None,
+        "--planes",
+        "number of flat, straight-edged regions to divide the content image into (default: 80 if "
+        "the style has long straight lines in many directions, otherwise 0)",
+        ge=0,
+        le=1000,
+    )
+    blend: tuple[Weight, ...] | None = _setting(
+        None,
+        "--style-blend",
+        "blend weights, one per STYLE (default: equal)",
+    )
+    schedule: ScheduleText | None = _setting(
+        None,
+        "--style-schedule",
+        "styles that change over time, instead of STYLE: '0s: a.jpg, 3s: b.jpg' (times refer to "
+        "the output)",
+    )
+    fade: float = _setting(
+        1.0,
+        "--style-fade",
+        "duration of the cross-fade between scheduled styles, in seconds",
+        ge=0,
+    )
+    keyframes: tuple[str, ...] = _setting(
+        (),
+        "--keyframes",
+        "a frame from --export-keyframes that you have painted over, or a directory of them; the "
+        "edits are propagated through the video",
+    )
+    recolor: bool = _setting(
+        False,
+        "--recolor-style",
+        "transfer the input's colours to the style image before stylization",
+    )
+
+
+class ContentSettings(_Section):
+    """The content loss."""
+
+    weight: Weight = _setting(
+        1.0,
+        "--content-weight",
+        "weight of the content loss: 2 for faces, 0 for texture synthesis",
+    )
+    layers: Layers = _setting(
+        ("relu2_1", "relu3_1", "relu4_2"),
+        "--content-layers",
+        "VGG-19 layers of the content loss",
+    )
+
+
+class MaskSettings(_Section):
+    """Masks that assign styles to regions."""
+
+    paths: tuple[str, ...] = _setting(
+        (),
+        "--mask",
+        "image, video or directory that is white where a style applies: one per STYLE, or one "
+        "fewer, in which case the last style fills the rest",
+    )
+    invert: bool = _setting(
+        False,
+        "--mask-invert",
+        "apply the style where the mask is black instead of white",
+    )
+    feather: float = _setting(
+        0.0,
+        "--mask-feather",
+        "width of the feathered edge of a mask, in pixels",
+        ge=0,
+        le=1000,
+    )
+    blend: Literal["alpha", "poisson"] = _setting(
+        "alpha",
+        "--mask-blend",
+        "how the stylized region is composited over the input: alpha, or poisson (matches the "
+        "input's lighting and colours)",
+        affects_frames=False,
+    )
+    track: bool = _setting(
+        False,
+        "--mask-track",
+        "track the objects that the masks select in the first frame of each shot; rough masks are "
+        "sufficient",
+    )
+
+
+class TemporalSettings(_Section):
+    """Temporal consistency within a shot."""
+
+    weight: Weight = _setting(
+        1.0,
+        "--temporal-weight",
+        "weight of the temporal loss; 0 stylizes every frame independently",
+    )
+    keyframe_interval: int = _setting(
+        16,
+        "--keyframe-interval",
+        "maximum number of frames from one keyframe to the next; those in between are propagated. "
+        "1 makes every frame a keyframe",
+        ge=1,
+        le=100,
+    )
+    loop: bool = _setting(
+        False,
+        "--loop",
+        "blend the last frames into the first, for a video that loops",
+    )
+
+
+class FlowSettings(_Section):
+    """Optical flow between the input frames."""
+
+    estimator: FlowName = _setting(
+        "farneback",
+        "--flow",
+        "optical flow estimator: farneback (with refinement), raft, none, or a directory of .flo "
+        "files (backward_2_1.flo, forward_1_2.flo, …; 1 is the first stylized frame)",
+    )
+
+
+class OptimizeSettings(_Section):
+    """The optimiser, its initialisation and regularisation."""
+
+    optimizer: Literal["lbfgs", "adam"] = _setting(
+        "lbfgs",
+        "--optimizer",
+        "lbfgs or adam",
+    )
+    iterations: int = _setting(
+        3,
+        "--iterations",
+        "optimiser steps for the warm-started frames of a shot",
+        ge=1,
+    )
+    first_iterations: int = _setting(
+        10,
+        "--first-iterations",
+        "optimiser steps per scale for an image, the first frame of a shot, and newly visible "
+        "regions of a keyframe",
+        ge=1,
+    )
+    init: str = _setting(
+        "content",
+        "--init",
+        "initialisation of an image or shot: content, noise, style, or the path of an image",
+    )
+    tv_weight: Weight = _setting(
+        1.0,
+        "--tv-weight",
+        "weight of the total variation loss: 0 leaves grain in flat regions, 3 smooths them",
+    )
+
+
+class ColorSettings(_Section):
+    """Colour adjustments applied after stylization."""
+
+    preserve: bool = _setting(
+        False,
+        "--preserve-color",
+        "keep the input's colours and take only the luminance from the stylized frame",
+        affects_frames=False,
+    )
+    strength: float = _setting(
+        1.0,
+        "--strength",
+        "opacity of the stylized frame over the input, from 0 to 1",
+        affects_frames=False,
+        ge=0,
+        le=1,
+    )
+
+
+class EncodeSettings(_Section):
+    """Encoding of the output."""
+
+    codec: str | None = _setting(
+        None,
+        "--codec",
+        "any video encoder available in PyAV (default: depends on the output's extension)",
+        affects_frames=False,
+    )
+    crf: float | None = _setting(
+        None,
+        "--crf",
+        "constant rate factor; lower means higher quality (default: depends on the codec)",
+        affects_frames=False,
+        ge=0,
+    )
+    pix_fmt: str | None = _setting(
+        None,
+        "--pix-fmt",
+        "pixel format, such as yuv420p or yuv444p10le (default: depends on the codec)",
+        affects_frames=False,
+    )
+
+
+class RunSettings(_Section):
+    """Time range, resolution, model and device."""
+
+    size: int | None = _setting(
+        None,
+        "--size",
+        "longer side of the output in pixels (default: that of the input)",
+        ge=16,
+    )
+    working_size: int = _setting(
+        384,
+        "--working-size",
+        "longer side in pixels at which the coarse stage runs: smaller is faster and gives larger "
+        "strokes",
+        ge=32,
+        le=4096,
+    )
+    start: Timestamp | None = _setting(
+        None,
+        "--start",
+        "start time: seconds, [HH:]MM:SS.mmm, or a frame count such as 48f",
+    )
+    end: Timestamp | None = _setting(
+        None,
+        "--end",
+        "end time (exclusive), in the same formats",
+    )
+    fps: float | None = _setting(
+        None,
+        "--fps",
+        "frame rate of the output (default: that of the input)",
+        ge=0.001,
+        le=1000,
+    )
+    weights: FilePath | None = _setting(
+        None,
+        "--weights",
+        "file with the VGG-19 weights (default: downloaded from Hugging Face and cached)",
+    )
+    device: str = _setting(
+        "auto",
+        "--device",
+        "auto, cpu, cuda, cuda:1, or mps",
+        affects_frames=False,
+    )
+    seed: int = _setting(
+        0,
+        "--seed",
+        "random seed for --init noise",
+        ge=0,
+        lt=2**63,
+    )
+
+
+# Settings -----------------------------------------------------------------------------------------
+
+
+class Settings(_Section):
+    """All settings, with one section per stage. Immutable; unknown keys are rejected."""
+
+    style: StyleSettings = StyleSettings()
+    content: ContentSettings = ContentSettings()
+    mask: MaskSettings = MaskSettings()
+    temporal: TemporalSettings = TemporalSettings()
+    flow: FlowSettings = FlowSettings()
+    optimize: OptimizeSettings = OptimizeSettings()
+    color: ColorSettings = ColorSettings()
+    encode: EncodeSettings = EncodeSettings()
+    run: RunSettings = RunSettings()
+
+    @classmethod
+    def from_mapping(cls, *layers: Mapping[str, Mapping[str, Any]]) -> Self:
+        """Creates settings from nested mappings, such as `{"style": {"scale": 2}}`.
+
+        Later layers override earlier ones key by key. Missing keys keep their defaults.
+
+        Raises:
+            UsageError: a section or key is unknown, or a value is invalid.
+        """
+        merged: dict[str, Mapping[str, Any]] = {}
+        for layer in layers:
+            for section, values in layer.items():
+                previous = merged.get(section)
+                merged[section] = {**previous, **values} if previous else values
+        try:
+            return cls.model_validate(merged)
+        except ValidationError as error:
+            raise _to_usage_error(error) from None
+
+    @classmethod
+    def preset(cls, name: str, *overrides: Mapping[str, Mapping[str, Any]]) -> Self:
+        """Loads a preset (`draft`) or a settings file (`custom.toml`), and applies `overrides`.
+
+        Raises:
+            UsageError: see `preset_values` and `from_mapping`.
+        """
+        return cls.from_mapping(preset_values(name), *overrides)
+
+    def style_weights(self, num_styles: int) -> tuple[float, ...]:
+        """Returns the blend weight of each style, normalised to sum to 1.
+
+        Raises:
+            UsageError: the number of weights or masks does not match `num_styles`, all weights are
+                0, or masks are combined with blend weights or a schedule.
+        """
+        weights = self.style.blend or (1.0,) * num_styles
+        num_masks = len(self.mask.paths)
+        if len(weights) != num_styles or (num_styles and not sum(weights)):
+            raise UsageError(
+                f"got {len(weights)} weights for {num_styles} styles; "
+                "give one per style, at least one of them above 0",
+                setting="style.blend",
+            )
+        if num_masks and num_masks not in (num_styles, num_styles - 1):
+            raise UsageError(
+                f"got {num_masks} masks for {num_styles} styles; "
+                "give one per style, or one fewer to let the last style fill the rest",
+                setting="mask.paths",
+            )
+        if num_masks and (self.style.blend or self.style.schedule):
+            raise UsageError(
+                "cannot be combined with %s or %s; use only one of them",
+                SettingName("style.blend"),
+                SettingName("style.schedule"),
+                setting="mask.paths",
+            )
+        return tuple(weight / sum(weights) for weight in weights)
+
+    def frame_values(self) -> dict[str, str]:
+        """Returns the names and values of the settings that affect the stylized frames."""
+        return {info.name: str(info.value_in(self)) for info in flag_table() if info.affects_frames}
+
+
+_REQUIREMENTS = {
+    "greater_than": "greater than {gt:g}",
+    "greater_than_equal": "at least {ge:g}",
+    "less_than": "less than {lt:g}",
+    "less_than_equal": "at most {le:g}",
+    "literal_error": "{expected}",
+    "int_parsing": "an integer",
+    "int_from_float": "an integer",
+    "float_parsing": "a number",
+    "finite_number": "a finite number",
+    "bool_parsing": "true or false",
+    "tuple_type": "a list",
+    "too_short": "a non-empty list",
+    "path_not_file": "the path of an existing file",
+}
+"""What a value must be, for each of pydantic's error types."""
+
+
+def _to_usage_error(error: ValidationError) -> UsageError:
+    """Converts the first validation error: `run.size: must be an integer, not 'big'`."""
+    first = error.errors()[0]
+    name = ".".join(str(part) for part in first["loc"][:2])
+    context = first.get("ctx", {})
+    if first["type"] == "extra_forbidden":
+        known = [info.name for info in flag_table()]
+        closest = difflib.get_close_matches(name, known, n=1, cutoff=0.0)[0]
+        return UsageError("unknown setting %s; did you mean %s?", name, SettingName(closest))
+    if first["type"] == "value_error":
+        return UsageError(str(context["error"]), setting=name)
+    requirement = _REQUIREMENTS.get(first["type"], "of another type").format(**context)
+    return UsageError(f"must be {requirement}, not {first['input']!r}", setting=name)
+
+
+@dataclass(frozen=True, slots=True)
+class FlagInfo:
+    """The metadata of one setting, including its command-line flag."""
+
+    section: str
+    key: str
+    annotation: Any
+    default: Any
+    flag: str
+    help: str
+    affects_frames: bool
+    """Whether changing the setting invalidates the stylized frames in a workspace."""
+
+    @property
+    def name(self) -> str:
+        """The dotted name used in Python and in error messages, such as `style.scale`."""
+        return f"{self.section}.{self.key}"
+
+    def value_in(self, settings: Settings) -> Any:
+        """Returns this setting's value."""
+        return getattr(getattr(settings, self.section), self.key)
+
+
+def flag_table() -> list[FlagInfo]:
+    """Returns the metadata of all settings, in the order of their definition."""
+    table = []
+    for section, values in Settings():
+        for key, field in type(values).model_fields.items():
+            extra: Any = field.json_schema_extra
+            table.append(FlagInfo(section, key, field.annotation, field.default, **extra))
+    return table
+
+
+# Presets ------------------------------------------------------------------------------------------
+
+_PRESET_DIRECTORY = Path(__file__).parents[1] / "configs"
+if not _PRESET_DIRECTORY.is_dir():  # a source checkout rather than an installed wheel
+    _PRESET_DIRECTORY = Path(__file__).parents[2] / "configs"
+
+
+def presets() -> dict[str, str]:
+    """Returns the names and descriptions of the built-in presets."""
+    paths = sorted(_PRESET_DIRECTORY.glob("*.toml"))
+    return {path.stem: _read_toml(path)["description"] for path in paths}
+
+
+def preset_values(name: str) -> dict[str, Any]:
+    """Reads the values of a preset (`draft`) or of a settings file (`custom.toml`).
+
+    Raises:
+        UsageError: there is no such preset or file, or its settings are invalid.
+    """
+    path = _PRESET_DIRECTORY / f"{name}.toml"
+    if not path.is_file():
+        path = Path(name)
+    if not path.is_file():
+        raise UsageError(f"{name}: no such preset or file; choose from {', '.join(presets())}")
+    values = _read_toml(path)
+    values.pop("description", None)
+    try:
+        Settings.from_mapping(values)
+    except UsageError as error:  # keeps the name used in the file, rather than the flag
+        raise UsageError(f"{path}: {error}") from None
+    return values
+
+
+def _read_toml(path: Path) -> dict[str, Any]:
+    data = path.read_bytes()
+    try:
+        return tomllib.loads(data.decode(json.detect_encoding(data)))  # Windows may write UTF-16
+    except ValueError as error:
+        raise UsageError(f"{path}: invalid TOML: {error}") from None

@@ -1,0 +1,160 @@
+"""Terminal output: the progress bar and log messages."""
+
+from __future__ import annotations
+
+import logging
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+from tqdm.auto import tqdm
+
+from vidstyle.config.settings import flag_table
+from vidstyle.errors import format_message
+from vidstyle.progress import Progress, Step
+
+_LATER_FRAME_COST = 0.08
+"""Average cost of a shot's later frames, relative to its first frame."""
+_MIN_COST_FOR_ESTIMATE = 0.2
+"""Work after which the remaining time is estimated, in the same unit. Before that, the elapsed
+time is mostly model loading."""
+
+
+def format_duration(seconds: float) -> str:
+    """Formats a duration as `85 s`, `3 min` or `2 h 5 min`."""
+    if seconds < 90:
+        return f"{max(round(seconds), 1)} s"
+    minutes = round(seconds / 60)
+    if minutes < 60:
+        return f"{minutes} min"
+    return f"{minutes // 60} h {minutes % 60} min"
+
+
+def video_cost(frames: float) -> float:
+    """Estimates the cost of a video's first `frames` frames, relative to its first frame."""
+    return min(frames, 1) + _LATER_FRAME_COST * max(frames - 1, 0)
+
+
+def print_message(text: str) -> None:
+    """Prints a line to stderr, above the progress bar."""
+    tqdm.write(text, file=sys.stderr)
+
+
+def flag_labels() -> dict[str, str]:
+    """Maps the Python names of settings and arguments to their flags; see `errors.SettingName`."""
+    return {info.name: info.flag for info in flag_table()} | {
+        "overwrite=True": "-y",
+        "fresh=True": "--fresh",
+        "workers": "--workers",
+        "stylize_batch": "--batch",
+        "export_keyframes": "--export-keyframes",
+    }
+
+
+class _TerminalHandler(logging.Handler):
+    """Prints log records, with flags in place of the Python names of settings.
+
+    Repeated warnings are dropped, because a job opens its input several times.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._labels = flag_labels()
+        self._seen_warnings: set[str] = set()
+
+    def emit(self, record: logging.LogRecord) -> None:
+        message = format_message(str(record.msg), record.args or (), self._labels)
+        line = f"{record.levelname.lower()}: {message}"
+        if record.levelno >= logging.WARNING:
+            if line in self._seen_warnings:
+                return
+            self._seen_warnings.add(line)
+        print_message(line)
+
+
+def log_to_terminal(level: int = logging.WARNING) -> None:
+    """Prints the `vidstyle` logger's records of at least `level`. Replaces its other handlers."""
+    logger = logging.getLogger("vidstyle")
+    logger.handlers[:] = [_TerminalHandler()]
+    logger.setLevel(level)
+
+
+class ProgressBar(Progress):
+    """Shows a job's progress and its estimated remaining time, in a terminal or a notebook.
+
+    Example: `vidstyle.stylize(..., progress=vidstyle.ProgressBar())`.
+
+    Args:
+        min_interval: minimum seconds between two redraws. Raise it when writing to a log file.
+    """
+
+    def __init__(self, min_interval: float = 0) -> None:
+        self.stylized_fraction = 0.0
+        """Completed fraction of the stylization, in [0, 1]. Other stages do not change it."""
+        self._min_interval = min_interval
+        self._bar: tqdm[Any] | None = None
+        self._source_name = ""
+        self._total_frames = 1
+        self._done_frames = 0
+        self._resumed_cost = 0.0
+        self._start_time = time.monotonic()
+
+    def start(self, source: Path, total: int, done: int) -> None:
+        """Resets the bar and the time estimate."""
+        self._source_name = source.name
+        self._total_frames = total
+        self._done_frames = done
+        self._resumed_cost = video_cost(done)
+        self._start_time = time.monotonic()
+        if done:
+            print_message(f"Resuming: {done} of {total} frames are already stylized.")
+        self._show_stylization(0)
+
+    def step(self, step: Step) -> None:
+        """Advances the bar within the current frame."""
+        self._show_stylization(step.fraction)
+
+    def frame(self, index: int, file: Path) -> None:
+        """Advances the bar to the next frame."""
+        self._done_frames += 1
+        self._show_stylization(0)
+
+    def stage(self, name: str, fraction: float = 0.0) -> None:
+        """Redraws the bar. Every update goes through this method, those of stylization too."""
+        if self._bar is None:
+            self._bar = tqdm(
+                desc=name,
+                total=1,
+                leave=False,
+                dynamic_ncols=True,
+                file=sys.stderr,
+                bar_format="{percentage:3.0f}% {bar} {desc}",
+                mininterval=self._min_interval,
+                miniters=0,
+            )
+        self._bar.set_description_str(name, refresh=False)
+        self._bar.update(fraction - self._bar.n)
+
+    def close(self) -> None:
+        """Removes the bar."""
+        if self._bar is not None:
+            self._bar.close()
+            self._bar = None
+
+    def _show_stylization(self, frame_fraction: float) -> None:
+        """Shows the number of the current frame and the remaining time."""
+        if self._total_frames == 1:
+            text = f"stylizing {self._source_name}"
+        else:
+            number = min(self._done_frames + 1, self._total_frames)
+            text = f"{self._source_name}: frame {number} of {self._total_frames}"
+        done_cost = video_cost(self._done_frames + frame_fraction)
+        total_cost = video_cost(self._total_frames)
+        cost_of_this_run = done_cost - self._resumed_cost
+        if cost_of_this_run > _MIN_COST_FOR_ESTIMATE:
+            elapsed = time.monotonic() - self._start_time
+            remaining = elapsed / cost_of_this_run * (total_cost - done_cost)
+            text += f", about {format_duration(remaining)} left"
+        self.stylized_fraction = done_cost / total_cost
+        self.stage(text, self.stylized_fraction)

@@ -1,1 +1,0 @@
-"""Runs jobs, and keeps finished frames on disk."""

@@ -1,0 +1,283 @@
+"""Output validation and video encoding.
+
+`write_frames` writes all kinds of output. A file appears at its path only when it is complete.
+"""
+
+from __future__ import annotations
+
+import io
+import logging
+import os
+from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from fractions import Fraction
+from heapq import merge
+from pathlib import Path
+from typing import Any
+
+import av
+from av.codec.context import Flags
+from av.container import OutputContainer
+from av.video.format import VideoFormat
+from av.video.stream import VideoStream
+
+from vidstyle.config.settings import EncodeSettings
+from vidstyle.errors import SettingName, UsageError
+from vidstyle.media.color import BT709, from_rgb, has_alpha
+from vidstyle.media.decode import decode_time, open_video
+from vidstyle.media.images import (
+    ANIMATED_SUFFIXES,
+    WRITABLE_SUFFIXES,
+    atomic_write,
+    flatten_alpha,
+    stack_alpha,
+    write_image_output,
+)
+from vidstyle.media.sequences import check_frames, is_sequence, write_directory
+from vidstyle.media.tracks import add_tracks, track_packets
+from vidstyle.types import Frame, MediaInfo, MediaKind
+
+logger = logging.getLogger(__name__)
+os.environ.setdefault("SVT_LOG", "1")  # limit SVT-AV1's logging to errors
+
+_CONTAINERS = {
+    ".mp4": ("mp4", "libx264"),
+    ".mkv": ("matroska", "libx264"),
+    ".webm": ("webm", "libvpx-vp9"),
+    ".mov": ("mov", "prores_ks"),
+}
+"""The container format and default encoder for each suffix."""
+_ENCODER_OPTIONS: dict[str, dict[str, str]] = {
+    # Low CRFs, because stylized texture compresses poorly. x264's mbtree makes such files larger
+    # and non-deterministic.
+    "libx264": {"crf": "16", "preset": "slow", "mbtree": "0"},
+    "libx265": {"crf": "18", "x265-params": "log-level=error"},
+    "libvpx-vp9": {"crf": "20", "b": "0", "deadline": "good", "cpu-used": "2", "row-mt": "1"},
+    "libsvtav1": {"crf": "26", "preset": "6"},
+}
+_DEFAULT_PIX_FMTS = {"prores_ks": "yuv422p10le", "ffv1": "bgr0", "libx264rgb": "rgb24"}
+"""Encoders that are not listed use yuv420p."""
+_ALPHA_PIX_FMTS = {"prores_ks": "yuva444p10le", "libvpx-vp9": "yuva420p", "ffv1": "bgra"}
+
+
+def output_kind(path: Path) -> MediaKind:
+    """Infers the kind of an output from its path.
+
+    A path without a suffix, an existing directory or a pattern such as `%04d` means "frames".
+
+    Raises:
+        UsageError: the suffix is not supported.
+    """
+    suffix = path.suffix.lower()
+    if not suffix or path.is_dir() or (suffix in WRITABLE_SUFFIXES and is_sequence(path)):
+        return "frames"
+    if suffix in WRITABLE_SUFFIXES:
+        return "image"
+    if suffix in _CONTAINERS:
+        return "video"
+    raise UsageError(
+        f"{path}: cannot write {suffix} files; choose {' '.join(_CONTAINERS)} for a video,"
+        f" {' '.join(WRITABLE_SUFFIXES)} for an image, or no extension for a directory of frames"
+    )
+
+
+def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: MediaInfo) -> None:
+    """Checks that the source `info` can be written to `path`.
+
+    Logs a warning if a video would lose transparency or subtitles.
+
+    Raises:
+        UsageError: the output exists and `overwrite` is false, its directory is not writable, the
+            format holds only one frame, or the encoder rejects the settings.
+    """
+    kind = output_kind(path)
+    _check_parent_writable(path)
+    if kind == "frames":
+        check_frames(path, overwrite)
+        return
+    check_file(path, overwrite)
+    if kind == "video":
+        _check_video(path, encode, info)
+    elif info.frames > 1 and path.suffix.lower() not in ANIMATED_SUFFIXES:
+        raise UsageError(
+            f"{path}: this format holds only one frame, but {info.path} has {info.frames};"
+            " choose a video format, .gif or .webp"
+        )
+
+
+def _check_parent_writable(path: Path) -> None:
+    """Raises UsageError unless the nearest existing ancestor of `path` is a writable directory."""
+    directory = next(parent for parent in path.parents or [Path()] if parent.exists())
+    if not (directory.is_dir() and os.access(directory, os.W_OK)):
+        raise UsageError(
+            f"cannot write to {path}: {directory} is not a writable directory; choose another path"
+        )
+
+
+def check_file(path: Path, overwrite: bool) -> None:
+    """Raises UsageError if the file exists and `overwrite` is false."""
+    if path.exists() and not overwrite:
+        raise UsageError(
+            "%s already exists; pass %s to replace it, or choose another name",
+            path,
+            SettingName("overwrite=True"),
+        )
+
+
+def check_no_overlap(output: Path, inputs: Iterable[Path]) -> None:
+    """Raises UsageError if the output is one of the inputs, or a link to one."""
+    for path in inputs:
+        is_same = output.exists() and path.exists() and output.samefile(path)
+        if is_same or output == path:  # a sequence pattern is not an existing file
+            raise UsageError(f"{output} is also an input of this job; choose another name")
+
+
+def write_frames(
+    path: Path, frames: Iterable[Frame], info: MediaInfo, encode: EncodeSettings
+) -> None:
+    """Writes a video, an image or an image sequence, replacing any existing output.
+
+    Call `check_output` first.
+
+    Args:
+        path: left unchanged if iterating over `frames` raises an exception.
+        frames: must have the size given in `info`.
+        info: the source. Its audio and subtitles are copied into a video.
+
+    Raises:
+        MediaError: the output cannot be written.
+    """
+    kind = output_kind(path)
+    if kind == "frames":
+        write_directory(path, frames, info)
+    elif kind == "image":
+        write_image_output(path, frames, info)
+    else:
+        _write_video(path, frames, info, encode)
+
+
+# Videos ---------------------------------------------------------------------------------------
+
+
+def _check_video(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
+    """Opens the encoder on an in-memory file, and warns about lost alpha or subtitles."""
+    with av.open(io.BytesIO(), "w", format=_container_format(path)) as trial:
+        stream = _add_video_stream(trial, path, encode, info)
+        if info.has_alpha and not has_alpha(stream.format):
+            logger.warning(
+                "%s: this format has no alpha channel, so the background will be white;"
+                " use .webm or .mov to keep transparency",
+                path,
+            )
+        if info.kind == "video":
+            with open_video(info.path) as (source, _):
+                tracks = add_tracks(source, trial)
+                if not tracks.keys() >= {*source.streams.subtitles}:
+                    logger.warning(
+                        "%s: this format does not support the subtitles of %s; use %s to keep them",
+                        path,
+                        info.path.name,
+                        info.path.suffix,
+                    )
+
+
+def _write_video(
+    path: Path, frames: Iterable[Frame], info: MediaInfo, encode: EncodeSettings
+) -> None:
+    """Encodes the frames, and interleaves them with the source's audio and subtitles."""
+    container = _container_format(path)
+    options = {"movflags": "+faststart"} if container in ("mp4", "mov") else {}
+    with (
+        atomic_write(path) as temporary,
+        av.open(f"file:{temporary}", "w", format=container, container_options=options) as output,
+    ):
+        stream = _add_video_stream(output, path, encode, info)
+        video_packets = _encode_frames(frames, stream, info)
+        if info.kind != "video":
+            for packet in video_packets:
+                output.mux(packet)
+            return
+        with open_video(info.path) as (source, _):
+            tracks = add_tracks(source, output)
+            other_packets = track_packets(source, tracks, info.start, info.duration)
+            output.start_encoding()
+            for packet in merge(video_packets, other_packets, key=decode_time):
+                with suppress(ValueError):  # non-monotonic DTS, as in concatenated recordings
+                    output.mux(packet)
+
+
+def _container_format(path: Path) -> str:
+    return _CONTAINERS[path.suffix.lower()][0]
+
+
+def _add_video_stream(
+    output: OutputContainer, path: Path, encode: EncodeSettings, info: MediaInfo
+) -> VideoStream:
+    """Adds the video stream and opens its encoder.
+
+    Raises:
+        UsageError: the encoder rejects the settings.
+    """
+    try:
+        codec = av.Codec(encode.codec or _CONTAINERS[path.suffix.lower()][1], "w").name
+        options = dict(_ENCODER_OPTIONS.get(codec, {}))
+        if encode.crf is not None:
+            options["crf"] = f"{encode.crf:g}"
+        pix_fmt = encode.pix_fmt or _DEFAULT_PIX_FMTS.get(codec, "yuv420p")
+        if info.has_alpha and encode.pix_fmt is None:
+            pix_fmt = _ALPHA_PIX_FMTS.get(codec, pix_fmt)
+        stream: Any = output.add_stream(codec, rate=info.rate, options=options)
+        context = stream.codec_context
+        context.width = info.width
+        context.height = info.height
+        if codec.startswith("libx26"):  # few players support odd dimensions
+            context.width -= info.width % 2
+            context.height -= info.height % 2
+        context.pix_fmt = pix_fmt
+        # A clock of at least 90 kHz on which the frame duration is an integer.
+        ticks_per_second = info.rate.numerator * (90_000 // info.rate.numerator + 1)
+        context.time_base = stream.time_base = Fraction(1, ticks_per_second)
+        is_rgb = VideoFormat(pix_fmt).is_rgb
+        context.colorspace = 0 if is_rgb else BT709
+        context.color_range = 2 if is_rgb else 1
+        context.color_primaries = context.color_trc = BT709
+        if codec == "libx265":
+            context.codec_tag = "hvc1"  # required by Apple's players
+        if abs(info.frames - info.duration * info.rate) > 1:
+            # Variable frame rate: MP4 sums durations in decoding order, which B-frames permute.
+            context.max_b_frames = 0
+        context.thread_type = "AUTO"
+        context.flags |= Flags.frame_duration
+        # When run as root, SVT-AV1 permanently gives the opening thread real-time priority. On the
+        # main thread, stylization would then starve all other processes.
+        with ThreadPoolExecutor(1) as executor:
+            executor.submit(context.open).result()
+    except (av.FFmpegError, ValueError) as error:
+        raise UsageError(
+            "cannot encode %s: %s; change %s, %s, %s or %s",
+            path,
+            str(error),
+            *map(SettingName, ("encode.codec", "encode.pix_fmt", "encode.crf", "run.size")),
+        ) from None
+    return stream
+
+
+def _encode_frames(
+    frames: Iterable[Frame], stream: VideoStream, info: MediaInfo
+) -> Iterator[av.Packet[Any]]:
+    """Yields encoded packets. The first frame starts at 0, and the last ends with the source."""
+    # The muxer overwrites `stream.time_base`, so use the encoder's.
+    time_base = stream.codec_context.time_base or Fraction(1)
+    end = info.start + info.duration
+    for frame in frames:
+        image = stack_alpha(frame)
+        if not has_alpha(stream.format):
+            image = flatten_alpha(image)
+        video_frame = from_rgb(image[: stream.height, : stream.width], stream.format.name)
+        video_frame.time_base = time_base
+        video_frame.pts = round((frame.time - info.start) / time_base)
+        if frame.index == info.frames - 1:
+            video_frame.duration = round((end - frame.time) / time_base)
+        yield from stream.encode(video_frame)
+    yield from stream.encode(None)

@@ -1,0 +1,270 @@
+"""Uniform frame access to videos, animations, images and image sequences."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Iterator
+from copy import copy
+from dataclasses import replace
+from fractions import Fraction
+from pathlib import Path
+
+import numpy as np
+from PIL import ImageSequence
+
+from vidstyle.config.settings import RunSettings
+from vidstyle.errors import MediaError, SettingName, UsageError
+from vidstyle.media.decode import VideoDecoder
+from vidstyle.media.images import (
+    READABLE_SUFFIXES,
+    drop_opaque_alpha,
+    is_animated,
+    open_image,
+    read_image,
+    read_image_size,
+    to_srgb_array,
+)
+from vidstyle.media.sequences import frame_files, frame_name, is_sequence
+from vidstyle.media.timeline import build_timeline, exact_rate
+from vidstyle.ops.resize import resize
+from vidstyle.types import Frame, ImageArray, MediaInfo, MediaKind, Size
+
+logger = logging.getLogger(__name__)
+
+VIDEO_SUFFIXES = frozenset(
+    {".mp4", ".m4v", ".mov", ".mkv", ".webm", ".avi", ".mpg", ".mpeg", ".ts", ".mts", ".m2ts"}
+    | {".mxf", ".wmv", ".flv", ".ogv", ".3gp"}
+)
+"""Lower-case suffixes by which videos are recognised in a directory."""
+_DEFAULT_FPS = 24.0
+"""Frame rate of image sequences."""
+
+
+def input_kind(path: Path) -> MediaKind:
+    """Infers the kind of an input.
+
+    A directory or a pattern such as `shot.%04d.png` is "frames". An animated GIF, WebP or PNG is a
+    "video", as is any file without an image suffix.
+
+    Raises:
+        UsageError: `path` does not exist.
+    """
+    if path.is_dir() or is_sequence(path):
+        return "frames"
+    if not path.is_file():
+        raise UsageError(f"{path}: no such file or directory; check the name")
+    if path.suffix.lower() in READABLE_SUFFIXES and not is_animated(path):
+        return "image"
+    return "video"
+
+
+def open_source(path: Path, run: RunSettings) -> Source:
+    """Opens an input of any kind, with the range, frame rate and size given in `run`.
+
+    Raises:
+        UsageError: `path` does not exist, or the range contains no frame.
+        MediaError: the input cannot be read.
+    """
+    kind = input_kind(path)
+    if kind == "image":
+        return Source(path, kind, run.model_copy(update={"start": None, "end": None}))
+    return Source(path, kind, run)
+
+
+def open_matching(path: Path, run: RunSettings, other: MediaInfo) -> Source:
+    """Opens an auxiliary input, such as a mask video, aligned with the frames of `other`.
+
+    It is resampled to the frame rate of `other`, unless it is a video with the same frame count.
+
+    Raises:
+        UsageError, MediaError: see `open_source`.
+    """
+    if input_kind(path) == "video":
+        source = open_source(path, run)
+        if source.info.frames == other.frames:
+            return source
+    return open_source(path, run.model_copy(update={"fps": float(other.rate)}))
+
+
+def open_pair(source: Path, result: Path, run: RunSettings) -> tuple[Source, Source]:
+    """Opens the range of `source` that `run` selects, and its stylized `result`, aligned.
+
+    Raises:
+        UsageError, MediaError: see `open_source`.
+    """
+    original = open_source(source, run)
+    return original, open_matching(result, RunSettings(), original.info)
+
+
+class Source:
+    """An input, created by `open_source`. Its file is open only while frames are read."""
+
+    info: MediaInfo
+    """Properties of the selected range, at the requested size and frame rate."""
+    names: list[str]
+    """File name of each frame. Video frames get numbered names."""
+
+    def __init__(self, path: Path, kind: MediaKind, run: RunSettings) -> None:
+        self._reader = reader = _open_reader(path, kind, run)
+        timeline = build_timeline(reader.times, reader.rate, run)
+        if not timeline:
+            length = f"{len(reader.times) - 1} frames, {float(reader.times[-1]):.2f} s"
+            raise UsageError(
+                "%s: no frame between %s and %s (the input has %s); choose another range",
+                path,
+                SettingName("run.start"),
+                SettingName("run.end"),
+                length,
+            )
+        self._timeline = timeline
+        self.names = [frame_name(index) for index in range(len(timeline))]
+        number = 1
+        if isinstance(reader, ImageSequenceReader):
+            self.names = [reader.paths[entry.number].name for entry in timeline]
+            number = reader.first_number + timeline[0].number
+        height, width, channels = next(reader.read([0])).shape
+        height, width = _scale_size((height, width), run.size or max(width, height))
+        self.info = MediaInfo(
+            path,
+            kind,
+            width,
+            height,
+            rate=exact_rate(run.fps) if run.fps else reader.rate,
+            frames=len(timeline),
+            duration=timeline[-1].end - timeline[0].start,
+            start=timeline[0].start,
+            has_alpha=channels == 4,
+            number=number,
+        )
+
+    def frames(self, first: int = 0) -> Iterator[Frame]:
+        """Yields the frames from index `first` onwards.
+
+        Raises:
+            MediaError: a frame cannot be decoded.
+        """
+        timeline = self._timeline[first:]
+        images = self._reader.read([entry.number for entry in timeline])
+        for index, image in enumerate(images, first):
+            filled = _fill_transparent_pixels(image)
+            scaled = resize(filled, (self.info.height, self.info.width))
+            yield Frame(
+                index,
+                self._timeline[index].start,
+                image=np.ascontiguousarray(scaled[..., :3]),
+                name=self.names[index],
+                alpha=scaled[..., 3] if scaled.shape[2] == 4 else None,
+            )
+
+    def frames_at(self, indices: Iterable[int]) -> Iterator[Frame]:
+        """Yields the frames at these indices, seeking to each one."""
+        for index in indices:
+            yield next(self.frames(index))
+
+    def downscale(self, max_side: int) -> Source:
+        """Returns a copy whose frames are scaled down so that no side exceeds `max_side` pixels."""
+        size = self.info.height, self.info.width
+        height, width = _scale_size(size, min(max_side, max(size)))
+        smaller = copy(self)
+        smaller.info = replace(self.info, width=width, height=height)
+        return smaller
+
+
+def _open_reader(
+    path: Path, kind: MediaKind, run: RunSettings
+) -> VideoDecoder | AnimationReader | ImageSequenceReader:
+    if kind != "video":
+        return ImageSequenceReader(path, run)
+    return AnimationReader(path) if path.suffix.lower() in READABLE_SUFFIXES else VideoDecoder(path)
+
+
+class ImageSequenceReader:
+    """Reads a single image, a directory of images in natural order, or a numbered sequence.
+
+    The frame rate is `run.fps`, or 24 by default.
+
+    Raises:
+        MediaError: there are no images, or their sizes differ.
+    """
+
+    def __init__(self, path: Path, run: RunSettings) -> None:
+        files = frame_files(path)
+        if not files:
+            raise MediaError(
+                "%s contains no images; to stylize the videos in it, use %s",
+                path,
+                SettingName("stylize_batch"),
+            )
+        if path.is_dir() and any(file.suffix.lower() in VIDEO_SUFFIXES for file in path.iterdir()):
+            logger.warning(
+                "%s also contains videos; to stylize them, use %s",
+                path,
+                SettingName("stylize_batch"),
+            )
+        self.paths = list(files.values())
+        self.first_number = min(files)
+        self.rate = exact_rate(run.fps or _DEFAULT_FPS)
+        self.times = [number / self.rate for number in range(len(self.paths) + 1)]
+        sizes = {read_image_size(file): file.name for file in self.paths}
+        if len(sizes) > 1:
+            first, second, *_ = sizes.values()
+            raise MediaError(
+                "%s: %s and %s have different sizes; resize all frames to one size,"
+                " or stylize them separately with %s",
+                path,
+                first,
+                second,
+                SettingName("stylize_batch"),
+            )
+
+    def read(self, numbers: Iterable[int]) -> Iterator[ImageArray]:
+        """Yields the images with these zero-based numbers, as `read_image` returns them."""
+        for number in numbers:
+            yield read_image(self.paths[number])
+
+
+class AnimationReader:
+    """Reads an animated GIF, WebP, PNG or AVIF with Pillow.
+
+    Raises:
+        MediaError: the file is corrupt.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self.times = [Fraction(0)]
+        with open_image(path) as image:
+            for frame in ImageSequence.Iterator(image):
+                frame.load()  # a WebP frame reports its duration only after loading
+                milliseconds = round(frame.info.get("duration", 0))
+                if milliseconds <= 10:  # as browsers do
+                    milliseconds = 100
+                self.times.append(self.times[-1] + Fraction(milliseconds, 1000))
+        self.rate = (len(self.times) - 1) / self.times[-1]
+
+    def read(self, numbers: Iterable[int]) -> Iterator[ImageArray]:
+        """Yields the frames with these zero-based numbers as (H, W, 3 or 4) uint8 sRGB."""
+        with open_image(self._path) as image:
+            for number in numbers:
+                image.seek(number)
+                yield drop_opaque_alpha(to_srgb_array(image))
+
+
+def _scale_size(size: Size, max_side: int) -> Size:
+    """Scales a size up or down so that its longer side is `max_side` pixels."""
+    height, width = size
+    scale = Fraction(max_side, max(size))
+    return round(height * scale), round(width * scale)
+
+
+def _fill_transparent_pixels(image: ImageArray) -> ImageArray:
+    """Fills fully transparent pixels with the mean colour of the visible ones.
+
+    Their hidden colours would otherwise bias the colour transfer.
+    """
+    is_visible = image[..., 3:].any(axis=2)
+    if not is_visible.any():
+        return image
+    filled = image.copy()
+    filled[~is_visible, :3] = image[is_visible, :3].mean(axis=0)
+    return filled

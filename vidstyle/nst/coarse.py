@@ -1,0 +1,164 @@
+"""The coarse stage: coarse-to-fine optimisation with all layers, up to the working resolution."""
+
+from __future__ import annotations
+
+import torch
+
+from vidstyle.config.settings import Settings
+from vidstyle.nst.inputs import Schedule, StyleBlend, StylizationInputs
+from vidstyle.nst.losses import relative_error, sum_losses, temporal_loss
+from vidstyle.nst.objective import Loss
+from vidstyle.nst.optimizers import Minimizer
+from vidstyle.nst.patches import choose_patch_size
+from vidstyle.nst.style_targets import StyleTargets
+from vidstyle.nst.vgg import VGG19, Features
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.tiling import crop, feather_weights, split_into_tiles
+from vidstyle.progress import ProgressCallback, split_progress, sub_progress
+from vidstyle.types import Size
+
+_STEP_BLUR_SIGMA_PX = 3.0
+_PATCH_AMOUNT = 0.7
+"""Blend weight of patch replacement. A higher one dissolves thin structures."""
+_MIN_PYRAMID_SIDE_PX = 80
+"""Lower limit for the longer side of the coarsest level."""
+
+
+class CoarseStage:
+    """Creates the large strokes, with content, style and temporal losses.
+
+    Args:
+        reference_frame: (1, 3, h, w). Its activations normalise the content loss of the shot.
+    """
+
+    def __init__(
+        self,
+        network: VGG19,
+        styles: StyleTargets,
+        settings: Settings,
+        minimize: Minimizer,
+        reference_frame: torch.Tensor,
+    ) -> None:
+        self._network = network
+        self._styles = styles
+        self._minimize = minimize
+        self._reference_frame = reference_frame
+        self._energies: dict[object, Features] = {}
+        self._content_layers: tuple[str, ...] = ()
+        if settings.content.weight:
+            self._content_layers = settings.content.layers
+        self._weights = {
+            "content": 3.5,  # `content.weight` is part of the content weight map
+            "style": 3.0 * settings.style.weight,
+            "nearest": 10.0 * settings.style.weight,
+            "temporal": 1000.0 * settings.temporal.weight,
+        }
+
+    def run(
+        self,
+        initial: torch.Tensor,
+        inputs: StylizationInputs,
+        schedule: Schedule,
+        progress: ProgressCallback,
+    ) -> torch.Tensor:
+        """Optimises the update region of `initial`, (1, 3, h, w), on each pyramid level."""
+        image = initial
+        working_size = size_of(image)
+        sizes = pyramid_sizes(working_size)
+        patch_size = choose_patch_size(working_size)  # on coarser levels it gives longer strokes
+        for size, level_progress in zip(sizes, split_progress(progress, sizes), strict=True):
+            is_coarsest = size == sizes[0]
+            steps = schedule.coarse_steps
+            if size == working_size and not is_coarsest:  # the most expensive level adds least
+                steps = max(steps // 3, 1)
+            before = resize(image, size)
+            level = inputs.resize(size)
+            after = self._optimize_level(before, level, steps, level_progress)
+            if schedule.replace_patches and not is_coarsest:  # keeps the layout of the content
+                amount = _PATCH_AMOUNT * level.background * level.reinitialize_mask
+                after = self._styles.replace_patches(after, level, amount, patch_size)
+            image = image + resize(after - before, working_size)  # preserves finer detail
+        return image.clamp(0, 1)
+
+    def _optimize_level(
+        self, image: torch.Tensor, inputs: StylizationInputs, steps: int, progress: ProgressCallback
+    ) -> torch.Tensor:
+        size = size_of(image)
+        layers = (*self._styles.layers, *self._content_layers)
+        energies = self._reference_energies(size, inputs.blend)
+        tiles = split_into_tiles(inputs.update_mask)
+        result = image.clone()
+        for index, tile in enumerate(tiles):
+            tile_inputs = inputs.crop(tile)
+            before = crop(result, tile)
+            losses = self._build_losses(tile_inputs, size, energies)
+            tile_progress = sub_progress(progress, index / len(tiles), 1 / len(tiles))
+            after = self._minimize(
+                losses, self._weights, layers, before, steps, _STEP_BLUR_SIGMA_PX, tile_progress
+            )
+            alpha = tile_inputs.update_mask * feather_weights(tile, size).to(after)
+            result[(..., *tile)] = torch.lerp(before, after, alpha)
+        return result
+
+    def _build_losses(
+        self, inputs: StylizationInputs, size: Size, energies: Features
+    ) -> dict[str, Loss | None]:
+        """Returns the losses for one tile of an image of `size`."""
+        layers = self._styles.layers
+        ones = torch.ones_like(inputs.update_mask)
+
+        def temporal(features: Features) -> torch.Tensor:
+            return temporal_loss(features["input"], inputs.warped, 1 - inputs.update_mask)
+
+        return {
+            "nearest": self._styles.build_nearest_neighbor_loss(size, layers, inputs.blend),
+            "style": self._styles.build_style_loss(size, layers, inputs, ones),
+            "content": self._build_content_loss(inputs, energies),
+            "temporal": temporal,
+        }
+
+    def _build_content_loss(self, inputs: StylizationInputs, energies: Features) -> Loss | None:
+        layers = self._content_layers
+        if not layers:
+            return None
+        targets = self._network(inputs.content, layers)
+        weights = {
+            name: resize(inputs.content_weight, size_of(targets[name]), "bilinear")
+            for name in layers
+        }
+
+        def loss(features: Features) -> torch.Tensor:
+            return sum_losses(
+                relative_error(features[name], targets[name], weights[name], energies[name])
+                for name in layers
+            )
+
+        return loss
+
+    def _reference_energies(self, size: Size, blend: StyleBlend) -> Features:
+        """Returns the reference frame's mean squared activation per content layer.
+
+        Normalising by a tile's own energy would suppress all strokes in a flat tile.
+        """
+        layers = self._content_layers
+        key = size, blend.weights
+        if key not in self._energies:
+            reference = resize(self._reference_frame, size)
+            reference = self._styles.transfer_colors(reference, StyleBlend(blend.weights))
+            features = self._network(reference, layers)
+            self._energies[key] = {name: features[name].square().mean() for name in layers}
+        return self._energies[key]
+
+
+def pyramid_sizes(size: Size) -> list[Size]:
+    """Returns the sizes of the pyramid levels, each twice the one before, ending with `size`."""
+    sizes = [size]
+    while max(sizes[0]) >= 2 * _MIN_PYRAMID_SIDE_PX and min(sizes[0]) >= 32:  # VGG needs 16
+        sizes.insert(0, (round(sizes[0][0] / 2), round(sizes[0][1] / 2)))
+    return sizes
+
+
+def remove_detail(image: torch.Tensor) -> torch.Tensor:
+    """Low-pass filters (1, 3, H, W) to the resolution of its coarsest pyramid level."""
+    size = size_of(image)
+    return resize(resize(image, pyramid_sizes(size)[0]), size)

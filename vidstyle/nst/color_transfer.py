@@ -1,0 +1,165 @@
+"""Transfers a style's colours and contrast to the content image before optimisation.
+
+This makes the result independent of the exposure and colour cast of the input.
+"""
+
+from __future__ import annotations
+
+import cv2
+import torch
+from torch.nn import functional
+
+from vidstyle.ops.color import apply_color_map, clamp_colors, fit_color_map
+from vidstyle.ops.filters import gaussian_blur
+from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.ops.sinkhorn import SinkhornTransport, transport_cost
+
+_WHITE_PAGE_MEDIAN = 0.95
+"""Median luminance above which the content is a drawing or text on a white page."""
+_WHITE_PAGE_OFFSET = 0.4
+"""Luminance added to such a page, so that it stays lighter than the style."""
+_ANALYSIS_SIDE_PX = 384
+"""Longer side at which the contrast and palette corrections are computed."""
+_DETAIL_SIGMA_FRACTION = 1 / 30
+"""Spatial sigma of the bilateral filter that separates detail, relative to the longer side."""
+_DETAIL_SIGMA_LUMINANCE = 0.12
+"""Range sigma of that filter. Stronger edges are not amplified."""
+_THUMBNAIL_SIDE_PX = 32
+"""Longer side at which colour distributions are compared."""
+_COLOR_SIGMA = 0.1
+"""Standard deviation of the colour similarity kernel, in RGB units."""
+_POSITION_WEIGHT = 0.3
+"""RGB distance that is equivalent to a spatial distance of the image's longer side."""
+_LUT_SIZE = 17
+
+
+class ColorTransfer:
+    """Maps the colours of a shot to those of one style.
+
+    The mapping is fitted once, to the reference frame, so that it is temporally consistent. Images
+    are (1, 3, H, W) in [0, 1], of any size.
+    """
+
+    def __init__(self, style: torch.Tensor, reference_frame: torch.Tensor) -> None:
+        self._style = style
+        self._color_map = fit_color_map(reference_frame, style)
+        self._is_white_page = bool(reference_frame.mean(dim=1).median() > _WHITE_PAGE_MEDIAN)
+        mapped = apply_color_map(reference_frame, self._color_map)
+        small = _boost_detail(_to_analysis_size(mapped))
+        self._palette = _fit_palette(_sample_colors(small), _sample_colors(style.cpu()))
+        self._style_assignment = SinkhornTransport(
+            _thumbnail_pixels(self.apply(reference_frame)), _thumbnail_pixels(style), _COLOR_SIGMA
+        )
+
+    def apply_linear(self, image: torch.Tensor) -> torch.Tensor:
+        """Matches the colour mean and covariance only.
+
+        Use it to compare frames: the other steps of `apply` amplify small differences.
+        """
+        return self._clamp(apply_color_map(image, self._color_map))
+
+    def apply(self, image: torch.Tensor) -> torch.Tensor:
+        """Matches mean and covariance, boosts weak detail and moves towards the style's palette."""
+        mapped = apply_color_map(image, self._color_map)
+        small = _to_analysis_size(mapped)
+        boosted = _boost_detail(small)
+        halfway = (boosted + _apply_lut(self._palette, boosted)) / 2  # the full LUT flattens faces
+        correction = resize((halfway - small).to(image), size_of(image))
+        return self._clamp(mapped + correction)
+
+    def style_weights(self, content: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
+        """Returns how much each part of the style contributes to a region of the content.
+
+        Pixels are assigned to style pixels of similar colour, so a strip of sky gets the strokes
+        of a sky. Over the whole reference frame, all parts of the style contribute equally.
+
+        Args:
+            content: (1, 3, H, W), after `apply`.
+            mask: (1, 1, H, W) in [0, 1]: the region.
+
+        Returns:
+            Weights over a thumbnail of the style, (1, 1, h, w).
+        """
+        assignment = self._style_assignment.soft_assignment(_thumbnail_pixels(content))
+        weights = _thumbnail_pixels(mask).T @ assignment
+        size = fit_size(size_of(self._style), _THUMBNAIL_SIDE_PX, min_side=1)
+        return weights.view(1, 1, *size)
+
+    def _clamp(self, image: torch.Tensor) -> torch.Tensor:
+        clamped = clamp_colors(image, self._style)
+        if self._is_white_page:
+            return (clamped + _WHITE_PAGE_OFFSET).clamp(0, 1)
+        return clamped
+
+
+def inpaint_colors(
+    content: torch.Tensor, stylized: torch.Tensor, mask: torch.Tensor
+) -> torch.Tensor:
+    """Fills a region of a stylized image with the content image, corrected in colour.
+
+    The correction is the mean residual, stylized − content, of nearby pixels of similar colour.
+
+    Args:
+        content, stylized: (1, 3, H, W) in [0, 1].
+        mask: (1, 1, H, W) in [0, 1]: the region to fill.
+    """
+    height, width = size_of(content)
+    rows, columns = torch.meshgrid(torch.arange(height), torch.arange(width), indexing="ij")
+    position_scale = _POSITION_WEIGHT / max(height, width)
+    positions = torch.stack([rows, columns])[None].to(content) * position_scale
+    descriptors = torch.cat([content, positions], dim=1)
+    known = 1 - mask
+
+    source_side = 24
+    query_side = 192
+    queries = _thumbnail_pixels(descriptors, query_side)
+    sources = _thumbnail_pixels(descriptors, source_side)
+    similarity = torch.exp(-transport_cost(queries, sources, _COLOR_SIGMA))
+    residual = similarity @ _thumbnail_pixels((stylized - content) * known, source_side)
+    residual = residual / (similarity @ _thumbnail_pixels(known, source_side) + 0.1)
+    query_size = fit_size((height, width), query_side, min_side=1)
+    residual = resize(residual.T.reshape(1, 3, *query_size), (height, width), "bilinear")
+    return torch.lerp(stylized, (content + residual).clamp(0, 1), mask)
+
+
+def _fit_palette(colors: torch.Tensor, targets: torch.Tensor) -> torch.Tensor:
+    """Returns a lookup table, (1, 3, R, G, B), that transports `colors` to `targets`, (N, 3)."""
+    levels = torch.linspace(0, 1, _LUT_SIZE)
+    grid = torch.cartesian_prod(levels, levels, levels)
+    transport = SinkhornTransport(colors, targets, _COLOR_SIGMA / 2)
+    mapped = transport.soft_assignment(grid) @ targets
+    return mapped.T.reshape(1, 3, _LUT_SIZE, _LUT_SIZE, _LUT_SIZE)
+
+
+def _apply_lut(table: torch.Tensor, image: torch.Tensor) -> torch.Tensor:
+    bgr = image.flip(1).permute(0, 2, 3, 1)  # `grid_sample` indexes the last axis first
+    coordinates = 2 * bgr[:, None] - 1
+    return functional.grid_sample(table, coordinates, align_corners=True)[:, :, 0]
+
+
+def _boost_detail(image: torch.Tensor) -> torch.Tensor:
+    """Doubles weak detail, so that low-contrast objects stay visible among strokes.
+
+    A bilateral filter avoids halos at strong edges. Grain is not amplified.
+    """
+    luminance = image[0].mean(dim=0).numpy()
+    sigma = _DETAIL_SIGMA_FRACTION * max(luminance.shape)
+    detail = luminance - cv2.bilateralFilter(luminance, 0, _DETAIL_SIGMA_LUMINANCE, sigma)
+    denoised = gaussian_blur(detail, sigma / 12)
+    return (image + torch.from_numpy(denoised)).clamp(0, 1)
+
+
+def _to_analysis_size(image: torch.Tensor) -> torch.Tensor:
+    return resize(image, fit_size(size_of(image), _ANALYSIS_SIDE_PX, min_side=1)).cpu()
+
+
+def _sample_colors(image: torch.Tensor) -> torch.Tensor:
+    """Returns unfiltered pixels on a regular grid, (N, 3)."""
+    size = fit_size(size_of(image), _THUMBNAIL_SIDE_PX, min_side=1)
+    return resize(image, size, "nearest").flatten(2)[0].T
+
+
+def _thumbnail_pixels(image: torch.Tensor, max_side: int = _THUMBNAIL_SIDE_PX) -> torch.Tensor:
+    """Returns the pixels of a downscaled (1, C, H, W) as (N, C)."""
+    size = fit_size(size_of(image), max_side, min_side=1)
+    return resize(image, size, "bilinear").flatten(2)[0].T

@@ -1,0 +1,120 @@
+"""Per-frame inputs of the optimisation."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import NamedTuple
+
+import torch
+
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.tiling import crop
+from vidstyle.types import Region, Size
+
+_FOREGROUND_CONTENT_WEIGHT = 3.0
+"""Content weight at which `StylizationInputs.background` is 0.5."""
+
+
+@dataclass(frozen=True, slots=True)
+class StyleBlend:
+    """The weight of each style, uniform or per pixel."""
+
+    weights: tuple[float, ...]
+    """One per style. They sum to 1."""
+    masks: torch.Tensor | None = None
+    """(styles, 1, H, W) in [0, 1]; overrides `weights`. Where they sum to less than 1, the content
+    image shows through."""
+
+    def weight_maps(self, image: torch.Tensor) -> torch.Tensor:
+        """Returns the per-pixel weights at the size and on the device of an image."""
+        if self.masks is not None:
+            return resize(self.masks.to(image.device), size_of(image), "bilinear")
+        weights = torch.tensor(self.weights, device=image.device)
+        return weights.view(-1, 1, 1, 1).expand(-1, 1, *size_of(image))
+
+    def split(self, mask: torch.Tensor) -> list[tuple[Sequence[float], torch.Tensor]]:
+        """Splits a mask, (1, 1, H, W), into (style weights, mask) pairs with uniform weights."""
+        if self.masks is None:
+            return [(self.weights, mask)]
+        masks = self.weight_maps(mask) * mask
+        one_hot = torch.eye(len(masks)).tolist()
+        return [*zip(one_hot, masks[:, None], strict=True)]
+
+    def transform(self, function: Callable[[torch.Tensor], torch.Tensor]) -> StyleBlend:
+        """Applies a function, such as a resize or crop, to the masks."""
+        if self.masks is None:
+            return self
+        return StyleBlend(self.weights, function(self.masks))
+
+
+class Schedule(NamedTuple):
+    """The number of optimiser steps in each stage."""
+
+    coarse_steps: int
+    """Per pyramid level of the coarse stage. 0 skips the stage."""
+    refine_steps: int
+    """Per size of the refinement stage."""
+    replace_patches: bool
+    """Whether to start from a blurred content image, and to use patch replacement and planes.
+    These would flicker in regions that are optimised again in every frame."""
+
+
+class UpdateMasks(NamedTuple):
+    """The regions of a warm-started frame to optimise. All are (1, 1, h, w) in [0, 1]."""
+
+    update: torch.Tensor
+    """Pixels to optimise."""
+    reinitialize: torch.Tensor
+    """Pixels that start from the content image instead of the warped previous frame."""
+    moving: torch.Tensor
+    """Independently moving objects, which get a higher content weight."""
+
+
+class StylizationInputs(NamedTuple):
+    """The images and masks that the losses need. Their sizes are equal after `resize`."""
+
+    content: torch.Tensor
+    """(1, 3, H, W): the content image after colour transfer."""
+    warped: torch.Tensor
+    """(1, 3, H, W): the warped previous stylized frame."""
+    update_mask: torch.Tensor
+    """(1, 1, H, W); see `UpdateMasks`."""
+    reinitialize_mask: torch.Tensor
+    """(1, 1, H, W); see `UpdateMasks`."""
+    content_weight: torch.Tensor
+    """(1, 1, H, W): from 0.2 on a sky to 10 on a face, times the `content.weight` setting."""
+    face_mask: torch.Tensor
+    """(1, 1, H, W) in [0, 1]."""
+    blend: StyleBlend
+
+    @property
+    def background(self) -> torch.Tensor:
+        """(1, 1, H, W) in [0, 1]: near 0 on faces and salient objects, near 1 elsewhere."""
+        return 1 / (1 + (self.content_weight / _FOREGROUND_CONTENT_WEIGHT) ** 2)
+
+    def resize(self, size: Size) -> StylizationInputs:
+        """Resizes all images and masks."""
+        return self._transform(
+            partial(resize, size=size), partial(resize, size=size, mode="bilinear")
+        )
+
+    def crop(self, tile: Region) -> StylizationInputs:
+        """Crops all images and masks."""
+        return self._transform(partial(crop, tile=tile), partial(crop, tile=tile))
+
+    def _transform(
+        self,
+        transform_image: Callable[[torch.Tensor], torch.Tensor],
+        transform_mask: Callable[[torch.Tensor], torch.Tensor],
+    ) -> StylizationInputs:
+        return StylizationInputs(
+            transform_image(self.content),
+            transform_image(self.warped),
+            transform_mask(self.update_mask),
+            transform_mask(self.reinitialize_mask),
+            transform_mask(self.content_weight),
+            transform_mask(self.face_mask),
+            self.blend.transform(transform_mask),
+        )

@@ -1,0 +1,144 @@
+"""The refinement stage: upsampling, patch replacement and optimisation with shallow layers."""
+
+from __future__ import annotations
+
+import torch
+from torch.nn import functional
+
+from vidstyle.config.settings import Settings
+from vidstyle.nst.inputs import Schedule, StylizationInputs
+from vidstyle.nst.losses import edge_loss, total_variation
+from vidstyle.nst.objective import Loss
+from vidstyle.nst.optimizers import Minimizer
+from vidstyle.nst.patches import choose_patch_size
+from vidstyle.nst.style_targets import StyleTargets
+from vidstyle.nst.vgg import Features
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.tiling import MAX_TILE_PIXELS, crop, feather_weights, split_into_tiles
+from vidstyle.progress import ProgressCallback, split_progress, sub_progress
+from vidstyle.types import Size
+
+_LAYERS = ("relu1_1", "relu2_1", "relu3_1")
+"""Cheap enough to evaluate at the output size."""
+_STRUCTURE_POOL_PX = 4
+"""Size of the average pooling through which the result is tied to the coarse stage."""
+_STEP_BLUR_SIGMA_PX = 0.65
+"""With less, the network's pooling leaves a grid pattern."""
+_MAX_UPSAMPLING_FACTOR = 2.5
+_CONTEXT_WEIGHT = 0.3
+"""Weight of pixels outside the update mask in a tile's statistics. Without them, a small region
+would have to reproduce the contrast of the whole style."""
+_FOREGROUND_PATCH_DAMPING = 0.45
+"""Reduction of patch replacement on salient objects. It applies twice on faces."""
+_CONTENT_DETAIL_WEIGHT = 0.5
+"""Weight of the content's high frequencies in an upsampled image."""
+
+
+class RefinementStage:
+    """Adds fine strokes at the output size."""
+
+    def __init__(self, styles: StyleTargets, settings: Settings, minimize: Minimizer) -> None:
+        self._styles = styles
+        self._minimize = minimize
+        self._layers = tuple(name for name in _LAYERS if name in styles.layers)
+        self._detail_weight = _CONTENT_DETAIL_WEIGHT * min(settings.content.weight, 1.0)
+        self._weights = {
+            "style": 5.0 * settings.style.weight,
+            "nearest": 2.0 * settings.style.weight,
+            "structure": 400.0,
+            "edge": 10000.0 * settings.content.weight,
+            "total_variation": 2.5 * settings.optimize.tv_weight,
+        }
+
+    def run(
+        self,
+        coarse: torch.Tensor,
+        inputs: StylizationInputs,
+        schedule: Schedule,
+        progress: ProgressCallback,
+    ) -> torch.Tensor:
+        """Upsamples `coarse`, (1, 3, h, w), to the content's size, refining it at each size."""
+        image = coarse
+        sizes = _upsampling_sizes(size_of(coarse), size_of(inputs.content))
+        for size, level_progress in zip(sizes, split_progress(progress, sizes), strict=True):
+            level = inputs.resize(size)
+            upsampled = self._upsample(image, level.content)
+            image = torch.lerp(level.warped, upsampled, level.update_mask)
+            if schedule.replace_patches:
+                image = self._replace_patches(image, level)
+            image = self._optimize_level(image, level, schedule.refine_steps, level_progress)
+        return image
+
+    def _upsample(self, image: torch.Tensor, content: torch.Tensor) -> torch.Tensor:
+        """Resizes `image` to the size of `content`, and adds the luminance detail that it lacks."""
+        size = size_of(content)
+        detail = content - resize(resize(content, size_of(image)), size)
+        luminance = detail.mean(dim=1, keepdim=True)
+        return (resize(image, size) + self._detail_weight * luminance).clamp(0, 1)
+
+    def _replace_patches(self, image: torch.Tensor, inputs: StylizationInputs) -> torch.Tensor:
+        foreground = 1 - inputs.background
+        amount = 1 - _FOREGROUND_PATCH_DAMPING * (foreground + inputs.face_mask)
+        patch_size = choose_patch_size(size_of(image))
+        return self._styles.replace_patches(image, inputs, amount, patch_size)
+
+    def _optimize_level(
+        self, image: torch.Tensor, inputs: StylizationInputs, steps: int, progress: ProgressCallback
+    ) -> torch.Tensor:
+        size = size_of(image)
+        tiles = split_into_tiles(inputs.update_mask, MAX_TILE_PIXELS)
+        result = image.clone()
+        for index, tile in enumerate(tiles):
+            tile_inputs = inputs.crop(tile)
+            feather = feather_weights(tile, size).to(image.device)
+            mask = feather * (_CONTEXT_WEIGHT + (1 - _CONTEXT_WEIGHT) * tile_inputs.update_mask)
+            before = crop(result, tile)  # includes the overlap with finished tiles
+            tile_progress = sub_progress(
+                progress, index / len(tiles), 1 / len(tiles), pass_image=len(tiles) == 1
+            )
+            losses = self._build_losses(crop(image, tile), tile_inputs, mask, size)
+            if not losses:
+                continue
+            after = self._minimize(
+                losses,
+                self._weights,
+                self._layers,
+                before,
+                steps,
+                _STEP_BLUR_SIGMA_PX,
+                tile_progress,
+            )
+            result[(..., *tile)] = torch.lerp(before, after, feather * tile_inputs.update_mask)
+        return result
+
+    def _build_losses(
+        self, initial: torch.Tensor, inputs: StylizationInputs, mask: torch.Tensor, size: Size
+    ) -> dict[str, Loss | None]:
+        """Returns the losses for one tile of an image of `size`; none if no style applies."""
+        style = self._styles.build_style_loss(size, self._layers, inputs, mask)
+        if style is None:
+            return {}
+        target = _pool(initial)
+
+        def structure(features: Features) -> torch.Tensor:
+            return (_pool(features["input"]) - target).square().mean()
+
+        return {
+            "style": style,
+            "nearest": self._styles.build_nearest_neighbor_loss(size, self._layers, inputs.blend),
+            "structure": structure,
+            "edge": lambda features: edge_loss(features["input"], inputs.content),
+            "total_variation": lambda features: total_variation(features["input"]),
+        }
+
+
+def _upsampling_sizes(size: Size, final: Size) -> list[Size]:
+    """Returns the intermediate sizes above `size`, ending with `final`."""
+    sizes = [final]
+    while max(sizes[0][0] / size[0], sizes[0][1] / size[1]) > _MAX_UPSAMPLING_FACTOR:
+        sizes.insert(0, (max(4, round(sizes[0][0] / 2)), max(4, round(sizes[0][1] / 2))))
+    return sizes
+
+
+def _pool(image: torch.Tensor) -> torch.Tensor:
+    return functional.avg_pool2d(image, _STRUCTURE_POOL_PX, ceil_mode=True)

@@ -1,0 +1,267 @@
+"""Style images, their activations, and the losses and operations derived from them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import torch
+
+from vidstyle.config.settings import Settings
+from vidstyle.nst.color_transfer import ColorTransfer
+from vidstyle.nst.inputs import StyleBlend, StylizationInputs
+from vidstyle.nst.losses import STYLE_LOSSES, nearest_neighbors, relative_error, sum_losses
+from vidstyle.nst.objective import Loss
+from vidstyle.nst.patches import match_patches
+from vidstyle.nst.planes import estimate_plane_count, render_planes
+from vidstyle.nst.vgg import VGG19, Features
+from vidstyle.ops.color import clamp_colors
+from vidstyle.ops.filters import luminance_detail
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.tiling import MAX_TILE_PIXELS, crop, feather_weights, split_into_tiles
+from vidstyle.types import Size
+
+_NEAREST_NEIGHBOR_LAYERS = ("relu3_1", "relu4_1")
+_MAX_STYLE_PIXELS = 1 << 20
+"""Bounds memory: the shallow layers need half a kilobyte per pixel."""
+_SAMPLED_POSITIONS = 1 << 12
+"""Approximate number of positions kept of each layer of a style."""
+_GUIDE_DETAIL_WEIGHT = 0.5
+"""Weight of the content's detail in the patch search, so that patches follow its contours."""
+_MIN_STYLE_COVERAGE = 1e-3
+"""Fraction of a tile below which a style is skipped."""
+
+
+class StyleBank:
+    """Style images and their cached activations. It holds no per-shot state.
+
+    Args:
+        images: (1, 3, H, W) in [0, 1], of any sizes.
+
+    Attributes:
+        layers: the style layers. Empty if the style loss is disabled.
+        plane_counts: per style, the number of planes to partition a frame into.
+    """
+
+    def __init__(self, images: Sequence[torch.Tensor], settings: Settings, network: VGG19) -> None:
+        self.images = [image.to(network.device) for image in images]
+        self.network = network
+        self.layers: tuple[str, ...] = ()
+        if images and settings.style.weight:
+            self.layers = settings.style.layers
+        if settings.style.planes is None:
+            self.plane_counts = [estimate_plane_count(image) for image in self.images]
+        else:
+            self.plane_counts = [settings.style.planes] * len(images)
+        self._scale = settings.style.scale
+        self._features: dict[object, list[Features]] = {}
+
+    def features(self, size: Size, layers: tuple[str, ...]) -> list[Features]:
+        """Returns subsampled activations of each style, scaled for an image of `size`."""
+        key = size, layers
+        if key not in self._features:
+            images = [self.scale_to(image, size) for image in self.images]
+            self._features[key] = [_subsample(self.network(image, layers)) for image in images]
+        return self._features[key]
+
+    def scale_to(self, style: torch.Tensor, size: Size) -> torch.Tensor:
+        """Shrinks a style to the area of `size`, then applies `style.scale`."""
+        height, width = size_of(style)
+        equal_area_scale = (size[0] * size[1] / (height * width)) ** 0.5
+        max_scale = (_MAX_STYLE_PIXELS / (height * width)) ** 0.5
+        scale = min(min(equal_area_scale, 1.0) * self._scale, max_scale)
+        scaled_size = max(16, round(height * scale)), max(16, round(width * scale))
+        return resize(style, scaled_size).clamp(0, 1)
+
+
+class StyleTargets:
+    """The styles as fitted to one shot. Images are (1, 3, H, W) in [0, 1].
+
+    Args:
+        reference_frame: fixes the colour transfer; see `ColorTransfer`.
+    """
+
+    def __init__(self, bank: StyleBank, settings: Settings, reference_frame: torch.Tensor) -> None:
+        self.layers = bank.layers
+        self.has_planes = any(bank.plane_counts)
+        self._bank = bank
+        self._transfers = [ColorTransfer(image, reference_frame) for image in bank.images]
+        self._strength = min(settings.style.weight, 1.0)
+        self._guide_detail = _GUIDE_DETAIL_WEIGHT * min(settings.content.weight, 1.0)
+        self._loss = STYLE_LOSSES[settings.style.loss]
+
+    def match_colors(self, image: torch.Tensor, blend: StyleBlend) -> torch.Tensor:
+        """Applies `ColorTransfer.apply_linear` of each style, and blends the results."""
+        return self._blend(image, [one.apply_linear(image) for one in self._transfers], blend)
+
+    def transfer_colors(self, image: torch.Tensor, blend: StyleBlend) -> torch.Tensor:
+        """Applies `ColorTransfer.apply` of each style, and blends the results."""
+        return self._blend(image, [one.apply(image) for one in self._transfers], blend)
+
+    def clamp_colors(self, image: torch.Tensor, blend: StyleBlend) -> torch.Tensor:
+        """Clamps an image to the gamut of each style, and blends the results."""
+        clamped = [clamp_colors(image, style) for style in self._bank.images]
+        return self._blend(image, clamped, blend)
+
+    def apply_planes(self, inputs: StylizationInputs) -> torch.Tensor:
+        """Returns the content image, partitioned into planes where its style has them.
+
+        Faces are excluded. So are warm-started pixels, on which the outlines would accumulate.
+        """
+        content = inputs.content
+        mask = inputs.reinitialize_mask * (1 - inputs.face_mask.square())
+        mask = resize(mask, size_of(content), "bilinear")
+        versions = []
+        for count in self._bank.plane_counts:
+            planes = render_planes(content, count) if count else content
+            versions.append(torch.lerp(content, planes, mask))
+        return self._blend(content, versions, inputs.blend)
+
+    def replace_patches(
+        self, image: torch.Tensor, inputs: StylizationInputs, amount: torch.Tensor, patch_size: int
+    ) -> torch.Tensor:
+        """Rebuilds the update region of an image from style patches; see `nst.patches`.
+
+        Args:
+            inputs: of the image's size.
+            amount: (1, 1, H, W) in [0, 1]: how far each pixel moves towards its patches.
+            patch_size: in pixels.
+        """
+        if not self.layers:
+            return image
+        size = size_of(image)
+        result = image.clone()
+        for tile in split_into_tiles(inputs.update_mask, MAX_TILE_PIXELS):
+            tile_inputs = inputs.crop(tile)
+            before = crop(image, tile)
+            masks = tile_inputs.blend.weight_maps(before) * tile_inputs.update_mask
+            guide = self._add_content_detail(before, tile_inputs)
+            change = torch.zeros_like(before)
+            for index, mask in enumerate(masks[:, None]):
+                if mask.mean() > _MIN_STYLE_COVERAGE:
+                    style = self._bank.scale_to(self._bank.images[index], size)
+                    weights = self._transfers[index].style_weights(tile_inputs.content, mask)
+                    matched = match_patches(guide, mask, style, weights, patch_size)
+                    after = clamp_colors(torch.lerp(guide, matched, crop(amount, tile)), style)
+                    change += self._strength * mask * (after - before)
+            crop(result, tile).lerp_(before + change, feather_weights(tile, size).to(before))
+        return result
+
+    def build_style_loss(
+        self, size: Size, layers: tuple[str, ...], inputs: StylizationInputs, mask: torch.Tensor
+    ) -> Loss | None:
+        """Returns the loss on the feature statistics of a tile, or None if no style applies.
+
+        Args:
+            size: of the whole image. It sets the scale of the styles.
+            inputs: cropped to the tile.
+            mask: (1, 1, h, w): the weight of each pixel in the statistics.
+        """
+        if not layers:
+            return None
+        styles = self._bank.features(size, layers)
+        regions = []
+        for weights, region in inputs.blend.split(mask):
+            area = float(region.mean())
+            if area > _MIN_STYLE_COVERAGE:
+                targets = self._target_statistics(styles, weights, inputs.content, region)
+                regions.append((area, region, targets))
+        if not regions:
+            return None
+        total_area = sum(area for area, _, _ in regions)
+
+        def loss(features: Features) -> torch.Tensor:
+            return sum_losses(
+                area / total_area * self._distance(features, region, targets)
+                for area, region, targets in regions
+            )
+
+        return loss
+
+    def build_nearest_neighbor_loss(
+        self, size: Size, layers: tuple[str, ...], blend: StyleBlend
+    ) -> Loss | None:
+        """Returns the nearest-neighbour loss, or None if the style loss does not include it.
+
+        The neighbours are searched once, in the first evaluation.
+        """
+        matched_layers = [name for name in _NEAREST_NEIGHBOR_LAYERS if name in layers]
+        if not (matched_layers and self._loss.matches_neighbors):
+            return None
+        styles = self._bank.features(size, layers)
+        targets: dict[str, tuple[torch.Tensor, torch.Tensor]] = {}
+
+        def loss(features: Features) -> torch.Tensor:
+            errors = []
+            for name in matched_layers:
+                activations = features[name]
+                if name not in targets:
+                    targets[name] = _blend_neighbors(activations.detach(), name, styles, blend)
+                coverage, target = targets[name]
+                errors.append(relative_error(coverage * activations, target))
+            return sum_losses(errors)
+
+        return loss
+
+    def _blend(
+        self, image: torch.Tensor, versions: Sequence[torch.Tensor], blend: StyleBlend
+    ) -> torch.Tensor:
+        """Blends an image with one version of it per style."""
+        result = image
+        for version, weight in zip(versions, blend.weight_maps(image), strict=False):
+            result = result + self._strength * weight * (version - image)
+        return result
+
+    def _add_content_detail(self, image: torch.Tensor, inputs: StylizationInputs) -> torch.Tensor:
+        """Adds the content's detail to the update region, except on faces, which have it."""
+        detail = luminance_detail(inputs.content, 9)
+        weight = self._guide_detail * inputs.update_mask * (1 - inputs.face_mask)
+        return (image + weight * detail).clamp(0, 1)
+
+    def _target_statistics(
+        self,
+        styles: Sequence[Features],
+        weights: Sequence[float],
+        content: torch.Tensor,
+        mask: torch.Tensor,
+    ) -> Features:
+        """Returns the weighted mean of the styles' statistics, per layer."""
+        mean: Features = {}
+        for style, transfer, weight in zip(styles, self._transfers, weights, strict=True):
+            if not weight:
+                continue
+            style_weights = transfer.style_weights(content, mask)
+            for name, activations in style.items():
+                statistic = self._loss.statistic(activations, style_weights)
+                mean[name] = mean.get(name, 0) + weight * statistic
+        return mean
+
+    def _distance(self, features: Features, mask: torch.Tensor, targets: Features) -> torch.Tensor:
+        """Sums the distances between the statistics and their targets over the layers."""
+        distances = []
+        for name, target in targets.items():
+            statistic = self._loss.statistic(features[name], mask)
+            distances.append(self._loss.distance(statistic, target))
+        errors = torch.stack(distances)
+        if self._loss.weights_by_energy:
+            energies = torch.stack([target.square().mean() for target in targets.values()])
+            errors = errors * energies / energies.mean()
+        return errors.sum()
+
+
+def _blend_neighbors(
+    activations: torch.Tensor, layer: str, styles: Sequence[Features], blend: StyleBlend
+) -> tuple[torch.Tensor, torch.Tensor]:
+    """Returns each position's total style weight, and the blend of its nearest neighbours."""
+    weights = blend.weight_maps(activations)
+    neighbors = torch.cat([nearest_neighbors(activations, style[layer]) for style in styles])
+    return weights.sum(dim=0), (weights * neighbors).sum(dim=0, keepdim=True)
+
+
+def _subsample(features: Features) -> Features:
+    """Keeps about `_SAMPLED_POSITIONS` positions per layer, which suffices for statistics."""
+    subsampled = {}
+    for name, activations in features.items():
+        height, width = size_of(activations)
+        stride = max(round((height * width / _SAMPLED_POSITIONS) ** 0.5), 1)
+        subsampled[name] = activations[..., ::stride, ::stride].contiguous()
+    return subsampled

@@ -1,0 +1,1 @@
+"""Stateless image operations shared by all stages."""

@@ -1,0 +1,89 @@
+"""Linear colour transfer. Images are (1, 3, H, W) RGB in [0, 1]."""
+
+from __future__ import annotations
+
+import math
+
+import torch
+
+from vidstyle.ops.resize import size_of
+
+AffineColorMap = tuple[torch.Tensor, torch.Tensor]
+"""A matrix, (3, 3), and an offset, (3, 1)."""
+
+_BT601_LUMA_WEIGHTS = (0.299, 0.587, 0.114)
+_MAX_COLOR_GAIN = 6.0
+"""Largest eigenvalue of a colour map. A larger one amplifies the noise of nearly grey images."""
+_VARIANCE_EPSILON = 1e-5
+"""Keeps the covariance of a flat colour invertible."""
+
+
+def fit_color_map(image: torch.Tensor, target: torch.Tensor) -> AffineColorMap:
+    """Returns the map that gives `image` the colour mean and covariance of `target`.
+
+    This is the optimal transport between two normal distributions, A = Σ^-½ (Σ^½ Σ' Σ^½)^½ Σ^-½
+    (Pitié & Kokaram 2007, "The Linear Monge-Kantorovitch Linear Colour Mapping").
+    """
+    mean, covariance = _color_statistics(image)
+    target_mean, target_covariance = _color_statistics(target)
+    root = _matrix_power(covariance, 0.5)
+    inverse_root = _matrix_power(covariance, -0.5)
+    transport = inverse_root @ _matrix_power(root @ target_covariance @ root, 0.5) @ inverse_root
+    matrix = _matrix_power(transport, 1.0, max_eigenvalue=_MAX_COLOR_GAIN)
+    return matrix, target_mean - matrix @ mean
+
+
+def apply_color_map(image: torch.Tensor, color_map: AffineColorMap) -> torch.Tensor:
+    """Applies a colour map and clamps the result to [0, 1]."""
+    matrix, offset = color_map
+    mapped = matrix.to(image) @ image[0].flatten(1) + offset.to(image)
+    return mapped.view_as(image).clamp(0, 1)
+
+
+def match_colors(image: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
+    """Gives `image` the colour mean and covariance of `target`."""
+    return apply_color_map(image, fit_color_map(image, target))
+
+
+def clamp_colors(image: torch.Tensor, style: torch.Tensor) -> torch.Tensor:
+    """Clamps `image` to the gamut of `style`, so that a grey style gives a grey image.
+
+    The limits are the 1st and 99th percentile along each principal axis of the style's colours.
+    """
+    stride = max(size_of(style)) // 128 + 1
+    sample = style[..., ::stride, ::stride]
+    _, covariance = _color_statistics(sample)
+    axes = torch.linalg.eigh(covariance)[1].to(image)
+    quantiles = torch.tensor([0.01, 0.99], device=image.device)
+    lower, upper = (axes.T @ sample[0].flatten(1)).quantile(quantiles, dim=1, keepdim=True)
+    clamped = (axes.T @ image[0].flatten(1)).clamp(lower, upper)
+    return (axes @ clamped).view_as(image).clamp(0, 1)
+
+
+def transfer_luminance(stylized: torch.Tensor, content: torch.Tensor) -> torch.Tensor:
+    """Combines the luma of `stylized` with the chroma of `content`.
+
+    The colours are matched first, so that both images are equally bright (Gatys et al. 2016,
+    "Preserving Color in Neural Artistic Style Transfer").
+    """
+    matched = match_colors(stylized, content)
+    weights = torch.tensor(_BT601_LUMA_WEIGHTS).to(content).view(1, 3, 1, 1)
+    luma_difference = ((matched - content) * weights).sum(dim=1, keepdim=True)
+    return (content + luma_difference).clamp(0, 1)
+
+
+def _color_statistics(image: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+    """Returns the mean, (3, 1), and covariance, (3, 3), as float64 on the CPU."""
+    colors = image[0].flatten(1).cpu().double()
+    identity = torch.eye(3, dtype=torch.float64)
+    covariance = torch.cov(colors, correction=0) + _VARIANCE_EPSILON * identity
+    return colors.mean(1, keepdim=True), covariance
+
+
+def _matrix_power(
+    matrix: torch.Tensor, exponent: float, max_eigenvalue: float = math.inf
+) -> torch.Tensor:
+    """Raises a symmetric positive definite matrix to a power, after clamping its eigenvalues."""
+    values, vectors = torch.linalg.eigh(matrix)
+    powers = torch.diag(values.clamp(1e-12, max_eigenvalue) ** exponent)
+    return vectors @ powers @ vectors.T

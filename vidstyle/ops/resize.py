@@ -1,0 +1,75 @@
+"""Resizing of arrays and tensors. Sizes are (height, width)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Literal, overload
+
+import cv2
+import numpy as np
+import numpy.typing as npt
+
+from vidstyle.types import Size
+
+if TYPE_CHECKING:
+    import torch
+
+Interpolation = Literal["nearest", "bilinear", "bicubic", "area"]
+
+_OPENCV_INTERPOLATIONS = {
+    "nearest": cv2.INTER_NEAREST_EXACT,
+    "bilinear": cv2.INTER_LINEAR,
+    "bicubic": cv2.INTER_CUBIC,
+    "area": cv2.INTER_AREA,
+}
+
+
+def size_of(image: npt.NDArray[Any] | torch.Tensor) -> Size:
+    """Returns the size of an array, (H, W, ...), or a tensor, (..., H, W)."""
+    height, width = image.shape[:2] if isinstance(image, np.ndarray) else image.shape[-2:]
+    return int(height), int(width)
+
+
+def fit_size(size: Size, max_side: int, min_side: int = 16) -> Size:
+    """Scales a size down so that no side exceeds `max_side`. No side is below `min_side`."""
+    height, width = size
+    scale = min(max_side / max(size), 1.0)
+    return max(min_side, round(height * scale)), max(min_side, round(width * scale))
+
+
+@overload
+def resize(image: npt.NDArray[Any], size: Size, mode: Interpolation = ...) -> npt.NDArray[Any]: ...
+@overload
+def resize(image: torch.Tensor, size: Size, mode: Interpolation = ...) -> torch.Tensor: ...
+def resize(image: Any, size: Size, mode: Interpolation = "bicubic") -> Any:
+    """Resizes an array, (H, W) or (H, W, C), or a tensor, (N, C, H, W).
+
+    Args:
+        image: returned as it is if it already has the size.
+        size: (height, width).
+        mode: "bicubic" is sharp and antialiased, but can overshoot the value range. "bilinear"
+            stays within the range, which suits masks.
+    """
+    height, width = size
+    old_height, old_width = size_of(image)
+    if (old_height, old_width) == (height, width):
+        return image
+    if not isinstance(image, np.ndarray):
+        return _resize_tensor(image, size, mode)
+    if mode == "bicubic" and height * width < old_height * old_width:
+        mode = "area"  # OpenCV's bicubic filter does not antialias
+    return cv2.resize(image, (width, height), interpolation=_OPENCV_INTERPOLATIONS[mode])
+
+
+def can_antialias(device: torch.device) -> bool:
+    """Returns whether a device implements antialiased interpolation. MPS does not always."""
+    return device.type in ("cpu", "cuda")
+
+
+def _resize_tensor(image: torch.Tensor, size: Size, mode: Interpolation) -> torch.Tensor:
+    from torch.nn import functional  # imported late, so that validating a job does not load torch
+
+    if mode == "nearest":
+        return functional.interpolate(image, size, mode="nearest-exact")
+    if not can_antialias(image.device):
+        return _resize_tensor(image.cpu(), size, mode).to(image.device)
+    return functional.interpolate(image, size, mode=mode, antialias=mode != "area")

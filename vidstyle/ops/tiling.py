@@ -1,0 +1,95 @@
+"""Covers a mask with overlapping tiles that can be optimised one at a time."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+
+import cv2
+import numpy as np
+import numpy.typing as npt
+import torch
+
+from vidstyle.ops.resize import size_of
+from vidstyle.types import Region, Size
+
+MAX_TILE_PIXELS = 300_000
+"""Largest tile for refinement and patch replacement. It bounds their memory."""
+_MARGIN_PX = 16
+"""Context around the masked pixels of a tile. Neighbouring tiles overlap in it."""
+
+
+def split_into_tiles(mask: torch.Tensor, max_pixels: float = math.inf) -> list[Region]:
+    """Covers the nonzero pixels of a mask, (1, 1, H, W), with tiles that include a margin."""
+    height, width = size_of(mask)
+    binary = (mask[0, 0] > 0).byte().cpu().numpy()
+    return _cover((slice(0, height), slice(0, width)), binary, max_pixels)
+
+
+def crop(image: torch.Tensor, tile: Region) -> torch.Tensor:
+    """Returns a view of a tile of (..., H, W)."""
+    rows, columns = tile
+    return image[..., rows, columns]
+
+
+def feather_weights(tile: Region, size: Size) -> torch.Tensor:
+    """Returns blending weights, (h, w), for a tile of an image of `size`.
+
+    They fall to 0 in the margin, where the network's padding affects the result.
+    """
+    rows, columns = tile
+    return _ramp(rows, size[0])[:, None] * _ramp(columns, size[1])
+
+
+def _cover(region: Region, mask: npt.NDArray[np.uint8], max_pixels: float) -> list[Region]:
+    """Covers the mask within a region, splitting it if that saves pixels or it is too large."""
+
+    def cost(halves: tuple[Region, Region]) -> int:
+        return sum(_area(_bounding_tile(half, mask)) for half in halves)
+
+    tile = _bounding_tile(region, mask)
+    area = _area(tile)
+    if not area:
+        return []
+    halves = min(_candidate_splits(tile), key=cost)
+    if area <= max_pixels and area <= cost(halves):
+        return [tile]
+    return [tile for half in halves for tile in _cover(half, mask, max_pixels)]
+
+
+def _candidate_splits(region: Region) -> Iterator[tuple[Region, Region]]:
+    """Yields horizontal and vertical splits, from the centre outwards."""
+    rows, columns = region
+    for eighth in (4, 3, 5, 2, 6, 1, 7):
+        row = rows.start + eighth * (rows.stop - rows.start) // 8
+        yield (slice(rows.start, row), columns), (slice(row, rows.stop), columns)
+        column = columns.start + eighth * (columns.stop - columns.start) // 8
+        yield (rows, slice(columns.start, column)), (rows, slice(column, columns.stop))
+
+
+def _bounding_tile(region: Region, mask: npt.NDArray[np.uint8]) -> Region:
+    """Returns the bounding box of the mask within a region, plus the margin."""
+    left, top, width, height = cv2.boundingRect(mask[region])
+    if not width:
+        return slice(0, 0), slice(0, 0)
+    top += region[0].start
+    left += region[1].start
+    rows = slice(max(top - _MARGIN_PX, 0), min(top + height + _MARGIN_PX, mask.shape[0]))
+    columns = slice(max(left - _MARGIN_PX, 0), min(left + width + _MARGIN_PX, mask.shape[1]))
+    return rows, columns
+
+
+def _area(region: Region) -> int:
+    rows, columns = region
+    return int((rows.stop - rows.start) * (columns.stop - columns.start))
+
+
+def _ramp(span: slice, length: int) -> torch.Tensor:
+    """Rises from 0 to 1 across the margin, except at the image border."""
+    ramp = torch.ones(span.stop - span.start)
+    rise = torch.linspace(-0.5, 1, _MARGIN_PX).clamp(0)
+    if span.start > 0:
+        ramp[:_MARGIN_PX] = rise
+    if span.stop < length:
+        ramp[-_MARGIN_PX:] = rise.flip(0)
+    return ramp

@@ -1,0 +1,1 @@
+"""Jobs: validation, workspace, compositing, batches and clusters."""

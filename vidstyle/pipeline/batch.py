@@ -1,0 +1,155 @@
+"""Batch processing: one job per input in a directory. A failed job does not stop the others."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from vidstyle.config.settings import Settings
+from vidstyle.errors import BatchError, SettingName, UsageError, VidstyleError
+from vidstyle.media.encode import output_kind
+from vidstyle.media.images import READABLE_SUFFIXES, is_animated
+from vidstyle.media.sequences import list_images
+from vidstyle.media.source import VIDEO_SUFFIXES
+from vidstyle.pipeline.job import Job, PathLike, check_workers
+from vidstyle.pipeline.run import stylize
+from vidstyle.progress import Progress
+
+logger = logging.getLogger(__name__)
+
+
+def stylize_batch(
+    directory: PathLike,
+    styles: PathLike | Sequence[PathLike],
+    output_directory: PathLike,
+    settings: Settings | None = None,
+    *,
+    overwrite: bool = False,
+    fresh: bool = False,
+    progress: Progress | None = None,
+    workers: int | None = None,
+    **options: Any,
+) -> list[Path]:
+    """Stylizes every video, image and directory of frames in a directory.
+
+    Outputs are named after their inputs. Existing outputs are skipped unless `overwrite` is set.
+    `workers` are shared by the shots of all videos. For the other arguments, see `stylize`.
+
+    Returns:
+        The paths of the outputs that were written.
+
+    Raises:
+        UsageError: there are no inputs, or the styles or settings are invalid.
+        BatchError: some jobs failed and their errors were logged. The others were completed.
+    """
+    output_directory = Path(output_directory)
+    progress = progress or Progress()
+    jobs = [
+        Job.create(path, styles, _output_path(path, output_directory), settings)
+        for path in _list_inputs(Path(directory), output_directory)
+    ]
+    jobs[0].check_styles()
+    check_workers(workers)
+    pending = [job for job in jobs if overwrite or not job.output.exists()]
+    if len(pending) < len(jobs):
+        logger.warning(
+            "%s: skipping %d of %d outputs, which already exist; use %s to replace them",
+            output_directory,
+            len(jobs) - len(pending),
+            len(jobs),
+            SettingName("overwrite=True"),
+        )
+    if fresh:
+        for job in pending:
+            job.workspace().clear()
+
+    ready: Iterable[Job] = pending
+    if workers is not None:
+        from vidstyle.pipeline.cluster import stylize_on_ray  # loads torch
+
+        ready = stylize_on_ray(pending, workers, progress)
+    outputs = []
+    for job in ready:
+        try:
+            output = stylize(
+                job.source,
+                styles,
+                job.output,
+                settings,
+                overwrite=overwrite,
+                progress=progress,
+                **options,
+            )
+            outputs.append(output)
+        except Exception as error:  # a corrupt file must not stop the batch
+            _log_failure(job, error)
+    if len(outputs) < len(pending):
+        raise BatchError(
+            f"{len(pending) - len(outputs)} of {len(pending)} failed, the others were completed; "
+            "fix the errors above, then run the same command again"
+        )
+    return outputs
+
+
+def _log_failure(job: Job, error: Exception) -> None:
+    """Logs a job's error, keeping each `SettingName` an argument that a front end can relabel."""
+    template, arguments = "%s", list[object]([error])
+    if isinstance(error, VidstyleError):
+        template, *arguments = error.args if len(error.args) > 1 else ("%s", *error.args)
+        if error.setting is not None:
+            template, arguments = "%s: " + template, [SettingName(error.setting), *arguments]
+    logger.error("%s: " + template, job.source.name, *arguments)
+
+
+def _list_inputs(directory: Path, output_directory: Path) -> list[Path]:
+    """Returns the videos, images and directories of frames in a directory, sorted by name.
+
+    Raises:
+        UsageError: there are none, or the output is not a separate directory.
+    """
+    if not directory.is_dir():
+        raise UsageError(f"{directory}: not a directory; a batch needs a directory of inputs")
+    if (
+        output_directory.resolve() == directory.resolve()
+        or output_kind(output_directory) != "frames"
+        or output_directory.is_file()
+    ):
+        raise UsageError(
+            f"{output_directory}: the output of a batch must be a separate directory, "
+            "such as stylized/"
+        )
+    names = {path.name for path in directory.iterdir()}
+    inputs = [path for path in sorted(directory.iterdir()) if _is_input(path, names)]
+    if not inputs:
+        raise UsageError(
+            f"{directory}: contains no videos, images or directories of frames; "
+            "choose another directory"
+        )
+    return inputs
+
+
+def _is_input(path: Path, sibling_names: set[str]) -> bool:
+    """Returns whether a directory entry should be stylized."""
+    if path.name.startswith("."):
+        return False
+    if path.is_dir():  # skip the output of an earlier batch, whose files are named after inputs
+        return not all({file.name, file.stem} & sibling_names for file in list_images(path))
+    return path.is_file() and path.suffix.lower() in READABLE_SUFFIXES | VIDEO_SUFFIXES
+
+
+def _output_path(path: Path, directory: Path) -> Path:
+    """Returns an input's name in `directory`, with another suffix if its format is unsuitable."""
+    if path.is_dir():
+        return directory / path.name.replace(".", "_")
+    suffix = path.suffix.lower()
+    is_video = suffix not in READABLE_SUFFIXES or is_animated(path)
+    if is_video and suffix == ".png":
+        return directory / f"{path.stem}.apng"
+    with suppress(UsageError):
+        output_kind(path)
+        if suffix != ".mov":  # .mov selects ProRes, ten times the size of a phone's video
+            return directory / path.name
+    return directory / f"{path.name}{'.mp4' if is_video else '.png'}"

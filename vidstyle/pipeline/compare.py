@@ -1,0 +1,55 @@
+"""Side-by-side comparison of an input and its stylized result."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+
+from vidstyle.config.settings import Settings
+from vidstyle.media.encode import check_no_overlap, check_output, write_frames
+from vidstyle.media.source import Source, open_pair
+from vidstyle.ops.resize import resize
+from vidstyle.progress import Progress
+from vidstyle.types import Frame
+
+_GAP_PX = 4
+"""Width of the white separator. It is even, since chroma subsampling needs an even width."""
+
+
+def compare(
+    source: Path,
+    result: Path,
+    output: Path,
+    settings: Settings,
+    overwrite: bool,
+    progress: Progress,
+) -> None:
+    """Writes a video or image with `source` on the left and `result` on the right.
+
+    The audio is taken from `result`. `settings` are those of the job that produced it; they select
+    the time range of `source` and the encoding.
+
+    Raises:
+        UsageError: the output path is invalid.
+        MediaError: an input cannot be read, or the output cannot be written.
+    """
+    content, stylized = open_pair(source, result, settings.run)
+    duration = min(content.info.duration, stylized.info.duration)
+    info = replace(stylized.info, width=2 * stylized.info.width + _GAP_PX, duration=duration)
+    check_no_overlap(output, [source, result])
+    check_output(output, settings.encode, overwrite, info)
+    write_frames(output, _stack_frames(content, stylized, progress), info, settings.encode)
+
+
+def _stack_frames(left: Source, right: Source, progress: Progress) -> Iterator[Frame]:
+    """Yields pairs of frames stacked horizontally, with the size and timestamps of `right`."""
+    info = right.info
+    gap = np.full((info.height, _GAP_PX, 3), 255, np.uint8)
+    for left_frame, right_frame in zip(left.frames(), right.frames(), strict=False):
+        progress.stage("writing the comparison", right_frame.index / info.frames)
+        left_image = resize(left_frame.rgb, (info.height, info.width))
+        stacked = np.hstack([left_image, gap, right_frame.rgb])
+        yield replace(right_frame, image=stacked, alpha=None)

@@ -1,0 +1,73 @@
+"""Compositing of a stylized frame over its content frame."""
+
+from __future__ import annotations
+
+import cv2
+import numpy as np
+import torch
+from torch.nn import functional
+
+from vidstyle.config.settings import ColorSettings
+from vidstyle.ops.color import transfer_luminance
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.temporal.style_schedule import StyleSchedule
+from vidstyle.types import Frame, ImageArray
+
+_POISSON_PADDING_PX = 8
+"""Keeps the image border from acting as a boundary of the blended region."""
+
+
+def composite(
+    stylized: ImageArray, frame: Frame, schedule: StyleSchedule, color: ColorSettings, blend: str
+) -> ImageArray:
+    """Composites a stylized image over its content frame.
+
+    The opacity is `color.strength` times the sum of the style masks. With `color.preserve`, only
+    the luminance is stylized (Gatys et al. 2016, "Preserving Color in Neural Artistic Style
+    Transfer").
+
+    Args:
+        stylized: (H, W, 3), the size of the frame. The result has the same shape and dtype.
+        schedule: provides the frame's style masks.
+        blend: "alpha", or "poisson" to hide the seam at the mask boundary.
+    """
+    if color == ColorSettings() and schedule.covers:
+        return stylized
+    image = to_tensor(stylized)
+    content = to_tensor(frame.image)
+    if color.preserve:
+        image = transfer_luminance(image, content)
+    opacity = torch.tensor(color.strength)
+    masks = schedule.at(frame).masks
+    if masks is not None:
+        coverage = masks.sum(dim=0, keepdim=True).clamp(0, 1)
+        if blend == "poisson":
+            image = blend_poisson(image, content, coverage)
+        opacity = opacity * coverage
+    return to_array(torch.lerp(content, image, opacity), stylized.dtype)
+
+
+def blend_poisson(image: torch.Tensor, content: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
+    """Blends `image` into `content` inside a mask (Pérez et al. 2003, "Poisson Image Editing").
+
+    Works in 8 bits. Pixels just outside the mask change too, so composite the result by the mask.
+
+    Args:
+        image, content: (1, 3, H, W) in [0, 1].
+        mask: (1, 1, H, W), thresholded at half its maximum.
+    """
+    margin = _POISSON_PADDING_PX
+    padding = (margin,) * 4
+    foreground = to_array(functional.pad(image, padding, "replicate"))
+    background = to_array(functional.pad(content, padding, "replicate"))
+    inside = functional.pad(mask, padding, "replicate")[0, 0] > mask.max() / 2
+    binary = 255 * inside.byte().numpy()
+    binary = cv2.dilate(binary, np.ones((3, 3), np.uint8))  # OpenCV fails on thin regions
+    binary[[0, -1]] = 0  # and on those that touch the border
+    binary[:, [0, -1]] = 0
+    left, top, width, height = cv2.boundingRect(binary)
+    if not width:
+        return image
+    center = left + width // 2, top + height // 2  # OpenCV moves the mask's centre there
+    blended = cv2.seamlessClone(foreground, background, binary, center, cv2.NORMAL_CLONE)
+    return to_tensor(blended[margin:-margin, margin:-margin])

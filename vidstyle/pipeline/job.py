@@ -1,0 +1,191 @@
+"""The description of a job, its validation and its fingerprint."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Self
+
+from vidstyle._version import __version__
+from vidstyle.config.settings import RunSettings, Settings, schedule_entries
+from vidstyle.errors import SettingName, UsageError
+from vidstyle.media.encode import check_no_overlap, check_output
+from vidstyle.media.images import check_aspect_ratio, read_image_size
+from vidstyle.media.sequences import frame_files
+from vidstyle.media.source import input_kind, open_source
+from vidstyle.pipeline.user_keyframes import check_keyframes
+from vidstyle.pipeline.workspace import Workspace
+from vidstyle.types import ImageArray, MediaInfo
+
+PathLike = str | Path
+
+_HASHED_WEIGHTS_BYTES = 2**20
+"""Length of the hashed prefix of the weights file. Hashing all of it would take a second."""
+
+
+@dataclass(frozen=True)
+class Job:
+    """The paths and settings of one stylization. Picklable, so it can be sent to a worker."""
+
+    source: Path
+    styles: tuple[Path, ...]
+    output: Path
+    settings: Settings
+
+    @classmethod
+    def create(
+        cls,
+        source: PathLike,
+        styles: PathLike | Sequence[PathLike],
+        output: PathLike,
+        settings: Settings | None = None,
+    ) -> Self:
+        """Creates a job from the arguments of `vidstyle.stylize`.
+
+        If `styles` is empty, they are taken from `style.schedule`. For texture synthesis (a content
+        weight of 0), the style defaults to the source.
+
+        Raises:
+            UsageError: there is no style, or there are both styles and a schedule.
+        """
+        settings = settings or Settings()
+        if isinstance(styles, str | Path):
+            styles = [styles]
+        style_paths = [Path(style) for style in styles]
+        if settings.style.schedule is not None:
+            if style_paths:
+                raise UsageError(
+                    f"already names the styles; remove either {style_paths[0]} or the schedule",
+                    setting="style.schedule",
+                )
+            style_paths = [Path(style) for _, style in schedule_entries(settings.style.schedule)]
+        if not style_paths and not settings.content.weight:
+            style_paths = [Path(source)]
+        if not (style_paths or settings.style.keyframes):
+            raise UsageError("no style image given; pass one after the input video or image")
+        return cls(Path(source), tuple(style_paths), Path(output), settings)
+
+    @property
+    def init_image(self) -> Path | None:
+        """The image that initialises the optimisation, if `optimize.init` is a path."""
+        init = self.settings.optimize.init
+        return None if init in ("content", "noise", "style") else Path(init)
+
+    def check(self, overwrite: bool = False) -> None:
+        """Validates all paths and settings, without loading torch.
+
+        Raises:
+            UsageError: a path or setting is invalid.
+            MediaError: a file cannot be read.
+        """
+        info = self.check_inputs()
+        check_no_overlap(self.output, [self.source, *self.styles])
+        check_output(self.output, self.settings.encode, overwrite, info)
+
+    def check_inputs(self) -> MediaInfo:
+        """Like `check`, but ignores the output. Returns the properties of the source."""
+        source = open_source(self.source, self.settings.run)
+        self.check_styles()
+        check_keyframes(self.settings.style.keyframes, source)
+        for mask in self.settings.mask.paths:
+            self._check_mask(Path(mask), source.info)
+        return source.info
+
+    def check_styles(self) -> None:
+        """Validates the style images and their settings, which all jobs of a batch share."""
+        image_paths = list(self.styles)
+        if self.init_image is not None:
+            image_paths.append(self.init_image)
+        for path in image_paths:
+            if input_kind(path) != "image":
+                raise UsageError(
+                    f"{path}: a style must be an image; pass the input first, then the styles"
+                )
+            read_image_size(path)  # raises if the file is not an image, despite its suffix
+        if self.styles:
+            # Raises if the number of weights or masks does not match.
+            self.settings.style_weights(len(self.styles))
+        if self.settings.mask.track and not self.settings.mask.paths:
+            raise UsageError(
+                "no mask to track; pass one with %s",
+                SettingName("mask.paths"),
+                setting="mask.track",
+            )
+
+    def _check_mask(self, path: Path, source_info: MediaInfo) -> None:
+        """Raises UsageError if a mask has the wrong aspect ratio or is empty in every frame."""
+        mask = open_source(path, RunSettings())
+        size = mask.info.height, mask.info.width
+        frame_size = source_info.height, source_info.width
+        check_aspect_ratio(str(path), size, frame_size, setting="mask.paths")
+        background = 255 if self.settings.mask.invert else 0
+        for frame in mask.frames():
+            values: ImageArray = frame.rgb
+            if frame.alpha is not None and frame.alpha.min() < 255:  # the alpha channel is the mask
+                values = frame.alpha
+            if (values != background).any():
+                return
+        color = "white" if self.settings.mask.invert else "black or transparent"
+        raise UsageError(
+            f"{path} is entirely {color}; mark the region to stylize", setting="mask.paths"
+        )
+
+    @cached_property
+    def fingerprint(self) -> dict[str, str]:
+        """The file hashes and setting values that determine the stylized frames, by name.
+
+        Raises:
+            WeightsError: the weights cannot be found or downloaded.
+        """
+        from vidstyle.nst.vgg import weights_file  # loads torch
+
+        settings = self.settings
+        values = settings.frame_values()
+        if not settings.temporal.loop:  # only a loop's frames depend on where it ends
+            del values["run.end"]
+        files = {
+            "style.keyframes": settings.style.keyframes,
+            "mask.paths": settings.mask.paths,
+            "flow.estimator": [settings.flow.estimator],
+            "optimize.init": [settings.optimize.init],
+        }
+        for name, paths in files.items():
+            values[name] += " " + _hash_files(Path(path) for path in paths)
+        with weights_file(settings.run.weights).open("rb") as weights:
+            values["run.weights"] = hashlib.sha256(weights.read(_HASHED_WEIGHTS_BYTES)).hexdigest()
+        return {
+            "input": _hash_files([self.source]),
+            "style": _hash_files(self.styles),
+            "version of vidstyle": __version__,
+            **values,
+        }
+
+    def workspace(self, frames: int = 0) -> Workspace:
+        """Returns the job's workspace. Pass the job's number of `frames` in order to enter it."""
+        return Workspace(self.output, self.fingerprint, frames)
+
+
+def check_workers(workers: int | None) -> None:
+    """Raises UsageError if `workers` is below 1 or Ray is missing. None means no parallelism."""
+    if workers is None:
+        return
+    if workers < 1:
+        raise UsageError(f"must be at least 1, got {workers}", setting="workers")
+    if find_spec("ray") is None:
+        raise UsageError("parallel stylization requires Ray: pip install ray")
+
+
+def _hash_files(paths: Iterable[Path]) -> str:
+    """Returns one SHA-256 digest of files, image sequences, and directories of frames or flow."""
+    digest = hashlib.sha256()
+    for path in paths:
+        for file in [*frame_files(path).values(), *sorted(path.glob("*.flo"))]:
+            if file.is_file():  # a setting may hold a method name instead of a path
+                digest.update(file.name.encode())  # the name assigns a keyframe or flow to a frame
+                with file.open("rb") as stream:
+                    digest.update(hashlib.file_digest(stream, "sha256").digest())
+    return digest.hexdigest()

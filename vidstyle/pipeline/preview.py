@@ -1,0 +1,120 @@
+"""Contact sheet of one frame stylized with several presets, with run time estimates."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import numpy as np
+from PIL import Image, ImageDraw, ImageFont
+
+from vidstyle.config.settings import Settings
+from vidstyle.console import format_duration, video_cost
+from vidstyle.errors import UsageError
+from vidstyle.media.encode import check_file, check_no_overlap, output_kind
+from vidstyle.media.images import read_style, write_image
+from vidstyle.ops.resize import size_of
+from vidstyle.pipeline.job import Job
+from vidstyle.progress import Progress
+from vidstyle.types import ImageArray, MediaInfo, to_uint8
+
+if TYPE_CHECKING:
+    from vidstyle.temporal.keyframes import StylizedFrame
+
+_MAX_THUMBNAIL_SIDE_PX = 320
+_MARGIN_PX = 24
+_CAPTION_HEIGHT_PX = 48
+_COLUMNS = 4
+
+
+def preview(
+    source: Path,
+    styles: Sequence[Path],
+    presets: Mapping[str, Settings],
+    sheet: Path,
+    progress: Progress,
+    overwrite: bool = False,
+) -> None:
+    """Stylizes one downscaled frame with each preset, and writes a contact sheet.
+
+    Uses the frame at `run.start` if that is set, else the middle frame. Each caption gives the
+    estimated run time of the full job.
+
+    Args:
+        source, styles: as for `vidstyle.stylize`.
+        presets: settings by the name to show.
+        sheet: the path of the output image.
+
+    Raises:
+        UsageError: a path or setting is invalid.
+        MediaError: an input cannot be read, or the sheet cannot be written.
+    """
+    if output_kind(sheet) != "image":
+        raise UsageError(
+            f"{sheet}: a preview must be an image; use a name such as {sheet.with_suffix('.png')}"
+        )
+    check_file(sheet, overwrite)
+    check_no_overlap(sheet, [source, *styles])
+    jobs = {name: Job.create(source, styles, sheet, settings) for name, settings in presets.items()}
+    for job in jobs.values():
+        info = job.check_inputs()
+
+    from vidstyle.pipeline.runner import JobRunner  # after validation: torch takes seconds to load
+
+    cache: dict[str, StylizedFrame] = {}
+    cells: list[tuple[ImageArray, str]] = []
+    for name, job in jobs.items():
+        progress.stage(f"stylizing {name}", len(cells) / len(jobs))
+        runner = JobRunner(job, max_side=_MAX_THUMBNAIL_SIDE_PX)
+        cache_key = str(job.settings.frame_values())
+        if cache_key not in cache:  # presets that differ only in compositing share one result
+            cache[cache_key] = runner.stylize_frame(_preview_index(job.settings, info))
+        stylized = cache[cache_key]
+        seconds = stylized.seconds * relative_cost(stylized, info, job.settings)
+        image = runner.composite_frame(stylized.image, stylized.frame)
+        cells.append((image, f"{name}\nabout {format_duration(seconds)}"))
+
+    inputs = [(stylized.frame.image, f"source\nat {float(stylized.frame.time):.1f} s")]
+    inputs += [(read_style(path), "style") for path in styles[:1]]
+    write_image(sheet, _draw_contact_sheet(inputs + cells))
+
+
+def _preview_index(settings: Settings, info: MediaInfo) -> int:
+    """Returns the index of the frame to preview. A mask to be tracked fits only the first."""
+    if settings.run.start or settings.mask.track:
+        return 0
+    return info.frames // 2
+
+
+def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) -> float:
+    """Estimates the run time of a full job as a multiple of that of one downscaled frame.
+
+    Assumes a single shot, and a cost that is linear in the side length rather than the area, since
+    only the refinement stage runs at full resolution. `info` describes the job's source.
+    """
+    max_side = settings.run.size or max(info.height, info.width)
+    scale = max_side / max(stylized.frame.rgb.shape)
+    frames = video_cost(info.frames) if settings.temporal.weight else info.frames
+    return scale * frames
+
+
+def _draw_contact_sheet(cells: Sequence[tuple[ImageArray, str]]) -> ImageArray:
+    """Arranges (image, caption) pairs in a grid. The first image sets the cell size."""
+    height, width = size_of(cells[0][0])
+    stride_x = width + _MARGIN_PX
+    stride_y = height + _CAPTION_HEIGHT_PX + _MARGIN_PX
+    sheet_width = min(len(cells), _COLUMNS) * stride_x + _MARGIN_PX
+    sheet_height = math.ceil(len(cells) / _COLUMNS) * stride_y + _MARGIN_PX
+    sheet = Image.new("RGB", (sheet_width, sheet_height), "white")
+    draw = ImageDraw.Draw(sheet)
+    for index, (image, caption) in enumerate(cells):
+        row, column = divmod(index, _COLUMNS)
+        x = _MARGIN_PX + column * stride_x
+        y = _MARGIN_PX + row * stride_y
+        thumbnail = Image.fromarray(to_uint8(image))
+        thumbnail.thumbnail((width, height))
+        sheet.paste(thumbnail, (x, y))
+        draw.text((x, y + height + 8), caption, "black", ImageFont.load_default(16))
+    return np.asarray(sheet)

@@ -1,0 +1,108 @@
+"""Entry points that run a job: validate, stylize into the workspace, composite and encode."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import closing
+from pathlib import Path
+
+from vidstyle.config.settings import Settings
+from vidstyle.errors import UsageError
+from vidstyle.pipeline.job import Job, PathLike, check_workers
+from vidstyle.progress import Progress, record_stage_times
+from vidstyle.types import ImageArray
+
+# torch takes seconds to load, so modules that need it are imported after validation.
+
+
+def stylize(
+    source: PathLike,
+    styles: PathLike | Sequence[PathLike],
+    output: PathLike,
+    settings: Settings | None = None,
+    *,
+    overwrite: bool = False,
+    fresh: bool = False,
+    keep_workspace: bool = False,
+    progress: Progress | None = None,
+    workers: int | None = None,
+) -> Path:
+    """Stylizes a video, an image or an image sequence, and writes the result.
+
+    Stylized frames are kept in the workspace `OUTPUT.vidstyle/` until the output is written, so
+    repeating an interrupted call resumes it. Shots and stage times are logged at level INFO.
+
+    Args:
+        source: a video, an image, a directory of frames, or a pattern such as `shot.%04d.png`.
+        styles: one or more style images. May be empty with `style.schedule` or `style.keyframes`,
+            or to synthesise a texture from `source` with a content weight of 0.
+        output: its suffix selects the format. A trailing slash selects a directory of frames.
+        settings: None selects the defaults.
+        overwrite: replace an existing output.
+        fresh: delete the workspace of an earlier run instead of resuming.
+        keep_workspace: do not delete the workspace when the job has finished.
+        progress: receives progress events and intermediate images.
+        workers: the number of shots to stylize in parallel. Requires Ray.
+
+    Returns:
+        The path of the output.
+
+    Raises:
+        UsageError: a path or setting is invalid. Nothing was started.
+        MediaError: an input cannot be read, or the output cannot be written.
+        WorkspaceError: the workspace cannot be written, or is locked by another process.
+        WeightsError: the model weights cannot be loaded.
+    """
+    job = Job.create(source, styles, output, settings)
+    job.check(overwrite)
+    check_workers(workers)
+    progress = progress or Progress()
+    with record_stage_times(), closing(progress):
+        progress.stage("starting")
+        from vidstyle.pipeline.masks import track_masks
+        from vidstyle.pipeline.runner import JobRunner, decode_shots
+
+        runner = JobRunner(job, progress.step)
+        info = runner.source.info
+        workspace = job.workspace(info.frames)
+        if fresh:
+            workspace.clear()
+        if workers is not None:
+            from vidstyle.pipeline.cluster import stylize_on_ray
+
+            for _ in stylize_on_ray([job], workers, progress):
+                pass  # the workers write to the workspace
+        with workspace:
+            if not workspace.is_complete:
+                workspace.check_disk_space(info)
+                track_masks(job, runner.source, progress)
+                progress.start(job.source, info.frames, len(workspace.files()))
+                for shot in decode_shots(runner.source):
+                    runner.stylize_shot(shot, workspace, progress.frame)
+            runner.encode(workspace, progress)
+            if not keep_workspace:
+                workspace.remove()
+    return job.output
+
+
+def stylize_image(
+    source: PathLike, styles: PathLike | Sequence[PathLike], settings: Settings | None = None
+) -> ImageArray:
+    """Stylizes an image file and returns the result, (H, W, 3) RGB as uint8 or uint16.
+
+    For the arguments, see `stylize`.
+
+    Raises:
+        UsageError: `source` has more than one frame, or a setting is invalid.
+        MediaError: an image cannot be read.
+        WeightsError: the model weights cannot be loaded.
+    """
+    job = Job.create(source, styles, "image.png", settings)  # the output is never written
+    if job.check_inputs().frames > 1:
+        raise UsageError(f"{source}: not a single image; use stylize for videos")
+
+    from vidstyle.pipeline.runner import JobRunner
+
+    runner = JobRunner(job)
+    stylized = runner.stylize_frame()
+    return runner.composite_frame(stylized.image, stylized.frame)

@@ -1,0 +1,205 @@
+"""The stages of a job: decoding, stylization, compositing and encoding."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import replace
+from functools import cached_property
+from itertools import groupby
+from pathlib import Path
+
+from vidstyle.config.settings import ColorSettings
+from vidstyle.device import resolve_device
+from vidstyle.errors import UsageError
+from vidstyle.flow.estimators import create_flow_estimator
+from vidstyle.media.encode import write_frames
+from vidstyle.media.images import read_style
+from vidstyle.media.source import Source, open_source
+from vidstyle.ops.color import match_colors
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.pipeline.composite import composite
+from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.masks import tracked_masks_path
+from vidstyle.pipeline.user_keyframes import read_keyframes
+from vidstyle.pipeline.workspace import Workspace, read_stylized_frame
+from vidstyle.progress import Progress, Step, timed, timed_iterator
+from vidstyle.stylizer import Stylizer
+from vidstyle.temporal.keyframes import Checkpoint, StylizedFrame
+from vidstyle.temporal.overlays import OverlayLayer, PlacedLayers, draw_layers, track_layers
+from vidstyle.temporal.shots import split_shots
+from vidstyle.temporal.style_schedule import StyleSchedule
+from vidstyle.types import Frame, ImageArray, Shot
+
+logger = logging.getLogger(__name__)
+
+_MAX_BLANK_STD = 10
+"""Standard deviation, in 8-bit levels, up to which a frame is too flat as a colour reference."""
+
+
+def decode_shots(source: Source) -> Iterator[Shot]:
+    """Yields and logs the shots of a source. Decoding and shot detection are timed as one stage."""
+    info = source.info
+    for shot in timed_iterator("decoding", split_shots(source.frames())):
+        logger.info(
+            "%s: shot %d starts at frame %d",
+            info.path.name,
+            shot.index + 1,
+            info.number + shot.first,
+        )
+        yield replace(shot, frames=timed_iterator("decoding", shot.frames))
+
+
+class JobRunner:
+    """Opens the source, styles and user keyframes of a job, and runs its stages.
+
+    Args:
+        job: must have passed `Job.check_inputs`.
+        on_step: called after every optimiser step.
+        max_side: downscales frames to at most this many pixels per side, for previews.
+
+    Raises:
+        UsageError: the device or flow estimator is not available, or no user keyframe was edited.
+        MediaError: a file cannot be read.
+    """
+
+    def __init__(
+        self,
+        job: Job,
+        on_step: Callable[[Step], object] | None = None,
+        max_side: int | None = None,
+    ) -> None:
+        settings = job.settings
+        self.job = job
+        self.source = open_source(job.source, settings.run)
+        if max_side is not None:
+            self.source = self.source.downscale(max_side)
+        device = resolve_device(settings.run.device)
+        self._estimate_flow = create_flow_estimator(settings.flow.estimator, str(device))
+        self._on_step = on_step
+        self._user_keyframes: dict[int, ImageArray] = {}
+        self._overlays: dict[int, list[OverlayLayer]] = {}
+        if settings.style.keyframes:
+            for index, keyframe in read_keyframes(settings.style.keyframes, self.source).items():
+                if keyframe.overlay:
+                    self._overlays[index] = keyframe.overlay
+                else:
+                    self._user_keyframes[index] = keyframe.image
+            if not (self._user_keyframes or self._overlays):
+                raise UsageError(
+                    "no keyframe was edited; paint over one and save it under the same name",
+                    setting="style.keyframes",
+                )
+        self._styles: list[ImageArray] = [read_style(path) for path in job.styles]
+        if not self._styles:
+            self._styles = list(self._user_keyframes.values())
+        if settings.style.recolor:
+            self._styles = _recolor_styles(self._styles, self.source)
+
+    @cached_property
+    def schedule(self) -> StyleSchedule:
+        """The style weights and masks of each frame. Call `track_masks` before the first access."""
+        directory = tracked_masks_path(self.job)
+        tracked_masks = directory if directory.is_dir() else None
+        return StyleSchedule(self.job.settings, len(self._styles), self.source.info, tracked_masks)
+
+    @cached_property
+    def stylizer(self) -> Stylizer:
+        """Created on first access, since encoding a complete workspace does not need it."""
+        init_image = None if self.job.init_image is None else read_style(self.job.init_image)
+        return Stylizer(self._styles, self.job.settings, self._on_step, init_image)
+
+    def stylize_frame(self, index: int = 0) -> StylizedFrame:
+        """Stylizes one frame independently of its neighbours."""
+        frame = next(self.source.frames_at([index]))
+        return next(self._stylize([frame]))
+
+    def composite_frame(
+        self, stylized: ImageArray, frame: Frame, color: ColorSettings | None = None
+    ) -> ImageArray:
+        """Composites a single frame as it would appear in the output, with its own overlay.
+
+        Args:
+            stylized: (h, w, 3), resized to the frame. It may be the image of a `Step`.
+            color: overrides the job's colour settings.
+        """
+        settings = self.job.settings
+        image = resize(stylized, size_of(frame.rgb))
+        overlays = track_layers(self._overlays, [frame], self._estimate_flow)
+        image = composite(image, frame, self.schedule, color or settings.color, settings.mask.blend)
+        return draw_layers(image, overlays.get(frame.index, []))
+
+    def stylize_shot(
+        self, shot: Shot, workspace: Workspace, on_frame: Callable[[int, Path], object]
+    ) -> None:
+        """Stylizes a shot into the workspace, resuming from its last checkpoint.
+
+        `on_frame` receives the index and file of each frame that was not saved before.
+
+        Raises:
+            WorkspaceError: a frame cannot be saved.
+        """
+        shot_workspace = workspace.shot(shot.index)
+        if shot_workspace.is_complete:
+            return
+        checkpoint_index, checkpoint = shot_workspace.load_checkpoint()
+        frames = (frame for frame in shot.frames if frame.index > checkpoint_index)
+        for stylized in self._stylize(frames, checkpoint):
+            index = stylized.frame.index
+            file = shot_workspace.file(index)
+            is_new = not file.exists()  # an interrupted run may have got past its last checkpoint
+            with timed("saving"):
+                shot_workspace.save(index, stylized.image, stylized.checkpoint)
+            if is_new:
+                on_frame(index, file)
+        shot_workspace.mark_complete()
+
+    def encode(self, workspace: Workspace, progress: Progress) -> None:
+        """Composites the frames of a complete workspace and writes the output.
+
+        Raises:
+            MediaError: the output cannot be written.
+            WorkspaceError: a saved frame is corrupt.
+        """
+        job = self.job
+        with timed("encoding"):
+            frames = self._composite_frames(workspace.files(), progress)
+            write_frames(job.output, frames, self.source.info, job.settings.encode)
+
+    def _stylize(
+        self, frames: Iterable[Frame], checkpoint: Checkpoint | None = None
+    ) -> Iterator[StylizedFrame]:
+        return self.stylizer.video(
+            frames, checkpoint, self.schedule, self._estimate_flow, self._user_keyframes
+        )
+
+    def _composite_frames(self, files: Mapping[int, Path], progress: Progress) -> Iterator[Frame]:
+        """Yields the output frames, given the files of the stylized frames by index."""
+        settings = self.job.settings
+        overlays = self._track_overlays(files)
+        for frame in self.source.frames():
+            progress.stage("encoding", frame.index / self.source.info.frames)
+            stylized = read_stylized_frame(files[frame.index])
+            image = composite(stylized, frame, self.schedule, settings.color, settings.mask.blend)
+            if frame.index in overlays and frame.index not in self._user_keyframes:
+                image = draw_layers(image, overlays[frame.index])
+            yield replace(frame, image=image)
+
+    def _track_overlays(self, files: Mapping[int, Path]) -> dict[int, PlacedLayers]:
+        """Tracks each overlay through its shot. The workspace has one directory per shot."""
+        tracked: dict[int, PlacedLayers] = {}
+        if self._overlays:
+            shots = groupby(self.source.frames(), lambda frame: files[frame.index].parent)
+            for _, frames in shots:
+                tracked |= track_layers(self._overlays, frames, self._estimate_flow)
+        return tracked
+
+
+def _recolor_styles(styles: list[ImageArray], source: Source) -> list[ImageArray]:
+    """Transfers the colours of the first non-blank frame, if any, to the style images."""
+    for frame in source.frames():
+        if frame.rgb.std() > _MAX_BLANK_STD:
+            reference = to_tensor(frame.rgb)
+            return [to_array(match_colors(to_tensor(style), reference)) for style in styles]
+    return styles

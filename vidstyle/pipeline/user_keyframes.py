@@ -1,0 +1,120 @@
+"""User keyframes: exporting frames for an artist to edit, and reading the edits back."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+import numpy as np
+
+from vidstyle.config.settings import Settings
+from vidstyle.errors import SettingName, UsageError
+from vidstyle.media.images import check_aspect_ratio, read_image, write_image
+from vidstyle.media.sequences import check_frames, frame_files
+from vidstyle.media.source import Source, open_source
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.temporal.shots import split_shots
+from vidstyle.types import ImageArray, ImageUint8, to_uint8
+
+if TYPE_CHECKING:
+    from vidstyle.temporal.overlays import OverlayLayer
+
+_EXPORT_INTERVAL_SECONDS = 2
+
+
+class UserKeyframe(NamedTuple):
+    """A frame that the user has painted over, or drawn an overlay on."""
+
+    file: Path
+    image: ImageArray
+    """(H, W, 3) at the frame's size, composited over the frame if the file has transparency."""
+    overlay: list[OverlayLayer]
+    """The layers drawn on the frame. Empty if the frame was painted over."""
+
+
+def export_keyframes(source: Path, directory: Path, settings: Settings, overwrite: bool) -> None:
+    """Writes the first frame of every shot, and one every two seconds after it, as PNG files.
+
+    Raises:
+        UsageError: a path is invalid, or the directory has frames and `overwrite` is not set.
+        MediaError: the source cannot be read, or a frame cannot be written.
+    """
+    video = open_source(source, settings.run)
+    check_frames(directory, overwrite)
+    interval = round(_EXPORT_INTERVAL_SECONDS * video.info.rate) or 1
+    for shot in split_shots(video.frames()):
+        for frame in shot.frames:
+            if (frame.index - shot.first) % interval == 0:
+                write_image(directory / f"{Path(frame.name).stem}.png", frame.image)
+
+
+def check_keyframes(paths: Iterable[str], source: Source) -> None:
+    """Validates keyframe images, or directories of them, without loading torch.
+
+    Raises:
+        UsageError: a keyframe is missing, matches no frame, or has the wrong aspect ratio.
+        MediaError: a keyframe cannot be read.
+    """
+    frame_size = source.info.height, source.info.width
+    for files in _find_keyframe_files(paths, source).values():
+        for file in files:
+            check_aspect_ratio(file.name, size_of(read_image(file)), frame_size)
+
+
+def read_keyframes(paths: Iterable[str], source: Source) -> dict[int, UserKeyframe]:
+    """Returns the keyframes that differ from their frames, by frame index.
+
+    `paths` must have passed `check_keyframes`.
+    """
+    from vidstyle.temporal.overlays import extract_layers, is_changed  # loads torch
+
+    files = _find_keyframe_files(paths, source)
+    keyframes = {}
+    for frame in source.frames_at(sorted(files)):
+        for path in files[frame.index]:
+            image = _read_keyframe(path, frame.rgb)
+            if is_changed(image, frame.rgb):
+                keyframes[frame.index] = UserKeyframe(path, image, extract_layers(image, frame.rgb))
+    return keyframes
+
+
+def _find_keyframe_files(paths: Iterable[str], source: Source) -> dict[int, list[Path]]:
+    """Groups keyframe files by frame index. A file's name starts with the name of its frame.
+
+    A frame can have several files, since an editor may save a JPEG next to the exported PNG.
+
+    Raises:
+        UsageError: a path does not exist, or a file matches no frame.
+    """
+    files: list[Path] = []
+    for path in map(Path, paths):
+        if not path.exists():
+            raise UsageError(
+                "%s does not exist; create it with %s",
+                path,
+                SettingName("export_keyframes"),
+                setting="style.keyframes",
+            )
+        files += frame_files(path).values()
+    indices = {Path(name).stem: index for index, name in enumerate(source.names)}
+    files_by_index: dict[int, list[Path]] = {}
+    for file in files:
+        matches = [name for name in indices if file.stem.startswith(name)]
+        if not matches:
+            raise UsageError(
+                f"{file.name}: {source.info.path.name} has no frame with this name; "
+                "keep the name of the exported file"
+            )
+        files_by_index.setdefault(indices[max(matches, key=len)], []).append(file)
+    return files_by_index
+
+
+def _read_keyframe(path: Path, content: ImageUint8) -> ImageArray:
+    """Reads a keyframe, resizes it to its content frame and alpha-composites it over that."""
+    image = resize(read_image(path), size_of(content))
+    if image.shape[2] == 3:
+        return image
+    alpha = image[..., 3:] / np.iinfo(image.dtype).max
+    blended = alpha * to_uint8(image[..., :3]) + (1 - alpha) * content
+    return np.asarray(blended.round(), np.uint8)

@@ -1,0 +1,240 @@
+"""On-disk storage of stylized frames and checkpoints, from which a job resumes bit-identically.
+
+    OUTPUT.vidstyle/
+      job.json            the job's fingerprint and frame count
+      00003/              one directory per shot
+        0000012.png       a stylized frame, before compositing
+        state.npz         the checkpoint of the last saved keyframe
+        complete          marks a shot whose frames are all saved
+      masks/              tracked masks; see `vidstyle.pipeline.masks`
+
+The process that runs the job locks the directory. Ray workers do not: two workers that stylize the
+same shot write identical frames.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import shutil
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Self
+
+import numpy as np
+from filelock import FileLock, Timeout
+
+from vidstyle.errors import MediaError, SettingName, UsageError, WorkspaceError
+from vidstyle.media.images import atomic_write, read_image, write_image
+from vidstyle.types import ImageArray, MediaInfo
+
+if TYPE_CHECKING:
+    from vidstyle.temporal.keyframes import Checkpoint
+
+logger = logging.getLogger(__name__)
+
+_PNG_BYTES_PER_PIXEL = 2
+"""Typical for a stylized frame."""
+
+
+def workspace_path(output: Path) -> Path:
+    """Returns the workspace directory of the job that writes `output`."""
+    absolute = output.absolute()
+    return absolute.with_name(f"{absolute.name}.vidstyle")
+
+
+class Workspace:
+    """The stylized frames of a job. As a context manager, it holds the job's lock.
+
+    Args:
+        output: the job's output path.
+        fingerprint: see `Job.fingerprint`. Saved frames are reused only if it matches.
+        frames: the job's number of frames.
+    """
+
+    def __init__(self, output: Path, fingerprint: Mapping[str, str], frames: int = 0) -> None:
+        self.directory = workspace_path(output)
+        self._fingerprint = dict(fingerprint)
+        self._frame_indices = set(range(frames))
+        self._lock = FileLock(self.directory / "lock", timeout=0)
+
+    def __enter__(self) -> Self:
+        """Creates or reopens the workspace, and locks it.
+
+        Raises:
+            WorkspaceError: it is locked by another process, or cannot be written.
+            UsageError: it contains frames with a different fingerprint.
+        """
+        with _translate_write_errors(self.directory):
+            self.directory.mkdir(parents=True, exist_ok=True)
+            with self._lock:
+                self._prepare()
+                self._lock.acquire()  # the lock is re-entrant; this holds it until `__exit__`
+        return self
+
+    def __exit__(self, exception_type: type[BaseException] | None, *_: object) -> None:
+        """Releases the lock. Removes the workspace if the job failed before saving a frame."""
+        if exception_type is not None and not self.files():
+            self.remove()
+        self._lock.release()
+
+    def _prepare(self) -> None:
+        manifest_file = self.directory / "job.json"
+        if self.files() and manifest_file.exists():
+            self._check_manifest(json.loads(manifest_file.read_bytes()))
+        else:  # empty, or left over from an interrupted deletion
+            for subdirectory in self.directory.glob("*/"):
+                shutil.rmtree(subdirectory)
+        if not self._has_extra_frames():
+            manifest = {"frames": len(self._frame_indices), **self._fingerprint}
+            with atomic_write(manifest_file) as temporary:
+                temporary.write_text(json.dumps(manifest, indent=2), "utf-8")
+
+    def _check_manifest(self, manifest: dict[str, Any]) -> None:
+        """Raises UsageError unless this job can reuse the frames that `manifest` describes."""
+        changed = [name for name, value in self._fingerprint.items() if manifest.get(name) != value]
+        # A job cannot be extended: its last frame was stylized as the end of a shot.
+        if len(self._frame_indices) > manifest["frames"]:
+            changed.append("run.end")
+        if changed:
+            placeholders = " and ".join(["%s"] * len(changed))
+            raise UsageError(
+                f"%s: contains %d frames stylized with a different {placeholders}; "
+                "use %s to delete them, or choose another output",
+                self.directory,
+                len(self.files()),
+                *map(SettingName, changed),
+                SettingName("fresh=True"),
+            )
+
+    def files(self) -> dict[int, Path]:
+        """Returns the files of the saved frames, by frame index."""
+        return {int(path.stem): path for path in self.directory.glob("*/[0-9]*.png")}
+
+    def shot(self, index: int) -> ShotWorkspace:
+        """Returns the part of the workspace that holds one shot."""
+        return ShotWorkspace(self.directory / f"{index:05}")
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether every frame of the job has been saved."""
+        return self.files().keys() >= self._frame_indices
+
+    def _has_extra_frames(self) -> bool:
+        """Returns whether the workspace is complete and also has frames past this job's end."""
+        return self.files().keys() > self._frame_indices
+
+    def clear(self) -> None:
+        """Deletes the workspace of an earlier run. Raises WorkspaceError if it is locked."""
+        if self.directory.exists():
+            with _translate_write_errors(self.directory):
+                self._lock.acquire()
+                self._delete()
+
+    def remove(self) -> None:
+        """Deletes the workspace, unless it has frames past this job's end."""
+        if self._has_extra_frames():
+            logger.warning(
+                "keeping %s, which contains later frames; run without %s to resume from them",
+                self.directory,
+                SettingName("run.end"),
+            )
+        else:
+            self._delete()
+
+    def _delete(self) -> None:
+        # Delete the manifest first, so that the remains of an interrupted deletion are not reused.
+        (self.directory / "job.json").unlink(missing_ok=True)
+        self._lock.release()  # Windows cannot delete a locked file
+        shutil.rmtree(self.directory, ignore_errors=True)
+
+    def check_disk_space(self, info: MediaInfo) -> None:
+        """Logs a warning if the remaining frames are unlikely to fit on the disk."""
+        remaining_frames = info.frames - len(self.files())
+        required_bytes = _PNG_BYTES_PER_PIXEL * info.width * info.height * remaining_frames
+        free_bytes = shutil.disk_usage(self.directory).free
+        if required_bytes > free_bytes:
+            logger.warning(
+                "%s: needs about %.1f GB of temporary disk space, but only %.1f GB are free",
+                self.directory,
+                required_bytes / 1e9,
+                free_bytes / 1e9,
+            )
+
+
+class ShotWorkspace:
+    """The stylized frames and the checkpoint of one shot."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether `mark_complete` has been called."""
+        return (self.directory / "complete").exists()
+
+    def file(self, index: int) -> Path:
+        """Returns the path of a frame, which exists once the frame has been saved."""
+        return self.directory / f"{index:07}.png"
+
+    def load_checkpoint(self) -> tuple[int, Checkpoint | None]:
+        """Returns the frame index and contents of the last checkpoint, or (-1, None)."""
+        with suppress(Exception):  # missing or corrupt: restart the shot
+            with (self.directory / "state.npz").open("rb") as file:
+                checkpoint = dict(np.load(file))
+            return int(checkpoint.pop("after_frame")), checkpoint
+        return -1, None
+
+    def save(self, index: int, image: ImageArray, checkpoint: Checkpoint | None) -> None:
+        """Saves a stylized frame, and then its checkpoint if it has one.
+
+        Raises:
+            WorkspaceError: the disk is full or not writable.
+        """
+        path = self.file(index)
+        with _translate_write_errors(path):
+            write_image(path, image)
+            if checkpoint is not None:
+                arrays: dict[str, Any] = {**checkpoint, "after_frame": index}
+                with atomic_write(self.directory / "state.npz") as temporary:
+                    np.savez(temporary, **arrays)
+
+    def mark_complete(self) -> None:
+        """Records that all frames are saved, and deletes the checkpoint."""
+        with _translate_write_errors(self.directory):
+            (self.directory / "complete").touch()
+            (self.directory / "state.npz").unlink(missing_ok=True)
+
+
+def read_stylized_frame(file: Path) -> ImageArray:
+    """Reads a frame from a workspace.
+
+    Raises:
+        WorkspaceError: the file is corrupt. Its shot is deleted, so the next run recomputes it.
+    """
+    try:
+        return read_image(file)
+    except (MediaError, UsageError):
+        shutil.rmtree(file.parent)
+        raise WorkspaceError(
+            f"{file}: corrupt frame; run the same command again to recompute its shot"
+        ) from None
+
+
+@contextmanager
+def _translate_write_errors(path: Path) -> Iterator[None]:
+    """Re-raises lock timeouts and write errors as WorkspaceError."""
+    try:
+        yield
+    except Timeout:
+        raise WorkspaceError(
+            f"{path}: in use by another vidstyle process; wait for it, or choose another output"
+        ) from None
+    except (OSError, MediaError) as error:
+        cause = error.__cause__ or error
+        reason = getattr(cause, "strerror", cause)
+        raise WorkspaceError(
+            f"cannot write to {path}: {reason}; saved frames are kept, "
+            "so fix the problem and run the same command again to resume"
+        ) from None

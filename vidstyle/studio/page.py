@@ -1,0 +1,109 @@
+"""Builds the Gradio page, dispatches its events and keeps it in sync with the studio."""
+
+from __future__ import annotations
+
+import html
+from collections.abc import Callable
+from contextlib import nullcontext
+from pathlib import Path
+from typing import Any
+
+import gradio as gr
+
+from vidstyle.errors import VidstyleError
+from vidstyle.studio.state import Studio, format_error
+from vidstyle.studio.view import render
+
+LAUNCH_OPTIONS = {
+    "share": False,
+    "quiet": True,
+    "prevent_thread_lock": True,
+    "footer_links": [],
+    "run_history": False,
+    "css_paths": Path(__file__).with_suffix(".css"),
+    "theme": gr.themes.Default(
+        primary_hue="stone",
+        secondary_hue="stone",
+        neutral_hue="stone",
+        font=["system-ui", "sans-serif"],
+        font_mono=["ui-monospace", "monospace"],
+    ),
+}
+"""Arguments of `Blocks.launch`: no public link, and no resources from the internet."""
+
+_EVENTS = ("click", "input", "release", "select", "upload")
+"""Gradio events that a component can handle with an `on_<event>` property."""
+_EVENT_OPTIONS = {
+    "show_progress": "hidden",
+    "concurrency_id": "studio",
+    "concurrency_limit": 1,
+    "api_visibility": "private",
+}
+"""Serialises the events of all tabs, since `Studio` is not thread-safe."""
+_POLL_INTERVAL_SECONDS = 0.4
+
+Snapshot = dict[str, dict[str, Any]]
+"""The properties of each component, by name."""
+
+
+def build_page(studio: Studio) -> gr.Blocks:
+    """Builds the page. Each tab polls `studio` and receives only the properties that changed."""
+    components: dict[str, Any] = {}
+    current: Snapshot = {}
+    handlers: dict[str, tuple[str, Callable[..., None]]] = {}  # component → (event, handler)
+
+    def declare(component_type: Any, name: str, **properties: Any) -> Any:
+        """Records a component's properties, and creates the component on the first call."""
+        for event in _EVENTS:
+            if f"on_{event}" in properties:
+                handlers[name] = event, properties.pop(f"on_{event}")
+        current[name] = properties
+        if name in components:
+            return nullcontext()
+        components[name] = component_type(**properties, elem_id=name)
+        return components[name]
+
+    def sync(previous: Snapshot) -> dict[Any, Any]:
+        """Returns the updates for a tab that displays `previous`."""
+        render(studio, declare)
+        updates: dict[Any, Any] = {tab_snapshot: dict(current)}
+        for name, properties in current.items():
+            changed = {
+                key: value for key, value in properties.items() if value != previous[name][key]
+            }
+            if changed:
+                updates[components[name]] = gr.update(**changed)
+        return updates
+
+    def dispatch(previous: Snapshot, data: gr.EventData, *values: Any) -> dict[Any, Any]:
+        """Calls the handler of the event's component, and returns the resulting updates."""
+        name = data.target.elem_id
+        event, handler = handlers[name]
+        if values:  # the tab already displays the user's input
+            previous = previous | {name: previous[name] | {"value": values[0]}}
+        if event == "select":
+            values = (data.index,)
+        try:
+            handler(*values)
+        except VidstyleError as error:
+            gr.Warning(html.escape(format_error(error)))
+        return sync(previous)
+
+    with gr.Blocks(title="vidstyle studio", analytics_enabled=False) as page:
+        render(studio, declare)
+        tab_snapshot = gr.State(dict(current))
+        outputs = [tab_snapshot, *components.values()]
+        for name, (event, _) in handlers.items():
+            component = components[name]
+            inputs = [tab_snapshot] if event in ("click", "select") else [tab_snapshot, component]
+            mode = "always_last" if event == "input" else "multiple"
+            add_listener = getattr(component, event)
+            add_listener(dispatch, inputs, outputs, trigger_mode=mode, **_EVENT_OPTIONS)
+        timer = gr.Timer(_POLL_INTERVAL_SECONDS)
+        gr.on([page.load, timer.tick], sync, tab_snapshot, outputs, **_EVENT_OPTIONS)
+        # The file is written on demand, then downloaded through a hidden button.
+        export = components["export-frame"].click(
+            studio.export_frame, None, components["download-frame"], **_EVENT_OPTIONS
+        )
+        export.then(None, js="() => document.querySelector('#download-frame').click()")
+    return page

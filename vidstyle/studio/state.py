@@ -1,0 +1,220 @@
+"""The server-side state of the studio, and the event handlers that change it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from concurrent.futures import CancelledError, ThreadPoolExecutor
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from vidstyle.config.settings import RunSettings
+from vidstyle.errors import UsageError
+from vidstyle.media.images import read_image_size, write_image
+from vidstyle.media.sequences import frame_name
+from vidstyle.media.source import open_source
+from vidstyle.pipeline.masks import TrackedObject
+from vidstyle.pipeline.user_keyframes import check_keyframes, read_keyframes
+from vidstyle.studio.parameters import Parameters
+from vidstyle.studio.tasks import FramePreview, VideoJob
+
+_MIN_HISTORY_FRACTION = 0.2
+"""Completed fraction above which a preview is kept in the history."""
+
+
+class Studio:
+    """The parameters and results that all browser tabs display.
+
+    One task runs at a time, in a worker thread. Methods must not be called concurrently.
+
+    Args:
+        styles: the style images to offer, at least one. The first is selected.
+
+    Attributes:
+        preview: the displayed preview. Until an input is opened, it is a hidden placeholder.
+        previews: the displayed preview and earlier ones. Empty until an input is opened.
+        video_job: the job for the current parameters. It runs only after `start`.
+    """
+
+    def __init__(self, styles: Sequence[Path]) -> None:
+        self.available_styles = tuple(str(style) for style in styles)
+        placeholder = open_source(styles[0], RunSettings())
+        self.preview = FramePreview(
+            Parameters(placeholder, TrackedObject(placeholder), {}, self.available_styles[:1])
+        )
+        self.previews: list[FramePreview] = []
+        self.video_job = VideoJob(self.parameters)
+        self._active_task: FramePreview | VideoJob = self.preview
+        self._executor = ThreadPoolExecutor(1)
+
+    @property
+    def parameters(self) -> Parameters:
+        """The current values of the controls."""
+        return self.preview.parameters
+
+    @property
+    def is_running(self) -> bool:
+        """Whether `video_job` is running. Parameter updates are ignored meanwhile."""
+        job = self.video_job
+        return self._active_task is job and not (job.output or job.error)
+
+    def history(self) -> list[FramePreview]:
+        """Returns the previews that have progressed far enough to be compared."""
+        return [preview for preview in self.previews if preview.fraction > _MIN_HISTORY_FRACTION]
+
+    def open(self, path: str) -> None:
+        """Opens a video or image, and resets the parameters that belong to the previous input.
+
+        Raises:
+            VidstyleError: the file cannot be read.
+        """
+        source = open_source(Path(path), RunSettings())
+        self.previews = []
+        self._show_preview(
+            replace(
+                self.parameters,
+                source=source,
+                selection=TrackedObject(source),
+                user_keyframes={},
+                size=0,
+                frame=source.info.frames // 2,
+                mask_mode="exclude",
+            )
+        )
+
+    def update(self, **fields: Any) -> None:
+        """Updates fields of `Parameters`, and refreshes the preview."""
+        parameters = replace(self.parameters, **fields)
+        styles = tuple(parameters.styles)
+        if not parameters.blend_styles:
+            styles = styles[-1:]  # Gradio lists them in the order of selection
+        if not styles and not parameters.user_keyframes:
+            styles = self.parameters.styles or self.available_styles[:1]
+        parameters = replace(parameters, styles=styles)
+        if not self.previews:
+            self.preview.parameters = parameters
+        elif not self.is_running:
+            self._show_preview(parameters)
+
+    def set(self, field: str, value: Any) -> None:
+        """Updates one field of `Parameters`."""
+        self.update(**{field: value})
+
+    def add_styles(self, paths: Sequence[str]) -> None:
+        """Adds style images and selects them.
+
+        Raises:
+            VidstyleError: a file is not a readable image.
+        """
+        for path in paths:
+            read_image_size(Path(path))
+        self.available_styles += tuple(paths)
+        self.update(styles=paths)
+
+    def restore_preview(self, position: int) -> None:
+        """Restores the parameters of an entry in `history`, except for the user keyframes."""
+        parameters = self.history()[position].parameters
+        self._show_preview(
+            replace(
+                parameters,
+                user_keyframes=self.parameters.user_keyframes,
+                mask_mode=parameters.mask_mode or "exclude",
+            )
+        )
+
+    def begin_selection(self) -> None:
+        """Enters selection mode, at the frame where tracking lost the object if there is one."""
+        candidates = [*self.parameters.selection.lost, self.parameters.frame]
+        self.update(frame=candidates[0], mask_mode=None)
+
+    def add_stroke(self, points: Sequence[Sequence[float]]) -> None:
+        """Selects an object or corrects its mask. See `TrackedObject.brushed`."""
+        self.update(selection=self.parameters.selection.brushed(self.parameters.frame, points))
+
+    def undo_selection(self) -> None:
+        """Undoes the last stroke in selection mode. Otherwise clears the selection."""
+        parameters = self.parameters
+        if parameters.mask_mode is None and parameters.selection.before is not None:
+            self.update(selection=parameters.selection.before)
+        else:
+            self.update(selection=TrackedObject(parameters.source), mask_mode="exclude")
+
+    def export_frame(self) -> Path:
+        """Writes the previewed content frame as a full-size PNG, to be edited into a keyframe."""
+        source = self.parameters.source
+        frame = next(source.frames_at([self.parameters.frame]))
+        path = source.info.path.with_name(frame_name(frame.index))
+        write_image(path, frame.image)
+        return path
+
+    def add_keyframes(self, paths: Sequence[str]) -> None:
+        """Adds user keyframes, and previews the last one.
+
+        Raises:
+            VidstyleError: a file cannot be read or matches no frame, or none has been edited.
+        """
+        source = self.parameters.source
+        check_keyframes(paths, source)
+        added = {index: keyframe.file for index, keyframe in read_keyframes(paths, source).items()}
+        if not added:
+            raise UsageError("%s is identical to the exported frame; edit it first", paths[0])
+        user_keyframes = {**self.parameters.user_keyframes, **added}
+        self.update(user_keyframes=dict(sorted(user_keyframes.items())), frame=max(added))
+
+    def remove_keyframe(self) -> None:
+        """Removes the user keyframe of the previewed frame."""
+        user_keyframes = dict(self.parameters.user_keyframes)
+        del user_keyframes[self.parameters.frame]
+        self.update(user_keyframes=user_keyframes)
+
+    def seek_to_keyframe(self, position: int) -> None:
+        """Previews the user keyframe at this position in the gallery."""
+        self.update(frame=list(self.parameters.user_keyframes)[position])
+
+    def start(self) -> None:
+        """Starts or resumes stylizing the whole input."""
+        mask_mode = self.parameters.mask_mode or "exclude"
+        self._show_preview(replace(self.parameters, mask_mode=mask_mode))
+        self._submit(self.video_job)
+
+    def stop(self) -> None:
+        """Cancels the job. Completed frames stay in its workspace."""
+        self._show_preview(self.parameters)
+        self.video_job.error = "Stopped. Completed frames are kept."
+
+    def _show_preview(self, parameters: Parameters) -> None:
+        """Displays a preview of the parameters, reusing an earlier one with the same job."""
+        preview = FramePreview(parameters)
+        preview.timing_sample = self.preview.timing_sample
+        if preview.frame is self.preview.frame:  # avoids flashing the unstylized frame
+            preview.images = self.preview.images
+        cached = next((other for other in self.previews if other.job == preview.job), None)
+        if cached is None:
+            self.previews = [*self.history(), preview]
+        self.preview = cached or preview
+        self.preview.composite(parameters)
+        self.video_job = VideoJob(parameters)
+        self._submit(self.preview)
+
+    def _submit(self, task: FramePreview | VideoJob) -> None:
+        """Queues a task. The previous one stops at its next cancellation check."""
+        self._active_task = task
+        self._executor.submit(self._run, task)
+
+    def _run(self, task: FramePreview | VideoJob) -> None:
+        def check_cancelled() -> None:
+            if task is not self._active_task:
+                raise CancelledError
+
+        try:
+            check_cancelled()
+            task.run(check_cancelled)
+        except Exception as error:
+            if task is self._active_task:  # errors of cancelled tasks are irrelevant
+                self.video_job.error = format_error(error)
+
+
+def format_error(error: Exception) -> str:
+    """Returns an error's message without the hashed directories of Gradio's upload cache."""
+    return re.sub(r"\S*[/\\][0-9a-f]{64}[/\\]", "", str(error) or repr(error))

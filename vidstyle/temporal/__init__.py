@@ -1,0 +1,1 @@
+"""Stylization of one shot: keyframes and propagation between them."""

@@ -1,0 +1,112 @@
+"""Shot boundary detection.
+
+There is a cut between two frames if they are uncorrelated while the pairs before and after them
+are correlated. This rejects fast action, in which no pair is correlated, and single outlier
+frames. Frames are high-pass filtered first, so that flashes, fades and lighting have no effect.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from itertools import chain, groupby, pairwise
+from operator import itemgetter
+
+import cv2
+import numpy as np
+
+from vidstyle.ops.filters import high_pass
+from vidstyle.ops.resize import resize
+from vidstyle.types import FloatArray, Frame, ImageUint8, Shot
+
+_THUMBNAIL_SIZE = (64, 64)
+_SEARCH_RADIUS_PX = 8
+"""Largest displacement between consecutive thumbnails that is compensated."""
+_HIGH_PASS_SIGMA_PX = 2
+_MAX_CUT_CORRELATION = 0.25
+"""In twelve test clips, frames of different shots reach at most 0.18."""
+_MIN_CONTINUITY_CORRELATION = 0.35
+"""In the same clips, consecutive frames of one shot reach at least 0.44."""
+_MAX_BLANK_STD = 1.0
+"""Standard deviation, in 8-bit levels, below which a frame is blank, as in a fade through black."""
+_MAX_DUPLICATE_DIFFERENCE = 0.5
+"""Mean absolute difference, in 8-bit levels, up to which a frame is a duplicate."""
+_MAX_DUPLICATES = 7
+"""Animation on twos to eights and frame rate conversion produce duplicate frames."""
+
+
+@dataclass(frozen=True, slots=True)
+class _FrameGroup:
+    """A distinct frame and the duplicate or blank frames that follow it."""
+
+    frames: list[Frame]
+    thumbnail: FloatArray
+    correlation: float
+    """Correlation with the previous group."""
+
+
+_SENTINEL = _FrameGroup([], np.zeros(_THUMBNAIL_SIZE, np.float32), 1.0)
+"""Follows the last group, so that a cut just before the end is detected."""
+
+
+def split_shots(frames: Iterable[Frame]) -> Iterator[Shot]:
+    """Splits a video at its cuts. Dissolves are not detected.
+
+    Frames are read lazily, with a lookahead of up to 16. Advancing to the next shot discards the
+    unread frames of the current one.
+    """
+    for index, members in groupby(_assign_shot_indices(frames), key=itemgetter(0)):
+        shot = (frame for _, frame in members)
+        first = next(shot)
+        yield Shot(index, first.index, chain([first], shot))
+
+
+def _assign_shot_indices(frames: Iterable[Frame]) -> Iterator[tuple[int, Frame]]:
+    """Yields every frame with the index of its shot."""
+    shot_index = 0
+    previous_correlation = 1.0
+    for group, next_group in pairwise(chain(_group_duplicates(frames), [_SENTINEL])):
+        if (
+            group.correlation < _MAX_CUT_CORRELATION
+            and min(previous_correlation, next_group.correlation) > _MIN_CONTINUITY_CORRELATION
+        ):
+            shot_index += 1
+        for frame in group.frames:
+            yield shot_index, frame
+        previous_correlation = group.correlation
+
+
+def _group_duplicates(frames: Iterable[Frame]) -> Iterator[_FrameGroup]:
+    group = None
+    for frame in frames:
+        thumbnail = _thumbnail(frame.rgb)
+        if group is None:
+            group = _FrameGroup([frame], thumbnail, 1.0)
+            continue
+        if thumbnail.std() < _MAX_BLANK_STD:
+            thumbnail = group.thumbnail  # compare across blank frames
+        is_duplicate = np.abs(thumbnail - group.thumbnail).mean() <= _MAX_DUPLICATE_DIFFERENCE
+        if is_duplicate and len(group.frames) <= _MAX_DUPLICATES:
+            group.frames.append(frame)
+            continue
+        yield group
+        correlation = 1.0 if is_duplicate else _correlation(group.thumbnail, thumbnail)
+        group = _FrameGroup([frame], thumbnail, correlation)
+    if group is not None:
+        yield group
+
+
+def _thumbnail(image: ImageUint8) -> FloatArray:
+    """Returns the downscaled luma in [0, 255]."""
+    gray = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
+    return np.asarray(resize(gray, _THUMBNAIL_SIZE, "area"), np.float32)
+
+
+def _correlation(previous: FloatArray, current: FloatArray) -> float:
+    """Returns the peak normalised cross-correlation of two high-pass filtered thumbnails."""
+    if previous.std() < _MAX_BLANK_STD:  # leading black frames belong to the first shot
+        return 1.0
+    center = slice(_SEARCH_RADIUS_PX, -_SEARCH_RADIUS_PX)
+    template = high_pass(previous, _HIGH_PASS_SIGMA_PX)[center, center]
+    detail = high_pass(current, _HIGH_PASS_SIGMA_PX)
+    return float(cv2.matchTemplate(detail, template, cv2.TM_CCOEFF_NORMED).max())

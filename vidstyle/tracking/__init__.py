@@ -1,0 +1,1 @@
+"""Object selection, mask tracking and matting."""

@@ -1,1 +1,0 @@
-"""Commands, preview, comparison and studio."""

@@ -1,1 +1,0 @@
-"""Style transfer for films: shots, masks and schedules, temporal consistency."""
