@@ -25,11 +25,14 @@ class SettingName(str):
 
 def format_message(template: str, arguments: Iterable[object], labels: Mapping[str, str]) -> str:
     """Formats a message as `logging` does, replacing each `SettingName` by its label, if any."""
-    values = tuple(
-        labels.get(argument, argument) if isinstance(argument, SettingName) else argument
-        for argument in arguments
-    )
-    return template % values if values else template
+    values = []
+    for argument in arguments:
+        if isinstance(argument, SettingName):
+            argument = labels.get(argument, argument)
+        elif isinstance(argument, VidstyleError):
+            argument = argument.describe(labels)
+        values.append(argument)
+    return template % tuple(values) if values else template
 
 
 class VidstyleError(Exception):

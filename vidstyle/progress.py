@@ -92,7 +92,7 @@ def record_stage_times() -> Iterator[dict[str, float]]:
     finally:
         _stage_seconds.reset(token)
         for stage, value in seconds.items():
-            logger.info("%s: %.1f s", stage, value)
+            logger.info("time for %s: %.1f s", stage, value)
 
 
 @contextmanager

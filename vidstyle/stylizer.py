@@ -9,6 +9,7 @@ from dataclasses import replace
 from fractions import Fraction
 from functools import cached_property, partial
 from itertools import chain, pairwise
+from typing import Any
 
 import numpy as np
 
@@ -157,7 +158,7 @@ def _stylize_loop(
 
 
 def _validate_image(image: ImageArray) -> ImageArray:
-    array = np.asarray(image)
+    array: Any = np.asarray(image)
     if array.shape[2:] != (3,) or array.dtype not in (np.uint8, np.uint16):
         raise UsageError(
             f"expected an image array (H, W, 3) of uint8 or uint16, got {array.shape} of "

@@ -13,7 +13,7 @@ from vidstyle.errors import UsageError
 from vidstyle.media.images import read_style
 from vidstyle.nst.color_transfer import ColorTransfer
 from vidstyle.nst.image_stylizer import ImageStylizer
-from vidstyle.nst.inputs import Schedule, StyleBlend, UpdateMasks
+from vidstyle.nst.inputs import StepBudget, StyleBlend, UpdateMasks
 from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest_neighbors, relative_error
 from vidstyle.nst.optimizers import OPTIMIZERS
 from vidstyle.nst.saliency import saliency
@@ -75,7 +75,7 @@ def test_every_style_loss_reduces_gram_error(results_by_loss, network):
 def test_nearest_neighbor_loss_matches_local_features_better_than_gram(network):
     ones = torch.ones_like(CONTENT[:, :1])
     masks = UpdateMasks(update=ones, reinitialize=ones, moving=0 * ones)
-    without_patches = Schedule(4, 2, replace_patches=False)
+    without_patches = StepBudget(4, 2, replace_patches=False)
     style_features = network(STYLE, ["relu3_1"])["relu3_1"]
     errors = {}
     for loss in ("nearest", "gram"):

@@ -229,7 +229,7 @@ def mean_differences(content, image, frame):
 
 
 def test_stroke_selects_and_highlights_whole_object(selecting):
-    mask = selecting.parameters.selection.pointed[1] > 0.5
+    mask = selecting.parameters.selection.prompts[1] > 0.5
     on_disc = SCENE.on_disc(1)
     assert (mask & on_disc).sum() > 0.85 * (mask | on_disc).sum()
     frame = selecting.preview.frame
@@ -247,7 +247,7 @@ def test_strokes_are_undone_one_by_one(selecting):
     selecting.undo_selection()
     assert selecting.parameters.selection is disc
     selecting.undo_selection()
-    assert not selecting.parameters.selection.pointed
+    assert not selecting.parameters.selection.prompts
 
 
 def test_only_selected_object_is_stylized(selecting):

@@ -34,7 +34,7 @@ from vidstyle.media.images import (
     stack_alpha,
     write_image_output,
 )
-from vidstyle.media.sequences import check_frames, is_sequence, write_directory
+from vidstyle.media.sequences import check_sequence_output, is_sequence, write_sequence
 from vidstyle.media.tracks import add_tracks, track_packets
 from vidstyle.types import Frame, MediaInfo, MediaKind
 
@@ -94,7 +94,7 @@ def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: Medi
     kind = output_kind(path)
     _check_parent_writable(path)
     if kind == "frames":
-        check_frames(path, overwrite)
+        check_sequence_output(path, overwrite)
         return
     check_file(path, overwrite)
     if kind == "video":
@@ -150,7 +150,7 @@ def write_frames(
     """
     kind = output_kind(path)
     if kind == "frames":
-        write_directory(path, frames, info)
+        write_sequence(path, frames, info)
     elif kind == "image":
         write_image_output(path, frames, info)
     else:

@@ -71,7 +71,7 @@ def _numbered_files(path: Path) -> dict[int, Path]:
 # Writing --------------------------------------------------------------------------------------
 
 
-def check_frames(path: Path, overwrite: bool) -> None:
+def check_sequence_output(path: Path, overwrite: bool) -> None:
     """Checks that frames can be written to a directory or a numbered sequence.
 
     Raises:
@@ -97,7 +97,7 @@ def frame_name(number: int) -> str:
     return f"frame_{number:06d}.png"
 
 
-def write_directory(path: Path, frames: Iterable[Frame], info: MediaInfo) -> None:
+def write_sequence(path: Path, frames: Iterable[Frame], info: MediaInfo) -> None:
     """Writes frames to a directory or a numbered sequence.
 
     A sequence starts at `info.number`. The files are moved into the directory only after all of

@@ -5,7 +5,7 @@ from __future__ import annotations
 import torch
 
 from vidstyle.config.settings import Settings
-from vidstyle.nst.inputs import Schedule, StyleBlend, StylizationInputs
+from vidstyle.nst.inputs import StepBudget, StyleBlend, StylizationInputs
 from vidstyle.nst.losses import relative_error, sum_losses, temporal_loss
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.optimizers import Minimizer
@@ -58,7 +58,7 @@ class CoarseStage:
         self,
         initial: torch.Tensor,
         inputs: StylizationInputs,
-        schedule: Schedule,
+        budget: StepBudget,
         progress: ProgressCallback,
     ) -> torch.Tensor:
         """Optimises the update region of `initial`, (1, 3, h, w), on each pyramid level."""
@@ -68,13 +68,13 @@ class CoarseStage:
         patch_size = choose_patch_size(working_size)  # on coarser levels it gives longer strokes
         for size, level_progress in zip(sizes, split_progress(progress, sizes), strict=True):
             is_coarsest = size == sizes[0]
-            steps = schedule.coarse_steps
+            steps = budget.coarse_steps
             if size == working_size and not is_coarsest:  # the most expensive level adds least
                 steps = max(steps // 3, 1)
             before = resize(image, size)
             level = inputs.resize(size)
             after = self._optimize_level(before, level, steps, level_progress)
-            if schedule.replace_patches and not is_coarsest:  # keeps the layout of the content
+            if budget.replace_patches and not is_coarsest:  # keeps the layout of the content
                 amount = _PATCH_AMOUNT * level.background * level.reinitialize_mask
                 after = self._styles.replace_patches(after, level, amount, patch_size)
             image = image + resize(after - before, working_size)  # preserves finer detail

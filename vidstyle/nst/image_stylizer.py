@@ -8,7 +8,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.errors import SettingName, UsageError
 from vidstyle.nst.coarse import CoarseStage, pyramid_sizes, remove_detail
 from vidstyle.nst.color_transfer import inpaint_colors
-from vidstyle.nst.inputs import Schedule, StyleBlend, StylizationInputs, UpdateMasks
+from vidstyle.nst.inputs import StepBudget, StyleBlend, StylizationInputs, UpdateMasks
 from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.refine import RefinementStage
 from vidstyle.nst.saliency import SaliencyEstimator
@@ -34,7 +34,7 @@ class ImageStylizer:
         init_image: the image that `optimize.init` names, if any.
 
     Attributes:
-        full: the schedule for a single image, and for regions that stay visible for long.
+        full: the budget for a single image, and for regions that stay visible for long.
         reduced: fewer coarse steps, for distorted texture and strips along the frame border.
         short: for regions that the next frames replace.
         refine_only: like `short`, for small regions.
@@ -67,10 +67,10 @@ class ImageStylizer:
         self._refine = RefinementStage(self.targets, settings, self._minimize)
         first = settings.optimize.first_iterations
         later = settings.optimize.iterations
-        self.full = Schedule(first, max(first // 2, 1), replace_patches=True)
+        self.full = StepBudget(first, max(first // 2, 1), replace_patches=True)
         self.reduced = self.full._replace(coarse_steps=later)
-        self.short = Schedule(later, later, replace_patches=False)
-        self.refine_only = Schedule(0, later, replace_patches=False)
+        self.short = StepBudget(later, later, replace_patches=False)
+        self.refine_only = StepBudget(0, later, replace_patches=False)
 
     @property
     def mpx_steps(self) -> float:
@@ -105,7 +105,7 @@ class ImageStylizer:
         frame: torch.Tensor,
         masks: UpdateMasks,
         blend: StyleBlend,
-        schedule: Schedule,
+        budget: StepBudget,
         progress: ProgressCallback = ignore_progress,
     ) -> torch.Tensor:
         """Stylizes a frame, starting from the `warped` previous stylized frame of the same size.
@@ -115,7 +115,7 @@ class ImageStylizer:
         content = self.targets.transfer_colors(frame, blend)
         size = size_of(masks.update)
         initial = inpaint_colors(resize(content, size), resize(warped, size), masks.reinitialize)
-        if schedule.replace_patches:
+        if budget.replace_patches:
             initial = torch.lerp(initial, remove_detail(initial), masks.reinitialize)
         inputs = StylizationInputs(
             content=content,
@@ -127,8 +127,8 @@ class ImageStylizer:
             blend=blend,
         )
         progress = sub_progress(progress, 0, 1, pass_image=False)
-        stylized = self._optimize(frame, initial, inputs, schedule, progress)
-        if schedule.replace_patches:
+        stylized = self._optimize(frame, initial, inputs, budget, progress)
+        if budget.replace_patches:
             return stylized
         # Without patch replacement, a few steps leave colour fringes outside the style's gamut.
         update_mask = resize(masks.update, size_of(stylized), "bilinear")
@@ -139,26 +139,26 @@ class ImageStylizer:
         frame: torch.Tensor,
         initial: torch.Tensor,
         inputs: StylizationInputs,
-        schedule: Schedule,
+        budget: StepBudget,
         progress: ProgressCallback,
     ) -> torch.Tensor:
         """Runs the coarse stage at the size of `initial`, then the refinement stage."""
-        if not schedule.coarse_steps:
-            return self._refine.run(initial, inputs, schedule, progress)
+        if not budget.coarse_steps:
+            return self._refine.run(initial, inputs, budget, progress)
         small = inputs.resize(size_of(initial))
         content_weight, face_mask = self._saliency.estimate(frame, small.update_mask)
         content_weight = torch.maximum(content_weight, small.content_weight)
         small = small._replace(content_weight=content_weight, face_mask=face_mask)
         inputs = inputs._replace(content_weight=content_weight, face_mask=face_mask)
-        if schedule.replace_patches and self.targets.has_planes:
+        if budget.replace_patches and self.targets.has_planes:
             inputs = inputs._replace(content=self.targets.apply_planes(inputs))
             small = inputs.resize(size_of(initial))
         coarse_progress = sub_progress(progress, 0, _COARSE_TIME_FRACTION)
-        coarse = self._coarse.run(initial, small, schedule, coarse_progress)
+        coarse = self._coarse.run(initial, small, budget, coarse_progress)
         foreground = small.update_mask * (1 - small.background)
         coarse = torch.lerp(coarse, small.content, foreground)  # large strokes distort faces
         refine_progress = sub_progress(progress, _COARSE_TIME_FRACTION, 1 - _COARSE_TIME_FRACTION)
-        return self._refine.run(coarse, inputs, schedule, refine_progress)
+        return self._refine.run(coarse, inputs, budget, refine_progress)
 
     def _initialize(self, content: torch.Tensor, size: Size, blend: StyleBlend) -> torch.Tensor:
         """Returns the initial image that `optimize.init` selects."""

@@ -49,7 +49,7 @@ class StyleBlend:
         return StyleBlend(self.weights, function(self.masks))
 
 
-class Schedule(NamedTuple):
+class StepBudget(NamedTuple):
     """The number of optimiser steps in each stage."""
 
     coarse_steps: int
@@ -97,7 +97,7 @@ class StylizationInputs(NamedTuple):
     def resize(self, size: Size) -> StylizationInputs:
         """Resizes all images and masks."""
         return self._transform(
-            partial(resize, size=size), partial(resize, size=size, mode="bilinear")
+            lambda image: resize(image, size), lambda mask: resize(mask, size, "bilinear")
         )
 
     def crop(self, tile: Region) -> StylizationInputs:

@@ -6,7 +6,7 @@ import torch
 from torch.nn import functional
 
 from vidstyle.config.settings import Settings
-from vidstyle.nst.inputs import Schedule, StylizationInputs
+from vidstyle.nst.inputs import StepBudget, StylizationInputs
 from vidstyle.nst.losses import edge_loss, total_variation
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.optimizers import Minimizer
@@ -54,7 +54,7 @@ class RefinementStage:
         self,
         coarse: torch.Tensor,
         inputs: StylizationInputs,
-        schedule: Schedule,
+        budget: StepBudget,
         progress: ProgressCallback,
     ) -> torch.Tensor:
         """Upsamples `coarse`, (1, 3, h, w), to the content's size, refining it at each size."""
@@ -64,9 +64,9 @@ class RefinementStage:
             level = inputs.resize(size)
             upsampled = self._upsample(image, level.content)
             image = torch.lerp(level.warped, upsampled, level.update_mask)
-            if schedule.replace_patches:
+            if budget.replace_patches:
                 image = self._replace_patches(image, level)
-            image = self._optimize_level(image, level, schedule.refine_steps, level_progress)
+            image = self._optimize_level(image, level, budget.refine_steps, level_progress)
         return image
 
     def _upsample(self, image: torch.Tensor, content: torch.Tensor) -> torch.Tensor:

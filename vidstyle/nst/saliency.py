@@ -16,7 +16,7 @@ _LAYERS = (FACE_LAYER, "relu5_4")
 _MAX_SALIENCY = 10.0
 """Also the saliency of faces."""
 _CONTEXT_PX = 24
-"""Margin around the update mask that is analysed too, since part of a face is not detected."""
+"""Margin around the update mask that is analysed too, since cropped faces are not detected."""
 _FACE_DILATION_PX = 8
 _PHOTO_MEAN = 0.45
 _PHOTO_STD = 0.25

@@ -212,7 +212,7 @@ class StyleTargets:
         return result
 
     def _add_content_detail(self, image: torch.Tensor, inputs: StylizationInputs) -> torch.Tensor:
-        """Adds the content's detail to the update region, except on faces, which have it."""
+        """Adds the content's detail to the update region. Faces already retain it."""
         detail = luminance_detail(inputs.content, 9)
         weight = self._guide_detail * inputs.update_mask * (1 - inputs.face_mask)
         return (image + weight * detail).clamp(0, 1)

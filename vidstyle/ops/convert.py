@@ -28,5 +28,5 @@ def to_array(image: torch.Tensor, dtype: npt.DTypeLike = np.uint8) -> npt.NDArra
     target = np.dtype(dtype)
     values = image.detach()
     if target.kind == "u":
-        values = values.clamp(0, 1).mul(np.iinfo(target).max).round()
+        values = values.clamp(0, 1).mul(256**target.itemsize - 1).round()
     return np.ascontiguousarray(values[0].permute(1, 2, 0).cpu().numpy(), target)

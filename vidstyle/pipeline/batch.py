@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from vidstyle.config.settings import Settings
-from vidstyle.errors import BatchError, SettingName, UsageError, VidstyleError
+from vidstyle.errors import BatchError, SettingName, UsageError
 from vidstyle.media.encode import output_kind
 from vidstyle.media.images import READABLE_SUFFIXES, is_animated
 from vidstyle.media.sequences import list_images
@@ -85,23 +85,13 @@ def stylize_batch(
             )
             outputs.append(output)
         except Exception as error:  # a corrupt file must not stop the batch
-            _log_failure(job, error)
+            logger.error("%s: %s", job.source.name, error)
     if len(outputs) < len(pending):
         raise BatchError(
             f"{len(pending) - len(outputs)} of {len(pending)} failed, the others were completed; "
             "fix the errors above, then run the same command again"
         )
     return outputs
-
-
-def _log_failure(job: Job, error: Exception) -> None:
-    """Logs a job's error, keeping each `SettingName` an argument that a front end can relabel."""
-    template, arguments = "%s", list[object]([error])
-    if isinstance(error, VidstyleError):
-        template, *arguments = error.args if len(error.args) > 1 else ("%s", *error.args)
-        if error.setting is not None:
-            template, arguments = "%s: " + template, [SettingName(error.setting), *arguments]
-    logger.error("%s: " + template, job.source.name, *arguments)
 
 
 def _list_inputs(directory: Path, output_directory: Path) -> list[Path]:

@@ -31,7 +31,7 @@ def composite(
         schedule: provides the frame's style masks.
         blend: "alpha", or "poisson" to hide the seam at the mask boundary.
     """
-    if color == ColorSettings() and schedule.covers:
+    if color == ColorSettings() and schedule.covers_frame:
         return stylized
     image = to_tensor(stylized)
     content = to_tensor(frame.image)

@@ -87,23 +87,23 @@ class TrackedObject:
 
     Args:
         source: the video.
-        pointed: the prompts, as masks by frame index. If empty, nothing is tracked.
-        folder: the directory that receives one mask image per frame.
+        prompts: the prompts, as masks by frame index. If empty, nothing is tracked.
+        directory: the directory that receives one mask image per frame.
     """
 
     def __init__(
-        self, source: Source, pointed: Mapping[int, Mask] = {}, folder: Path = Path()
+        self, source: Source, prompts: Mapping[int, Mask] = {}, directory: Path = Path()
     ) -> None:
         self._source = source.downscale(_MAX_MASK_SIDE_PX)
-        self.pointed = pointed
-        self.folder = folder
+        self.prompts = prompts
+        self.directory = directory
         self.lost: list[int] = []
         """Indices of the frames in which the tracker lost the object."""
         self._pending = self._track()
-        self.before: TrackedObject | None = None
+        self.previous: TrackedObject | None = None
         """The object before the last brush stroke, for undo."""
-        folder.mkdir(parents=True, exist_ok=True)
-        for index, mask in pointed.items():
+        directory.mkdir(parents=True, exist_ok=True)
+        for index, mask in prompts.items():
             self._write_mask(index, mask)
 
     def follow(self) -> Iterator[int]:
@@ -112,9 +112,9 @@ class TrackedObject:
 
     def file(self, index: int) -> Path:
         """Returns the path of a frame's mask, which exists once tracking has reached the frame."""
-        return self.folder / frame_name(index)
+        return self.directory / frame_name(index)
 
-    def brushed(self, index: int, points: Sequence[Sequence[float]]) -> TrackedObject:
+    def with_stroke(self, index: int, points: Sequence[Sequence[float]]) -> TrackedObject:
         """Returns the object with one more brush stroke as a prompt in frame `index`.
 
         The region under the stroke is added, or removed if most of it is already selected.
@@ -129,18 +129,18 @@ class TrackedObject:
         if not stroke.any():  # entirely outside the image
             return self
         previous_mask = np.zeros((height, width), np.float32)
-        if self.pointed and self.file(index).exists():
+        if self.prompts and self.file(index).exists():
             previous_mask = self._read_mask(index)
         mask = brush(image, previous_mask, stroke)
         if not mask.any():
             return self
         directory = tempfile.mkdtemp(prefix="object-", dir=self._source.info.path.parent)
-        updated = TrackedObject(self._source, {**self.pointed, index: mask}, Path(directory))
-        updated.before = self
+        updated = TrackedObject(self._source, {**self.prompts, index: mask}, Path(directory))
+        updated.previous = self
         return updated
 
     def _track(self) -> Iterator[int]:
-        for start, mask in self.pointed.items():
+        for start, mask in self.prompts.items():
             for frames in (self._source.frames(start), _read_backwards(self._source, start)):
                 shot_frames = next(split_shots(frames)).frames
                 tracker = Follower(next(shot_frames).rgb, mask)
@@ -152,7 +152,7 @@ class TrackedObject:
                         self.lost.append(frame.index)
                     yield frame.index
         for index in range(self._source.info.frames):
-            if self.pointed and not self.file(index).exists():  # a shot without a prompt
+            if self.prompts and not self.file(index).exists():  # a shot without a prompt
                 self._write_mask(index, np.zeros_like(mask))
                 yield index
 

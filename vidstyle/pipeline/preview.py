@@ -82,7 +82,7 @@ def preview(
 
 
 def _preview_index(settings: Settings, info: MediaInfo) -> int:
-    """Returns the index of the frame to preview. A mask to be tracked fits only the first."""
+    """Returns the index of the frame to preview. Tracked masks are defined on frame 0."""
     if settings.run.start or settings.mask.track:
         return 0
     return info.frames // 2

@@ -11,7 +11,7 @@ import numpy as np
 from vidstyle.config.settings import Settings
 from vidstyle.errors import SettingName, UsageError
 from vidstyle.media.images import check_aspect_ratio, read_image, write_image
-from vidstyle.media.sequences import check_frames, frame_files
+from vidstyle.media.sequences import check_sequence_output, frame_files
 from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.temporal.shots import split_shots
@@ -41,7 +41,7 @@ def export_keyframes(source: Path, directory: Path, settings: Settings, overwrit
         MediaError: the source cannot be read, or a frame cannot be written.
     """
     video = open_source(source, settings.run)
-    check_frames(directory, overwrite)
+    check_sequence_output(directory, overwrite)
     interval = round(_EXPORT_INTERVAL_SECONDS * video.info.rate) or 1
     for shot in split_shots(video.frames()):
         for frame in shot.frames:

@@ -54,18 +54,18 @@ class Parameters:
         if self.styles and self.frame not in self.user_keyframes:
             parameters = replace(parameters, user_keyframes={})
         output = frame_name(self.frame)
-        return parameters._create_job(output, self.selection.folder / output)
+        return parameters._create_job(output, self.selection.directory / output)
 
     def job(self) -> Job:
         """Returns the job that stylizes the whole input."""
         info = self.source.info
         extension = "png" if info.kind == "image" else "mp4"
-        return self._create_job(f"{info.path.stem}.stylized.{extension}", self.selection.folder)
+        return self._create_job(f"{info.path.stem}.stylized.{extension}", self.selection.directory)
 
     def _create_job(self, output: str, mask_path: Path) -> Job:
         styles = [*self.styles]
         mask = MaskSettings()
-        if self.selection.pointed:
+        if self.selection.prompts:
             paths = (str(mask_path),) * len(styles)
             mask = MaskSettings(paths=paths, invert=self.mask_mode != "only")
             if self.mask_mode not in (None, "exclude", "only"):

@@ -130,13 +130,13 @@ class Studio:
 
     def add_stroke(self, points: Sequence[Sequence[float]]) -> None:
         """Selects an object or corrects its mask. See `TrackedObject.brushed`."""
-        self.update(selection=self.parameters.selection.brushed(self.parameters.frame, points))
+        self.update(selection=self.parameters.selection.with_stroke(self.parameters.frame, points))
 
     def undo_selection(self) -> None:
         """Undoes the last stroke in selection mode. Otherwise clears the selection."""
         parameters = self.parameters
-        if parameters.mask_mode is None and parameters.selection.before is not None:
-            self.update(selection=parameters.selection.before)
+        if parameters.mask_mode is None and parameters.selection.previous is not None:
+            self.update(selection=parameters.selection.previous)
         else:
             self.update(selection=TrackedObject(parameters.source), mask_mode="exclude")
 

@@ -48,7 +48,7 @@ def _render_viewport(studio: Studio, declare: Declare) -> None:
     parameters = studio.parameters
     selection = parameters.selection
     is_selecting = parameters.mask_mode is None
-    has_selection = bool(selection.pointed)
+    has_selection = bool(selection.prompts)
     user_keyframes = parameters.user_keyframes
     last_index = parameters.source.info.frames - 1
     comparison = studio.video_job.comparison
@@ -298,7 +298,7 @@ def draw_selection(selection: TrackedObject, frame: Frame) -> Image.Image:
     """
     image = Image.fromarray(frame.rgb)
     mask_path = selection.file(frame.index)
-    if not selection.pointed or not mask_path.exists():
+    if not selection.prompts or not mask_path.exists():
         return image
     mask = Image.open(mask_path).convert("L").resize(image.size)
     tint = Image.new("RGB", image.size, _BACKGROUND_TINT_RGB)
@@ -316,19 +316,19 @@ def _style_choices(studio: Studio) -> list[tuple[str, str]]:
 def _select_label(selection: TrackedObject) -> str:
     if selection.lost:
         return f"Object lost in frame {selection.lost[0]}: select it again"
-    if selection.pointed:
+    if selection.prompts:
         return "Edit selection"
     return "Select an object to keep or stylize separately"
 
 
 def _undo_label(parameters: Parameters) -> str:
-    if not parameters.selection.pointed:
+    if not parameters.selection.prompts:
         return "Cancel"
     return "Undo last stroke" if parameters.mask_mode is None else "Clear selection"
 
 
 def _selection_hint(selection: TrackedObject) -> str:
-    if not selection.pointed:
+    if not selection.prompts:
         return "Draw one stroke across all parts of the object, staying inside its outline."
     if selection.lost:
         index = selection.lost[0]
@@ -341,7 +341,7 @@ def _brush_html(selection: TrackedObject, frame: Frame) -> str:
     image = draw_selection(selection, frame)
     image_tag = f'<img src="{_to_data_url(image)}" draggable="false">'
     # The id changes with every stroke, so that the browser replaces the SVG.
-    svg_tag = f'<svg id="{selection.folder.name}"><polyline /></svg>'
+    svg_tag = f'<svg id="{selection.directory.name}"><polyline /></svg>'
     aspect_ratio = image.width / image.height
     return f'<figure style="--aspect-ratio: {aspect_ratio:.3f}">{image_tag}{svg_tag}</figure>'
 

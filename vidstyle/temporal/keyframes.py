@@ -28,7 +28,7 @@ from vidstyle.flow.occlusion import (
 )
 from vidstyle.flow.warp import compose_flows
 from vidstyle.nst.image_stylizer import ImageStylizer
-from vidstyle.nst.inputs import Schedule, StyleBlend, UpdateMasks
+from vidstyle.nst.inputs import StepBudget, StyleBlend, UpdateMasks
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.progress import ProgressCallback, Step
 from vidstyle.temporal.analysis import (
@@ -283,15 +283,15 @@ class ShotStylizer:
             confidence = np.where(revealed > 0, np.float32(1), confidence)
         remaining = dilate_disocclusion(disocclusion_mask(confidence))
         is_large = remaining.mean() > _MAX_REFINE_ONLY_FRACTION
-        schedule = stylizer.short if is_large else stylizer.refine_only
-        return optimize(warped, (remaining, remaining, zeros), schedule)
+        budget = stylizer.short if is_large else stylizer.refine_only
+        return optimize(warped, (remaining, remaining, zeros), budget)
 
     def _optimize(
         self,
         analysis: FrameAnalysis,
         warped: Stylization,
         masks: tuple[Mask, Mask, Mask],
-        schedule: Schedule,
+        budget: StepBudget,
     ) -> Stylization:
         """Optimises a warm-started frame. `masks` are the fields of `UpdateMasks`."""
         update_mask = masks[0]
@@ -303,7 +303,7 @@ class ShotStylizer:
             self._remove_fade(analysis),
             UpdateMasks(*(to_tensor(mask, device) for mask in masks)),
             analysis.blend,
-            schedule,
+            budget,
             self._progress(analysis),
         )
         change = update_mask[..., None] * (analysis.descriptor - warped.descriptor)

@@ -62,7 +62,7 @@ class StyleSchedule:
         self._refine_masks = settings.mask.track and tracked_masks is None
 
     @property
-    def covers(self) -> bool:
+    def covers_frame(self) -> bool:
         """Whether the styles cover every pixel. Otherwise, unmasked regions stay unstylized."""
         return not self._sequences or self._has_background_style
 
