@@ -6,7 +6,7 @@ import torch
 from stylization import load_batch, save_batch, stylize
 
 from tests.clips import make_clip, moving
-from vidstyle.errors import UsageError
+from vidstyle.errors import OutOfMemoryError, UsageError
 from vidstyle.progress import ignore_progress
 
 
@@ -60,6 +60,21 @@ def test_images_are_stylized_only_inside_mask(tmp_path, options, as_video):
     column_differences = (load_batch(output) - images).abs().mean(dim=(0, 1, 3))
     assert column_differences[:30].min() > 0.001
     assert column_differences[40:].max() < 0.001
+
+
+def test_job_resumes_on_cpu_after_running_out_of_memory(tmp_path, options):
+    arguments = make_clip(tmp_path / "video.mp4", 3), "out.mp4", tmp_path
+
+    def fill_gpu(fraction, image):
+        if fraction > 0.9:
+            raise torch.OutOfMemoryError
+
+    with pytest.raises(OutOfMemoryError, match=r"set device to cpu .* lower output size"):
+        stylize(*arguments, fill_gpu, **options)
+    (workspace,) = tmp_path.glob("*/out.mp4.vidstyle")
+    assert stylize(*arguments, ignore_progress, device="cpu", **options).parent == workspace.parent
+    with pytest.raises(UsageError, match=r"^device: cuda:99 is not available"):
+        stylize(*arguments, ignore_progress, device="cuda:99", **options)
 
 
 def test_placeholder_mask_is_ignored(tmp_path, options):

@@ -1,7 +1,8 @@
 """Tests stylization on a simulated GPU.
 
 Tensors on the "fake" device keep their values on the CPU but, as on a GPU, cannot be mixed with CPU
-tensors. The device can also reject the dtypes and operators that MPS lacks.
+tensors. The device also has the known faults of CUDA or MPS, as of PyTorch 2.6 to 2.13. Issue
+numbers refer to pytorch/pytorch.
 """
 
 from fractions import Fraction
@@ -16,11 +17,25 @@ from torch.utils.backend_registration import _setup_privateuseone_for_python_bac
 
 from tests.scenes import Scene, procedural_image
 from vidstyle import Settings, Stylizer
+from vidstyle.ops.resize import _MAX_SHRINK_FACTORS, resize
 from vidstyle.types import Frame
 
 aten = torch.ops.aten
 _setup_privateuseone_for_python_backend("fake")
 CPU, FAKE = torch.device("cpu"), torch.device("fake", 0)
+CUDA_SHRINK_LIMITS = {  # issue 103589
+    aten._upsample_bilinear2d_aa.default: 94,
+    aten._upsample_bicubic2d_aa.default: 47,
+}
+BROKEN_ON_MPS = {
+    aten._linalg_eigh.default,
+    aten.col2im.default,  # fold
+    aten._upsample_bicubic2d_aa.default,
+    aten._upsample_bicubic2d_aa_backward.default,
+    aten._upsample_bilinear2d_aa_backward.default,
+    aten.multinomial.default,  # issues 178579, 136623
+}
+BROKEN_DTYPES_ON_MPS = {torch.float64, torch.uint16}  # issue 176296
 
 
 class FakeTensor(torch.Tensor):
@@ -48,9 +63,10 @@ class FakeTensor(torch.Tensor):
 class FakeDevice(TorchDispatchMode):
     """Runs the operators of the fake device on the CPU, and checks their devices and dtypes."""
 
-    def __init__(self, supports_all_ops):
+    def __init__(self, backend):
         super().__init__()
-        self.supports_all_ops = supports_all_ops
+        self.backend = backend
+        self.generator = torch.Generator().manual_seed(0)
 
     @classmethod
     def _should_skip_dynamo(cls):
@@ -70,7 +86,8 @@ class FakeDevice(TorchDispatchMode):
                 tensor for tensor in tensors if not isinstance(tensor, FakeTensor) and tensor.dim()
             ]
             assert not cpu_tensors, f"{operator} mixes devices"
-            assert self.supports_all_ops or not is_unsupported_on_mps(operator, args), operator
+            fails = fails_on_cuda if self.backend == "cuda" else fails_on_mps
+            assert not fails(operator, args), f"{operator} fails on {self.backend}"
         if operator is aten.copy_.default:
             is_fake = isinstance(args[0], FakeTensor)
         else:
@@ -81,14 +98,19 @@ class FakeDevice(TorchDispatchMode):
         def wrap(value):
             if not is_fake or not isinstance(value, torch.Tensor):
                 return value
-            assert self.supports_all_ops or value.dtype not in (torch.float64, torch.uint16), (
+            assert self.backend == "cuda" or value.dtype not in BROKEN_DTYPES_ON_MPS, (
                 f"{operator} returns {value.dtype}"
             )
             if id(value) in wrappers:  # an in-place operator returns the same tensor
                 return wrappers[id(value)]
             return FakeTensor(value)
 
-        return tree_map(wrap, operator(*args, **kwargs))
+        result = operator(*args, **kwargs)
+        is_cuda = is_fake and self.backend == "cuda"
+        if is_cuda and operator is aten.replication_pad2d_backward.default:
+            # Atomic additions round differently in every run.
+            result *= 1 + 1e-7 * torch.randn(result.shape, generator=self.generator)
+        return tree_map(wrap, result)
 
 
 def unwrap(value):
@@ -97,22 +119,36 @@ def unwrap(value):
     return value.values if isinstance(value, FakeTensor) else value
 
 
-def is_unsupported_on_mps(operator, args):
+def fails_on_cuda(operator, args):
+    if operator not in CUDA_SHRINK_LIMITS:
+        return False
+    sides = zip(args[0].shape[-2:], args[1], strict=True)
+    return any(side / output > CUDA_SHRINK_LIMITS[operator] for side, output in sides)
+
+
+def fails_on_mps(operator, args):
+    if operator is aten.avg_pool2d_backward.default:  # issue 175190
+        return any(
+            tensor.is_contiguous(memory_format=torch.channels_last) and not tensor.is_contiguous()
+            for tensor in args[:2]
+        )
     if operator is aten._adaptive_avg_pool2d.default:
         return any(side % output for side, output in zip(args[0].shape[-2:], args[1], strict=True))
-    return operator is aten._linalg_eigh.default or (
-        operator is aten.grid_sampler_2d.default and args[2] == 2
-    )
+    return operator in BROKEN_ON_MPS or (operator is aten.grid_sampler_2d.default and args[2] == 2)
 
 
-@pytest.fixture(params=["cuda-like", "mps-like"])
+@pytest.fixture(autouse=True)
+def direct_convolutions(monkeypatch):
+    """Makes the CPU round like the simulated device, which has no Winograd convolution."""
+    monkeypatch.setattr("vidstyle.ops.convolution._WINOGRAD_MIN_PIXELS", float("inf"))
+
+
+@pytest.fixture(params=["cuda", "mps"], ids="{}-like".format)
 def device(request, monkeypatch):
-    supports_all_ops = request.param == "cuda-like"
-    monkeypatch.setattr(
-        "vidstyle.ops.resize.can_antialias", lambda device: supports_all_ops or device == CPU
-    )
+    if request.param in _MAX_SHRINK_FACTORS:
+        monkeypatch.setitem(_MAX_SHRINK_FACTORS, "fake", _MAX_SHRINK_FACTORS[request.param])
     torch._C._set_only_lift_cpu_tensors(True)
-    with FakeDevice(supports_all_ops):
+    with FakeDevice(request.param):
         yield "fake"
     torch._C._set_only_lift_cpu_tensors(False)
 
@@ -141,3 +177,36 @@ def test_video_matches_cpu_result(device, loss):
     error = np.abs(stylize_video(device, loss) - stylize_video_cached("cpu", loss)) / 257
     assert error.mean() < 0.1
     assert np.quantile(error, 0.999) <= 3  # optimiser steps amplify rounding errors
+
+
+@pytest.mark.parametrize("mode", ["nearest", "bilinear", "bicubic", "area"])
+@pytest.mark.parametrize("size", [(3, 20), (5, 84), (5, 126), (13, 5000)])
+def test_resize_and_its_gradient_match_cpu_result(device, mode, size):
+    image = torch.rand(1, 3, 8, 4032, generator=torch.Generator().manual_seed(0))
+    variable = image.to(device).requires_grad_()
+    result = resize(variable, size, mode)
+    assert result.device == FAKE
+    (gradient,) = torch.autograd.grad(result.square().sum(), variable)
+    expected = resize(image.requires_grad_(), size, mode)
+    assert torch.equal(result.cpu(), expected)
+    assert torch.equal(gradient.cpu(), torch.autograd.grad(expected.square().sum(), image)[0])
+
+
+def stylize_image(device, preset, content_size, style_size):
+    settings = Settings.preset(
+        preset,
+        {"run": {"device": device, "working_size": 32}, "optimize": {"first_iterations": 2}},
+    )
+    style = resize(procedural_image(40, 40, seed=3), style_size)
+    content = resize(procedural_image(32, 48, seed=2), content_size)
+    return Stylizer(style, settings).image(content).astype(int)
+
+
+def test_gatys_preset_matches_cpu_result(device):
+    arguments = "gatys", (32, 48), (40, 40)
+    result = stylize_image(device, *arguments)
+    assert np.abs(result - stylize_image("cpu", *arguments)).mean() < 0.1
+
+
+def test_images_as_long_as_a_12_megapixel_photo_are_stylized(device):
+    assert stylize_image(device, "balanced", (16, 4032), (4032, 64)).shape == (16, 4032, 3)

@@ -18,6 +18,7 @@ from vidstyle.console import ProgressBar
 from vidstyle.errors import (
     BatchError,
     MediaError,
+    OutOfMemoryError,
     UsageError,
     VidstyleError,
     WeightsError,
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
 __all__ = [
     "BatchError",
     "MediaError",
+    "OutOfMemoryError",
     "ProgressBar",
     "Settings",
     "Stylizer",

@@ -31,7 +31,7 @@ from vidstyle.console import (
     log_to_terminal,
     print_message,
 )
-from vidstyle.errors import UsageError, VidstyleError
+from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
 from vidstyle.progress import Progress
 
 _DESCRIPTION = """\
@@ -80,6 +80,13 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     add_boolean("--fresh", help="discard the frames of an earlier run instead of resuming")
     add_boolean("--keep-workspace", help="keep the stylized frames after encoding")
     add("--workers", metavar="N", type=int, help="stylize N shots in parallel, with Ray")
+    loss_log_help = "write the loss terms of every optimiser step as CSV"
+    add(
+        "--loss-log",
+        metavar="FILE",
+        type=Path,
+        help=loss_log_help if full_help else argparse.SUPPRESS,
+    )
     add_boolean("-q", "--quiet", help="print errors only")
     add_boolean("-v", "--verbose", help="log the device, the model, the shots and stage times")
     add("--help-all", action="store_true", help="show all settings")
@@ -163,8 +170,12 @@ def _configure_runtime() -> None:
             ctypes.CDLL(None).mallopt(option, 1 << 30)
 
 
+@translate_memory_errors()
 def _dispatch(arguments: argparse.Namespace, progress: Progress) -> str:
     """Runs the action that the flags select, and returns a summary for the user."""
+    if arguments.loss_log and (arguments.batch or arguments.preview):
+        flag = "--batch" if arguments.batch else "--preview"
+        raise UsageError(f"cannot be combined with {flag}", setting="loss_log")
     if arguments.preview:
         return _run_preview(arguments, progress)
     settings = settings_of(arguments, arguments.preset)
@@ -187,6 +198,7 @@ def _run_studio(argv: Sequence[str]) -> None:
     )
     parser.add_argument("source", metavar="INPUT", type=Path, nargs="?", help="video or image")
     parser.add_argument("styles", metavar="STYLE", type=Path, nargs="*", help="extra style image")
+    parser.add_argument("--device", default="auto", help="auto, cpu, cuda, cuda:1, or mps")
     arguments = parser.parse_args(argv)
     for path in filter(None, [arguments.source, *arguments.styles]):
         if not path.is_file():
@@ -201,8 +213,10 @@ def _run_studio(argv: Sequence[str]) -> None:
     log_to_terminal()
 
     from vidstyle import studio
+    from vidstyle.device import resolve_device
 
-    studio.main(arguments.source, arguments.styles)
+    resolve_device(arguments.device)  # fail before the browser opens
+    studio.main(arguments.source, arguments.styles, arguments.device)
 
 
 def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress: Progress) -> str:
@@ -216,8 +230,11 @@ def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress
         info = open_source(arguments.source, settings.run).info
         check_no_overlap(arguments.compare, [arguments.source, Path(arguments.output)])
         check_output(arguments.compare, settings.encode, arguments.overwrite, info)
+    if arguments.loss_log:
+        others = filter(None, [arguments.config, arguments.preset, arguments.compare])
+        check_no_overlap(arguments.loss_log, map(Path, others))
     start_time = time.monotonic()
-    run = stylize_batch if arguments.batch else stylize
+    run = stylize_batch if arguments.batch else partial(stylize, loss_log=arguments.loss_log)
     run(
         arguments.source,
         arguments.styles,

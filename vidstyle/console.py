@@ -47,6 +47,7 @@ def flag_labels() -> dict[str, str]:
         "overwrite=True": "-y",
         "fresh=True": "--fresh",
         "workers": "--workers",
+        "loss_log": "--loss-log",
         "stylize_batch": "--batch",
         "export_keyframes": "--export-keyframes",
     }

@@ -7,17 +7,23 @@ import torch
 from vidstyle.errors import UsageError
 
 
+def available_devices() -> list[str]:
+    """Returns the names of the devices, in order of preference."""
+    names = []
+    if torch.cuda.is_available():
+        names += ["cuda", *(f"cuda:{index}" for index in range(1, torch.cuda.device_count()))]
+    if torch.backends.mps.is_available():
+        names.append("mps")
+    return [*names, "cpu"]
+
+
 def resolve_device(name: str) -> torch.device:
     """Returns the named device. `auto` is the first available of CUDA, MPS and CPU.
 
     Raises:
         UsageError: the device is not available.
     """
-    available = ["cpu"]
-    if torch.backends.mps.is_available():
-        available.insert(0, "mps")
-    if torch.cuda.is_available():
-        available.insert(0, "cuda")
+    available = available_devices()
     if name == "auto":
         name = available[0]
     try:

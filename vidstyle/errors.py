@@ -5,6 +5,7 @@
     ├── MediaError       an input cannot be read, or an output cannot be written
     ├── WeightsError     model weights cannot be loaded
     ├── WorkspaceError   the workspace is locked or cannot be written
+    ├── OutOfMemoryError the GPU or the main memory is full
     └── BatchError       some inputs of a batch failed
 
 A message is one line: what is wrong, with which file or setting, and what to do.
@@ -12,7 +13,16 @@ A message is one line: what is wrong, with which file or setting, and what to do
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import re
+import traceback
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+
+# Most allocators raise a plain RuntimeError or cv2.error, so only the message identifies them.
+_GPU_OUT_OF_MEMORY = re.compile(
+    r"(CUDA|HIP|XPU|MPS).* out of memory|_STATUS_ALLOC_FAILED|Invalid buffer size"
+)
+_CPU_OUT_OF_MEMORY = re.compile(r"DefaultCPUAllocator|bad.alloc|Insufficient memory")
 
 
 class SettingName(str):
@@ -81,5 +91,35 @@ class WorkspaceError(VidstyleError):
     """The directory that holds a job's frames is locked or cannot be written."""
 
 
+class OutOfMemoryError(VidstyleError):
+    """The GPU or the main memory is full. Completed frames stay in the workspace."""
+
+
 class BatchError(VidstyleError):
     """Some inputs of a batch failed. The others were completed."""
+
+
+@contextmanager
+def translate_memory_errors() -> Iterator[None]:
+    """Raises `OutOfMemoryError` for a failed allocation in torch, NumPy, OpenCV or Python.
+
+    Use it at every entry point, as a context manager or as a decorator.
+    """
+    try:
+        yield
+    except VidstyleError:
+        raise
+    except Exception as error:
+        if type(error).__name__ == "OutOfMemoryError" or _GPU_OUT_OF_MEMORY.search(str(error)):
+            problem = "out of GPU memory; set %s to cpu to continue"
+            names = ["run.device"]
+        elif isinstance(error, MemoryError) or _CPU_OUT_OF_MEMORY.search(str(error)):
+            problem = "out of memory; close other programs and run again to continue"
+            names = []
+        else:
+            raise
+        traceback.clear_frames(error.__traceback__)  # frees their tensors for the next job
+        raise OutOfMemoryError(
+            f"{problem}, or start over with a lower %s or %s",
+            *map(SettingName, [*names, "run.size", "run.working_size"]),
+        ) from error

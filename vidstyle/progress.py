@@ -5,10 +5,10 @@ from __future__ import annotations
 import logging
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
@@ -36,6 +36,8 @@ class Step:
     """Completed fraction of this frame, in [0, 1]."""
     image: Callable[[], ImageArray] | None
     """Returns the current image, which may be smaller than the output. None for a tile."""
+    losses: Mapping[str, float] = field(default_factory=dict)
+    """The weighted value of each loss term before the step, by name."""
 
 
 class Progress:

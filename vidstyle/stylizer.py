@@ -12,15 +12,16 @@ from itertools import chain, pairwise
 from typing import Any
 
 import numpy as np
+import torch
 
 from vidstyle.config.settings import Settings
 from vidstyle.device import resolve_device
-from vidstyle.errors import UsageError
+from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.nst.style_targets import StyleBank
-from vidstyle.nst.vgg import load_vgg19
+from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.convert import to_tensor
 from vidstyle.progress import Step
 from vidstyle.temporal.keyframes import Checkpoint, StylizedFrame, stylize_shot
@@ -63,6 +64,7 @@ class Stylizer:
         """Stylizes one image. The result has its size and type. For errors, see `video`."""
         return next(self.video([Frame(0, Fraction(0), image)])).image
 
+    @torch.inference_mode(False)  # also enables gradients, which callers may have disabled
     def video(
         self,
         frames: Iterable[Frame],
@@ -84,6 +86,7 @@ class Stylizer:
         Raises:
             UsageError: an array has the wrong shape or type, or the device is not available.
             WeightsError: the model cannot be loaded.
+            OutOfMemoryError: the GPU or the main memory is full.
         """
         settings = self._settings
         has_style = self._styles and settings.style.weight
@@ -110,17 +113,20 @@ class Stylizer:
             results = stylize(frames, keyframes, checkpoint)
 
         start = time.monotonic()
-        for result in results:
-            yield replace(result, seconds=time.monotonic() - start)
-            start = time.monotonic()
+        with translate_memory_errors():
+            for result in results:
+                yield replace(result, seconds=time.monotonic() - start)
+                start = time.monotonic()
 
     @cached_property
+    @translate_memory_errors()
     def _style_bank(self) -> StyleBank:
         """Loaded on first use, since a job without a style needs no network."""
         styles = [to_tensor(_validate_image(style)) for style in self._styles]
-        device = resolve_device(self._settings.run.device)
+        run = self._settings.run
+        device = resolve_device(run.device)
         logger.info("device: %s", device)
-        return StyleBank(styles, self._settings, load_vgg19(self._settings.run.weights, device))
+        return StyleBank(styles, self._settings, load_vgg(run.weights, device, run.model))
 
     def _create_image_stylizer(self, reference_frame: FloatArray) -> ImageStylizer:
         bank = self._style_bank

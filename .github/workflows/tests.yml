@@ -29,6 +29,24 @@ jobs:
       - run: python -m pip install --constraint constraints.txt --editable ".[test]"
       - run: python -m pytest -n 2 --dist loadfile --max-worker-restart 0
 
+  # This job has not been run yet. The runner is reported to have a working MPS device:
+  # https://github.com/actions/runner-images/issues/14380
+  mps:
+    runs-on: macos-15
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.12"
+      - run: python -m pip install --constraint constraints.txt --editable .
+      - run: >-
+          vidstyle sample_media/clip.mp4 sample_media/style.jpg -o stylized.mp4
+          --device mps --preset draft --size 256 --end 12f --verbose
+      - run: >-
+          vidstyle sample_media/photo.jpg sample_media/style.jpg -o stylized.png
+          --device mps --preset gatys --size 128 --verbose
+
   lint:
     runs-on: ubuntu-latest
     steps:

@@ -12,6 +12,7 @@ from comfy import model_management, utils
 from comfy_api.latest import ComfyExtension, InputImpl, io
 from PIL import Image
 
+from vidstyle.device import available_devices
 from vidstyle.ops.convert import to_array
 
 from .stylization import INPUT_LABELS, load_batch, save_batch, stylize
@@ -93,6 +94,17 @@ def common_inputs() -> list[Any]:
     ]
 
 
+def device_input() -> Any:
+    """Returns the device input. It is optional and last, so that older workflows stay valid."""
+    return io.Combo.Input(
+        "device",
+        ["auto", *available_devices()],
+        INPUT_LABELS["run.device"],
+        optional=True,
+        tooltip="auto uses a GPU if there is one. Choose cpu if it runs out of memory.",
+    )
+
+
 def run_with_progress(source: Path, output_name: str, inputs: dict[str, Any]) -> Path:
     """Runs `stylize` with a progress bar and live preview on the node, and returns the output.
 
@@ -142,7 +154,7 @@ class StylizeVideo(io.ComfyNode):
             node_id="VidstyleStylizeVideo",
             display_name="Stylize Video",
             category="vidstyle",
-            inputs=[video, *common_inputs()],
+            inputs=[video, *common_inputs(), device_input()],
             outputs=[io.Video.Output(display_name="stylized")],
             description="Transfers the style of an image to a video. The result is temporally "
             "consistent and keeps the audio.",
@@ -175,7 +187,7 @@ class StylizeImages(io.ComfyNode):
             node_id="VidstyleStylizeImages",
             display_name="Stylize Images",
             category="vidstyle",
-            inputs=[images, *common_inputs(), as_video],
+            inputs=[images, *common_inputs(), as_video, device_input()],
             outputs=[io.Image.Output(display_name="stylized")],
             description="Transfers the style of an image to a batch of images, either "
             "independently or as temporally consistent video frames.",

@@ -24,7 +24,9 @@ from vidstyle.progress import ProgressCallback, Step
 INPUT_LABELS = {
     "color.strength": "strength",
     "mask.paths": "mask",
+    "run.device": "device",
     "run.size": "output size",
+    "run.working_size": "working size (preset draft)",
     "style.scale": "style scale",
     "style.weight": "style weight",
 }
@@ -95,6 +97,7 @@ def stylize(
     preserve_color: bool = False,
     size: int = 0,
     as_video: bool = True,
+    device: str = "auto",
 ) -> Path:
     """Stylizes a video or a directory of images, and returns the path of the output.
 
@@ -113,6 +116,7 @@ def stylize(
         weight, scale: factors applied to the preset's `style.weight` and `style.scale`.
         size: longest side of the output in pixels. 0 keeps the input size.
         as_video: False stylizes each image independently.
+        device: not part of the hash, so a job can be resumed on another device.
 
     Raises:
         VidstyleError: the job is invalid or failed. The message uses the node's input labels.
@@ -142,6 +146,8 @@ def stylize(
         job.check_inputs()  # fail before `fingerprint` downloads the weights
         fingerprint = repr((job.fingerprint, settings))
         output = root / hashlib.sha256(fingerprint.encode()).hexdigest()[:16] / output_name
+        overrides["run"]["device"] = device
+        settings = vidstyle.Settings.preset(preset, overrides)
         # ComfyUI runs nodes in inference mode, but the optimiser needs gradients.
         with torch.inference_mode(False), torch.enable_grad():
             vidstyle.stylize(

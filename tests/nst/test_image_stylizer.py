@@ -18,7 +18,7 @@ from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest_neighbors, relative_
 from vidstyle.nst.optimizers import OPTIMIZERS
 from vidstyle.nst.saliency import saliency
 from vidstyle.nst.style_targets import StyleBank
-from vidstyle.nst.vgg import load_vgg19
+from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.ops.tiling import feather_weights, split_into_tiles
@@ -39,7 +39,7 @@ SINGLE_STYLE = StyleBlend((1.0,))
 
 def make_stylizer(*styles, reference_frame=CONTENT, **sections):
     settings = Settings.from_mapping({"optimize": {"first_iterations": 4}}, sections)
-    return ImageStylizer(StyleBank(styles, settings, load_vgg19()), settings, reference_frame)
+    return ImageStylizer(StyleBank(styles, settings, load_vgg()), settings, reference_frame)
 
 
 def content_error(network, image, other, layer):

@@ -12,13 +12,13 @@ from vidstyle.flow.estimators import create_flow_estimator
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.nst.style_targets import StyleBank
-from vidstyle.nst.vgg import VGG19
+from vidstyle.nst.vgg import VGG
 from vidstyle.ops.convert import to_tensor
 from vidstyle.temporal.analysis import FrameAnalyzer
 from vidstyle.types import Frame
 
 
-def test_flash_is_not_mistaken_for_motion(network: VGG19) -> None:
+def test_flash_is_not_mistaken_for_motion(network: VGG) -> None:
     """The camera moves by up to 3 pixels while a lamp switches on and off.
 
     Without high-pass filtering, the flow is off by 19 pixels.

@@ -87,7 +87,7 @@ def test_help_is_short_and_help_all_has_every_setting(capsys, monkeypatch):
 def test_studio_has_its_own_help(capsys):
     with pytest.raises(SystemExit):
         cli.main(["studio", "clip.mp4", "--help"])
-    assert capsys.readouterr().out.startswith("usage: vidstyle studio [-h] [INPUT] [STYLE ...]")
+    assert capsys.readouterr().out.startswith("usage: vidstyle studio [-h] [--device DEVICE]")
 
 
 def test_formatted_command_is_quoted_for_the_shell(monkeypatch):

@@ -454,3 +454,17 @@ def test_job_started_in_chromium_continues_after_tab_is_closed(tmp_path, monkeyp
         shut_down(studio)
         page.close()
         gc.collect()  # keeps Gradio's unclosed-file warnings out of other tests
+
+
+def test_device_applies_to_preview_and_job():
+    studio = Studio(bundled_styles(), "cpu")
+    assert studio.preview.job.settings.run.device == "cpu"
+    assert studio.video_job.job.settings.run.device == "cpu"
+
+
+def test_out_of_memory_is_reported_in_one_line(studio, monkeypatch):
+    monkeypatch.setattr(VideoJob, "run", lambda *_: bytearray(2**60))
+    studio.start()
+    wait_until(lambda: not studio.is_running)
+    assert studio.video_job.error.startswith("out of memory; close other programs")
+    assert "lower output size" in studio.video_job.error

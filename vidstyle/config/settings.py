@@ -166,7 +166,7 @@ class StyleSettings(_Section):
     layers: Layers = _setting(
         ("relu1_1", "relu2_1", "relu3_1", "relu4_1", "relu5_1"),
         "--style-layers",
-        "VGG-19 layers of the style loss: shallow ones capture colour and fine texture, deep ones "
+        "VGG layers of the style loss: shallow ones capture colour and fine texture, deep ones "
         "large structures",
     )
     scale: float = _setting(
@@ -175,14 +175,6 @@ class StyleSettings(_Section):
         "stroke size: 2 doubles it, 0.5 halves it",
         gt=0,
         le=8,
-    )
-    planes: int | None = _setting(
-        None,
-        "--planes",
-        "number of flat, straight-edged regions to divide the content image into (default: 80 if "
-        "the style has long straight lines in many directions, otherwise 0)",
-        ge=0,
-        le=1000,
     )
     blend: tuple[Weight, ...] | None = _setting(
         None,
@@ -225,7 +217,38 @@ class ContentSettings(_Section):
     layers: Layers = _setting(
         ("relu2_1", "relu3_1", "relu4_2"),
         "--content-layers",
-        "VGG-19 layers of the content loss",
+        "VGG layers of the content loss",
+    )
+
+
+class MethodSettings(_Section):
+    """Additions to the published method. With all of them off, it runs as published."""
+
+    color_transfer: bool = _setting(
+        True,
+        "--color-transfer",
+        "give the content image the style's colours and contrast before optimisation",
+    )
+    saliency: bool = _setting(
+        True,
+        "--saliency",
+        "raise the content weight on faces and salient objects",
+    )
+    patches: bool = _setting(
+        True,
+        "--patches",
+        "replace patches of the image by those of the style, for crisper strokes",
+    )
+    coarse_to_fine: bool = _setting(
+        True,
+        "--coarse-to-fine",
+        "optimise on an image pyramid, for larger strokes",
+    )
+    refine: bool = _setting(
+        True,
+        "--refine",
+        "use all layers only at --working-size, then upsample and refine with the shallow ones; "
+        "otherwise all layers run at the output size",
     )
 
 
@@ -409,10 +432,16 @@ class RunSettings(_Section):
         ge=0.001,
         le=1000,
     )
+    model: Literal["vgg19", "vgg16"] | None = _setting(
+        None,
+        "--model",
+        "vgg19 or vgg16, with torchvision's weights from Hugging Face (default: vgg19, or vgg16 "
+        "if only that can be downloaded)",
+    )
     weights: FilePath | None = _setting(
         None,
         "--weights",
-        "file with the VGG-19 weights (default: downloaded from Hugging Face and cached)",
+        "file with VGG-19 or VGG-16 weights, instead of --model",
     )
     device: str = _setting(
         "auto",
@@ -437,6 +466,7 @@ class Settings(_Section):
 
     style: StyleSettings = StyleSettings()
     content: ContentSettings = ContentSettings()
+    method: MethodSettings = MethodSettings()
     mask: MaskSettings = MaskSettings()
     temporal: TemporalSettings = TemporalSettings()
     flow: FlowSettings = FlowSettings()

@@ -44,6 +44,22 @@ class WarpMatch(NamedTuple):
     confidence: Mask
 
 
+def occlusion_mask(backward_flow: Flow, forward_flow: Flow) -> Mask:
+    """Returns 1 where the previous frame can be warped to the current one, and 0 elsewhere.
+
+    A pixel is excluded if it fails the forward-backward consistency check, lies on a motion
+    boundary, or comes from outside the frame (Ruder et al. 2016, arXiv 1604.08610, eq. 5 and 6).
+    """
+    warped_forward = sample(forward_flow, backward_flow)
+    squared_norm = np.square(backward_flow).sum(axis=2)
+    error = np.square(backward_flow + warped_forward).sum(axis=2)
+    is_disoccluded = error > 0.01 * (squared_norm + np.square(warped_forward).sum(axis=2)) + 0.5
+    gradient = np.square(np.gradient(backward_flow, axis=(0, 1))).sum(axis=(0, 3))
+    is_boundary = gradient > 0.01 * squared_norm + 0.002
+    is_out_of_view = out_of_view_mask(backward_flow, 0.5)
+    return (~(is_disoccluded | is_boundary | is_out_of_view)).astype(np.float32)
+
+
 def match_reference(descriptor: FloatArray, reference: FloatArray, flow: Flow) -> WarpMatch:
     """Compares two content descriptors, given the flow into the `reference`."""
     warped = sample(reference, flow)

@@ -92,7 +92,7 @@ def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: Medi
             format holds only one frame, or the encoder rejects the settings.
     """
     kind = output_kind(path)
-    _check_parent_writable(path)
+    check_parent_writable(path)
     if kind == "frames":
         check_sequence_output(path, overwrite)
         return
@@ -106,7 +106,7 @@ def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: Medi
         )
 
 
-def _check_parent_writable(path: Path) -> None:
+def check_parent_writable(path: Path) -> None:
     """Raises UsageError unless the nearest existing ancestor of `path` is a writable directory."""
     directory = next(parent for parent in path.parents or [Path()] if parent.exists())
     if not (directory.is_dir() and os.access(directory, os.W_OK)):

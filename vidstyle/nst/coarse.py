@@ -6,12 +6,19 @@ import torch
 
 from vidstyle.config.settings import Settings
 from vidstyle.nst.inputs import StepBudget, StyleBlend, StylizationInputs
-from vidstyle.nst.losses import relative_error, sum_losses, temporal_loss
+from vidstyle.nst.losses import (
+    TEMPORAL_LOSS_SCALE,
+    TV_LOSS_SCALE,
+    relative_error,
+    sum_losses,
+    temporal_loss,
+    total_variation,
+)
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.patches import choose_patch_size
 from vidstyle.nst.style_targets import StyleTargets
-from vidstyle.nst.vgg import VGG19, Features
+from vidstyle.nst.vgg import VGG, Features
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.tiling import crop, feather_weights, split_into_tiles
 from vidstyle.progress import ProgressCallback, split_progress, sub_progress
@@ -33,7 +40,7 @@ class CoarseStage:
 
     def __init__(
         self,
-        network: VGG19,
+        network: VGG,
         styles: StyleTargets,
         settings: Settings,
         minimize: Minimizer,
@@ -47,12 +54,21 @@ class CoarseStage:
         self._content_layers: tuple[str, ...] = ()
         if settings.content.weight:
             self._content_layers = settings.content.layers
+        self._method = settings.method
+        self._content_weight = settings.content.weight
         self._weights = {
-            "content": 3.5,  # `content.weight` is part of the content weight map
+            "content": 3.5,  # `content.weight` is part of the per-pixel weight
             "style": 3.0 * settings.style.weight,
             "nearest": 10.0 * settings.style.weight,
-            "temporal": 1000.0 * settings.temporal.weight,
+            "temporal": TEMPORAL_LOSS_SCALE * settings.temporal.weight,
+            "total_variation": 0.0,
         }
+        if not settings.method.refine:  # this stage is the last
+            self._weights["total_variation"] = TV_LOSS_SCALE * settings.optimize.tv_weight
+
+    def level_sizes(self, size: Size) -> list[Size]:
+        """Returns the sizes at which an image of `size` is optimised, in order."""
+        return pyramid_sizes(size) if self._method.coarse_to_fine else [size]
 
     def run(
         self,
@@ -64,17 +80,18 @@ class CoarseStage:
         """Optimises the update region of `initial`, (1, 3, h, w), on each pyramid level."""
         image = initial
         working_size = size_of(image)
-        sizes = pyramid_sizes(working_size)
+        sizes = self.level_sizes(working_size)
         patch_size = choose_patch_size(working_size)  # on coarser levels it gives longer strokes
         for size, level_progress in zip(sizes, split_progress(progress, sizes), strict=True):
-            is_coarsest = size == sizes[0]
-            steps = budget.coarse_steps
-            if size == working_size and not is_coarsest:  # the most expensive level adds least
-                steps = max(steps // 3, 1)
             before = resize(image, size)
             level = inputs.resize(size)
+            steps = budget.final_steps
+            if size != working_size:  # warm-started pixels have their large strokes already
+                level = level._replace(update_mask=level.reinitialize_mask)
+                steps = budget.pyramid_steps
             after = self._optimize_level(before, level, steps, level_progress)
-            if budget.replace_patches and not is_coarsest:  # keeps the layout of the content
+            has_patches = self._method.patches and budget.replace_patches
+            if has_patches and size != pyramid_sizes(size)[0]:  # keeps the layout of the content
                 amount = _PATCH_AMOUNT * level.background * level.reinitialize_mask
                 after = self._styles.replace_patches(after, level, amount, patch_size)
             image = image + resize(after - before, working_size)  # preserves finer detail
@@ -108,13 +125,14 @@ class CoarseStage:
         ones = torch.ones_like(inputs.update_mask)
 
         def temporal(features: Features) -> torch.Tensor:
-            return temporal_loss(features["input"], inputs.warped, 1 - inputs.update_mask)
+            return temporal_loss(features["input"], inputs.warped, inputs.temporal_mask)
 
         return {
             "nearest": self._styles.build_nearest_neighbor_loss(size, layers, inputs.blend),
             "style": self._styles.build_style_loss(size, layers, inputs, ones),
             "content": self._build_content_loss(inputs, energies),
-            "temporal": temporal,
+            "temporal": temporal if inputs.temporal_mask.any() else None,
+            "total_variation": lambda features: total_variation(features["input"]),
         }
 
     def _build_content_loss(self, inputs: StylizationInputs, energies: Features) -> Loss | None:
@@ -122,10 +140,10 @@ class CoarseStage:
         if not layers:
             return None
         targets = self._network(inputs.content, layers)
-        weights = {
-            name: resize(inputs.content_weight, size_of(targets[name]), "bilinear")
-            for name in layers
-        }
+        weight = inputs.saliency
+        if not self._method.saliency:
+            weight = torch.full_like(weight, self._content_weight)
+        weights = {name: resize(weight, size_of(targets[name]), "bilinear") for name in layers}
 
         def loss(features: Features) -> torch.Tensor:
             return sum_losses(

@@ -9,7 +9,7 @@ import cv2
 import torch
 from torch.nn import functional
 
-from vidstyle.ops.color import apply_color_map, clamp_colors, fit_color_map
+from vidstyle.ops.color import Gamut, apply_color_map, fit_color_map
 from vidstyle.ops.filters import gaussian_blur
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport, transport_cost
@@ -42,11 +42,16 @@ class ColorTransfer:
 
     def __init__(self, style: torch.Tensor, reference_frame: torch.Tensor) -> None:
         self._style = style
+        self._gamut = Gamut(style)
         self._color_map = fit_color_map(reference_frame, style)
         self._is_white_page = bool(reference_frame.mean(dim=1).median() > _WHITE_PAGE_MEDIAN)
-        mapped = apply_color_map(reference_frame, self._color_map)
+        mapped = self._map_linear(reference_frame).clamp(0, 1)
         small = _boost_detail(_to_analysis_size(mapped))
         self._palette = _fit_palette(_sample_colors(small), _sample_colors(style.cpu()))
+        self._mean_luminance = float(style.mean())
+        shadow_depth = self._mean_luminance - _black_point(self._map_linear(reference_frame))
+        style_depth = self._mean_luminance - _black_point(style)
+        self._shadow_gain = min(style_depth / max(shadow_depth, 1e-3), 1.0)
         self._style_assignment = SinkhornTransport(
             _thumbnail_pixels(self.apply(reference_frame)), _thumbnail_pixels(style), _COLOR_SIGMA
         )
@@ -56,11 +61,11 @@ class ColorTransfer:
 
         Use it to compare frames: the other steps of `apply` amplify small differences.
         """
-        return self._clamp(apply_color_map(image, self._color_map))
+        return self._clamp(self._map_linear(image).clamp(0, 1))
 
     def apply(self, image: torch.Tensor) -> torch.Tensor:
         """Matches mean and covariance, boosts weak detail and moves towards the style's palette."""
-        mapped = apply_color_map(image, self._color_map)
+        mapped = self._map_preserving_shadows(image)
         small = _to_analysis_size(mapped)
         boosted = _boost_detail(small)
         halfway = (boosted + _apply_lut(self._palette, boosted)) / 2  # the full LUT flattens faces
@@ -85,8 +90,20 @@ class ColorTransfer:
         size = fit_size(size_of(self._style), _THUMBNAIL_SIDE_PX, min_side=1)
         return weights.view(1, 1, *size)
 
+    def _map_linear(self, image: torch.Tensor) -> torch.Tensor:
+        return apply_color_map(image, self._color_map)
+
+    def _map_preserving_shadows(self, image: torch.Tensor) -> torch.Tensor:
+        """Applies the linear map, but compresses shadows that would fall below the style's black.
+
+        In a bright scene, matching the variance would otherwise clip mid-tones such as faces.
+        """
+        mapped = self._map_linear(image)
+        depth = (self._mean_luminance - mapped.mean(dim=1, keepdim=True)).clamp_min(0)
+        return (mapped + (1 - self._shadow_gain) * depth).clamp(0, 1)
+
     def _clamp(self, image: torch.Tensor) -> torch.Tensor:
-        clamped = clamp_colors(image, self._style)
+        clamped = self._gamut.clamp(image)
         if self._is_white_page:
             return (clamped + _WHITE_PAGE_OFFSET).clamp(0, 1)
         return clamped
@@ -120,6 +137,11 @@ def inpaint_colors(
     query_size = fit_size((height, width), query_side, min_side=1)
     residual = resize(residual.T.reshape(1, 3, *query_size), (height, width), "bilinear")
     return torch.lerp(stylized, (content + residual).clamp(0, 1), mask)
+
+
+def _black_point(image: torch.Tensor) -> float:
+    """Returns the lowest luminance of a sparse sample, which ignores isolated pixels."""
+    return float(_sample_colors(image.cpu()).mean(dim=1).min())
 
 
 def _fit_palette(colors: torch.Tensor, targets: torch.Tensor) -> torch.Tensor:

@@ -14,7 +14,7 @@ import torch
 from PIL import Image
 from torch.nn import functional
 
-from vidstyle.nst.vgg import VGG19
+from vidstyle.nst.vgg import VGG
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
 
@@ -26,23 +26,30 @@ _FULL_SIMILARITY = 0.3
 """Cosine similarity at which the confidence is 1."""
 
 
-def detect_faces(activations: torch.Tensor, network: VGG19) -> torch.Tensor:
+def detect_faces(activations: torch.Tensor, network: VGG) -> torch.Tensor:
     """Returns the face confidence, (1, 1, h, w) in [0, 1], from `FACE_LAYER`'s activations."""
-    face, mean = _template(network)
+    face, mean, face_norm = _template(network)
     directions = functional.normalize(activations, dim=1)
     similarity = functional.cosine_similarity(directions - mean, face - mean)[None]
+    # In flat regions the activations are weak, and their direction is arbitrary.
+    similarity = similarity * (activations.norm(dim=1) / face_norm).clamp(max=1)
     return ((similarity - _MIN_SIMILARITY) / (_FULL_SIMILARITY - _MIN_SIMILARITY)).clamp(0, 1)
 
 
 @cache
-def _template(network: VGG19) -> tuple[torch.Tensor, torch.Tensor]:
-    """Returns the mean unit activation, (1, C, 1, 1), of the face and of the whole template."""
+def _template(network: VGG) -> tuple[torch.Tensor, torch.Tensor, torch.Tensor]:
+    """Returns the mean unit activation, (1, C, 1, 1), of the face and of the whole template.
+
+    Also returns the median norm of the template's activations.
+    """
     with Image.open(Path(__file__).with_name("face.jpg")) as file:
         image = to_tensor(np.asarray(file.convert("RGB")), network.device)
     grids = []
+    norms = []
     for size in _TEMPLATE_SIZES:
         activations = network(resize(image, size), [FACE_LAYER])[FACE_LAYER]
+        norms.append(activations.norm(dim=1).median())
         directions = functional.normalize(activations, dim=1)
         grids.append(resize(directions, (3, 7), "bilinear"))  # the face fills the centre cell
     grid = torch.stack(grids).mean(dim=0)
-    return grid[..., 1:2, 3:4], grid.mean(dim=(2, 3), keepdim=True)
+    return grid[..., 1:2, 3:4], grid.mean(dim=(2, 3), keepdim=True), torch.stack(norms).mean()

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 import torch
 
-from vidstyle.config.settings import Settings
+from vidstyle.config.settings import MethodSettings, Settings
 from vidstyle.errors import SettingName, UsageError
-from vidstyle.nst.coarse import CoarseStage, pyramid_sizes, remove_detail
+from vidstyle.nst.coarse import CoarseStage, remove_detail
 from vidstyle.nst.color_transfer import inpaint_colors
 from vidstyle.nst.inputs import StepBudget, StyleBlend, StylizationInputs, UpdateMasks
 from vidstyle.nst.optimizers import Minimizer
@@ -36,6 +38,7 @@ class ImageStylizer:
     Attributes:
         full: the budget for a single image, and for regions that stay visible for long.
         reduced: fewer coarse steps, for distorted texture and strips along the frame border.
+        warm_start: for a frame that is optimised as a whole, starting from the previous one.
         short: for regions that the next frames replace.
         refine_only: like `short`, for small regions.
 
@@ -55,6 +58,9 @@ class ImageStylizer:
                 "there is neither a style nor a content loss; give a style image, or raise %s",
                 SettingName("content.weight"),
             )
+        if not styles.layers:  # content reconstruction: the additions all serve a style
+            disabled = MethodSettings(**dict.fromkeys(MethodSettings.model_fields, False))
+            settings = settings.model_copy(update={"method": disabled})
         network = styles.network
         self.device = network.device
         self.targets = StyleTargets(styles, settings, reference_frame)
@@ -67,15 +73,23 @@ class ImageStylizer:
         self._refine = RefinementStage(self.targets, settings, self._minimize)
         first = settings.optimize.first_iterations
         later = settings.optimize.iterations
-        self.full = StepBudget(first, max(first // 2, 1), replace_patches=True)
-        self.reduced = self.full._replace(coarse_steps=later)
-        self.short = StepBudget(later, later, replace_patches=False)
-        self.refine_only = StepBudget(0, later, replace_patches=False)
+        has_pyramid = settings.method.coarse_to_fine
+        final = max(first // 3, 1) if has_pyramid else first  # the largest level adds least
+        self.full = StepBudget(first, final, max(first // 2, 1))
+        self.reduced = self.full._replace(pyramid_steps=later, final_steps=max(later // 3, 1))
+        self.warm_start = StepBudget(first, later, later)
+        self.short = StepBudget(later, max(later // 3, 1), later, replace_patches=False)
+        self.refine_only = self.short._replace(pyramid_steps=0)
 
     @property
     def mpx_steps(self) -> float:
         """The cost so far; see `Objective`."""
         return self._minimize.mpx_steps
+
+    @property
+    def losses(self) -> Mapping[str, float]:
+        """The weighted loss terms before the latest optimiser step."""
+        return self._minimize.losses
 
     @timed("optimisation")
     def stylize(
@@ -83,8 +97,8 @@ class ImageStylizer:
     ) -> torch.Tensor:
         """Stylizes a whole frame. The result has the frame's size."""
         content = self.targets.transfer_colors(frame, blend)
-        size = fit_size(size_of(content), self._settings.run.working_size)
-        initial = resize(self._initialize(content, pyramid_sizes(size)[0], blend), size)
+        size = self._coarse_size(content)
+        initial = resize(self._initialize(content, self._coarse.level_sizes(size)[0], blend), size)
         ones = torch.ones_like(initial[:, :1])
         zeros = torch.zeros_like(ones)
         inputs = StylizationInputs(
@@ -92,7 +106,8 @@ class ImageStylizer:
             warped=content,
             update_mask=ones,
             reinitialize_mask=ones,
-            content_weight=zeros,
+            temporal_mask=zeros,
+            saliency=zeros,
             face_mask=zeros,
             blend=blend,
         )
@@ -113,52 +128,65 @@ class ImageStylizer:
         Only the pixels in `masks.update` change. The masks are at the working resolution.
         """
         content = self.targets.transfer_colors(frame, blend)
-        size = size_of(masks.update)
-        initial = inpaint_colors(resize(content, size), resize(warped, size), masks.reinitialize)
-        if budget.replace_patches:
-            initial = torch.lerp(initial, remove_detail(initial), masks.reinitialize)
+        method = self._settings.method
+        size = self._coarse_size(content)
+        reinitialize = resize(masks.reinitialize, size, "bilinear")
+        initial = resize(warped, size)
+        filled = resize(content, size)
+        if method.color_transfer:
+            filled = inpaint_colors(filled, initial, reinitialize)
+        if method.coarse_to_fine and budget.replace_patches:
+            filled = remove_detail(filled)
+        initial = torch.lerp(initial, filled, reinitialize)
         inputs = StylizationInputs(
             content=content,
             warped=warped,
             update_mask=masks.update,
             reinitialize_mask=masks.reinitialize,
-            content_weight=_MOVING_CONTENT_WEIGHT * self._settings.content.weight * masks.moving,
+            temporal_mask=masks.temporal,
+            saliency=_MOVING_CONTENT_WEIGHT * self._settings.content.weight * masks.moving,
             face_mask=torch.zeros_like(masks.update),
             blend=blend,
         )
         progress = sub_progress(progress, 0, 1, pass_image=False)
-        stylized = self._optimize(frame, initial, inputs, budget, progress)
-        if budget.replace_patches:
-            return stylized
-        # Without patch replacement, a few steps leave colour fringes outside the style's gamut.
-        update_mask = resize(masks.update, size_of(stylized), "bilinear")
-        return torch.lerp(stylized, self.targets.clamp_colors(stylized, blend), update_mask)
+        return self._optimize(frame, initial, inputs, budget, progress)
+
+    def _coarse_size(self, content: torch.Tensor) -> Size:
+        size = size_of(content)
+        max_side = self._settings.run.working_size if self._settings.method.refine else max(size)
+        return fit_size(size, max_side)
 
     def _optimize(
         self,
         frame: torch.Tensor,
-        initial: torch.Tensor,
+        image: torch.Tensor,
         inputs: StylizationInputs,
         budget: StepBudget,
         progress: ProgressCallback,
     ) -> torch.Tensor:
-        """Runs the coarse stage at the size of `initial`, then the refinement stage."""
-        if not budget.coarse_steps:
-            return self._refine.run(initial, inputs, budget, progress)
-        small = inputs.resize(size_of(initial))
-        content_weight, face_mask = self._saliency.estimate(frame, small.update_mask)
-        content_weight = torch.maximum(content_weight, small.content_weight)
-        small = small._replace(content_weight=content_weight, face_mask=face_mask)
-        inputs = inputs._replace(content_weight=content_weight, face_mask=face_mask)
-        if budget.replace_patches and self.targets.has_planes:
-            inputs = inputs._replace(content=self.targets.apply_planes(inputs))
-            small = inputs.resize(size_of(initial))
-        coarse_progress = sub_progress(progress, 0, _COARSE_TIME_FRACTION)
-        coarse = self._coarse.run(initial, small, budget, coarse_progress)
-        foreground = small.update_mask * (1 - small.background)
-        coarse = torch.lerp(coarse, small.content, foreground)  # large strokes distort faces
-        refine_progress = sub_progress(progress, _COARSE_TIME_FRACTION, 1 - _COARSE_TIME_FRACTION)
-        return self._refine.run(coarse, inputs, budget, refine_progress)
+        """Runs the coarse stage at the size of `image`, then the refinement stage."""
+        has_refinement = self._settings.method.refine
+        coarse_fraction = _COARSE_TIME_FRACTION if has_refinement else 1.0
+        if budget.pyramid_steps or not has_refinement:
+            inputs = self._add_saliency(frame, inputs)
+            small = inputs.resize(size_of(image))
+            coarse_progress = sub_progress(progress, 0, coarse_fraction)
+            image = self._coarse.run(image, small, budget, coarse_progress)
+        if has_refinement:
+            refine_progress = sub_progress(progress, coarse_fraction, 1 - coarse_fraction)
+            image = self._refine.run(image, inputs, budget, refine_progress)
+        image = resize(image, size_of(frame)).clamp(0, 1)
+        update_mask = resize(inputs.update_mask, size_of(frame), "bilinear")
+        return torch.lerp(image, self.targets.clamp_chroma(image, inputs.blend), update_mask)
+
+    def _add_saliency(self, frame: torch.Tensor, inputs: StylizationInputs) -> StylizationInputs:
+        if not self._settings.method.saliency:
+            return inputs._replace(saliency=torch.zeros_like(inputs.saliency))
+        size = fit_size(size_of(frame), self._settings.run.working_size)
+        update_mask = resize(inputs.update_mask, size, "bilinear")
+        saliency, face_mask = self._saliency.estimate(frame, update_mask)
+        saliency = torch.maximum(saliency, resize(inputs.saliency, size, "bilinear"))
+        return inputs._replace(saliency=saliency, face_mask=face_mask)
 
     def _initialize(self, content: torch.Tensor, size: Size, blend: StyleBlend) -> torch.Tensor:
         """Returns the initial image that `optimize.init` selects."""

@@ -13,8 +13,8 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.tiling import crop
 from vidstyle.types import Region, Size
 
-_FOREGROUND_CONTENT_WEIGHT = 3.0
-"""Content weight at which `StylizationInputs.background` is 0.5."""
+_FOREGROUND_SALIENCY = 3.0
+"""Saliency at which `StylizationInputs.background` is 0.5."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,13 +52,14 @@ class StyleBlend:
 class StepBudget(NamedTuple):
     """The number of optimiser steps in each stage."""
 
-    coarse_steps: int
-    """Per pyramid level of the coarse stage. 0 skips the stage."""
+    pyramid_steps: int
+    """Per pyramid level below the working resolution. 0 skips the coarse stage."""
+    final_steps: int
+    """On the last level of the coarse stage."""
     refine_steps: int
     """Per size of the refinement stage."""
-    replace_patches: bool
-    """Whether to start from a blurred content image, and to use patch replacement and planes.
-    These would flicker in regions that are optimised again in every frame."""
+    replace_patches: bool = True
+    """Patch replacement would flicker in regions that are reinitialised in every frame."""
 
 
 class UpdateMasks(NamedTuple):
@@ -68,6 +69,8 @@ class UpdateMasks(NamedTuple):
     """Pixels to optimise."""
     reinitialize: torch.Tensor
     """Pixels that start from the content image instead of the warped previous frame."""
+    temporal: torch.Tensor
+    """The occlusion mask that weights the temporal loss: 0 where the warp is not valid."""
     moving: torch.Tensor
     """Independently moving objects, which get a higher content weight."""
 
@@ -83,8 +86,10 @@ class StylizationInputs(NamedTuple):
     """(1, 1, H, W); see `UpdateMasks`."""
     reinitialize_mask: torch.Tensor
     """(1, 1, H, W); see `UpdateMasks`."""
-    content_weight: torch.Tensor
-    """(1, 1, H, W): from 0.2 on a sky to 10 on a face, times the `content.weight` setting."""
+    temporal_mask: torch.Tensor
+    """(1, 1, H, W); see `UpdateMasks`."""
+    saliency: torch.Tensor
+    """(1, 1, H, W): from 0.2 on a sky to 10 on a face, times `content.weight`. 0 if disabled."""
     face_mask: torch.Tensor
     """(1, 1, H, W) in [0, 1]."""
     blend: StyleBlend
@@ -92,7 +97,7 @@ class StylizationInputs(NamedTuple):
     @property
     def background(self) -> torch.Tensor:
         """(1, 1, H, W) in [0, 1]: near 0 on faces and salient objects, near 1 elsewhere."""
-        return 1 / (1 + (self.content_weight / _FOREGROUND_CONTENT_WEIGHT) ** 2)
+        return 1 / (1 + (self.saliency / _FOREGROUND_SALIENCY) ** 2)
 
     def resize(self, size: Size) -> StylizationInputs:
         """Resizes all images and masks."""
@@ -114,7 +119,8 @@ class StylizationInputs(NamedTuple):
             transform_image(self.warped),
             transform_mask(self.update_mask),
             transform_mask(self.reinitialize_mask),
-            transform_mask(self.content_weight),
+            transform_mask(self.temporal_mask),
+            transform_mask(self.saliency),
             transform_mask(self.face_mask),
             self.blend.transform(transform_mask),
         )

@@ -19,6 +19,11 @@ from torch.nn import functional
 
 from vidstyle.ops.filters import luminance_detail
 from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.sinkhorn import row_argmax
+
+TEMPORAL_LOSS_SCALE = 1000.0
+TV_LOSS_SCALE = 2.5
+"""Factors on the settings' weights, so that 1 is a good value for each."""
 
 _SEARCH_BATCH_SIZE = 1 << 10
 """Positions per batch of the nearest-neighbour search: its similarity matrix takes 64 MB at
@@ -119,7 +124,7 @@ def nearest_neighbors(activations: torch.Tensor, style: torch.Tensor) -> torch.T
     indices = []
     for positions in torch.split(activations.flatten(2)[0], _SEARCH_BATCH_SIZE, dim=1):
         similarity = positions.T @ directions  # their norm does not affect the argmax
-        indices.append(similarity.argmax(dim=1))
+        indices.append(row_argmax(similarity))
     return candidates[:, torch.cat(indices)].view_as(activations)
 
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+import math
+from collections.abc import Callable, Collection, Mapping
 
 import torch
 
-from vidstyle.nst.vgg import VGG19, Features
+from vidstyle.errors import SettingName, VidstyleError
+from vidstyle.nst.vgg import VGG, Features
 
 Loss = Callable[[Features], torch.Tensor]
 """(activations, with the image itself as "input") → scalar."""
@@ -15,35 +17,50 @@ _OUT_OF_RANGE_WEIGHT = 1000.0
 
 
 class Objective:
-    """Computes the sum of `terms`, (weight, loss), for an image, (1, 3, H, W), and its gradient.
+    """Computes the sum of `terms`, name → (weight, loss), for an image, (1, 3, H, W).
 
     The losses get the image clamped to [0, 1], as it would be saved. A penalty pulls values
     outside back. Without it, 1 % of the values would end outside, and clipping them would raise
     the loss by a fifth.
 
     Attributes:
+        losses: the weighted value of each term in the last evaluation.
         mpx_steps: cost so far: megapixels times evaluations. One evaluation is a forward and
             backward pass of VGG-19 up to relu5_1.
     """
 
     def __init__(
-        self, network: VGG19, layers: Collection[str], terms: Sequence[tuple[float, Loss]]
+        self, network: VGG, layers: Collection[str], terms: Mapping[str, tuple[float, Loss]]
     ) -> None:
         self._network = network
         self._layers = set(layers)
         self._terms = terms
         self._cost = network.cost(layers)
         self.mpx_steps = 0.0
+        self.losses: dict[str, float] = {}
 
+    @torch.enable_grad()  # type: ignore[no-untyped-call, misc, unused-ignore]
     def __call__(self, image: torch.Tensor) -> tuple[float, torch.Tensor]:
-        """Returns loss and gradient."""
+        """Returns the loss and its gradient.
+
+        Raises:
+            VidstyleError: either is NaN or infinite.
+        """
         variable = image.detach().requires_grad_()
         clamped = variable.clamp(0, 1)
         features = {**self._network(clamped, self._layers), "input": clamped}
-        loss = _OUT_OF_RANGE_WEIGHT * (variable - clamped).square().mean()
-        for weight, term in self._terms:
-            loss = loss + weight * term(features)
-        (gradient,) = torch.autograd.grad(loss, variable)
+        terms = {name: weight * term(features) for name, (weight, term) in self._terms.items()}
+        terms["out_of_range"] = _OUT_OF_RANGE_WEIGHT * (variable - clamped).square().mean()
+        values = torch.stack([*terms.values()])
+        (gradient,) = torch.autograd.grad(values.sum(), variable)
+        self.losses = dict(zip(terms, values.detach().cpu().tolist(), strict=True))
+        loss = sum(self.losses.values())
+        if not math.isfinite(loss + float(gradient.square().sum())):
+            raise VidstyleError(
+                "the loss is not finite; lower the loss weights, check %s, or set %s to cpu",
+                SettingName("run.weights"),
+                SettingName("run.device"),
+            )
         height, width = image.shape[-2:]
         self.mpx_steps += self._cost * height * width / 1e6
-        return float(loss.detach()), gradient
+        return loss, gradient

@@ -15,7 +15,7 @@ from itertools import count
 import torch
 
 from vidstyle.nst.objective import Loss, Objective
-from vidstyle.nst.vgg import VGG19
+from vidstyle.nst.vgg import VGG
 from vidstyle.progress import ProgressCallback
 
 OnStep = Callable[[torch.Tensor], object]
@@ -63,6 +63,7 @@ def lbfgs(
             best_loss = loss
             best = image
             best_gradient = gradient
+            max_step = min(2 * max_step, _MAX_STEP)
         else:
             max_step /= 4
         if history:
@@ -108,13 +109,15 @@ class Minimizer:
 
     Attributes:
         mpx_steps: total cost so far; see `Objective`.
+        losses: the weighted loss terms before the latest step.
     """
 
-    def __init__(self, network: VGG19, optimizer: str) -> None:
+    def __init__(self, network: VGG, optimizer: str) -> None:
         """`optimizer` is one of `OPTIMIZERS`."""
         self._network = network
         self._optimize = OPTIMIZERS[optimizer]
         self.mpx_steps = 0.0
+        self.losses: Mapping[str, float] = {}
 
     def __call__(
         self,
@@ -130,14 +133,14 @@ class Minimizer:
 
         `layers` are those that the losses need.
         """
-        terms = []
-        for name, loss in losses.items():
-            if loss is not None and weights[name]:
-                terms.append((weights[name], loss))
+        terms = {
+            name: (weights[name], loss) for name, loss in losses.items() if loss and weights[name]
+        }
         objective = Objective(self._network, layers, terms)
         step_numbers = count(1)
 
         def on_step(image: torch.Tensor) -> None:
+            self.losses = objective.losses
             progress(next(step_numbers) / steps, image)
 
         image = self._optimize(objective, image, steps, on_step, blur_sigma)

@@ -107,9 +107,10 @@ def _blend_patches(patches: torch.Tensor, size: Size, patch_size: int, stride: i
 
     def fold(values: torch.Tensor) -> torch.Tensor:
         padding = patch_size // 2
+        values = values if values.is_cuda else values.cpu()  # older versions of MPS have no `fold`
         return functional.fold(values.T[None], size, patch_size, padding=padding, stride=stride)
 
-    return fold(window * patches) / fold(window.expand_as(patches))
+    return (fold(window * patches) / fold(window.expand_as(patches))).to(patches.device)
 
 
 def _low_pass(image: torch.Tensor) -> torch.Tensor:

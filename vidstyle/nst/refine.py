@@ -7,19 +7,25 @@ from torch.nn import functional
 
 from vidstyle.config.settings import Settings
 from vidstyle.nst.inputs import StepBudget, StylizationInputs
-from vidstyle.nst.losses import edge_loss, total_variation
+from vidstyle.nst.losses import (
+    TEMPORAL_LOSS_SCALE,
+    TV_LOSS_SCALE,
+    edge_loss,
+    temporal_loss,
+    total_variation,
+)
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.patches import choose_patch_size
 from vidstyle.nst.style_targets import StyleTargets
-from vidstyle.nst.vgg import Features
+from vidstyle.nst.vgg import Features, block_of
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.tiling import MAX_TILE_PIXELS, crop, feather_weights, split_into_tiles
 from vidstyle.progress import ProgressCallback, split_progress, sub_progress
 from vidstyle.types import Size
 
-_LAYERS = ("relu1_1", "relu2_1", "relu3_1")
-"""Cheap enough to evaluate at the output size."""
+_MAX_BLOCK = 3
+"""The deepest VGG block that is cheap enough to evaluate at the output size."""
 _STRUCTURE_POOL_PX = 4
 """Size of the average pooling through which the result is tied to the coarse stage."""
 _STEP_BLUR_SIGMA_PX = 0.65
@@ -40,14 +46,17 @@ class RefinementStage:
     def __init__(self, styles: StyleTargets, settings: Settings, minimize: Minimizer) -> None:
         self._styles = styles
         self._minimize = minimize
-        self._layers = tuple(name for name in _LAYERS if name in styles.layers)
+        shallow = [name for name in styles.layers if block_of(name) <= _MAX_BLOCK]
+        self._layers = tuple(shallow or sorted(styles.layers)[:1])
+        self._has_patches = settings.method.patches
         self._detail_weight = _CONTENT_DETAIL_WEIGHT * min(settings.content.weight, 1.0)
         self._weights = {
             "style": 5.0 * settings.style.weight,
             "nearest": 2.0 * settings.style.weight,
             "structure": 400.0,
             "edge": 10000.0 * settings.content.weight,
-            "total_variation": 2.5 * settings.optimize.tv_weight,
+            "total_variation": TV_LOSS_SCALE * settings.optimize.tv_weight,
+            "temporal": TEMPORAL_LOSS_SCALE * settings.temporal.weight,
         }
 
     def run(
@@ -58,23 +67,32 @@ class RefinementStage:
         progress: ProgressCallback,
     ) -> torch.Tensor:
         """Upsamples `coarse`, (1, 3, h, w), to the content's size, refining it at each size."""
-        image = coarse
+        small = inputs.resize(size_of(coarse))
+        foreground = small.reinitialize_mask * (1 - small.background)
+        image = torch.lerp(coarse, small.content, foreground)  # large strokes distort faces
         sizes = _upsampling_sizes(size_of(coarse), size_of(inputs.content))
         for size, level_progress in zip(sizes, split_progress(progress, sizes), strict=True):
             level = inputs.resize(size)
-            upsampled = self._upsample(image, level.content)
+            upsampled = self._upsample(image, level)
             image = torch.lerp(level.warped, upsampled, level.update_mask)
-            if budget.replace_patches:
+            if self._has_patches and budget.replace_patches:
                 image = self._replace_patches(image, level)
             image = self._optimize_level(image, level, budget.refine_steps, level_progress)
         return image
 
-    def _upsample(self, image: torch.Tensor, content: torch.Tensor) -> torch.Tensor:
-        """Resizes `image` to the size of `content`, and adds the luminance detail that it lacks."""
-        size = size_of(content)
-        detail = content - resize(resize(content, size_of(image)), size)
-        luminance = detail.mean(dim=1, keepdim=True)
-        return (resize(image, size) + self._detail_weight * luminance).clamp(0, 1)
+    def _upsample(self, image: torch.Tensor, inputs: StylizationInputs) -> torch.Tensor:
+        """Resizes `image` to the size of the inputs, and adds the high frequencies that it lacks.
+
+        They come from the warped frame, or from the content's luminance where it is reinitialised.
+        """
+        size = size_of(inputs.content)
+
+        def high_frequencies(large: torch.Tensor) -> torch.Tensor:
+            return large - resize(resize(large, size_of(image)), size)
+
+        new = self._detail_weight * high_frequencies(inputs.content).mean(dim=1, keepdim=True)
+        detail = torch.lerp(high_frequencies(inputs.warped), new, inputs.reinitialize_mask)
+        return (resize(image, size) + detail).clamp(0, 1)
 
     def _replace_patches(self, image: torch.Tensor, inputs: StylizationInputs) -> torch.Tensor:
         foreground = 1 - inputs.background
@@ -123,7 +141,11 @@ class RefinementStage:
         def structure(features: Features) -> torch.Tensor:
             return (_pool(features["input"]) - target).square().mean()
 
+        def temporal(features: Features) -> torch.Tensor:
+            return temporal_loss(features["input"], inputs.warped, inputs.temporal_mask)
+
         return {
+            "temporal": temporal if inputs.temporal_mask.any() else None,
             "style": style,
             "nearest": self._styles.build_nearest_neighbor_loss(size, self._layers, inputs.blend),
             "structure": structure,

@@ -7,12 +7,11 @@ from functools import cached_property
 import torch
 
 from vidstyle.nst.faces import FACE_LAYER, detect_faces
-from vidstyle.nst.vgg import VGG19, Features
+from vidstyle.nst.vgg import VGG, Features
 from vidstyle.ops.filters import dilate
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.tiling import crop, split_into_tiles
 
-_LAYERS = (FACE_LAYER, "relu5_4")
 _MAX_SALIENCY = 10.0
 """Also the saliency of faces."""
 _CONTEXT_PX = 24
@@ -32,10 +31,11 @@ class SaliencyEstimator:
         weight: the `content.weight` setting.
     """
 
-    def __init__(self, network: VGG19, reference_frame: torch.Tensor, weight: float) -> None:
+    def __init__(self, network: VGG, reference_frame: torch.Tensor, weight: float) -> None:
         self._network = network
         self._reference_frame = reference_frame
         self._weight = weight
+        self._layers = FACE_LAYER, max(network.convolutions)
 
     def estimate(
         self, frame: torch.Tensor, mask: torch.Tensor
@@ -52,8 +52,8 @@ class SaliencyEstimator:
         for tile in split_into_tiles(dilate(mask, _CONTEXT_PX)):
             tile_image = crop(image, tile)
             size = size_of(tile_image)
-            features = self._network(tile_image, _LAYERS)
-            maps = [saliency(features[name], self._energies[name]) for name in _LAYERS]
+            features = self._network(tile_image, self._layers)
+            maps = [saliency(features[name], self._energies[name]) for name in self._layers]
             crop(objects, tile).copy_(resize(torch.stack(maps).mean(dim=0), size, "bilinear"))
             tile_faces = detect_faces(features[FACE_LAYER], self._network)
             crop(faces, tile).copy_(resize(tile_faces, size, "bilinear"))
@@ -69,8 +69,8 @@ class SaliencyEstimator:
     @cached_property
     def _energies(self) -> Features:
         """The reference frame's mean squared activation per layer."""
-        features = self._network(self._normalize_exposure(self._reference_frame), _LAYERS)
-        return {name: features[name].square().mean() for name in _LAYERS}
+        features = self._network(self._normalize_exposure(self._reference_frame), self._layers)
+        return {name: features[name].square().mean() for name in self._layers}
 
 
 def saliency(activations: torch.Tensor, energy: torch.Tensor) -> torch.Tensor:

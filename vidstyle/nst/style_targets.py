@@ -3,24 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 import torch
 
 from vidstyle.config.settings import Settings
+from vidstyle.errors import UsageError
 from vidstyle.nst.color_transfer import ColorTransfer
 from vidstyle.nst.inputs import StyleBlend, StylizationInputs
 from vidstyle.nst.losses import STYLE_LOSSES, nearest_neighbors, relative_error, sum_losses
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.patches import match_patches
-from vidstyle.nst.planes import estimate_plane_count, render_planes
-from vidstyle.nst.vgg import VGG19, Features
-from vidstyle.ops.color import clamp_colors
+from vidstyle.nst.vgg import VGG, Features, block_of
+from vidstyle.ops.color import Gamut
 from vidstyle.ops.filters import luminance_detail
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.tiling import MAX_TILE_PIXELS, crop, feather_weights, split_into_tiles
 from vidstyle.types import Size
 
-_NEAREST_NEIGHBOR_LAYERS = ("relu3_1", "relu4_1")
+_NEAREST_NEIGHBOR_BLOCKS = (3, 4)
 _MAX_STYLE_PIXELS = 1 << 20
 """Bounds memory: the shallow layers need half a kilobyte per pixel."""
 _SAMPLED_POSITIONS = 1 << 12
@@ -31,40 +32,72 @@ _MIN_STYLE_COVERAGE = 1e-3
 """Fraction of a tile below which a style is skipped."""
 
 
+class ScaledStyle(NamedTuple):
+    """A style image at the scale of the image that is being optimised."""
+
+    image: torch.Tensor
+    gamut: Gamut
+
+
+class StyleFeatures(NamedTuple):
+    """The features of a scaled style, per layer."""
+
+    samples: Features
+    """Activations on a sparse grid."""
+    statistics: Features
+    """The style loss's statistic of all activations."""
+
+
 class StyleBank:
     """Style images and their cached activations. It holds no per-shot state.
 
     Args:
         images: (1, 3, H, W) in [0, 1], of any sizes.
 
+    Raises:
+        UsageError: the network lacks a layer that the settings name.
+
     Attributes:
         layers: the style layers. Empty if the style loss is disabled.
-        plane_counts: per style, the number of planes to partition a frame into.
+        gamuts: the full colour range of each style.
     """
 
-    def __init__(self, images: Sequence[torch.Tensor], settings: Settings, network: VGG19) -> None:
+    def __init__(self, images: Sequence[torch.Tensor], settings: Settings, network: VGG) -> None:
         self.images = [image.to(network.device) for image in images]
         self.network = network
         self.layers: tuple[str, ...] = ()
         if images and settings.style.weight:
             self.layers = settings.style.layers
-        if settings.style.planes is None:
-            self.plane_counts = [estimate_plane_count(image) for image in self.images]
-        else:
-            self.plane_counts = [settings.style.planes] * len(images)
+        _check_layers(self.layers, network, "style.layers")
+        _check_layers(settings.content.layers, network, "content.layers")
+        self.gamuts = [Gamut(image, outlier_fraction=0.0) for image in self.images]
         self._scale = settings.style.scale
-        self._features: dict[object, list[Features]] = {}
+        self._statistic = STYLE_LOSSES[settings.style.loss].statistic
+        self._scaled: dict[Size, list[ScaledStyle]] = {}
+        self._features: dict[object, list[StyleFeatures]] = {}
 
-    def features(self, size: Size, layers: tuple[str, ...]) -> list[Features]:
-        """Returns subsampled activations of each style, scaled for an image of `size`."""
+    def scaled(self, size: Size) -> list[ScaledStyle]:
+        """Returns each style, shrunk to the area of `size`, then scaled by `style.scale`."""
+        if size not in self._scaled:
+            images = [self._scale_to(image, size) for image in self.images]
+            self._scaled[size] = [ScaledStyle(image, Gamut(image)) for image in images]
+        return self._scaled[size]
+
+    def features(self, size: Size, layers: tuple[str, ...]) -> list[StyleFeatures]:
+        """Returns the features of each style, scaled for an image of `size`."""
         key = size, layers
         if key not in self._features:
-            images = [self.scale_to(image, size) for image in self.images]
-            self._features[key] = [_subsample(self.network(image, layers)) for image in images]
+            self._features[key] = [
+                self._extract(style.image, layers) for style in self.scaled(size)
+            ]
         return self._features[key]
 
-    def scale_to(self, style: torch.Tensor, size: Size) -> torch.Tensor:
-        """Shrinks a style to the area of `size`, then applies `style.scale`."""
+    def _extract(self, style: torch.Tensor, layers: tuple[str, ...]) -> StyleFeatures:
+        features = self.network(style, layers)
+        statistics = {name: self._statistic(values, None) for name, values in features.items()}
+        return StyleFeatures(_subsample(features), statistics)
+
+    def _scale_to(self, style: torch.Tensor, size: Size) -> torch.Tensor:
         height, width = size_of(style)
         equal_area_scale = (size[0] * size[1] / (height * width)) ** 0.5
         max_scale = (_MAX_STYLE_PIXELS / (height * width)) ** 0.5
@@ -82,9 +115,10 @@ class StyleTargets:
 
     def __init__(self, bank: StyleBank, settings: Settings, reference_frame: torch.Tensor) -> None:
         self.layers = bank.layers
-        self.has_planes = any(bank.plane_counts)
         self._bank = bank
-        self._transfers = [ColorTransfer(image, reference_frame) for image in bank.images]
+        self._transfers = []
+        if settings.method.color_transfer:
+            self._transfers = [ColorTransfer(image, reference_frame) for image in bank.images]
         self._strength = min(settings.style.weight, 1.0)
         self._guide_detail = _GUIDE_DETAIL_WEIGHT * min(settings.content.weight, 1.0)
         self._loss = STYLE_LOSSES[settings.style.loss]
@@ -97,51 +131,37 @@ class StyleTargets:
         """Applies `ColorTransfer.apply` of each style, and blends the results."""
         return self._blend(image, [one.apply(image) for one in self._transfers], blend)
 
-    def clamp_colors(self, image: torch.Tensor, blend: StyleBlend) -> torch.Tensor:
-        """Clamps an image to the gamut of each style, and blends the results."""
-        clamped = [clamp_colors(image, style) for style in self._bank.images]
+    def clamp_chroma(self, image: torch.Tensor, blend: StyleBlend) -> torch.Tensor:
+        """Removes hues that the styles do not have. This is the last step of colour transfer."""
+        if not self._transfers:
+            return image
+        clamped = [gamut.clamp(image, keep_main_axis=True) for gamut in self._bank.gamuts]
         return self._blend(image, clamped, blend)
-
-    def apply_planes(self, inputs: StylizationInputs) -> torch.Tensor:
-        """Returns the content image, partitioned into planes where its style has them.
-
-        Faces are excluded. So are warm-started pixels, on which the outlines would accumulate.
-        """
-        content = inputs.content
-        mask = inputs.reinitialize_mask * (1 - inputs.face_mask.square())
-        mask = resize(mask, size_of(content), "bilinear")
-        versions = []
-        for count in self._bank.plane_counts:
-            planes = render_planes(content, count) if count else content
-            versions.append(torch.lerp(content, planes, mask))
-        return self._blend(content, versions, inputs.blend)
 
     def replace_patches(
         self, image: torch.Tensor, inputs: StylizationInputs, amount: torch.Tensor, patch_size: int
     ) -> torch.Tensor:
-        """Rebuilds the update region of an image from style patches; see `nst.patches`.
+        """Rebuilds the reinitialised region of an image from style patches; see `nst.patches`.
 
         Args:
             inputs: of the image's size.
             amount: (1, 1, H, W) in [0, 1]: how far each pixel moves towards its patches.
             patch_size: in pixels.
         """
-        if not self.layers:
-            return image
         size = size_of(image)
         result = image.clone()
-        for tile in split_into_tiles(inputs.update_mask, MAX_TILE_PIXELS):
+        for tile in split_into_tiles(inputs.reinitialize_mask, MAX_TILE_PIXELS):
             tile_inputs = inputs.crop(tile)
             before = crop(image, tile)
-            masks = tile_inputs.blend.weight_maps(before) * tile_inputs.update_mask
+            masks = tile_inputs.blend.weight_maps(before) * tile_inputs.reinitialize_mask
             guide = self._add_content_detail(before, tile_inputs)
             change = torch.zeros_like(before)
             for index, mask in enumerate(masks[:, None]):
                 if mask.mean() > _MIN_STYLE_COVERAGE:
-                    style = self._bank.scale_to(self._bank.images[index], size)
-                    weights = self._transfers[index].style_weights(tile_inputs.content, mask)
-                    matched = match_patches(guide, mask, style, weights, patch_size)
-                    after = clamp_colors(torch.lerp(guide, matched, crop(amount, tile)), style)
+                    style = self._bank.scaled(size)[index]
+                    weights = self._style_weights(index, tile_inputs.content, mask)
+                    matched = match_patches(guide, mask, style.image, weights, patch_size)
+                    after = style.gamut.clamp(torch.lerp(guide, matched, crop(amount, tile)))
                     change += self._strength * mask * (after - before)
             crop(result, tile).lerp_(before + change, feather_weights(tile, size).to(before))
         return result
@@ -184,7 +204,8 @@ class StyleTargets:
 
         The neighbours are searched once, in the first evaluation.
         """
-        matched_layers = [name for name in _NEAREST_NEIGHBOR_LAYERS if name in layers]
+        matched_layers = [name for name in layers if block_of(name) in _NEAREST_NEIGHBOR_BLOCKS]
+        matched_layers = matched_layers or sorted(layers)[-1:]
         if not (matched_layers and self._loss.matches_neighbors):
             return None
         styles = self._bank.features(size, layers)
@@ -212,28 +233,39 @@ class StyleTargets:
         return result
 
     def _add_content_detail(self, image: torch.Tensor, inputs: StylizationInputs) -> torch.Tensor:
-        """Adds the content's detail to the update region. Faces already retain it."""
+        """Adds the content's detail to the reinitialised region. Faces already retain it."""
         detail = luminance_detail(inputs.content, 9)
-        weight = self._guide_detail * inputs.update_mask * (1 - inputs.face_mask)
+        weight = self._guide_detail * inputs.reinitialize_mask * (1 - inputs.face_mask)
         return (image + weight * detail).clamp(0, 1)
 
     def _target_statistics(
         self,
-        styles: Sequence[Features],
+        styles: Sequence[StyleFeatures],
         weights: Sequence[float],
         content: torch.Tensor,
         mask: torch.Tensor,
     ) -> Features:
         """Returns the weighted mean of the styles' statistics, per layer."""
         mean: Features = {}
-        for style, transfer, weight in zip(styles, self._transfers, weights, strict=True):
+        for index, (style, weight) in enumerate(zip(styles, weights, strict=True)):
             if not weight:
                 continue
-            style_weights = transfer.style_weights(content, mask)
-            for name, activations in style.items():
-                statistic = self._loss.statistic(activations, style_weights)
+            statistics = style.statistics
+            if self._transfers:
+                style_weights = self._style_weights(index, content, mask)
+                statistics = {
+                    name: self._loss.statistic(activations, style_weights)
+                    for name, activations in style.samples.items()
+                }
+            for name, statistic in statistics.items():
                 mean[name] = mean.get(name, 0) + weight * statistic
         return mean
+
+    def _style_weights(self, index: int, content: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
+        """Returns `ColorTransfer.style_weights` of one style; uniform without colour transfer."""
+        if not self._transfers:
+            return torch.ones_like(mask[..., :1, :1])
+        return self._transfers[index].style_weights(content, mask)
 
     def _distance(self, features: Features, mask: torch.Tensor, targets: Features) -> torch.Tensor:
         """Sums the distances between the statistics and their targets over the layers."""
@@ -248,12 +280,20 @@ class StyleTargets:
         return errors.sum()
 
 
+def _check_layers(layers: Sequence[str], network: VGG, setting: str) -> None:
+    for layer in layers:
+        if layer not in network.convolutions:
+            raise UsageError(f"VGG-16 has no {layer}; use {layer[:-1]}3", setting=setting)
+
+
 def _blend_neighbors(
-    activations: torch.Tensor, layer: str, styles: Sequence[Features], blend: StyleBlend
+    activations: torch.Tensor, layer: str, styles: Sequence[StyleFeatures], blend: StyleBlend
 ) -> tuple[torch.Tensor, torch.Tensor]:
     """Returns each position's total style weight, and the blend of its nearest neighbours."""
     weights = blend.weight_maps(activations)
-    neighbors = torch.cat([nearest_neighbors(activations, style[layer]) for style in styles])
+    neighbors = torch.cat(
+        [nearest_neighbors(activations, style.samples[layer]) for style in styles]
+    )
     return weights.sum(dim=0), (weights * neighbors).sum(dim=0, keepdim=True)
 
 

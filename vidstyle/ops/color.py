@@ -34,30 +34,43 @@ def fit_color_map(image: torch.Tensor, target: torch.Tensor) -> AffineColorMap:
 
 
 def apply_color_map(image: torch.Tensor, color_map: AffineColorMap) -> torch.Tensor:
-    """Applies a colour map and clamps the result to [0, 1]."""
+    """Applies a colour map. The result is not clamped."""
     matrix, offset = color_map
     mapped = matrix.to(image) @ image[0].flatten(1) + offset.to(image)
-    return mapped.view_as(image).clamp(0, 1)
+    return mapped.view_as(image)
 
 
 def match_colors(image: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
     """Gives `image` the colour mean and covariance of `target`."""
-    return apply_color_map(image, fit_color_map(image, target))
+    return apply_color_map(image, fit_color_map(image, target)).clamp(0, 1)
 
 
-def clamp_colors(image: torch.Tensor, style: torch.Tensor) -> torch.Tensor:
-    """Clamps `image` to the gamut of `style`, so that a grey style gives a grey image.
+class Gamut:
+    """The range of an image's colours along their principal axes.
 
-    The limits are the 1st and 99th percentile along each principal axis of the style's colours.
+    Args:
+        outlier_fraction: the fraction of pixels that is ignored at each end of an axis.
     """
-    stride = max(size_of(style)) // 128 + 1
-    sample = style[..., ::stride, ::stride]
-    _, covariance = _color_statistics(sample)
-    axes = torch.linalg.eigh(covariance)[1].to(image)
-    quantiles = torch.tensor([0.01, 0.99], device=image.device)
-    lower, upper = (axes.T @ sample[0].flatten(1)).quantile(quantiles, dim=1, keepdim=True)
-    clamped = (axes.T @ image[0].flatten(1)).clamp(lower, upper)
-    return (axes @ clamped).view_as(image).clamp(0, 1)
+
+    def __init__(self, image: torch.Tensor, outlier_fraction: float = 0.01) -> None:
+        stride = max(size_of(image)) // 128 + 1
+        sample = image[..., ::stride, ::stride]
+        _, covariance = _color_statistics(sample)
+        self._axes = torch.linalg.eigh(covariance)[1].to(image)  # by increasing variance
+        quantiles = torch.tensor([outlier_fraction, 1 - outlier_fraction], device=image.device)
+        coordinates = self._axes.T @ sample[0].flatten(1)
+        self._lower, self._upper = coordinates.quantile(quantiles, dim=1, keepdim=True)
+
+    def clamp(self, image: torch.Tensor, keep_main_axis: bool = False) -> torch.Tensor:
+        """Clamps colours to the gamut, so that a grey gamut gives a grey image.
+
+        With `keep_main_axis`, the axis of the largest variance, usually luminance, is not clamped.
+        """
+        coordinates = self._axes.T @ image[0].flatten(1)
+        clamped = coordinates.clamp(self._lower, self._upper)
+        if keep_main_axis:
+            clamped[2] = coordinates[2]
+        return (self._axes @ clamped).view_as(image).clamp(0, 1)
 
 
 def transfer_luminance(stylized: torch.Tensor, content: torch.Tensor) -> torch.Tensor:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING, Any, Literal, overload
 
 import cv2
@@ -21,6 +22,12 @@ _OPENCV_INTERPOLATIONS = {
     "bicubic": cv2.INTER_CUBIC,
     "area": cv2.INTER_AREA,
 }
+_MAX_SHRINK_FACTORS = {"cpu": math.inf, "cuda": 32}
+"""Device type → largest factor by which it shrinks a side itself. Anything else runs on the CPU.
+
+CUDA's antialiasing raises an error above a factor of 47 (pytorch/pytorch#103589). MPS lacks its
+backward pass, and in some versions the forward pass too.
+"""
 
 
 def size_of(image: npt.NDArray[Any] | torch.Tensor) -> Size:
@@ -43,6 +50,8 @@ def resize(image: torch.Tensor, size: Size, mode: Interpolation = ...) -> torch.
 def resize(image: Any, size: Size, mode: Interpolation = "bicubic") -> Any:
     """Resizes an array, (H, W) or (H, W, C), or a tensor, (N, C, H, W).
 
+    Tensors can be on any device, and the result is differentiable.
+
     Args:
         image: returned as it is if it already has the size.
         size: (height, width).
@@ -60,16 +69,12 @@ def resize(image: Any, size: Size, mode: Interpolation = "bicubic") -> Any:
     return cv2.resize(image, (width, height), interpolation=_OPENCV_INTERPOLATIONS[mode])
 
 
-def can_antialias(device: torch.device) -> bool:
-    """Returns whether a device implements antialiased interpolation. MPS does not always."""
-    return device.type in ("cpu", "cuda")
-
-
 def _resize_tensor(image: torch.Tensor, size: Size, mode: Interpolation) -> torch.Tensor:
     from torch.nn import functional  # imported late, so that validating a job does not load torch
 
     if mode == "nearest":
         return functional.interpolate(image, size, mode="nearest-exact")
-    if not can_antialias(image.device):
+    shrink_factor = max(old / new for old, new in zip(size_of(image), size, strict=True))
+    if shrink_factor > _MAX_SHRINK_FACTORS.get(image.device.type, 0):
         return _resize_tensor(image.cpu(), size, mode).to(image.device)
     return functional.interpolate(image, size, mode=mode, antialias=mode != "area")

@@ -7,7 +7,8 @@ import torch
 _ITERATIONS = 30
 _HARD_ASSIGNMENT_POTENTIAL_WEIGHT = 0.8
 """Below 1, since the full dual potential puts speckles into flat regions."""
-_BATCH_SIZE = 1 << 10
+_BATCH_SIZE = 128
+"""Points per batch of the search. Their scores stay in the CPU's cache."""
 
 
 class SinkhornTransport:
@@ -46,8 +47,15 @@ class SinkhornTransport:
         indices = []
         for batch in torch.split(points, _BATCH_SIZE):
             scores = torch.addmm(offsets, batch, self._targets.T)
-            indices.append(scores.argmax(dim=1))
+            indices.append(row_argmax(scores))
         return torch.cat(indices)
+
+
+def row_argmax(scores: torch.Tensor) -> torch.Tensor:
+    """Returns the index of the maximum in each row of (N, M)."""
+    if scores.device.type == "cpu":  # NumPy's is vectorised, and several times faster
+        return torch.from_numpy(scores.numpy().argmax(axis=1))
+    return scores.argmax(dim=1)
 
 
 def transport_cost(points: torch.Tensor, targets: torch.Tensor, sigma: float) -> torch.Tensor:

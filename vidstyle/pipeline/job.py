@@ -65,7 +65,7 @@ class Job:
             style_paths = [Path(style) for _, style in schedule_entries(settings.style.schedule)]
         if not style_paths and not settings.content.weight:
             style_paths = [Path(source)]
-        if not (style_paths or settings.style.keyframes):
+        if settings.style.weight and not (style_paths or settings.style.keyframes):
             raise UsageError("no style image given; pass one after the input video or image")
         return cls(Path(source), tuple(style_paths), Path(output), settings)
 
@@ -141,7 +141,7 @@ class Job:
         Raises:
             WeightsError: the weights cannot be found or downloaded.
         """
-        from vidstyle.nst.vgg import weights_file  # loads torch
+        from vidstyle.nst.weights import weights_file  # loads torch
 
         settings = self.settings
         values = settings.frame_values()
@@ -155,8 +155,9 @@ class Job:
         }
         for name, paths in files.items():
             values[name] += " " + _hash_files(Path(path) for path in paths)
-        with weights_file(settings.run.weights).open("rb") as weights:
-            values["run.weights"] = hashlib.sha256(weights.read(_HASHED_WEIGHTS_BYTES)).hexdigest()
+        del values["run.weights"]  # only the file's content matters, not how it was selected
+        with weights_file(settings.run.weights, settings.run.model).open("rb") as weights:
+            values["run.model"] = hashlib.sha256(weights.read(_HASHED_WEIGHTS_BYTES)).hexdigest()
         return {
             "input": _hash_files([self.source]),
             "style": _hash_files(self.styles),

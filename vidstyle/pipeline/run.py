@@ -7,14 +7,16 @@ from contextlib import closing
 from pathlib import Path
 
 from vidstyle.config.settings import Settings
-from vidstyle.errors import UsageError
+from vidstyle.errors import SettingName, UsageError, translate_memory_errors
 from vidstyle.pipeline.job import Job, PathLike, check_workers
-from vidstyle.progress import Progress, record_stage_times
+from vidstyle.pipeline.loss_log import LossLog
+from vidstyle.progress import Progress, Step, record_stage_times
 from vidstyle.types import ImageArray
 
 # torch takes seconds to load, so modules that need it are imported after validation.
 
 
+@translate_memory_errors()
 def stylize(
     source: PathLike,
     styles: PathLike | Sequence[PathLike],
@@ -26,6 +28,7 @@ def stylize(
     keep_workspace: bool = False,
     progress: Progress | None = None,
     workers: int | None = None,
+    loss_log: PathLike | None = None,
 ) -> Path:
     """Stylizes a video, an image or an image sequence, and writes the result.
 
@@ -43,6 +46,8 @@ def stylize(
         keep_workspace: do not delete the workspace when the job has finished.
         progress: receives progress events and intermediate images.
         workers: the number of shots to stylize in parallel. Requires Ray.
+        loss_log: a CSV file for the weighted loss terms of every optimiser step. A resumed job
+            appends to it. Cannot be combined with `workers`.
 
     Returns:
         The path of the output.
@@ -51,18 +56,32 @@ def stylize(
         UsageError: a path or setting is invalid. Nothing was started.
         MediaError: an input cannot be read, or the output cannot be written.
         WorkspaceError: the workspace cannot be written, or is locked by another process.
+        OutOfMemoryError: the GPU or the main memory is full. Completed frames are kept.
         WeightsError: the model weights cannot be loaded.
     """
     job = Job.create(source, styles, output, settings)
     job.check(overwrite)
     check_workers(workers)
+    log = None
+    if loss_log is not None:
+        if workers is not None:
+            raise UsageError(
+                "cannot be combined with %s", SettingName("workers"), setting="loss_log"
+            )
+        log = LossLog(Path(loss_log), job, overwrite, resume=not fresh)
     progress = progress or Progress()
+
+    def on_step(step: Step) -> None:
+        if log is not None:
+            log.step(step)
+        progress.step(step)
+
     with record_stage_times(), closing(progress):
         progress.stage("starting")
         from vidstyle.pipeline.masks import track_masks
         from vidstyle.pipeline.runner import JobRunner, decode_shots
 
-        runner = JobRunner(job, progress.step)
+        runner = JobRunner(job, on_step)
         info = runner.source.info
         workspace = job.workspace(info.frames)
         if fresh:
@@ -73,6 +92,8 @@ def stylize(
             for _ in stylize_on_ray([job], workers, progress):
                 pass  # the workers write to the workspace
         with workspace:
+            if log is not None:
+                log.start()
             if not workspace.is_complete:
                 workspace.check_disk_space(info)
                 track_masks(job, runner.source, progress)
@@ -85,6 +106,7 @@ def stylize(
     return job.output
 
 
+@translate_memory_errors()
 def stylize_image(
     source: PathLike, styles: PathLike | Sequence[PathLike], settings: Settings | None = None
 ) -> ImageArray:

@@ -27,19 +27,20 @@ _RETENTION_SECONDS = 7 * 24 * 3600
 """How long uploads and their outputs stay in the cache."""
 
 
-def main(source: Path | None, styles: Sequence[Path]) -> None:
+def main(source: Path | None, styles: Sequence[Path], device: str) -> None:
     """Serves the studio until the process is terminated.
 
     Args:
         source: a video or image to open at startup.
         styles: style images to offer before the bundled ones.
+        device: the value of `run.device`.
     """
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # exit at once; completed frames are on disk
     cache = Path.home() / ".cache" / "vidstyle" / "studio"
     cache.mkdir(parents=True, exist_ok=True)
     delete_expired_uploads(cache)
     os.environ["GRADIO_TEMP_DIR"] = str(cache)
-    studio = Studio([*styles, *bundled_styles()])
+    studio = Studio([*styles, *bundled_styles()], device)
     if source is not None:
         studio.open(save_file_to_cache(source, str(cache)))
     _, url, _ = build_page(studio).launch(inbrowser=True, **LAUNCH_OPTIONS)

@@ -10,7 +10,7 @@ from typing import Any
 
 import gradio as gr
 
-from vidstyle.errors import VidstyleError
+from vidstyle.errors import VidstyleError, translate_memory_errors
 from vidstyle.studio.state import Studio, format_error
 from vidstyle.studio.view import render
 
@@ -84,7 +84,8 @@ def build_page(studio: Studio) -> gr.Blocks:
         if event == "select":
             values = (data.index,)
         try:
-            handler(*values)
+            with translate_memory_errors():
+                handler(*values)
         except VidstyleError as error:
             gr.Warning(html.escape(format_error(error)))
         return sync(previous)

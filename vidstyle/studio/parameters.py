@@ -43,6 +43,7 @@ class Parameters:
     mask_mode: str | None = "exclude"
     """How the selected object is treated: "exclude" leaves it unstylized, "only" stylizes nothing
     else, and the path of an image gives it its own style. None while it is being selected."""
+    device: str = "auto"
 
     def preview_job(self) -> Job:
         """Returns the job that stylizes the previewed frame, without colour post-processing.
@@ -77,7 +78,7 @@ class Parameters:
                 keyframes=tuple(str(path) for path in self.user_keyframes.values()),
             ),
             color=ColorSettings(strength=self.strength, preserve=self.preserve_color),
-            run=RunSettings(size=self.size or None),
+            run=RunSettings(size=self.size or None, device=self.device),
             mask=mask,
         )
         return Job.create(self.source.info.path, styles, output, settings)

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from vidstyle.config.settings import RunSettings
-from vidstyle.errors import UsageError
+from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
 from vidstyle.media.images import read_image_size, write_image
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import open_source
@@ -21,6 +21,11 @@ from vidstyle.studio.tasks import FramePreview, VideoJob
 
 _MIN_HISTORY_FRACTION = 0.2
 """Completed fraction above which a preview is kept in the history."""
+_SETTING_LABELS = {
+    "run.device": "--device",
+    "run.size": "output size",
+    "run.working_size": "--working-size (outside the studio)",
+}
 
 
 class Studio:
@@ -30,6 +35,7 @@ class Studio:
 
     Args:
         styles: the style images to offer, at least one. The first is selected.
+        device: the value of `run.device`.
 
     Attributes:
         preview: the displayed preview. Until an input is opened, it is a hidden placeholder.
@@ -37,11 +43,12 @@ class Studio:
         video_job: the job for the current parameters. It runs only after `start`.
     """
 
-    def __init__(self, styles: Sequence[Path]) -> None:
+    def __init__(self, styles: Sequence[Path], device: str = "auto") -> None:
         self.available_styles = tuple(str(style) for style in styles)
         placeholder = open_source(styles[0], RunSettings())
+        selection = TrackedObject(placeholder)
         self.preview = FramePreview(
-            Parameters(placeholder, TrackedObject(placeholder), {}, self.available_styles[:1])
+            Parameters(placeholder, selection, {}, self.available_styles[:1], device=device)
         )
         self.previews: list[FramePreview] = []
         self.video_job = VideoJob(self.parameters)
@@ -209,7 +216,8 @@ class Studio:
 
         try:
             check_cancelled()
-            task.run(check_cancelled)
+            with translate_memory_errors():
+                task.run(check_cancelled)
         except Exception as error:
             if task is self._active_task:  # errors of cancelled tasks are irrelevant
                 self.video_job.error = format_error(error)
@@ -217,4 +225,5 @@ class Studio:
 
 def format_error(error: Exception) -> str:
     """Returns an error's message without the hashed directories of Gradio's upload cache."""
-    return re.sub(r"\S*[/\\][0-9a-f]{64}[/\\]", "", str(error) or repr(error))
+    message = error.describe(_SETTING_LABELS) if isinstance(error, VidstyleError) else str(error)
+    return re.sub(r"\S*[/\\][0-9a-f]{64}[/\\]", "", message or repr(error))

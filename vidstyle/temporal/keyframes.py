@@ -24,9 +24,11 @@ from vidstyle.flow.occlusion import (
     dilate_disocclusion,
     disocclusion_mask,
     is_camera_static,
+    match_reference,
+    occlusion_mask,
     warp_distortion,
 )
-from vidstyle.flow.warp import compose_flows
+from vidstyle.flow.warp import compose_flows, warp
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StepBudget, StyleBlend, UpdateMasks
 from vidstyle.ops.convert import to_array, to_tensor
@@ -193,6 +195,8 @@ class ShotStylizer:
             content = self._remove_fade(interval[-1])
             stylized = self._stylizer.stylize(content, analysis.blend, self._progress(analysis))
             result = Stylization(to_array(stylized, np.float32), analysis.descriptor)
+        elif self._keyframe_interval == 1:
+            result = self._stylize_from_previous(analysis, previous.stylization)
         else:
             reference = Reference(previous.stylization, _backward_flow(changed), 1)
             distortion = previous.distortion + warp_distortion(reference.flow)
@@ -221,6 +225,16 @@ class ShotStylizer:
             if analysis.has_changed:
                 result = next(results)
             yield result
+
+    def _stylize_from_previous(self, analysis: FrameAnalysis, previous: Stylization) -> Stylization:
+        """Optimises a whole frame under the temporal loss (Ruder et al. 2016)."""
+        flow = analysis.backward_flow
+        confidence = match_reference(analysis.descriptor, previous.descriptor, flow).confidence
+        disoccluded = disocclusion_mask(confidence)
+        temporal = occlusion_mask(flow, analysis.forward_flow) * (1 - disoccluded)
+        warped = Stylization(warp(previous.image, flow), analysis.descriptor)
+        masks = np.ones_like(temporal), disoccluded, np.zeros_like(temporal)
+        return self._optimize(analysis, warped, masks, self._stylizer.warm_start, temporal)
 
     def _bisect(
         self,
@@ -269,7 +283,7 @@ class ShotStylizer:
             )
         zeros = np.zeros_like(confidence)
         if is_distorted:
-            masks = np.ones_like(confidence), disocclusion_mask(confidence), zeros
+            masks = np.ones_like(confidence), np.ones_like(confidence), zeros
             return optimize(warped, masks, stylizer.reduced)
 
         revealed = camera_disocclusion_mask([reference.flow for reference in references])
@@ -292,16 +306,19 @@ class ShotStylizer:
         warped: Stylization,
         masks: tuple[Mask, Mask, Mask],
         budget: StepBudget,
+        temporal: Mask | None = None,
     ) -> Stylization:
         """Optimises a warm-started frame. `masks` are the fields of `UpdateMasks`."""
         update_mask = masks[0]
         if not update_mask.any():
             return warped
+        if temporal is None:
+            temporal = 1 - update_mask
         device = self._stylizer.device
         stylized = self._stylizer.stylize_warm_start(
             to_tensor(warped.image, device).clamp(0, 1),
             self._remove_fade(analysis),
-            UpdateMasks(*(to_tensor(mask, device) for mask in masks)),
+            UpdateMasks(*(to_tensor(mask, device) for mask in (*masks[:2], temporal, masks[2]))),
             analysis.blend,
             budget,
             self._progress(analysis),
@@ -317,7 +334,7 @@ class ShotStylizer:
         def report(fraction: float, image: torch.Tensor | None) -> None:
             if self._on_step is not None:
                 preview = None if image is None else partial(to_array, image)
-                self._on_step(Step(analysis.frame.index, fraction, preview))
+                self._on_step(Step(analysis.frame.index, fraction, preview, self._stylizer.losses))
 
         return report
 

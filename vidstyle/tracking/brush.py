@@ -15,7 +15,7 @@ import torch
 from torch.nn import functional
 
 from vidstyle.device import resolve_device
-from vidstyle.nst.vgg import load_vgg19
+from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.convert import to_tensor
 from vidstyle.tracking.matting import downscale_for_tracking, matte, resize_mask_like, snap_to_edges
 from vidstyle.tracking.segment import segmented
@@ -147,7 +147,7 @@ def _classified(
 def _features(small: ImageUint8) -> torch.Tensor:
     """Returns what the network sees in each cell, (n, C), at length 1."""
     device = resolve_device("auto")
-    network = load_vgg19(None, device)  # shared with the painter
+    network = load_vgg(device=device)  # the default model, shared with the stylizer
     with torch.no_grad():
         features = network(to_tensor(small, device), [_LAYER])[_LAYER].cpu()
     return functional.normalize(features)[0].flatten(1).T

@@ -1,0 +1,44 @@
+"""Shows what each addition to the published method contributes.
+
+    python -m benchmarks.ablation -o ablation.jpg CONTENT STYLE [CONTENT STYLE ...]
+
+Each row has the default result, then the result with one addition turned off.
+"""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+import numpy as np
+from PIL import Image
+
+from benchmarks.styles import add_caption, stack_rows
+from vidstyle import Settings, stylize_image
+from vidstyle.config.settings import MethodSettings
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("images", type=Path, nargs="+", help="content and style images, in turn")
+    parser.add_argument("-o", "--output", type=Path, default=Path("ablation.jpg"))
+    parser.add_argument("--size", type=int, default=512, help="longer side in pixels")
+    arguments = parser.parse_args()
+    run = {"size": arguments.size, "working_size": min(3 * arguments.size // 4, 384)}
+    variants = {"default": {}} | {
+        f"no {name}": {name: False} for name in MethodSettings.model_fields
+    }
+    rows = []
+    for content, style in zip(arguments.images[::2], arguments.images[1::2], strict=True):
+        row = []
+        for caption, method in variants.items():
+            settings = Settings.from_mapping({"run": run, "method": method})
+            row.append(add_caption(stylize_image(content, style, settings), caption))
+        rows.append(np.hstack(row))
+    Image.fromarray(stack_rows(rows)).save(arguments.output, quality=92)
+
+
+if __name__ == "__main__":
+    main()

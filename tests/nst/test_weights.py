@@ -1,0 +1,169 @@
+"""Tests for downloading and reading VGG weights."""
+
+import errno
+import os
+import re
+import socket
+import time
+from pathlib import Path
+from types import SimpleNamespace
+
+import numpy as np
+import pytest
+import torch
+from safetensors.torch import load_file, save_file
+
+from tests.conftest import configure_hub
+from tests.pipeline.helpers import make_style
+from vidstyle import Settings, stylize_image
+from vidstyle.errors import UsageError, WeightsError
+from vidstyle.nst import weights
+from vidstyle.nst.weights import load_vgg, weights_file
+from vidstyle.pipeline.job import Job
+
+MEDIA = Path(__file__).parents[2] / "sample_media"
+IMAGENET = (0.485, 0.456, 0.406), (0.229, 0.224, 0.225)
+CAFFE = (123.68 / 255, 116.779 / 255, 103.939 / 255), (1 / 255,) * 3
+
+
+@pytest.mark.parametrize(
+    ("name", "mean", "std", "channels"),
+    [("torchvision.safetensors", *IMAGENET, (0, 1, 2)), ("original.pth", *CAFFE, (2, 1, 0))],
+)
+def test_torchvision_and_caffe_weights_give_equal_features(
+    name, mean, std, channels, network, tmp_path
+):
+    """torchvision's weights expect normalised RGB; Caffe's, mean-subtracted BGR in [0, 255]."""
+    state = load_file(weights_file())
+    first = network.convolutions["relu1_1"]
+    weight, bias = first.weight, first.bias
+    state["features.0.bias"] = bias + weight.sum(dim=(2, 3)) @ torch.tensor(mean)
+    scaled = weight * torch.tensor(std)[:, None, None]
+    state["features.0.weight"] = scaled[:, channels].contiguous()
+    save = save_file if name.endswith(".safetensors") else torch.save
+    save(state, tmp_path / name)
+    image = torch.rand((1, 3, 32, 32), generator=torch.Generator().manual_seed(0))
+    features = load_vgg(tmp_path / name)(image, ["relu2_1"])["relu2_1"]
+    expected = network(image, ["relu2_1"])["relu2_1"]
+    np.testing.assert_allclose(features, expected, rtol=1e-3, atol=1e-2)
+
+
+def test_invalid_weights_are_rejected(tmp_path):
+    (tmp_path / "junk.pth").write_bytes(b"junk")
+    torch.save({"features.0.weight": torch.zeros(1)}, tmp_path / "other.pth")
+    for name in ("junk.pth", "other.pth"):
+        with pytest.raises(WeightsError, match=rf"{name} is damaged, or not the weights of VGG"):
+            load_vgg(tmp_path / name)
+
+
+def test_file_must_match_the_named_model(network):
+    assert load_vgg(weights_file(), model="vgg19") is network
+    with pytest.raises(UsageError, match=r"contains VGG-19, but run\.model is vgg16"):
+        load_vgg(weights_file(), model="vgg16")
+
+
+def test_fingerprint_does_not_depend_on_how_the_weights_are_selected(tmp_path):
+    style = make_style(tmp_path / "style.png")
+
+    def fingerprint(**run):
+        return Job.create(style, style, "a.png", Settings.from_mapping({"run": run})).fingerprint
+
+    assert fingerprint() == fingerprint(model="vgg19") == fingerprint(weights=weights_file())
+    assert fingerprint() != fingerprint(weights=style)
+
+
+@pytest.fixture
+def empty_cache(tmp_path, monkeypatch):
+    """Goes online with an empty cache, and forgets the default model."""
+    configure_hub(monkeypatch, str(tmp_path), offline=False)
+    weights._download_default.cache_clear()
+    yield
+    weights._download_default.cache_clear()
+
+
+@pytest.fixture
+def download_errors(empty_cache, monkeypatch):
+    """Simulates the hub. Returns a dict: repository → the exception that its download raises."""
+    errors = {}
+
+    def download(repository, file, revision):
+        assert re.fullmatch("[0-9a-f]{40}", revision)
+        if repository in errors:
+            raise errors[repository]
+        return repository
+
+    monkeypatch.setattr("huggingface_hub.get_hf_file_metadata", lambda url, timeout: None)
+    monkeypatch.setattr("huggingface_hub.hf_hub_download", download)
+    return errors
+
+
+def http_error(status):
+    error = OSError("first line\nsecond line")
+    error.response = SimpleNamespace(status_code=status)
+    return error
+
+
+def system_error(code):
+    return OSError(code, os.strerror(code))
+
+
+def test_default_is_vgg19(download_errors, caplog):
+    assert weights_file() == Path("timm/vgg19.tv_in1k")
+    assert not caplog.records
+
+
+def test_only_the_default_falls_back_and_warns_once(download_errors, caplog):
+    download_errors["timm/vgg19.tv_in1k"] = http_error(403)
+    assert weights_file() == weights_file(None, None) == Path("timm/vgg16.tv_in1k")
+    with pytest.raises(WeightsError, match="cannot download VGG-19"):
+        weights_file(model="vgg19")
+    (warning,) = caplog.messages
+    assert "HTTP status 403; using VGG-16" in warning
+
+
+@pytest.mark.parametrize(
+    ("error", "cause"),
+    [
+        (system_error(errno.EROFS), "is not writable"),
+        (system_error(errno.EACCES), "is not writable"),
+        (system_error(errno.ENOSPC), "is full"),
+        (RuntimeError(f"I/O error: {os.strerror(errno.ENOSPC)} (os error 28)"), "is full"),
+        (type("ProxyError", (Exception,), {})("407"), "the proxy refused"),
+        (http_error(503), "HTTP status 503"),
+        (ValueError("first line\nsecond line"), "ValueError: first line second line"),
+    ],
+)
+def test_failed_download_names_its_cause_in_one_line(error, cause, download_errors, caplog):
+    download_errors["timm/vgg19.tv_in1k"] = download_errors["timm/vgg16.tv_in1k"] = error
+    with pytest.raises(WeightsError, match=f"cannot download VGG-19 .*{cause}") as raised:
+        weights_file()
+    assert "\n" not in str(raised.value)
+    assert not caplog.records
+
+
+def test_offline_mode_is_named():
+    with pytest.raises(WeightsError, match=r"VGG-16 .* offline mode is on"):
+        weights_file(model="vgg16")
+
+
+@pytest.mark.usefixtures("empty_cache")
+def test_download_without_a_connection_is_not_retried(monkeypatch):
+    def fail_lookup(*_, **__):
+        raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+
+    monkeypatch.setattr(socket, "getaddrinfo", fail_lookup)
+    start = time.monotonic()
+    with pytest.raises(WeightsError, match=r"no connection|proxy"):
+        weights_file()
+    assert time.monotonic() - start < 15  # the retries take 23 seconds per model
+
+
+@pytest.mark.usefixtures("real_hub")
+def test_vgg16_is_downloaded_and_stylizes():
+    """Downloads 0.6 GB into the user's cache, once."""
+    assert len(load_vgg(model="vgg16").convolutions) == 13
+    paths = MEDIA / "photo.jpg", MEDIA / "styles" / "starry-night.jpg"
+    run = {"run": {"model": "vgg16", "size": 48}}
+    stylized = stylize_image(*paths, Settings.preset("draft", run))
+    content = stylize_image(*paths, Settings.preset("draft", run, {"style": {"weight": 0}}))
+    assert np.abs(stylized.astype(int) - content).mean() > 10

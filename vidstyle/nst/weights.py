@@ -1,0 +1,203 @@
+"""Locates, downloads and reads VGG weights."""
+
+from __future__ import annotations
+
+import errno
+import logging
+import os
+from functools import cache
+from pathlib import Path
+from urllib.request import getproxies
+
+import torch
+from safetensors import safe_open
+
+from vidstyle.config.settings import VGG_LAYERS
+from vidstyle.errors import SettingName, UsageError, WeightsError
+from vidstyle.nst.vgg import VGG, Convolutions, block_of
+
+logger = logging.getLogger(__name__)
+
+HUB_MODELS = {
+    "vgg19": ("timm/vgg19.tv_in1k", "128d4708565b3a414bcbb9bbad440b2fe37b9f18"),
+    "vgg16": ("timm/vgg16.tv_in1k", "b8d8aa2dd860af9233c8c67385a8097fd6c35d3f"),
+}
+"""Model → repository and revision of torchvision's weights on Hugging Face."""
+HUB_FILE = "model.safetensors"
+
+_NAMES = {"vgg19": "VGG-19", "vgg16": "VGG-16"}
+_LAYERS = {
+    "vgg19": VGG_LAYERS,
+    "vgg16": tuple(layer for layer in VGG_LAYERS if not layer.endswith("_4")),
+}
+_CAFFE_BIASES = {"vgg19": (0.7302, 0.0649, 0.0343), "vgg16": (0.7343, 0.0934, 0.0678)}
+"""First values of the first bias of the original weights, which expect BGR in [0, 255]."""
+_CAFFE_MEAN = torch.tensor([123.68, 116.779, 103.939]) / 255
+_IMAGENET_MEAN = torch.tensor([0.485, 0.456, 0.406])
+_IMAGENET_STD = torch.tensor([0.229, 0.224, 0.225])
+
+
+def load_vgg(
+    weights: Path | None = None, device: torch.device | str = "cpu", model: str | None = None
+) -> VGG:
+    """Loads the network from the file that `weights_file` selects. Cached.
+
+    Raises:
+        WeightsError: the weights cannot be downloaded, are damaged, or belong to another network.
+        UsageError: `weights` has another architecture than `model`.
+    """
+    path = weights_file(weights, model)
+    architecture, network = _load_file(path, torch.device(device))
+    if model not in (None, architecture):
+        raise UsageError(
+            "%s contains %s, but %s is %s; remove one of the two",
+            path,
+            _NAMES[architecture],
+            SettingName("run.model"),
+            model,
+            setting="run.weights",
+        )
+    return network
+
+
+def weights_file(weights: Path | None = None, model: str | None = None) -> Path:
+    """Returns `weights`, or else the downloaded file of `model`.
+
+    Without either, returns VGG-19, or VGG-16 with a warning if only that can be downloaded.
+
+    Raises:
+        WeightsError: the download failed.
+    """
+    if weights is not None:
+        return weights
+    return _download(model) if model else _download_default()
+
+
+# Downloading --------------------------------------------------------------------------------------
+
+
+@cache  # warns once, and keeps the choice even if the connection changes during a job
+def _download_default() -> Path:
+    try:
+        return _download("vgg19")
+    except WeightsError as error:
+        try:
+            path = _download("vgg16")
+        except WeightsError:
+            raise error from error.__cause__
+        logger.warning(
+            "cannot download VGG-19: %s; using VGG-16 (set %s to vgg16 to hide this warning)",
+            _describe_failure(error.__cause__),
+            SettingName("run.model"),
+        )
+        return path
+
+
+def _download(model: str) -> Path:
+    """Returns the file of a model in the Hugging Face cache, and downloads it if necessary."""
+    import huggingface_hub as hub  # slow to import
+
+    repository, revision = HUB_MODELS[model]
+    try:
+        cached = hub.try_to_load_from_cache(repository, HUB_FILE, revision=revision)
+        if isinstance(cached, str):
+            return Path(cached)
+        # Without a connection, this request fails at once, whereas the download would be retried.
+        url = hub.hf_hub_url(repository, HUB_FILE, revision=revision)
+        hub.get_hf_file_metadata(url, timeout=hub.constants.HF_HUB_ETAG_TIMEOUT)
+        return Path(hub.hf_hub_download(repository, HUB_FILE, revision=revision))
+    except Exception as error:  # errors can come from several libraries
+        raise WeightsError(
+            "cannot download %s (%s): %s; fix that, or give a file with %s",
+            _NAMES[model],
+            repository,
+            _describe_failure(error),
+            SettingName("run.weights"),
+        ) from error
+
+
+def _describe_failure(error: BaseException | None) -> str:
+    """Returns the cause of a failed download, from the chain of its exceptions.
+
+    Matches class names and messages, since the HTTP client depends on the version of
+    huggingface_hub, and its Xet client reports system errors only as text.
+    """
+    from huggingface_hub import constants
+
+    chain: list[BaseException] = []
+    while error is not None and error not in chain:
+        chain.append(error)
+        error = error.__cause__ or error.__context__
+    types = " ".join(type(link).__name__ for link in chain)
+    messages = " ".join(map(str, chain))
+
+    def mentions(*codes: int) -> bool:
+        return any(os.strerror(code) in messages for code in codes)
+
+    if "OfflineMode" in types:
+        return "offline mode is on (HF_HUB_OFFLINE)"
+    if "Proxy" in types:
+        return "the proxy refused the connection (HTTPS_PROXY)"
+    if "SSLCert" in types:
+        return f"the TLS certificate of {constants.ENDPOINT} is not trusted"
+    if "Connect" in types or "Timeout" in types:
+        route = " through the proxy (HTTPS_PROXY)" if getproxies().keys() & {"https", "all"} else ""
+        return f"no connection to {constants.ENDPOINT}{route}"
+    if mentions(errno.ENOSPC, errno.EDQUOT):
+        return f"the disk of the cache {constants.HF_HUB_CACHE} is full (HF_HUB_CACHE)"
+    if mentions(errno.EROFS, errno.EACCES, errno.EPERM, errno.ENOTDIR):
+        return f"the cache {constants.HF_HUB_CACHE} is not writable (HF_HUB_CACHE)"
+    for link in chain:
+        if status := getattr(getattr(link, "response", None), "status_code", None):
+            return f"{constants.ENDPOINT} returned HTTP status {status}"
+    return " ".join(f"{type(chain[-1]).__name__}: {chain[-1]}".split())
+
+
+# Reading ------------------------------------------------------------------------------------------
+
+
+@cache
+def _load_file(path: Path, device: torch.device) -> tuple[str, VGG]:
+    """Returns the model name and the network of a state dict with torchvision's keys."""
+    try:
+        state = _read_state(path)
+        model = "vgg19" if "features.34.weight" in state else "vgg16"
+        convolutions: Convolutions = {}
+        for index, layer in enumerate(_LAYERS[model]):
+            # A ReLU follows each convolution, and a pooling layer each block.
+            key = f"features.{2 * index + block_of(layer) - 1}"
+            convolutions[layer] = state[f"{key}.weight"].float(), state[f"{key}.bias"].float()
+        convolutions["relu1_1"] = _fold_normalization(*convolutions["relu1_1"], model)
+    except Exception as error:  # damaged files raise errors of many kinds
+        raise WeightsError(
+            f"{path} is damaged, or not the weights of VGG-19 or VGG-16 (.safetensors, .pth); "
+            "give another file",
+            setting="run.weights",
+        ) from error
+    logger.info("model: %s from %s", _NAMES[model], path)
+    return model, VGG(convolutions, device)
+
+
+def _read_state(path: Path) -> dict[str, torch.Tensor]:
+    """Reads a state dict. In a safetensors file, skips the classifier: 0.5 GB."""
+    if path.suffix != ".safetensors":
+        return torch.load(path, map_location="cpu", weights_only=True)
+    with safe_open(path, "pt") as file:
+        keys = file.keys()
+        return {key: file.get_tensor(key) for key in keys if key.startswith("features.")}
+
+
+def _fold_normalization(
+    weight: torch.Tensor, bias: torch.Tensor, model: str
+) -> tuple[torch.Tensor, torch.Tensor]:
+    """Folds the normalisation of the input into the first convolution, so that it takes RGB.
+
+    That is exact at the border too, since it is replicated.
+    """
+    if torch.allclose(bias[:3], torch.tensor(_CAFFE_BIASES[model]), atol=1e-3):
+        scaled = 255 * weight.flip(1)
+        mean = _CAFFE_MEAN
+    else:
+        scaled = weight / _IMAGENET_STD[:, None, None]
+        mean = _IMAGENET_MEAN
+    return scaled, bias - scaled.sum(dim=(2, 3)) @ mean

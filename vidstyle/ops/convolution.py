@@ -1,0 +1,58 @@
+"""A 3 × 3 convolution with frozen weights, using Winograd's algorithm where it is faster."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Any
+
+import torch
+from torch.nn import functional
+
+_WINOGRAD_MIN_CHANNELS = 64
+_WINOGRAD_MIN_PIXELS = 1000
+"""For smaller inputs, transforming the weights costs more than it saves."""
+
+
+class FrozenConvolution:
+    """Convolves (1, C, H, W) with replicate padding. Only the input gets a gradient.
+
+    Args:
+        weight: (out, in, 3, 3).
+        bias: (out,), on the same device.
+    """
+
+    def __init__(self, weight: torch.Tensor, bias: torch.Tensor) -> None:
+        self.weight = weight
+        self.bias = bias
+        self._transposed = None
+        is_wide = weight.shape[1] >= _WINOGRAD_MIN_CHANNELS
+        if weight.device.type == "cpu" and is_wide and _has_winograd():
+            self._transposed = weight.flip(2, 3).transpose(0, 1).contiguous()
+
+    def __call__(self, image: torch.Tensor) -> torch.Tensor:
+        """Returns (1, out, H, W)."""
+        padded = functional.pad(image, (1, 1, 1, 1), mode="replicate")
+        if self._transposed is None or image[0, 0].numel() < _WINOGRAD_MIN_PIXELS:
+            return functional.conv2d(padded, self.weight, self.bias)
+        return _Winograd.apply(padded, self.weight, self.bias, self._transposed)  # type: ignore[no-untyped-call, unused-ignore]
+
+
+class _Winograd(torch.autograd.Function):
+    """NNPACK's convolution. Its own backward pass would fall back to a direct convolution."""
+
+    @staticmethod
+    def forward(ctx: Any, *tensors: torch.Tensor) -> torch.Tensor:
+        padded, weight, bias, ctx.transposed = tensors
+        return torch._nnpack_spatial_convolution(padded, weight, bias, (0, 0))
+
+    @staticmethod
+    def backward(ctx: Any, *gradients: torch.Tensor) -> tuple[torch.Tensor, None, None, None]:
+        gradient = torch._nnpack_spatial_convolution(gradients[0], ctx.transposed, None, (2, 2))
+        return gradient, None, None, None
+
+
+@cache
+def _has_winograd() -> bool:
+    """NNPACK needs AVX2 here, and prints a warning if it is probed without."""
+    has_avx2 = torch.backends.cpu.get_cpu_capability() in ("AVX2", "AVX512")
+    return has_avx2 and bool(torch.backends.nnpack.is_available())  # type: ignore[no-untyped-call, unused-ignore]

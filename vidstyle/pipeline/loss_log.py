@@ -1,0 +1,84 @@
+"""Writes the loss terms of every optimiser step to a CSV file."""
+
+from __future__ import annotations
+
+from collections import Counter
+from pathlib import Path
+
+from vidstyle.errors import MediaError, UsageError
+from vidstyle.media.encode import check_file, check_no_overlap, check_parent_writable
+from vidstyle.media.sequences import frame_files
+from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.workspace import Workspace
+from vidstyle.progress import Step
+
+LOSS_TERMS = (
+    "content",
+    "style",
+    "nearest",
+    "temporal",
+    "total_variation",
+    "structure",
+    "edge",
+    "out_of_range",
+)
+_HEADER = ",".join(["frame", "step", *LOSS_TERMS, "total"])
+
+
+class LossLog:
+    """A CSV file with one row per optimiser step. Steps are numbered from 1 in each frame.
+
+    Args:
+        resume: append to the log of the interrupted run, if that is what `path` holds.
+
+    Raises:
+        UsageError: `path` is not writable, is another file of the job, or exists.
+    """
+
+    def __init__(self, path: Path, job: Job, overwrite: bool, resume: bool) -> None:
+        settings = job.settings
+        if path.resolve() == job.output.resolve():
+            raise UsageError(f"{path} is also the output; choose another name", setting="loss_log")
+        inputs = [job.source, *job.styles, job.init_image, settings.run.weights]
+        for source in filter(None, [*inputs, *settings.style.keyframes, *settings.mask.paths]):
+            check_no_overlap(path, frame_files(Path(source)).values())
+        check_parent_writable(path)
+        if path.is_dir():
+            raise UsageError(f"{path} is a directory; give a file name", setting="loss_log")
+        self._path = path
+        self._steps: Counter[int] = Counter()
+        self._append = resume and bool(Workspace(job.output, {}).files()) and _is_loss_log(path)
+        check_file(path, overwrite or self._append)
+
+    def start(self) -> None:
+        """Creates the file, unless it is continued. Raises MediaError if it cannot be written."""
+        if self._append:
+            self._write("", "a")
+        else:
+            self._write(_HEADER + "\n", "w")
+
+    def step(self, step: Step) -> None:
+        """Appends a row. Raises MediaError if it cannot be written."""
+        self._steps[step.frame] += 1
+        terms = [f"{step.losses[name]:.7g}" if name in step.losses else "" for name in LOSS_TERMS]
+        total = f"{sum(step.losses.values()):.7g}"
+        row = [str(step.frame), str(self._steps[step.frame]), *terms, total]
+        self._write(",".join(row) + "\n", "a")
+
+    def _write(self, text: str, mode: str) -> None:
+        try:
+            self._path.parent.mkdir(parents=True, exist_ok=True)
+            with self._path.open(mode, encoding="utf-8") as file:
+                file.write(text)
+        except OSError as error:
+            raise MediaError(
+                f"cannot write to {self._path}: {error.strerror}", setting="loss_log"
+            ) from error
+
+
+def _is_loss_log(path: Path) -> bool:
+    try:
+        with path.open("rb") as file:
+            return file.read(len(_HEADER)) == _HEADER.encode()
+    except OSError:
+        return False
