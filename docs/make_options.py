@@ -36,8 +36,8 @@ def format_default(default: Any) -> str:
     """Formats a default value for a table cell."""
     if default in (None, ()):
         return ""
-    if default is False:
-        return "off"
+    if isinstance(default, bool):
+        return "on" if default else "off"
     if isinstance(default, tuple):
         return f"`{' '.join(default)}`"
     return f"`{default}`"

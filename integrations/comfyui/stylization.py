@@ -148,11 +148,9 @@ def stylize(
         output = root / hashlib.sha256(fingerprint.encode()).hexdigest()[:16] / output_name
         overrides["run"]["device"] = device
         settings = vidstyle.Settings.preset(preset, overrides)
-        # ComfyUI runs nodes in inference mode, but the optimiser needs gradients.
-        with torch.inference_mode(False), torch.enable_grad():
-            vidstyle.stylize(
-                source, styles, output, settings, overwrite=True, progress=NodeProgress(on_progress)
-            )
+        vidstyle.stylize(
+            source, styles, output, settings, overwrite=True, progress=NodeProgress(on_progress)
+        )
     except VidstyleError as error:
         message = error.describe(INPUT_LABELS)
         if error.setting == "mask.paths":  # the user has never seen the temporary path

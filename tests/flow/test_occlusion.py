@@ -1,8 +1,8 @@
-"""Tests for the warp confidence."""
+"""Tests for the warp confidence and the occlusion mask."""
 
 import numpy as np
 
-from vidstyle.flow.occlusion import match_reference
+from vidstyle.flow.occlusion import match_reference, occlusion_mask
 
 
 def test_stretched_region_has_low_confidence_despite_matching_colors() -> None:
@@ -13,3 +13,23 @@ def test_stretched_region_has_low_confidence_despite_matching_colors() -> None:
     confidence = match_reference(descriptor, descriptor, flow).confidence
     assert confidence[:, 24:36].max() < 0.1
     assert confidence[:, 46:].min() > 0.9
+
+
+def test_occlusion_mask_excludes_disocclusions_and_motion_boundaries() -> None:
+    """A square moves from columns 16 to 31 to columns 24 to 39, over a static background."""
+    backward, forward = np.zeros((2, 48, 64, 2), np.float32)
+    forward[16:32, 16:32, 0] = 8
+    backward[16:32, 24:40, 0] = -8
+    mask = occlusion_mask(backward, forward)
+    assert not mask[16:32, 16:24].any()  # disoccluded
+    assert not mask[16:32, 39:41].any()  # the leading motion boundary
+    assert mask[17:31, 25:39].all()  # the square
+    mask[15:33, 16:41] = 1
+    assert mask.all()  # the background
+
+
+def test_occlusion_mask_excludes_pixels_that_enter_the_view() -> None:
+    backward = np.full((16, 32, 2), (3, 0), np.float32)
+    mask = occlusion_mask(backward, -backward)
+    assert mask[:, :-3].all()
+    assert not mask[:, -3:].any()

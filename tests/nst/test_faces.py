@@ -10,6 +10,7 @@ from vidstyle.media.images import read_style
 from vidstyle.media.source import open_source
 from vidstyle.nst.faces import FACE_LAYER, detect_faces
 from vidstyle.nst.saliency import SaliencyEstimator
+from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
 
@@ -42,3 +43,14 @@ def test_animal_face_detection_is_contrast_invariant(network):
 
 def test_building_is_not_detected_as_face(network):
     assert face_confidence(read_style(SAMPLES / "photo.jpg"), network).max() < 0.1
+
+
+@pytest.mark.usefixtures("real_hub")
+def test_pale_sky_is_not_detected_as_face_with_torchvision_weights():
+    network = load_vgg(model="vgg16")
+    photo = read_style(SAMPLES / "photo.jpg")
+    assert face_confidence(photo, network)[:6, 10:].max() < 0.1
+    photo = photo.copy()
+    photo[: len(photo) // 2] = 235, 228, 220
+    assert face_confidence(photo, network)[:7].max() < 0.1
+    assert face_confidence(read_style(SAMPLES / "face.jpg")[:, ::-1], network).max() > 0.9

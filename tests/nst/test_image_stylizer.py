@@ -74,8 +74,8 @@ def test_every_style_loss_reduces_gram_error(results_by_loss, network):
 
 def test_nearest_neighbor_loss_matches_local_features_better_than_gram(network):
     ones = torch.ones_like(CONTENT[:, :1])
-    masks = UpdateMasks(update=ones, reinitialize=ones, moving=0 * ones)
-    without_patches = StepBudget(4, 2, replace_patches=False)
+    masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones, moving=0 * ones)
+    without_patches = StepBudget(4, 4, 2, replace_patches=False)
     style_features = network(STYLE, ["relu3_1"])["relu3_1"]
     errors = {}
     for loss in ("nearest", "gram"):
@@ -94,7 +94,7 @@ def test_moving_objects_stay_closer_to_content():
     recolored = ColorTransfer(STYLE, CONTENT).apply(CONTENT)
     errors = []
     for moving in (ones, 0 * ones):
-        masks = UpdateMasks(update=ones, reinitialize=ones, moving=moving)
+        masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones, moving=moving)
         stylized = stylizer.stylize_warm_start(CONTENT, CONTENT, masks, SINGLE_STYLE, stylizer.full)
         errors.append((stylized - recolored).abs().mean())
     assert errors[0] < 0.9 * errors[1]
@@ -103,7 +103,7 @@ def test_moving_objects_stay_closer_to_content():
 def test_short_schedule_stays_in_style_gamut():
     stylizer = make_stylizer(STYLE.mean(dim=1, keepdim=True).expand(-1, 3, -1, -1))
     ones = torch.ones_like(CONTENT[:, :1])
-    masks = UpdateMasks(update=ones, reinitialize=ones, moving=0 * ones)
+    masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones, moving=0 * ones)
     stylized = stylizer.stylize_warm_start(CONTENT, CONTENT, masks, SINGLE_STYLE, stylizer.short)
     assert stylized.std(dim=1).max() < 0.005
 
@@ -175,6 +175,19 @@ def test_color_transfer_approaches_style_palette():
         return torch.cdist(image[0].flatten(1).T, palette).amin(dim=1).mean()
 
     assert distance(transfer.apply(CONTENT)) < 0.7 * distance(transfer.apply_linear(CONTENT))
+
+
+def test_color_transfer_does_not_clip_midtones_of_bright_scene():
+    """Two mid-tones and a shadow cover a tenth of a bright wall."""
+    frame = torch.linspace(0.8, 0.95, 160).repeat(1, 3, 80, 1)
+    for column, level in ((20, 0.1), (70, 0.4), (120, 0.55)):
+        frame[..., 30:50, column : column + 20] = level
+    style = torch.linspace(0, 0.8, 160).expand(1, 3, 80, 160)
+    transfer = ColorTransfer(style, frame)
+    assert transfer.apply_linear(frame)[0, 0, 40, 80] < 0.02  # matching the variance clips it
+    shadow, darker, lighter = transfer.apply(frame)[0, 0, 40, [30, 80, 130]]
+    assert darker > shadow + 0.05
+    assert lighter > darker + 0.02
 
 
 def test_color_transfer_is_finite_for_single_row():

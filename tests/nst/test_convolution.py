@@ -1,0 +1,25 @@
+"""Tests for the convolution with frozen weights."""
+
+import pytest
+import torch
+from torch.nn import functional
+
+from vidstyle.ops.convolution import FrozenConvolution, _has_winograd
+
+
+@pytest.mark.skipif(not _has_winograd(), reason="needs NNPACK and AVX2")
+@pytest.mark.parametrize("size", [(32, 32), (29, 47)])
+def test_winograd_equals_direct_convolution(size):
+    generator = torch.Generator().manual_seed(0)
+    weight, bias, image, upstream = (
+        torch.randn(shape, generator=generator)
+        for shape in ((96, 64, 3, 3), (96,), (1, 64, *size), (1, 96, *size))
+    )
+    weight /= 24  # gives outputs of unit variance
+    image.requires_grad_()
+    result = FrozenConvolution(weight, bias)(image)
+    assert "Winograd" in result.grad_fn.name()
+    expected = functional.conv2d(functional.pad(image, (1, 1, 1, 1), "replicate"), weight, bias)
+    torch.testing.assert_close(result, expected, atol=1e-3, rtol=0)
+    gradients = [torch.autograd.grad(output, image, upstream) for output in (result, expected)]
+    torch.testing.assert_close(*gradients, atol=1e-3, rtol=0)

@@ -1,0 +1,186 @@
+"""Tests that the published methods, and the textbook experiments with them, stay reachable."""
+
+from fractions import Fraction
+from itertools import pairwise
+
+import numpy as np
+import pytest
+import torch
+from PIL import Image
+from torch.nn import functional
+
+from benchmarks.styles import SAMPLES
+from benchmarks.warping_error import measure
+from vidstyle import Settings, Stylizer, cli
+from vidstyle.config.settings import MethodSettings
+from vidstyle.media.images import read_style
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.resize import resize
+from vidstyle.types import Frame
+
+SIZE = 32, 48
+PHOTO = resize(read_style(SAMPLES / "photo.jpg"), SIZE, "area")
+FACE = resize(read_style(SAMPLES / "face.jpg"), SIZE, "area")
+STYLE = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), SIZE, "area")
+ALL_OFF = {"method": dict.fromkeys(MethodSettings.model_fields, False)}
+ONE_STEP = {"optimize": {"first_iterations": 1}}
+
+
+def mean_difference(image, other):
+    return np.abs(image.astype(float) - other).mean()
+
+
+def record_losses(settings, init_image=None):
+    """Stylizes the photo, and returns the loss terms of every step."""
+    steps = []
+    Stylizer(STYLE, settings, steps.append, init_image).image(PHOTO)
+    return [step.losses for step in steps]
+
+
+@pytest.fixture(scope="module", params=["balanced", "ruder"])
+def pans(request):
+    """A pan by one pixel per frame, and its stylizations with increasing temporal weights."""
+    panorama = resize(read_style(SAMPLES / "photo.jpg"), (48, 72), "area")
+    frames = [Frame(i, Fraction(i, 24), panorama[:, i : i + 64].copy()) for i in range(3)]
+    videos = []
+    for weight in (0.01, 1, 100):
+        overrides = {
+            "optimize": {"first_iterations": 6, "iterations": 5},
+            "temporal": {"weight": weight, "keyframe_interval": 1},
+        }
+        stylizer = Stylizer(STYLE, Settings.preset(request.param, overrides))
+        videos.append([result.image for result in stylizer.video(frames)])
+    return frames, videos
+
+
+def test_temporal_weight_lowers_warping_error(pans):
+    frames, videos = pans
+    errors = [measure(frames, video).errors[1] for video in videos]
+    assert errors[0] > errors[1] > errors[2]
+    assert errors[2] < 0.5 * errors[0]
+
+
+def test_keyframe_interval_of_one_optimizes_whole_frame(pans):
+    """Every block changes, although the previous frame could be copied."""
+    _, (loose, _, tight) = pans
+    np.testing.assert_array_equal(loose[0], tight[0])
+    change = np.abs(loose[1].astype(float) - tight[1])
+    assert change.reshape(6, 8, 8, 8, 3).mean(axis=(1, 3, 4)).min() > 1
+
+
+@pytest.mark.usefixtures("real_hub")
+def test_command_reconstructs_content_from_noise_without_style(tmp_path, monkeypatch):
+    """A shallow layer gives back the pixels, a deep one does not."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(cli, "log_to_terminal", lambda level: None)
+    Image.fromarray(PHOTO).save("photo.png")
+    errors = {}
+    for layer in ("relu1_1", "relu4_2"):
+        command = f"photo.png -o {layer}.png --preset reconstruction --content-layers {layer}"
+        assert cli.main(f"{command} --model vgg16 --first-iterations 100".split()) == 0
+        errors[layer] = mean_difference(read_style(tmp_path / f"{layer}.png"), PHOTO)
+    assert errors["relu1_1"] < 5
+    assert errors["relu4_2"] > 2 * errors["relu1_1"]
+    command = "photo.png -o flags.png --init noise --style-weight 0 --first-iterations 60"
+    assert cli.main(f"{command} --model vgg16".split()) == 0
+    error = mean_difference(read_style(tmp_path / "flags.png"), PHOTO)
+    assert 0 < error < 0.5 * mean_difference(PHOTO, 128)  # 128 is the mean of the initial noise
+
+
+def test_style_with_zero_weight_pastes_nothing():
+    """After one step, the result is still the initial noise, whatever the content."""
+    overrides = {"style": {"weight": 0}, "optimize": {"init": "noise"}}
+    settings = Settings.from_mapping(ONE_STEP, overrides)
+    face, photo = (Stylizer(STYLE, settings).image(image) for image in (FACE, PHOTO))
+    np.testing.assert_array_equal(face, Stylizer([], settings).image(FACE))
+    difference = np.abs(face.astype(float) - photo)
+    assert difference.reshape(4, 8, 6, 8, 3).mean(axis=(1, 3, 4)).max() < 15
+
+
+@pytest.mark.parametrize("preset", ["gatys", "ruder"])
+def test_published_presets_disable_every_addition(preset):
+    assert Settings.preset(preset).method == Settings.from_mapping(ALL_OFF).method
+
+
+def test_only_content_and_style_terms_remain_without_additions():
+    overrides = {"style": {"loss": "gatys"}, "optimize": {"first_iterations": 3, "tv_weight": 0}}
+    losses = record_losses(Settings.from_mapping(ALL_OFF, overrides))
+    assert len(losses) == 3  # one stage at one size
+    assert all(set(terms) == {"content", "style", "out_of_range"} for terms in losses)
+    assert losses[0]["content"] == pytest.approx(0, abs=1e-6)  # starts from the unchanged photo
+    assert losses[0]["out_of_range"] == 0
+
+
+def reference_features(network, image):
+    """Returns each layer's activations, (N, M), with vidstyle's padding and pooling."""
+    x = to_tensor(image)
+    features = {}
+    for name, layer in network.convolutions.items():
+        if name.endswith("_1") and name != "relu1_1":
+            x = (
+                functional.max_pool2d(x, 2)
+                if name == "relu2_1"
+                else 2 * functional.avg_pool2d(x, 2)
+            )
+        x = functional.pad(x, (1, 1, 1, 1), mode="replicate")
+        x = functional.conv2d(x, layer.weight, layer.bias).relu()
+        features[name] = x[0].flatten(1).double()
+    return features
+
+
+def textbook_losses(network, image):
+    """Returns the content and style losses of Gatys et al. 2016, equations 1 and 3 to 5."""
+    result, content, style = (reference_features(network, x) for x in (image, PHOTO, STYLE))
+    content_loss = (result["relu4_2"] - content["relu4_2"]).square().sum() / 2
+    style_loss = 0.0
+    for name in ("relu1_1", "relu2_1", "relu3_1", "relu4_1", "relu5_1"):
+        channels, positions = result[name].shape
+        difference = result[name] @ result[name].T - style[name] @ style[name].T
+        style_loss += difference.square().sum() / (4 * channels**2 * positions**2) / 5
+    return np.array([float(content_loss), float(style_loss)])
+
+
+def test_gatys_losses_are_proportional_to_textbook_losses(network):
+    settings = Settings.preset("gatys", ONE_STEP)
+    noise = np.random.default_rng(0).integers(0, 256, (*SIZE, 3), np.uint8)
+    scales = []
+    for image in (FACE, noise, 255 - PHOTO):
+        (terms,) = record_losses(settings, init_image=image)
+        scales.append([terms["content"], terms["style"]] / textbook_losses(network, image))
+    assert np.min(scales) > 0
+    for scale, other in pairwise(scales):
+        np.testing.assert_allclose(scale, other, rtol=1e-3)
+
+
+def test_other_style_layers_keep_every_loss():
+    layers = {"style": {"layers": ["relu1_2", "relu2_2", "relu3_3", "relu4_3"]}}
+    coarse, *_, refinement = record_losses(Settings.from_mapping(ONE_STEP, layers))
+    assert min(coarse[name] for name in ("style", "nearest")) > 0
+    assert min(refinement[name] for name in ("style", "nearest", "total_variation")) > 0
+    assert {"structure", "edge"} <= set(refinement)
+
+
+@pytest.mark.parametrize("style_name", ["starry-night", "linocut"])
+def test_gray_photo_in_gray_style_stays_gray(style_name):
+    photo, style = (
+        np.asarray(Image.open(path).convert("L").resize((96, 64)).convert("RGB"))
+        for path in (SAMPLES / "photo.jpg", SAMPLES / "styles" / f"{style_name}.jpg")
+    )
+    stylized = Stylizer(style, Settings()).image(photo)
+    chroma = np.ptp(stylized, axis=2)
+    assert chroma.mean() <= 2
+    assert chroma.max() <= 8
+    assert mean_difference(stylized, photo) > 10
+
+
+@pytest.mark.parametrize("context", [torch.no_grad, torch.inference_mode])
+def test_stylizer_works_with_gradients_disabled(context):
+    settings = Settings.from_mapping(ONE_STEP)
+    frames = [Frame(i, Fraction(i, 24), np.roll(PHOTO, 4 * i, axis=1)) for i in range(2)]
+    images = []
+    with context():
+        for result in Stylizer(STYLE, settings).video(frames):
+            assert not torch.is_grad_enabled()  # the caller's mode is restored between frames
+            images.append(result.image)
+    expected = [result.image for result in Stylizer(STYLE, settings).video(frames)]
+    np.testing.assert_array_equal(images, expected)
