@@ -7,8 +7,8 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from fractions import Fraction
-from functools import cached_property, partial
-from itertools import chain, pairwise
+from functools import cached_property
+from itertools import chain
 from typing import Any
 
 import numpy as np
@@ -24,11 +24,11 @@ from vidstyle.nst.style_targets import StyleBank
 from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.convert import to_tensor
 from vidstyle.progress import Step
-from vidstyle.temporal.keyframes import Checkpoint, StylizedFrame, stylize_shot
+from vidstyle.temporal.shot_stylizer import Checkpoint, EndKeyframe, ShotStylizer, StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import FloatArray, Frame, ImageArray
 
-__all__ = ["Checkpoint", "StylizedFrame", "Stylizer"]
+__all__ = ["Checkpoint", "EndKeyframe", "StylizedFrame", "Stylizer"]
 
 logger = logging.getLogger(__name__)
 
@@ -72,8 +72,10 @@ class Stylizer:
         schedule: StyleSchedule | None = None,
         estimate_flow: FlowEstimator | None = None,
         user_keyframes: Mapping[int, ImageArray] | None = None,
+        end: EndKeyframe | None = None,
+        shot_frames: Iterable[Frame] | None = None,
     ) -> Iterator[StylizedFrame]:
-        """Stylizes the frames of one shot, in order. Reads ahead to the next keyframe.
+        """Stylizes the frames of one shot, in order. Another thread reads `frames` ahead.
 
         Args:
             frames: all of one size. With a `checkpoint`, those after its frame.
@@ -82,6 +84,10 @@ class Stylizer:
             estimate_flow: default: the estimator of `settings.flow`.
             user_keyframes: frame index → hand-painted image of the frame's size. It is
                 propagated in both directions.
+            end: the keyframe that the last frames blend into. With `temporal.loop` and no
+                `checkpoint`, the default is the first frame.
+            shot_frames: if `frames` begin in the middle of a shot, the shot's frames from its
+                start. They determine the colour transfer.
 
         Raises:
             UsageError: an array has the wrong shape or type, or the device is not available.
@@ -94,23 +100,22 @@ class Stylizer:
             yield from (StylizedFrame(frame, frame.image) for frame in frames)
             return
         device = str(self._style_bank.network.device)
-        stylize = partial(
-            stylize_shot,
-            settings=settings,
-            create_stylizer=self._create_image_stylizer,
-            estimate_flow=estimate_flow or create_flow_estimator(settings.flow.estimator, device),
-            blend_at=schedule.at if schedule else self._uniform_blend,
-            on_step=self._on_step,
+        stylizer = ShotStylizer(
+            settings,
+            self._create_image_stylizer,
+            estimate_flow or create_flow_estimator(settings.flow.estimator, device),
+            schedule.at if schedule else self._uniform_blend,
+            user_keyframes or {},
+            self._on_step,
         )
         frames = map(_validate_frame, frames)
-        keyframes = user_keyframes or {}
         results: Iterator[StylizedFrame]
         if not settings.temporal.weight:  # every frame is a shot of its own
-            results = chain.from_iterable(stylize(iter([frame]), keyframes) for frame in frames)
-        elif settings.temporal.loop:
-            results = _stylize_loop(stylize, frames, keyframes)
+            results = chain.from_iterable(stylizer.stylize(iter([frame])) for frame in frames)
+        elif settings.temporal.loop and end is None and checkpoint is None:
+            results = _stylize_loop(stylizer, frames)
         else:
-            results = stylize(frames, keyframes, checkpoint)
+            results = stylizer.stylize(frames, checkpoint, end, shot_frames)
 
         start = time.monotonic()
         with translate_memory_errors():
@@ -141,26 +146,16 @@ class Stylizer:
         return StyleBlend((1 / count,) * len(self._styles))
 
 
-def _stylize_loop(
-    stylize: Callable[..., Iterator[StylizedFrame]],
-    frames: Iterator[Frame],
-    user_keyframes: Mapping[int, ImageArray],
-) -> Iterator[StylizedFrame]:
-    """Stylizes a loop by appending its first frame as a final keyframe, which is not yielded.
-
-    It yields no checkpoints, since they would lack the first frame.
-    """
-    for first in frames:
-        (opening,) = stylize(iter([first]), user_keyframes)
-        yield replace(opening, checkpoint=None)
-        if opening.checkpoint is not None:  # leading black frames have none
-            break
-    else:
+def _stylize_loop(stylizer: ShotStylizer, frames: Iterator[Frame]) -> Iterator[StylizedFrame]:
+    """Stylizes a shot whose last frames blend into its first."""
+    first = next(frames, None)
+    if first is None:
         return
-    keyframes = {**user_keyframes, first.index: opening.image}
-    remaining = stylize(chain(frames, [first]), keyframes, opening.checkpoint)
-    for result, _ in pairwise(remaining):
-        yield replace(result, checkpoint=None)
+    end = EndKeyframe(first, lambda: opening.image)
+    results = stylizer.stylize(chain([first], frames), end=end)
+    opening: StylizedFrame = next(results)
+    yield opening
+    yield from results
 
 
 def _validate_image(image: ImageArray) -> ImageArray:

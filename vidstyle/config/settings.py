@@ -297,7 +297,7 @@ class TemporalSettings(_Section):
         "weight of the temporal loss; 0 stylizes every frame independently",
     )
     keyframe_interval: int = _setting(
-        16,
+        24,
         "--keyframe-interval",
         "maximum number of frames from one keyframe to the next; those in between are propagated. "
         "1 makes every frame a keyframe",

@@ -18,6 +18,7 @@ import torch
 from vidstyle.errors import MediaError, UsageError, WeightsError
 from vidstyle.flow.warp import resize_flow
 from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.resize import size_of
 from vidstyle.types import Flow, Frame, ImageUint8
 
 Gray = npt.NDArray[np.uint8]
@@ -35,9 +36,6 @@ size of `current`."""
 
 _DIS_MIN_SIDE_PX = 64
 """OpenCV's DIS crashes at some sizes just above 12 pixels."""
-_DENOISE_SIGMA_FLOW_PX = 0.5
-_DENOISE_SIGMA_SPACE_PX = 6
-"""Range and spatial sigma of the bilateral filter on the flow."""
 _RAFT_MIN_SIDE_PX = 128
 _RAFT_STRIDE_PX = 8
 """RAFT needs sides that are multiples of this."""
@@ -124,7 +122,7 @@ class Raft:
 
 
 def farneback(current: ImageUint8, reference: ImageUint8) -> Flow:
-    """Farnebäck's flow, refined by DIS at full size.
+    """Farnebäck's flow at half the size, refined by DIS at full size.
 
     The refinement reduces the vectors that are off by more than a pixel from 25 % to 1 %. Blurred
     images, large patches and a high smoothness keep the flow from following codec noise in flat
@@ -133,26 +131,27 @@ def farneback(current: ImageUint8, reference: ImageUint8) -> Flow:
     current_gray = _preprocess(current)
     reference_gray = _preprocess(reference)
     coarse = cv2.calcOpticalFlowFarneback(
-        current_gray,
-        reference_gray,
+        cv2.pyrDown(current_gray),
+        cv2.pyrDown(reference_gray),
         None,
         pyr_scale=0.5,
-        levels=5,
-        winsize=25,
+        levels=4,
+        winsize=13,
         iterations=3,
-        poly_n=7,
-        poly_sigma=1.5,
+        poly_n=5,
+        poly_sigma=1.2,
         flags=0,
     )
     refiner = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
     refiner.setFinestScale(0)
-    refiner.setVariationalRefinementIterations(10)
     refiner.setVariationalRefinementAlpha(40.0)
     refiner.setPatchSize(12)
-    refiner.setPatchStride(4)
+    refiner.setPatchStride(6)
     height, width = current.shape[:2]
-    flow = refiner.calc(current_gray, reference_gray, coarse)
-    return _denoise(np.asarray(flow[:height, :width], np.float32))
+    flow = refiner.calc(
+        current_gray, reference_gray, resize_flow(np.asarray(coarse), size_of(current_gray))
+    )
+    return np.ascontiguousarray(flow[:height, :width], np.float32)
 
 
 def none(current: ImageUint8, reference: ImageUint8) -> Flow:
@@ -169,15 +168,6 @@ def _preprocess(image: ImageUint8) -> Gray:
     gray = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
     blurred = cv2.GaussianBlur(gray, (0, 0), 1)
     return _pad_to(np.asarray(blurred, np.uint8), _DIS_MIN_SIDE_PX, _DIS_MIN_SIDE_PX)
-
-
-def _denoise(flow: Flow) -> Flow:
-    """Removes noise, which makes strokes jitter, and preserves motion boundaries."""
-    components = [
-        cv2.bilateralFilter(component, 0, _DENOISE_SIGMA_FLOW_PX, _DENOISE_SIGMA_SPACE_PX)
-        for component in cv2.split(flow)
-    ]
-    return np.asarray(np.dstack(components), np.float32)
 
 
 def _pad_to(values: npt.NDArray[np.uint8], height: int, width: int) -> npt.NDArray[np.uint8]:

@@ -1,47 +1,35 @@
 """Warp confidence and occlusion masks.
 
-Frames are compared by a content descriptor, (h, w, 3 + styles) in [0, 1]: the frame at the working
-resolution, without its fade and after linear colour transfer, followed by the weight of each style.
+Frames are compared by a content descriptor, (h, w, C) in [0, 1]: the frame at the working
+resolution, without its fade and after colour transfer. Masks or several styles add one channel
+with the weight of each style.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import NamedTuple
-
 import cv2
 import numpy as np
 
-from vidstyle.flow.warp import jacobian_determinant, out_of_view_mask, sample
+from vidstyle.flow.warp import flow_to_positions, jacobian_determinant, out_of_view_mask, sample
 from vidstyle.ops.filters import gaussian_blur
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.types import BoolMask, FloatArray, Flow, Mask
+from vidstyle.types import FloatArray, Flow, Mask
 
-FLOW_NOISE_PX = 0.1
-NEIGHBORHOOD_PX = 15
+_FLOW_NOISE_PX = 0.1
+_WINDOW_PX = 15
 """Side of the window over which the warp confidence is pooled."""
 
 _COLORS = slice(3)
 _STYLES = slice(3, None)
 _COLOR_TOLERANCE = 14 / 255
 """Photometric error at which the warp confidence is 0.5."""
-_MIN_JACOBIAN = 0.5
-"""Below it, the flow smears texture over a disocclusion, and the confidence drops."""
+_MIN_AREA_RATIO = 0.5
+"""A warp that changes areas by more smears or aliases the strokes, so its confidence drops."""
 _ILLUMINATION_TOLERANCE = 0.05
 """Illumination changes below this RGB difference are ignored."""
 _MAX_UNRELIABLE_FRACTION = 0.15
 """Fraction of a window that may have low confidence. Isolated pixels stay below, text does not."""
 _CODEC_NOISE_LEVEL = 2.5 / 255
-
-
-class WarpMatch(NamedTuple):
-    """The comparison of a frame with a warped reference frame."""
-
-    descriptor: FloatArray
-    """The reference's content descriptor, warped and corrected for illumination."""
-    illumination: FloatArray
-    """(h, w, 3): the additive illumination change from the reference to the frame."""
-    confidence: Mask
 
 
 def occlusion_mask(backward_flow: Flow, forward_flow: Flow) -> Mask:
@@ -56,21 +44,37 @@ def occlusion_mask(backward_flow: Flow, forward_flow: Flow) -> Mask:
     is_disoccluded = error > 0.01 * (squared_norm + np.square(warped_forward).sum(axis=2)) + 0.5
     gradient = np.square(np.gradient(backward_flow, axis=(0, 1))).sum(axis=(0, 3))
     is_boundary = gradient > 0.01 * squared_norm + 0.002
-    is_out_of_view = out_of_view_mask(backward_flow, 0.5)
+    is_out_of_view = out_of_view_mask(backward_flow)
     return (~(is_disoccluded | is_boundary | is_out_of_view)).astype(np.float32)
 
 
-def match_reference(descriptor: FloatArray, reference: FloatArray, flow: Flow) -> WarpMatch:
-    """Compares two content descriptors, given the flow into the `reference`."""
+def warp_confidence(descriptor: FloatArray, reference: FloatArray, flow: Flow) -> Mask:
+    """Returns how well a warped `reference` matches a content descriptor.
+
+    It is low where the colours differ by more than a change of lighting explains, where the flow
+    distorts the reference or leaves it, and where the reference has another style.
+    """
     warped = sample(reference, flow)
-    illumination = _estimate_illumination(descriptor[..., _COLORS], warped[..., _COLORS])
-    warped[..., _COLORS] += illumination
-    error = np.abs(gaussian_blur((descriptor - warped)[..., _COLORS], 1)).mean(axis=2)
-    confidence = cv2.blur(1 / (1 + (error / _COLOR_TOLERANCE) ** 2), (5, 5))
-    confidence *= (jacobian_determinant(gaussian_blur(flow, 1.5)) / _MIN_JACOBIAN).clip(0, 1)
-    confidence[out_of_view_mask(flow, FLOW_NOISE_PX)] = 0
-    missing_styles = (descriptor - warped)[..., _STYLES].clip(0).sum(axis=2)
-    return WarpMatch(warped, illumination, confidence * (1 - missing_styles))
+    colors = descriptor[..., _COLORS]
+    illumination = _estimate_illumination(colors, warped[..., _COLORS])
+    difference = np.abs(gaussian_blur(colors - warped[..., _COLORS] - illumination, 1))
+    error = cv2.transform(difference, np.full((1, 3), 1 / 3))
+    confidence = cv2.blur(1 / (1 + np.square(error / _COLOR_TOLERANCE)), (5, 5))
+    determinant = jacobian_determinant(gaussian_blur(flow, 1.5))
+    area_ratio = np.minimum(determinant, 1 / np.maximum(determinant, 1))
+    confidence *= (area_ratio / _MIN_AREA_RATIO).clip(0, 1)
+    confidence *= 1 - np.square(missing_style_weight(descriptor, warped))
+    return np.asarray(confidence * ~out_of_view_mask(flow), np.float32)
+
+
+def missing_style_weight(descriptor: FloatArray, reference: FloatArray) -> Mask:
+    """Returns the total style weight that a content descriptor has and the `reference` lacks."""
+    return (descriptor[..., _STYLES] - reference[..., _STYLES]).clip(0).sum(axis=2).clip(0, 1)
+
+
+def confidence_gain(confidence: Mask, other: Mask) -> FloatArray:
+    """Returns by how much a warp confidence exceeds another around each pixel, (h, w)."""
+    return np.asarray(cv2.blur(confidence - other, (_WINDOW_PX, _WINDOW_PX)), np.float32)
 
 
 def _estimate_illumination(image: FloatArray, reference: FloatArray) -> FloatArray:
@@ -96,39 +100,30 @@ def _estimate_illumination(image: FloatArray, reference: FloatArray) -> FloatArr
 def disocclusion_mask(confidence: Mask) -> Mask:
     """Thresholds the warp confidence, drops isolated pixels, closes gaps and feathers the edge."""
     unreliable = (confidence < 0.5).astype(np.float32)
-    density = cv2.blur(unreliable, (NEIGHBORHOOD_PX, NEIGHBORHOOD_PX))
+    density = cv2.blur(unreliable, (_WINDOW_PX, _WINDOW_PX))
     eroded = cv2.erode((density > _MAX_UNRELIABLE_FRACTION).astype(np.float32), np.ones((5, 5)))
     return np.asarray(cv2.blur(eroded, (5, 5)), np.float32)
 
 
-def dilate_disocclusion(mask: Mask) -> Mask:
-    """Dilates a disocclusion mask to include the faint outline of moving objects."""
-    return np.asarray(cv2.dilate(mask, np.ones((9, 9))), np.float32)
-
-
-def camera_disocclusion_mask(flows: Sequence[Flow]) -> Mask:
-    """Returns the pixels that camera motion has moved out of view in every reference frame."""
-    is_visible = np.zeros(size_of(flows[0]), bool)
-    for flow in flows:
-        is_visible |= is_camera_static(flow) | ~out_of_view_mask(flow, FLOW_NOISE_PX)
-    return disocclusion_mask(is_visible.astype(np.float32))
-
-
-def change_mask(descriptor: FloatArray, previous: FloatArray) -> BoolMask:
-    """Returns where two content descriptors differ by more than codec noise."""
+def has_content_changed(descriptor: FloatArray, previous: FloatArray) -> bool:
+    """Returns whether two content descriptors differ anywhere by more than codec noise."""
     difference = np.abs(cv2.blur(descriptor - previous, (5, 5)))
-    return np.asarray(difference.max(axis=2) > _CODEC_NOISE_LEVEL)
+    return bool(difference.max() > _CODEC_NOISE_LEVEL)
 
 
 def is_camera_static(flow: Flow) -> bool:
     """Returns whether the median flow is within its noise."""
-    return bool(np.median(np.linalg.norm(flow, axis=2)) <= FLOW_NOISE_PX)
+    return bool(np.median(np.linalg.norm(flow[::2, ::2], axis=2)) <= _FLOW_NOISE_PX)
 
 
-def warp_distortion(flow: Flow) -> float:
-    """Returns the median norm of the flow's spatial gradient. A zoom by 10 % has about 0.13."""
-    smooth = gaussian_blur(flow, 8)  # in flat regions, fine variation is noise
-    dy, dx = np.gradient(smooth, axis=(0, 1))
-    norms = np.linalg.norm(np.dstack([dy, dx]), axis=2)
-    in_view = norms[~out_of_view_mask(flow, FLOW_NOISE_PX)]
-    return float(np.median(in_view)) if in_view.size else 0.0
+def moving_object_mask(image: FloatArray, previous: FloatArray, flow: Flow) -> Mask:
+    """Returns where neither the flow nor the change of (h, w, 3) fits an affine camera motion."""
+    grid = flow_to_positions(np.zeros_like(flow))
+    positions = flow_to_positions(flow)
+    starts, ends = (points[2::8, 2::8].reshape(-1, 2) for points in (grid, positions))
+    camera, _ = cv2.estimateAffine2D(starts, ends, ransacReprojThreshold=0.5)
+    camera_flow = (grid if camera is None else cv2.transform(grid, camera)) - grid
+    speed = np.hypot(*cv2.split(flow - camera_flow))
+    change = cv2.transform(np.abs(image - sample(previous, camera_flow)), np.full((1, 3), 1 / 3))
+    evidence = cv2.blur(change, (5, 5)) / _CODEC_NOISE_LEVEL - 1
+    return np.asarray(np.minimum(speed - 0.5, evidence).clip(0, 1), np.float32)

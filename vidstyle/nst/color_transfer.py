@@ -5,12 +5,13 @@ This makes the result independent of the exposure and colour cast of the input.
 
 from __future__ import annotations
 
-import cv2
+import math
+
 import torch
 from torch.nn import functional
 
 from vidstyle.ops.color import Gamut, apply_color_map, fit_color_map
-from vidstyle.ops.filters import gaussian_blur
+from vidstyle.ops.filters import gaussian_blur, guided_blur
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport, transport_cost
 
@@ -20,10 +21,10 @@ _WHITE_PAGE_OFFSET = 0.4
 """Luminance added to such a page, so that it stays lighter than the style."""
 _ANALYSIS_SIDE_PX = 384
 """Longer side at which the contrast and palette corrections are computed."""
-_DETAIL_SIGMA_FRACTION = 1 / 30
-"""Spatial sigma of the bilateral filter that separates detail, relative to the longer side."""
-_DETAIL_SIGMA_LUMINANCE = 0.12
-"""Range sigma of that filter. Stronger edges are not amplified."""
+_DETAIL_RADIUS_FRACTION = 1 / 30
+"""Radius of the guided filter that separates detail, relative to the longer side."""
+_EDGE_CONTRAST = 0.06
+"""Local standard deviation above which detail is not amplified."""
 _THUMBNAIL_SIDE_PX = 32
 """Longer side at which colour distributions are compared."""
 _COLOR_SIGMA = 0.1
@@ -56,20 +57,17 @@ class ColorTransfer:
             _thumbnail_pixels(self.apply(reference_frame)), _thumbnail_pixels(style), _COLOR_SIGMA
         )
 
-    def apply_linear(self, image: torch.Tensor) -> torch.Tensor:
-        """Matches the colour mean and covariance only.
+    def apply(self, image: torch.Tensor, use_palette: bool = True) -> torch.Tensor:
+        """Matches mean and covariance, boosts weak detail and moves towards the style's palette.
 
-        Use it to compare frames: the other steps of `apply` amplify small differences.
+        To compare frames, leave the palette out, since it amplifies small differences.
         """
-        return self._clamp(self._map_linear(image).clamp(0, 1))
-
-    def apply(self, image: torch.Tensor) -> torch.Tensor:
-        """Matches mean and covariance, boosts weak detail and moves towards the style's palette."""
         mapped = self._map_preserving_shadows(image)
         small = _to_analysis_size(mapped)
-        boosted = _boost_detail(small)
-        halfway = (boosted + _apply_lut(self._palette, boosted)) / 2  # the full LUT flattens faces
-        correction = resize((halfway - small).to(image), size_of(image))
+        target = _boost_detail(small)
+        if use_palette:
+            target = (target + _apply_lut(self._palette, target)) / 2  # the full LUT flattens faces
+        correction = resize((target - small).to(image), size_of(image))
         return self._clamp(mapped + correction)
 
     def style_weights(self, content: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
@@ -162,12 +160,12 @@ def _apply_lut(table: torch.Tensor, image: torch.Tensor) -> torch.Tensor:
 def _boost_detail(image: torch.Tensor) -> torch.Tensor:
     """Doubles weak detail, so that low-contrast objects stay visible among strokes.
 
-    A bilateral filter avoids halos at strong edges. Grain is not amplified.
+    A guided filter avoids halos at strong edges. Grain is not amplified.
     """
     luminance = image[0].mean(dim=0).numpy()
-    sigma = _DETAIL_SIGMA_FRACTION * max(luminance.shape)
-    detail = luminance - cv2.bilateralFilter(luminance, 0, _DETAIL_SIGMA_LUMINANCE, sigma)
-    denoised = gaussian_blur(detail, sigma / 12)
+    radius = _DETAIL_RADIUS_FRACTION * max(luminance.shape)
+    detail = luminance - guided_blur(luminance, math.ceil(radius), _EDGE_CONTRAST)
+    denoised = gaussian_blur(detail, radius / 12)
     return (image + torch.from_numpy(denoised)).clamp(0, 1)
 
 

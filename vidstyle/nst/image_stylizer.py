@@ -20,7 +20,7 @@ from vidstyle.progress import ProgressCallback, ignore_progress, sub_progress, t
 from vidstyle.types import Size
 
 _COARSE_TIME_FRACTION = 0.6
-_MOVING_CONTENT_WEIGHT = 4.0
+_MOVING_CONTENT_WEIGHT = 6.0
 """Lower limit for independently moving objects, which the saliency estimator can miss."""
 
 
@@ -34,13 +34,6 @@ class ImageStylizer:
         reference_frame: at the working resolution. It fixes the colour transfer and the scale of
             the content loss for the whole shot.
         init_image: the image that `optimize.init` names, if any.
-
-    Attributes:
-        full: the budget for a single image, and for regions that stay visible for long.
-        reduced: fewer coarse steps, for distorted texture and strips along the frame border.
-        warm_start: for a frame that is optimised as a whole, starting from the previous one.
-        short: for regions that the next frames replace.
-        refine_only: like `short`, for small regions.
 
     Raises:
         UsageError: both the content loss and the style loss are disabled.
@@ -75,11 +68,10 @@ class ImageStylizer:
         later = settings.optimize.iterations
         has_pyramid = settings.method.coarse_to_fine
         final = max(first // 3, 1) if has_pyramid else first  # the largest level adds least
-        self.full = StepBudget(first, final, max(first // 2, 1))
-        self.reduced = self.full._replace(pyramid_steps=later, final_steps=max(later // 3, 1))
-        self.warm_start = StepBudget(first, later, later)
-        self.short = StepBudget(later, max(later // 3, 1), later, replace_patches=False)
-        self.refine_only = self.short._replace(pyramid_steps=0)
+        self._first_budget = StepBudget(first, final, max(first // 2, 1))
+        self._warm_start_budget = StepBudget(later, later, later)
+        if has_pyramid and settings.temporal.keyframe_interval > 1:
+            self._warm_start_budget = StepBudget(later, max(later // 3, 1), later)
 
     @property
     def mpx_steps(self) -> float:
@@ -111,7 +103,7 @@ class ImageStylizer:
             face_mask=zeros,
             blend=blend,
         )
-        return self._optimize(frame, initial, inputs, self.full, progress)
+        return self._optimize(frame, initial, inputs, self._first_budget, progress)
 
     @timed("optimisation")
     def stylize_warm_start(
@@ -120,7 +112,6 @@ class ImageStylizer:
         frame: torch.Tensor,
         masks: UpdateMasks,
         blend: StyleBlend,
-        budget: StepBudget,
         progress: ProgressCallback = ignore_progress,
     ) -> torch.Tensor:
         """Stylizes a frame, starting from the `warped` previous stylized frame of the same size.
@@ -135,7 +126,7 @@ class ImageStylizer:
         filled = resize(content, size)
         if method.color_transfer:
             filled = inpaint_colors(filled, initial, reinitialize)
-        if method.coarse_to_fine and budget.replace_patches:
+        if method.coarse_to_fine:
             filled = remove_detail(filled)
         initial = torch.lerp(initial, filled, reinitialize)
         inputs = StylizationInputs(
@@ -149,7 +140,7 @@ class ImageStylizer:
             blend=blend,
         )
         progress = sub_progress(progress, 0, 1, pass_image=False)
-        return self._optimize(frame, initial, inputs, budget, progress)
+        return self._optimize(frame, initial, inputs, self._warm_start_budget, progress)
 
     def _coarse_size(self, content: torch.Tensor) -> Size:
         size = size_of(content)
@@ -167,11 +158,9 @@ class ImageStylizer:
         """Runs the coarse stage at the size of `image`, then the refinement stage."""
         has_refinement = self._settings.method.refine
         coarse_fraction = _COARSE_TIME_FRACTION if has_refinement else 1.0
-        if budget.pyramid_steps or not has_refinement:
-            inputs = self._add_saliency(frame, inputs)
-            small = inputs.resize(size_of(image))
-            coarse_progress = sub_progress(progress, 0, coarse_fraction)
-            image = self._coarse.run(image, small, budget, coarse_progress)
+        inputs = self._add_saliency(frame, inputs)
+        small = inputs.resize(size_of(image))
+        image = self._coarse.run(image, small, budget, sub_progress(progress, 0, coarse_fraction))
         if has_refinement:
             refine_progress = sub_progress(progress, coarse_fraction, 1 - coarse_fraction)
             image = self._refine.run(image, inputs, budget, refine_progress)

@@ -53,13 +53,11 @@ class StepBudget(NamedTuple):
     """The number of optimiser steps in each stage."""
 
     pyramid_steps: int
-    """Per pyramid level below the working resolution. 0 skips the coarse stage."""
+    """Per pyramid level below the working resolution."""
     final_steps: int
     """On the last level of the coarse stage."""
     refine_steps: int
     """Per size of the refinement stage."""
-    replace_patches: bool = True
-    """Patch replacement would flicker in regions that are reinitialised in every frame."""
 
 
 class UpdateMasks(NamedTuple):

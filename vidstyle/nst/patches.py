@@ -58,15 +58,15 @@ def match_patches(
         patch_size: even, in pixels.
     """
     generator = torch.Generator().manual_seed(0)
-    style_patches = _extract_patches(style, patch_size)
+    style_patches = extract_patches(style, patch_size)
     candidates = _sample_patches(style_patches, style_weights, _CANDIDATE_COUNT, generator)
-    axes = _principal_axes(candidates[:_SAMPLE_COUNT])
+    axes = principal_axes(candidates[:_SAMPLE_COUNT])
     targets = candidates @ axes
     std = float(targets.var(dim=0).sum().sqrt()) + 0.01  # the style may be a flat colour
     stride = math.ceil(patch_size / 3)
     matched = image
     for _ in range(_ITERATIONS):
-        patches = _extract_patches(matched, patch_size)
+        patches = extract_patches(matched, patch_size)
         samples = _sample_patches(patches, mask, _SAMPLE_COUNT, generator)
         transport = SinkhornTransport(samples @ axes, targets, _RELATIVE_SIGMA * std)
         queries = patches[::stride, ::stride].reshape(-1, 3 * patch_size**2)
@@ -75,8 +75,8 @@ def match_patches(
     return matched - _LOW_FREQUENCY_WEIGHT * _low_pass(matched - image)
 
 
-def _extract_patches(image: torch.Tensor, patch_size: int) -> torch.Tensor:
-    """Returns a view of the patch around each pixel corner, (H + 1, W + 1, 3, size, size)."""
+def extract_patches(image: torch.Tensor, patch_size: int) -> torch.Tensor:
+    """Returns a view of the patch around each pixel corner, (H + 1, W + 1, C, size, size)."""
     padded = functional.pad(image, (patch_size // 2,) * 4, "replicate")[0]
     return padded.unfold(1, patch_size, 1).unfold(2, patch_size, 1).permute(1, 2, 0, 3, 4)
 
@@ -93,7 +93,7 @@ def _sample_patches(
     return patches[indices // width, indices % width].flatten(1)
 
 
-def _principal_axes(patches: torch.Tensor) -> torch.Tensor:
+def principal_axes(patches: torch.Tensor) -> torch.Tensor:
     """Returns the leading principal axes, (D, components), of patches, (N, D)."""
     covariance = torch.cov(patches.T).cpu().double()  # MPS has no `eigh`
     _, axes = torch.linalg.eigh(covariance)

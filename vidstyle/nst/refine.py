@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 import torch
 from torch.nn import functional
 
@@ -31,6 +33,9 @@ _STRUCTURE_POOL_PX = 4
 _STEP_BLUR_SIGMA_PX = 0.65
 """With less, the network's pooling leaves a grid pattern."""
 _MAX_UPSAMPLING_FACTOR = 2.5
+_MAX_OPTIMIZED_SCALE = 3
+"""Multiple of the working size above which patches alone add the detail. There, optimiser steps
+would take most of the time and hardly show."""
 _CONTEXT_WEIGHT = 0.3
 """Weight of pixels outside the update mask in a tile's statistics. Without them, a small region
 would have to reproduce the contrast of the whole style."""
@@ -49,6 +54,9 @@ class RefinementStage:
         shallow = [name for name in styles.layers if block_of(name) <= _MAX_BLOCK]
         self._layers = tuple(shallow or sorted(styles.layers)[:1])
         self._has_patches = settings.method.patches
+        self._max_optimized_side = math.inf
+        if self._has_patches:
+            self._max_optimized_side = _MAX_OPTIMIZED_SCALE * settings.run.working_size
         self._detail_weight = _CONTENT_DETAIL_WEIGHT * min(settings.content.weight, 1.0)
         self._weights = {
             "style": 5.0 * settings.style.weight,
@@ -75,9 +83,12 @@ class RefinementStage:
             level = inputs.resize(size)
             upsampled = self._upsample(image, level)
             image = torch.lerp(level.warped, upsampled, level.update_mask)
-            if self._has_patches and budget.replace_patches:
+            if self._has_patches:
                 image = self._replace_patches(image, level)
-            image = self._optimize_level(image, level, budget.refine_steps, level_progress)
+            if max(size) <= self._max_optimized_side:
+                image = self._optimize_level(image, level, budget.refine_steps, level_progress)
+            else:
+                level_progress(1, None)
         return image
 
     def _upsample(self, image: torch.Tensor, inputs: StylizationInputs) -> torch.Tensor:

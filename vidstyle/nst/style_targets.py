@@ -123,13 +123,12 @@ class StyleTargets:
         self._guide_detail = _GUIDE_DETAIL_WEIGHT * min(settings.content.weight, 1.0)
         self._loss = STYLE_LOSSES[settings.style.loss]
 
-    def match_colors(self, image: torch.Tensor, blend: StyleBlend) -> torch.Tensor:
-        """Applies `ColorTransfer.apply_linear` of each style, and blends the results."""
-        return self._blend(image, [one.apply_linear(image) for one in self._transfers], blend)
-
-    def transfer_colors(self, image: torch.Tensor, blend: StyleBlend) -> torch.Tensor:
+    def transfer_colors(
+        self, image: torch.Tensor, blend: StyleBlend, use_palette: bool = True
+    ) -> torch.Tensor:
         """Applies `ColorTransfer.apply` of each style, and blends the results."""
-        return self._blend(image, [one.apply(image) for one in self._transfers], blend)
+        versions = [transfer.apply(image, use_palette) for transfer in self._transfers]
+        return self._blend(image, versions, blend)
 
     def clamp_chroma(self, image: torch.Tensor, blend: StyleBlend) -> torch.Tensor:
         """Removes hues that the styles do not have. This is the last step of colour transfer."""

@@ -54,10 +54,10 @@ class Gamut:
 
     def __init__(self, image: torch.Tensor, outlier_fraction: float = 0.01) -> None:
         stride = max(size_of(image)) // 128 + 1
-        sample = image[..., ::stride, ::stride]
+        sample = image[..., ::stride, ::stride].cpu()
         _, covariance = _color_statistics(sample)
-        self._axes = torch.linalg.eigh(covariance)[1].to(image)  # by increasing variance
-        quantiles = torch.tensor([outlier_fraction, 1 - outlier_fraction], device=image.device)
+        self._axes = torch.linalg.eigh(covariance)[1].float()  # by increasing variance
+        quantiles = torch.tensor([outlier_fraction, 1 - outlier_fraction])
         coordinates = self._axes.T @ sample[0].flatten(1)
         self._lower, self._upper = coordinates.quantile(quantiles, dim=1, keepdim=True)
 
@@ -66,11 +66,12 @@ class Gamut:
 
         With `keep_main_axis`, the axis of the largest variance, usually luminance, is not clamped.
         """
-        coordinates = self._axes.T @ image[0].flatten(1)
-        clamped = coordinates.clamp(self._lower, self._upper)
+        axes = self._axes.to(image)
+        coordinates = axes.T @ image[0].flatten(1)
+        clamped = coordinates.clamp(self._lower.to(image), self._upper.to(image))
         if keep_main_axis:
             clamped[2] = coordinates[2]
-        return (self._axes @ clamped).view_as(image).clamp(0, 1)
+        return (axes @ clamped).view_as(image).clamp(0, 1)
 
 
 def transfer_luminance(stylized: torch.Tensor, content: torch.Tensor) -> torch.Tensor:

@@ -8,7 +8,7 @@ import cv2
 import numpy as np
 import numpy.typing as npt
 
-from vidstyle.types import FloatArray
+from vidstyle.types import FloatArray, Mask
 
 if TYPE_CHECKING:
     import torch
@@ -47,3 +47,36 @@ def dilate(mask: torch.Tensor, radius: int) -> torch.Tensor:
     side = 2 * radius + 1
     horizontal = functional.max_pool2d(mask, (1, side), stride=1, padding=(0, radius))
     return functional.max_pool2d(horizontal, (side, 1), stride=1, padding=(radius, 0))
+
+
+def soft_threshold(array: FloatArray, threshold: float) -> FloatArray:
+    """Moves values towards 0 by `threshold`, so that smaller ones vanish."""
+    return array - array.clip(-threshold, threshold)
+
+
+def guided_blur(array: FloatArray, radius: int, edge_contrast: float) -> FloatArray:
+    """Blurs (H, W), but preserves edges above `edge_contrast` (He et al. 2010, guided filter)."""
+    window = 2 * radius + 1, 2 * radius + 1
+    mean = cv2.blur(array, window)
+    variance = cv2.blur(array * array, window) - mean * mean
+    slope = variance / (variance + edge_contrast**2)
+    offset = mean - slope * mean
+    return np.asarray(cv2.blur(slope, window) * array + cv2.blur(offset, window), np.float32)
+
+
+def grow_mask(mask: Mask, radius: int) -> Mask:
+    """Dilates a mask with a square that extends `radius` pixels from its centre."""
+    return np.asarray(cv2.dilate(mask, np.ones((2 * radius + 1,) * 2)), np.float32)
+
+
+def remove_thin_regions(mask: Mask, min_width: int) -> Mask:
+    """Opens a mask with a disc of `min_width` pixels."""
+    disc = cv2.getStructuringElement(cv2.MORPH_ELLIPSE, (min_width, min_width))
+    return np.asarray(cv2.morphologyEx(mask, cv2.MORPH_OPEN, disc), np.float32)
+
+
+def add_saturated(
+    first: npt.NDArray[Any], second: npt.NDArray[Any], dtype: npt.DTypeLike
+) -> npt.NDArray[Any]:
+    """Adds two arrays of any types. The result is float32, or uint8 with rounding and clipping."""
+    return cv2.add(first, second, dtype=cv2.CV_8U if dtype == np.uint8 else cv2.CV_32F)

@@ -15,6 +15,8 @@ from vidstyle.types import Region, Size
 
 MAX_TILE_PIXELS = 300_000
 """Largest tile for refinement and patch replacement. It bounds their memory."""
+_TILE_OVERHEAD_PIXELS = 2000
+"""The fixed cost of one more tile, as an equivalent area."""
 _MARGIN_PX = 16
 """Context around the masked pixels of a tile. Neighbouring tiles overlap in it."""
 
@@ -52,7 +54,7 @@ def _cover(region: Region, mask: npt.NDArray[np.uint8], max_pixels: float) -> li
     if not area:
         return []
     halves = min(_candidate_splits(tile), key=cost)
-    if area <= max_pixels and area <= cost(halves):
+    if area <= max_pixels and area <= cost(halves) + _TILE_OVERHEAD_PIXELS:
         return [tile]
     return [tile for half in halves for tile in _cover(half, mask, max_pixels)]
 

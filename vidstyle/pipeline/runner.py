@@ -26,8 +26,8 @@ from vidstyle.pipeline.user_keyframes import read_keyframes
 from vidstyle.pipeline.workspace import Workspace, read_stylized_frame
 from vidstyle.progress import Progress, Step, timed, timed_iterator
 from vidstyle.stylizer import Stylizer
-from vidstyle.temporal.keyframes import Checkpoint, StylizedFrame
 from vidstyle.temporal.overlays import OverlayLayer, PlacedLayers, draw_layers, track_layers
+from vidstyle.temporal.shot_stylizer import Checkpoint, StylizedFrame
 from vidstyle.temporal.shots import split_shots
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame, ImageArray, Shot

@@ -30,7 +30,7 @@ from vidstyle.media.images import atomic_write, read_image, write_image
 from vidstyle.types import ImageArray, MediaInfo
 
 if TYPE_CHECKING:
-    from vidstyle.temporal.keyframes import Checkpoint
+    from vidstyle.temporal.shot_stylizer import Checkpoint
 
 logger = logging.getLogger(__name__)
 

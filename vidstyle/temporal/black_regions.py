@@ -7,7 +7,7 @@ import numpy as np
 import numpy.typing as npt
 
 from vidstyle.ops.resize import resize
-from vidstyle.types import BoolMask, FloatArray, ImageUint8
+from vidstyle.types import BoolMask, FloatArray, Frame, ImageArray
 
 _MAX_BLACK_LEVEL = 24 / 255
 _MIN_FADE_BRIGHTNESS = 0.05
@@ -46,10 +46,15 @@ def fade_brightness(frame: FloatArray, reference: FloatArray) -> float:
     return float(np.interp(ratio, ratios, gains))
 
 
-def active_area_mask(frame: ImageUint8) -> BoolMask:
-    """Returns a mask, (H, W), that is false in the letterbox and pillarbox bars of a frame."""
-    is_lit = frame.max(axis=2) > 255 * _MAX_BLACK_LEVEL
-    return _active_lines(is_lit.mean(axis=1))[:, None] & _active_lines(is_lit.mean(axis=0))
+def restore_bars(stylized: ImageArray, frame: Frame) -> ImageArray:
+    """Copies a frame's letterbox and pillarbox bars into its stylization, in place."""
+    level = 255 * _MAX_BLACK_LEVEL
+    is_lit = cv2.inRange(frame.rgb, np.zeros(3), np.full(3, level)) == 0
+    bar_rows = ~_active_lines(np.count_nonzero(is_lit, axis=1) / is_lit.shape[1])
+    bar_columns = ~_active_lines(np.count_nonzero(is_lit, axis=0) / is_lit.shape[0])
+    stylized[bar_rows] = frame.image[bar_rows]
+    stylized[:, bar_columns] = frame.image[:, bar_columns]
+    return stylized
 
 
 def _block_brightness(frame: FloatArray) -> FloatArray:

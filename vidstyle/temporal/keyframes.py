@@ -1,79 +1,46 @@
-"""Stylizes a shot from keyframe to keyframe.
-
-The next keyframe is stylized first, then the frame halfway to it, and so on recursively. Each frame
-is warm-started by propagation from both sides, and only its disocclusions are optimised.
-
-Each pixel has one flow vector, so in a dissolve or a reflection the strokes follow one layer only.
-"""
+"""Selects the keyframes of a shot, and stylizes them. Only keyframes see the network."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from functools import partial
-from itertools import chain, islice
+from collections.abc import Iterator, Sequence
+from itertools import islice
 from typing import Any, NamedTuple
 
 import numpy as np
+import numpy.typing as npt
 import torch
 
-from vidstyle.config.settings import Settings
-from vidstyle.flow.estimators import FlowEstimator
 from vidstyle.flow.occlusion import (
-    camera_disocclusion_mask,
-    dilate_disocclusion,
     disocclusion_mask,
-    is_camera_static,
-    match_reference,
+    missing_style_weight,
     occlusion_mask,
-    warp_distortion,
+    warp_confidence,
 )
-from vidstyle.flow.warp import compose_flows, warp
+from vidstyle.flow.warp import compose_flows, log_magnification, sample, warp
 from vidstyle.nst.image_stylizer import ImageStylizer
-from vidstyle.nst.inputs import StepBudget, StyleBlend, UpdateMasks
+from vidstyle.nst.inputs import UpdateMasks
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.progress import ProgressCallback, Step
-from vidstyle.temporal.analysis import (
-    MAX_LOOKAHEAD_FRAMES,
-    FrameAnalysis,
-    FrameAnalyzer,
-    select_reference_frame,
-    to_working_size,
-)
-from vidstyle.temporal.black_regions import active_area_mask, is_black
-from vidstyle.temporal.propagate import (
-    Reference,
-    Stylization,
-    blend_references,
-    blend_static_references,
-    update_background_plate,
-)
-from vidstyle.types import FloatArray, Flow, Frame, ImageArray, Mask
+from vidstyle.ops.filters import grow_mask, remove_thin_regions
+from vidstyle.ops.resize import size_of
+from vidstyle.progress import ProgressCallback, timed
+from vidstyle.temporal.analysis import FrameAnalysis
+from vidstyle.temporal.patch_synthesis import patch_mismatch
+from vidstyle.temporal.propagate import Stylization, create_reference, propagate
+from vidstyle.types import FloatArray, Mask
 
-Checkpoint = Mapping[str, Any]
-"""The arrays needed to resume after a keyframe."""
-
-_MAX_REFINE_ONLY_FRACTION = 0.1
-"""Disoccluded fraction of a frame above which the coarse stage runs too."""
-_MIN_BORDER_STRIP_FRACTION = 0.005
-"""Fraction of a frame revealed by the camera above which it gets patch replacement."""
-_MAX_WARP_DISTORTION = 0.15
-"""Accumulated `warp_distortion` above which the whole frame is optimised again."""
-
-
-@dataclass(frozen=True, slots=True)
-class StylizedFrame:
-    """A content frame and its stylization."""
-
-    frame: Frame
-    image: ImageArray
-    """Has the frame's size and bit depth."""
-    checkpoint: Checkpoint | None = None
-    """Only keyframes have one."""
-    mpx_steps: float = 0.0
-    """Optimisation cost since the previous frame was yielded; see `nst.objective`."""
-    seconds: float = 0.0
-    """Wall time since the previous frame was yielded."""
+END_BLEND_FRAMES = 12
+"""Minimum length of the interval that blends into a given final keyframe."""
+_MAX_PATCH_MISMATCH = 0.08
+"""Sum of `patch_mismatch` over an interval at which it ends."""
+_MIN_INTERVAL_FRAMES = 4
+"""Bounds the cost of footage in which nothing matches, such as a dissolve."""
+_MIN_REGION_PX = 11
+"""Thinner disocclusions keep their patches."""
+_TRANSITION_PX = 4
+"""Width of the band around new strokes that is optimised under the temporal loss."""
+_MAX_LOG_MAGNIFICATION = 0.18
+"""Strokes are renewed once a zoom has scaled them by about 20 %."""
+_MAX_MISSING_STYLE_WEIGHT = 0.1
 
 
 class Keyframe(NamedTuple):
@@ -81,294 +48,167 @@ class Keyframe(NamedTuple):
 
     stylization: Stylization
     background_plate: Stylization
-    """What each pixel showed before it last changed, such as the road under a parked car."""
-    distortion: float = 0.0
-    """Warp distortion accumulated since the whole frame was last optimised."""
+    """With a static camera, the last settled content that each pixel showed before it changed."""
+    is_settled: Mask
+    """1 where the content has not changed since the keyframe before."""
+    log_magnification: FloatArray
+    """(h, w): by how much warping has scaled the strokes since they were created."""
+
+    @classmethod
+    def without_history(cls, stylization: Stylization) -> Keyframe:
+        """Returns a keyframe that does not depend on an earlier one."""
+        zeros = np.zeros(size_of(stylization.descriptor), np.float32)
+        return cls(stylization, stylization, 1 - zeros, zeros)
 
 
-def stylize_shot(
-    frames: Iterator[Frame],
-    user_keyframes: Mapping[int, ImageArray],
-    checkpoint: Checkpoint | None = None,
-    *,
-    settings: Settings,
-    create_stylizer: Callable[[FloatArray], ImageStylizer],
-    estimate_flow: FlowEstimator,
-    blend_at: Callable[[Frame], StyleBlend],
-    on_step: Callable[[Step], object] | None,
-) -> Iterator[StylizedFrame]:
-    """Stylizes the frames of one shot; see `Stylizer.video`.
+def split_into_intervals(
+    analyses: Iterator[FrameAnalysis],
+    previous: FloatArray | None,
+    max_length: int,
+    lookahead: int,
+    has_given_end: bool,
+) -> Iterator[list[FrameAnalysis]]:
+    """Yields keyframe intervals: the frames after one keyframe, up to and including the next.
 
     Args:
-        create_stylizer: returns the image stylizer for a reference frame, (h, w, 3) in [0, 1].
-        blend_at: returns the style weights of a frame.
+        previous: the content descriptor of the keyframe before the first frame, if there is one.
+        lookahead: how many frames to search for a user keyframe; at least `max_length`.
+        has_given_end: whether the last frame is stylized already, and is blended into.
     """
-    max_side = settings.run.working_size
-    buffer_size = settings.temporal.keyframe_interval
-    if user_keyframes:
-        buffer_size = max(buffer_size, MAX_LOOKAHEAD_FRAMES)
-    lookahead = [*islice(frames, buffer_size)]
-    if checkpoint is None:
-        while lookahead and lookahead[0].index not in user_keyframes:
-            if not is_black(to_working_size(lookahead[0], max_side)):
-                break
-            yield StylizedFrame(lookahead[0], lookahead[0].image)
-            lookahead = [*lookahead[1:], *islice(frames, 1)]
-        if not lookahead:
-            return
-        keyframe = None
-        previous_analysis = None
-        reference_frame = select_reference_frame(lookahead, frames, max_side)
-    else:
-        keyframe = Keyframe(
-            Stylization(checkpoint["image"], checkpoint["image_descriptor"]),
-            Stylization(checkpoint["plate"], checkpoint["plate_descriptor"]),
-            float(checkpoint["distortion"]),
-        )
-        previous_analysis = checkpoint["small"], checkpoint["descriptor"]
-        reference_frame = checkpoint["reference_frame"]
-
-    stylizer = create_stylizer(reference_frame)
-    shot = ShotStylizer(stylizer, settings.temporal.keyframe_interval, on_step)
-    analyzer = FrameAnalyzer(stylizer, reference_frame, estimate_flow, blend_at)
-    analyses = analyzer.analyze(chain(lookahead, frames), user_keyframes, previous_analysis)
-    pending = [*islice(analyses, buffer_size)]
-    reported_cost = 0.0
-    while pending:
-        count = shot.interval_length(pending, keyframe)
-        interval = pending[:count]
-        previous = keyframe
-        keyframe = shot.stylize_keyframe(interval, previous)
-        results = shot.stylize_interval(interval, previous, keyframe)
-        for analysis, result in zip(interval, results, strict=True):
-            checkpoint = None
-            if analysis is interval[-1]:
-                checkpoint = _create_checkpoint(keyframe, analysis, reference_frame)
-            cost = stylizer.mpx_steps - reported_cost
-            reported_cost = stylizer.mpx_steps
-            yield StylizedFrame(analysis.frame, _render(analysis, result), checkpoint, cost)
-        pending = [*pending[count:], *islice(analyses, count)]
-
-
-class ShotStylizer:
-    """Stylizes the keyframe intervals of one shot.
-
-    An interval holds the frames after one keyframe, up to and including the next.
-    """
-
-    def __init__(
-        self,
-        stylizer: ImageStylizer,
-        keyframe_interval: int,
-        on_step: Callable[[Step], object] | None,
-    ) -> None:
-        self._stylizer = stylizer
-        self._keyframe_interval = keyframe_interval
-        self._on_step = on_step
-
-    def interval_length(self, frames: Sequence[FrameAnalysis], previous: Keyframe | None) -> int:
-        """Returns the number of frames in the next interval.
-
-        It ends at a user keyframe, at the brightest frame if the shot begins, or at the limit.
-        """
-        for count, analysis in enumerate(frames, 1):
-            if analysis.user_keyframe is not None:
-                return count
-        candidates = frames[: self._keyframe_interval]
-        if previous is None:
-            return 1 + int(np.argmax([analysis.brightness for analysis in candidates]))
-        return len(candidates)
-
-    def stylize_keyframe(
-        self, interval: Sequence[FrameAnalysis], previous: Keyframe | None
-    ) -> Keyframe:
-        """Stylizes the last frame of an interval, warm-started from the previous keyframe."""
-        changed = [analysis for analysis in interval if analysis.has_changed]
-        if previous is not None and not changed:
-            return previous
-        analysis = changed[-1]  # later frames repeat it
-        distortion = 0.0
-        if analysis.user_keyframe is not None:
-            image = to_array(to_tensor(analysis.user_keyframe), np.float32)
-            result = Stylization(image, analysis.descriptor)
-        elif previous is None:
-            content = self._remove_fade(interval[-1])
-            stylized = self._stylizer.stylize(content, analysis.blend, self._progress(analysis))
-            result = Stylization(to_array(stylized, np.float32), analysis.descriptor)
-        elif self._keyframe_interval == 1:
-            result = self._stylize_from_previous(analysis, previous.stylization)
+    buffer_size = lookahead + END_BLEND_FRAMES * has_given_end
+    pending: list[FrameAnalysis] = []
+    while pending := [*pending, *islice(analyses, buffer_size - len(pending))]:
+        is_user_keyframe = [one.user_keyframe is not None for one in pending[:lookahead]]
+        if any(is_user_keyframe):
+            length = 1 + is_user_keyframe.index(True)
+        elif previous is None:  # a fade-in is propagated backwards from its end
+            length = 1 + int(np.argmax([one.brightness for one in pending[:max_length]]))
         else:
-            reference = Reference(previous.stylization, _backward_flow(changed), 1)
-            distortion = previous.distortion + warp_distortion(reference.flow)
-            is_distorted = distortion > _MAX_WARP_DISTORTION
-            result = self._warm_start(
-                analysis, [reference], previous.background_plate, True, is_distorted
-            )
-            if is_distorted:
-                distortion = 0.0
-        if previous is None:
-            return Keyframe(result, result)
-        plate = update_background_plate(
-            previous.background_plate, previous.stylization, analysis.descriptor
-        )
-        return Keyframe(result, plate, distortion)
+            length = _interval_length(pending[:max_length], previous)
+        last_free = len(pending) - END_BLEND_FRAMES
+        if has_given_end and previous is None:
+            length = min(length, len(pending) - 1)
+        elif has_given_end and length > last_free and not any(is_user_keyframe):
+            length = last_free if last_free > 0 else len(pending)
+        yield pending[:length]
+        previous = pending[length - 1].content.descriptor
+        pending = pending[length:]
 
-    def stylize_interval(
-        self, interval: Sequence[FrameAnalysis], previous: Keyframe | None, keyframe: Keyframe
-    ) -> Iterator[Stylization]:
-        """Yields the stylization of each frame. A repeated frame repeats its stylization."""
-        start = None if previous is None else previous.stylization
-        changed = [analysis for analysis in interval if analysis.has_changed]
-        results = self._bisect(changed, start, keyframe.stylization, keyframe.background_plate)
-        result = start or keyframe.stylization  # a shot's first frame always counts as changed
-        for analysis in interval:
-            if analysis.has_changed:
-                result = next(results)
-            yield result
 
-    def _stylize_from_previous(self, analysis: FrameAnalysis, previous: Stylization) -> Stylization:
-        """Optimises a whole frame under the temporal loss (Ruder et al. 2016)."""
+@timed("keyframe selection")
+def _interval_length(frames: Sequence[FrameAnalysis], keyframe: FloatArray) -> int:
+    """Counts frames until too much has appeared that neither the flow nor patches can supply."""
+    flow = np.zeros_like(frames[0].backward_flow)
+    mismatch = 0.0
+    for length, analysis in enumerate(frames[:-1], 1):
+        if analysis.has_changed:
+            descriptor = analysis.content.descriptor
+            flow = compose_flows(analysis.backward_flow, flow)
+            mask = disocclusion_mask(warp_confidence(descriptor, keyframe, flow))
+            mismatch += patch_mismatch(descriptor, keyframe, mask)
+        if mismatch > _MAX_PATCH_MISMATCH and length >= _MIN_INTERVAL_FRAMES:
+            return length
+    return len(frames)
+
+
+class KeyframeStylizer:
+    """Stylizes the keyframes of one shot.
+
+    Args:
+        dtype: of the stylized images; see `Stylization`.
+    """
+
+    def __init__(self, stylizer: ImageStylizer, dtype: npt.DTypeLike) -> None:
+        self._stylizer = stylizer
+        self._dtype = dtype
+
+    def adopt(self, analysis: FrameAnalysis, image: npt.NDArray[Any]) -> Keyframe:
+        """Makes a keyframe of an image, (H, W, 3) uint8 or uint16, that is stylized already."""
+        unfaded = to_tensor(image) / (analysis.brightness or 1)
+        return Keyframe.without_history(self._to_stylization(unfaded, analysis))
+
+    def stylize_first(self, analysis: FrameAnalysis, progress: ProgressCallback) -> Keyframe:
+        """Stylizes a frame by itself."""
+        image = self._stylizer.stylize(self._remove_fade(analysis), analysis.blend, progress)
+        return Keyframe.without_history(self._to_stylization(image, analysis))
+
+    def stylize_whole_frame(
+        self, analysis: FrameAnalysis, previous: Keyframe, progress: ProgressCallback
+    ) -> Keyframe:
+        """Optimises a whole frame, warm-started from the previous frame (Ruder et al. 2016)."""
         flow = analysis.backward_flow
-        confidence = match_reference(analysis.descriptor, previous.descriptor, flow).confidence
+        before = previous.stylization
+        confidence = warp_confidence(analysis.content.descriptor, before.descriptor, flow)
         disoccluded = disocclusion_mask(confidence)
         temporal = occlusion_mask(flow, analysis.forward_flow) * (1 - disoccluded)
-        warped = Stylization(warp(previous.image, flow), analysis.descriptor)
-        masks = np.ones_like(temporal), disoccluded, np.zeros_like(temporal)
-        return self._optimize(analysis, warped, masks, self._stylizer.warm_start, temporal)
+        warped = warp(before.image, flow)
+        update = np.ones_like(temporal)
+        result = self._warm_start(analysis, warped, update, disoccluded, temporal, progress)
+        return Keyframe.without_history(result)
 
-    def _bisect(
-        self,
-        frames: Sequence[FrameAnalysis],
-        start: Stylization | None,
-        end: Stylization,
-        plate: Stylization,
-    ) -> Iterator[Stylization]:
-        """Stylizes the middle frame, then both halves, and yields the results in order.
+    def stylize_new_regions(
+        self, interval: Sequence[FrameAnalysis], previous: Keyframe, progress: ProgressCallback
+    ) -> Keyframe:
+        """Propagates a keyframe to the end of an interval, and optimises what is new there."""
+        analysis = interval[-1]
+        descriptor = analysis.content.descriptor
+        flow = np.zeros_like(analysis.backward_flow)
+        for step in interval:
+            flow = compose_flows(step.backward_flow, flow)
+        is_static = all(step.is_camera_static for step in interval)
+        with timed("propagation"):
+            reference = create_reference(analysis, previous.stylization, flow, 1, is_static)
+            plate = previous.background_plate if is_static else None
+            result, confidence = propagate(analysis, [reference], plate)
 
-        `start` belongs to the frame before `frames`, and `end` to the last of them.
-        """
-        if len(frames) == 1:
-            yield end
-            return
-        middle = len(frames) // 2
-        before = frames[:middle]
-        after = frames[middle:]
-        references = [Reference(end, _forward_flow(after), len(before))]
-        if start is not None:
-            references.append(Reference(start, _backward_flow(before), len(after)))
-        # With one reference, or two distant ones, as much is disoccluded as in a keyframe.
-        is_keyframe = start is None or len(frames) > self._keyframe_interval
-        is_distorted = is_keyframe and warp_distortion(references[0].flow) > _MAX_WARP_DISTORTION
-        result = self._warm_start(before[-1], references, plate, is_keyframe, is_distorted)
-        yield from self._bisect(before, start, result, plate)
-        yield from self._bisect(after, result, end, plate)
+        magnification = sample(previous.log_magnification, flow)
+        if not is_static:
+            magnification += log_magnification(flow)
+        is_stale = np.abs(magnification) > _MAX_LOG_MAGNIFICATION
+        is_stale |= missing_style_weight(descriptor, result.descriptor) > _MAX_MISSING_STYLE_WEIGHT
+        confidence = confidence * ~is_stale
+        new = remove_thin_regions(disocclusion_mask(confidence), _MIN_REGION_PX)
+        if new.any():
+            update = grow_mask(new, _TRANSITION_PX)
+            warped = result.apply_to(descriptor)
+            temporal = confidence * (1 - new)
+            optimized = self._warm_start(analysis, warped, update, new, temporal, progress)
+            result = result.blend(optimized, update)
+
+        keyframe = Keyframe.without_history(result)
+        if not is_static:
+            return keyframe._replace(log_magnification=magnification * (1 - new))
+        unwarped = warp_confidence(descriptor, previous.stylization.descriptor, 0 * flow)
+        changed = grow_mask(disocclusion_mask(unwarped), _TRANSITION_PX)
+        plate = previous.background_plate.blend(previous.stylization, changed * previous.is_settled)
+        return Keyframe(result, plate, 1 - changed, magnification * (1 - new))
 
     def _warm_start(
         self,
         analysis: FrameAnalysis,
-        references: Sequence[Reference],
-        plate: Stylization,
-        is_keyframe: bool,
-        is_distorted: bool,
+        warped: npt.NDArray[Any],
+        update: Mask,
+        reinitialize: Mask,
+        temporal: Mask,
+        progress: ProgressCallback,
     ) -> Stylization:
-        """Propagates the references, then optimises the disocclusions, or all if distorted."""
-        stylizer = self._stylizer
-        optimize = partial(self._optimize, analysis)
-        warped, confidence = blend_references(analysis.descriptor, references)
-        is_static = is_camera_static(analysis.backward_flow)
-        if is_static:
-            candidates = [*(reference.stylization for reference in references), plate]
-            warped, confidence = blend_static_references(
-                analysis.descriptor, warped, confidence, candidates
-            )
-        zeros = np.zeros_like(confidence)
-        if is_distorted:
-            masks = np.ones_like(confidence), np.ones_like(confidence), zeros
-            return optimize(warped, masks, stylizer.reduced)
-
-        revealed = camera_disocclusion_mask([reference.flow for reference in references])
-        if is_keyframe and not is_static:
-            disoccluded = disocclusion_mask(confidence)
-            masks = disoccluded, disoccluded, disoccluded * (1 - revealed)
-            return optimize(warped, masks, stylizer.full)
-
-        if revealed.mean() > _MIN_BORDER_STRIP_FRACTION:  # it must match the adjacent background
-            warped = optimize(warped, (revealed, revealed, zeros), stylizer.reduced)
-            confidence = np.where(revealed > 0, np.float32(1), confidence)
-        remaining = dilate_disocclusion(disocclusion_mask(confidence))
-        is_large = remaining.mean() > _MAX_REFINE_ONLY_FRACTION
-        budget = stylizer.short if is_large else stylizer.refine_only
-        return optimize(warped, (remaining, remaining, zeros), budget)
-
-    def _optimize(
-        self,
-        analysis: FrameAnalysis,
-        warped: Stylization,
-        masks: tuple[Mask, Mask, Mask],
-        budget: StepBudget,
-        temporal: Mask | None = None,
-    ) -> Stylization:
-        """Optimises a warm-started frame. `masks` are the fields of `UpdateMasks`."""
-        update_mask = masks[0]
-        if not update_mask.any():
-            return warped
-        if temporal is None:
-            temporal = 1 - update_mask
         device = self._stylizer.device
-        stylized = self._stylizer.stylize_warm_start(
-            to_tensor(warped.image, device).clamp(0, 1),
+        moving = reinitialize * analysis.moving_mask
+        masks = (to_tensor(mask, device) for mask in (update, reinitialize, temporal, moving))
+        image = self._stylizer.stylize_warm_start(
+            to_tensor(warped / np.float32(255), device).clamp(0, 1),
             self._remove_fade(analysis),
-            UpdateMasks(*(to_tensor(mask, device) for mask in (*masks[:2], temporal, masks[2]))),
+            UpdateMasks(*masks),
             analysis.blend,
-            budget,
-            self._progress(analysis),
+            progress,
         )
-        change = update_mask[..., None] * (analysis.descriptor - warped.descriptor)
-        return Stylization(to_array(stylized, np.float32), warped.descriptor + change)
+        return self._to_stylization(image, analysis)
 
     def _remove_fade(self, analysis: FrameAnalysis) -> torch.Tensor:
         image = to_tensor(analysis.frame.image, self._stylizer.device)
         return (image / analysis.brightness).clamp(0, 1)
 
-    def _progress(self, analysis: FrameAnalysis) -> ProgressCallback:
-        def report(fraction: float, image: torch.Tensor | None) -> None:
-            if self._on_step is not None:
-                preview = None if image is None else partial(to_array, image)
-                self._on_step(Step(analysis.frame.index, fraction, preview, self._stylizer.losses))
-
-        return report
-
-
-def _create_checkpoint(
-    keyframe: Keyframe, analysis: FrameAnalysis, reference_frame: FloatArray
-) -> Checkpoint:
-    return {
-        "image": keyframe.stylization.image,
-        "image_descriptor": keyframe.stylization.descriptor,
-        "plate": keyframe.background_plate.image,
-        "plate_descriptor": keyframe.background_plate.descriptor,
-        "distortion": np.array(keyframe.distortion),
-        "small": analysis.small,
-        "descriptor": analysis.descriptor,
-        "reference_frame": reference_frame,
-    }
-
-
-def _backward_flow(frames: Sequence[FrameAnalysis]) -> Flow:
-    """Returns the flow from the last of the frames into the one before the first."""
-    return compose_flows([analysis.backward_flow for analysis in reversed(frames)])
-
-
-def _forward_flow(frames: Sequence[FrameAnalysis]) -> Flow:
-    """Returns the flow from the frame before the first into the last."""
-    return compose_flows([analysis.forward_flow for analysis in frames])
-
-
-def _render(analysis: FrameAnalysis, stylization: Stylization) -> ImageArray:
-    """Applies the frame's fade, restores its letterbox, and quantises to its bit depth."""
-    content = analysis.frame.image
-    if not analysis.brightness:
-        return content
-    faded = (analysis.brightness * stylization.image).clip(0, 1)
-    image = (np.iinfo(content.dtype).max * faded).round().astype(content.dtype)
-    return np.where(active_area_mask(analysis.frame.rgb)[..., None], image, content)
+    def _to_stylization(self, image: torch.Tensor, analysis: FrameAnalysis) -> Stylization:
+        scale = 1 if self._dtype == np.uint8 else 255  # `to_array` scales integers only
+        array = to_array(scale * image.clamp(0, 1), self._dtype)
+        return Stylization(array, analysis.content.descriptor)

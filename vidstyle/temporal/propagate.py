@@ -1,145 +1,204 @@
-"""Propagates stylized frames to another frame by warping and blending them.
+"""Propagates stylized frames to another frame, without evaluating the network.
 
-With a static camera, unwarped frames and a background plate are candidates too, so that a region
-gets its earlier strokes back when it is uncovered.
+    stylized(t) = content(t) + residual(reference)[correspondence],   residual = stylized − content
+
+The correspondence is the optical flow where that is reliable, and a patch search elsewhere. Since
+each frame's own content is added, lighting, shadows, snow and subtitles need no special handling.
+Analysis runs at the working resolution (h, w), and only resampling at the output size (H, W).
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, NamedTuple
 
 import cv2
 import numpy as np
+import numpy.typing as npt
 
-from vidstyle.flow.occlusion import (
-    NEIGHBORHOOD_PX,
-    dilate_disocclusion,
-    disocclusion_mask,
-    match_reference,
-)
+from vidstyle.flow.occlusion import confidence_gain, disocclusion_mask, warp_confidence
 from vidstyle.flow.warp import sample, warp
-from vidstyle.ops.filters import high_pass
+from vidstyle.ops.filters import add_saturated, gaussian_blur, high_pass, soft_threshold
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.progress import timed
-from vidstyle.types import FloatArray, Flow, Mask, Size
+from vidstyle.temporal.analysis import FrameAnalysis
+from vidstyle.temporal.patch_synthesis import PatchIndex, synthesize_patches
+from vidstyle.types import FloatArray, Flow, Mask
 
-_CONFIDENCE_EXPONENT = 3
+_CONFIDENCE_EXPONENT = 4
 """Sharpness of the blend. A low one causes ghosting, a high one switches references abruptly."""
-_STATIC_CONFIDENCE_MARGIN = 0.05
-"""Advantage that an unwarped frame needs, so that it does not show through moving objects."""
-_DETAIL_SIGMA_PX = 0.7
+_FALLBACK_CONFIDENCE = 0.9
+"""Confidence of the keyframes below which the previous frame starts to contribute."""
+_MIN_FLOW_GAIN = 0.01
+"""Gain in confidence without which a static camera's flow counts as spurious."""
+_FULL_PLATE_GAIN = 0.03
+"""Gain in confidence at which the background plate replaces the keyframes."""
+_SUBJECT_CONTENT_WEIGHT = 0.6
+_MIN_EDGE_LEVELS = 3
+"""Detail below this many of 255 levels is photographic texture rather than an outline."""
+_CODEC_NOISE_LEVELS = 8
+"""Content changes below this many of 255 levels are dropped, so static regions stay constant."""
 
 
-class Stylization(NamedTuple):
-    """A stylized image and the content that it depicts."""
+@dataclass(frozen=True)
+class Stylization:
+    """A stylized image and the content that it depicts. Their difference is the residual."""
 
-    image: FloatArray
-    """(H, W, 3) in [0, 1], without the frame's fade."""
+    image: npt.NDArray[Any]
+    """(H, W, 3) in [0, 255], without the frame's fade. uint8, or float32 for more precision."""
     descriptor: FloatArray
-    """Per pixel, the content descriptor of the frame in which it was last optimised."""
+    """Per pixel, the content descriptor of the frame in which its strokes were created."""
+
+    @cached_property
+    def patch_index(self) -> PatchIndex:
+        """Built on first use, since a calm shot does not need it."""
+        return PatchIndex(self.image, self.descriptor)
+
+    def blend(self, other: Stylization, alpha: Mask) -> Stylization:
+        """Interpolates towards `other` by `alpha`, (h, w). Equal pixels stay bit-identical."""
+        if not alpha.any():
+            return self
+        large_alpha = resize(alpha, size_of(self.image), "bilinear")
+        image = cv2.blendLinear(self.image, other.image, 1 - large_alpha, large_alpha)
+        change = alpha[..., None] * (other.descriptor - self.descriptor)
+        return Stylization(image, self.descriptor + change)
+
+    def apply_to(self, descriptor: FloatArray) -> npt.NDArray[Any]:
+        """Returns the image, plus the difference between a frame's content and the depicted one."""
+        change = gaussian_blur(255 * (descriptor[..., :3] - self.descriptor[..., :3]), 0.6)
+        change = soft_threshold(change, _CODEC_NOISE_LEVELS)
+        change = resize(change, size_of(self.image), "bilinear")
+        return add_saturated(self.image, change, self.image.dtype)
 
 
 class Reference(NamedTuple):
-    """A stylized frame to propagate from."""
+    """A stylized frame, as seen from the current frame."""
 
     stylization: Stylization
     flow: Flow
     """From the current frame into the reference."""
+    confidence: Mask
     weight: float
-    """Larger for a nearer frame."""
+    """In (0, 1]; larger for a nearer frame."""
 
 
-@timed("propagation")
-def blend_references(
-    descriptor: FloatArray, references: Sequence[Reference]
-) -> tuple[Stylization, Mask]:
-    """Warps the references, blends them by weight and confidence, and restores their sharpness.
+class Propagation(NamedTuple):
+    """The result of `propagate`."""
 
-    Returns:
-        The blend, and the highest warp confidence of any reference, (h, w).
+    stylization: Stylization
+    confidence: Mask
+    """The highest warp confidence of a keyframe or the background plate."""
+
+
+def create_reference(
+    analysis: FrameAnalysis,
+    stylization: Stylization,
+    flow: Flow,
+    weight: float = 1.0,
+    is_camera_static: bool = False,
+) -> Reference:
+    """Rates the flow from a frame into a stylized frame.
+
+    With a static camera, the flow is zeroed wherever that matches as well. Otherwise passing
+    objects, shadows and snow would drag the strokes of a flat background along.
     """
-    first = references[0]
-    result, confidence = _warp_stylization(descriptor, first.stylization, first.flow)
-    contrast = _warp_contrast(first)
-    total_weight = first.weight * confidence**_CONFIDENCE_EXPONENT
-    for reference in references[1:]:
-        other, other_confidence = _warp_stylization(
-            descriptor, reference.stylization, reference.flow
-        )
-        weight = reference.weight * other_confidence**_CONFIDENCE_EXPONENT
-        total_weight = total_weight + weight
-        alpha = weight / (total_weight + 1e-6)
-        result = _blend(result, other, alpha)
-        contrast = contrast + alpha * (_warp_contrast(reference) - contrast)
-        confidence = np.maximum(confidence, other_confidence)
-    return Stylization(_sharpen(result.image, contrast), result.descriptor), confidence
+    confidence = warp_confidence(analysis.content.descriptor, stylization.descriptor, flow)
+    if is_camera_static:
+        unwarped = _unwarped_confidence(analysis, stylization)
+        is_static = confidence_gain(confidence, unwarped) < _MIN_FLOW_GAIN
+        flow = flow * ~is_static[..., None]
+        confidence = np.where(is_static, unwarped, confidence)
+    return Reference(stylization, flow, confidence, weight)
 
 
-@timed("propagation")
-def blend_static_references(
-    descriptor: FloatArray, result: Stylization, confidence: Mask, candidates: Sequence[Stylization]
-) -> tuple[Stylization, Mask]:
-    """Updates the output of `blend_references` where an unwarped candidate matches better."""
-    zero_flow = np.zeros((*confidence.shape, 2), np.float32)
-    for candidate in candidates:
-        other, other_confidence = _warp_stylization(descriptor, candidate, zero_flow)
-        advantage = cv2.blur(other_confidence - confidence, (NEIGHBORHOOD_PX, NEIGHBORHOOD_PX))
-        alpha = (advantage / _STATIC_CONFIDENCE_MARGIN).clip(0, 1)
-        result = _blend(result, other, alpha)
-        confidence = confidence + alpha * (other_confidence - confidence)
-    return result, confidence
+def propagate(
+    analysis: FrameAnalysis,
+    keyframes: Sequence[Reference],
+    background_plate: Stylization | None = None,
+    previous: Stylization | None = None,
+) -> Propagation:
+    """Warps and blends the keyframes, and fills what they do not show with their patches.
+
+    Args:
+        keyframes: those before and after the frame.
+        background_plate: used without warping, where it matches better.
+        previous: the previous frame, used where no keyframe matches. A region is thus synthesised
+            once and then follows the flow, so that it does not flicker.
+    """
+    result = _warp_reference(keyframes[0])
+    total_weight = _blend_weight(keyframes[0])
+    for keyframe in keyframes[1:]:
+        weight = _blend_weight(keyframe)
+        total_weight += weight
+        result = result.blend(_warp_reference(keyframe), weight / total_weight)
+    confidence = np.maximum.reduce([keyframe.confidence for keyframe in keyframes])
+
+    if background_plate is not None:
+        plate_confidence = _unwarped_confidence(analysis, background_plate)
+        alpha = (confidence_gain(plate_confidence, confidence) / _FULL_PLATE_GAIN).clip(0, 1)
+        result = result.blend(background_plate, alpha)
+        confidence += alpha * (plate_confidence - confidence)
+
+    best_confidence = confidence
+    if previous is not None and confidence.min() < _FALLBACK_CONFIDENCE:
+        fallback = create_reference(analysis, previous, analysis.backward_flow)
+        weight = _blend_weight(fallback) * (_FALLBACK_CONFIDENCE - confidence).clip(0)
+        result = result.blend(_warp_reference(fallback), weight / (weight + total_weight))
+        best_confidence = np.maximum(confidence, fallback.confidence)
+
+    mask = disocclusion_mask(best_confidence)
+    if mask.any():
+        descriptor = analysis.content.descriptor
+        sources = [(keyframe.stylization.patch_index, keyframe.flow) for keyframe in keyframes]
+        image = synthesize_patches(result.image, result.descriptor, descriptor, mask, sources)
+        change = mask[..., None] * (descriptor - result.descriptor)
+        result = Stylization(image, result.descriptor + change)
+    return Propagation(result, confidence)
 
 
-def update_background_plate(
-    plate: Stylization, previous: Stylization, descriptor: FloatArray
-) -> Stylization:
-    """Copies the `previous` keyframe into the plate where the new one's `descriptor` differs."""
-    zero_flow = np.zeros((*size_of(descriptor), 2), np.float32)
-    confidence = match_reference(descriptor, previous.descriptor, zero_flow).confidence
-    return _blend(plate, previous, dilate_disocclusion(disocclusion_mask(confidence)))
+def restore_subjects(
+    image: npt.NDArray[Any], analysis: FrameAnalysis, confidence: Mask
+) -> npt.NDArray[Any]:
+    """Keeps subjects recognisable where no keyframe matches, as the content loss does in keyframes.
+
+    It adds the frame's edges at full resolution, and weakens the residual on moving objects.
+
+    Args:
+        image: (H, W, 3) in [0, 255]. It is changed in place.
+        confidence: see `Propagation`.
+    """
+    unmatched = gaussian_blur(disocclusion_mask(confidence), 1)
+    if not unmatched.any():
+        return image
+    size = size_of(image)
+    edge_weight = resize(unmatched, size, "bilinear")
+    left, top, width, height = cv2.boundingRect((edge_weight > 0).view(np.uint8))
+    region = np.s_[top : top + height, left : left + width]
+    moving = unmatched * gaussian_blur(analysis.moving_mask, 1.5)
+    alpha = resize(_SUBJECT_CONTENT_WEIGHT * moving, size, "bilinear")[region]
+    content = resize(255 * analysis.content.descriptor[..., :3], size)[region]
+    blended = cv2.blendLinear(image[region].astype(np.float32), content, 1 - alpha, alpha)
+
+    luminance = cv2.cvtColor(analysis.frame.rgb[region], cv2.COLOR_RGB2GRAY).astype(np.float32)
+    detail = high_pass(luminance, size[0] / len(unmatched))
+    edges = edge_weight[region] * soft_threshold(detail, _MIN_EDGE_LEVELS)
+    image[region] = add_saturated(blended, cv2.merge([edges] * 3), image.dtype)
+    return image
 
 
-def _warp_stylization(
-    descriptor: FloatArray, stylization: Stylization, flow: Flow
-) -> tuple[Stylization, Mask]:
-    """Warps a stylization and corrects its illumination. Also returns the warp confidence."""
-    match = match_reference(descriptor, stylization.descriptor, flow)
-    image = warp(stylization.image, flow)
-    image = image + resize(match.illumination, size_of(image), "bilinear")
-    return Stylization(image, match.descriptor), match.confidence
+def _unwarped_confidence(analysis: FrameAnalysis, stylization: Stylization) -> Mask:
+    """A moving object cannot be where it was, even if it has the colour of the background."""
+    zero_flow = np.zeros_like(analysis.backward_flow)
+    confidence = warp_confidence(analysis.content.descriptor, stylization.descriptor, zero_flow)
+    return confidence * (1 - analysis.moving_mask)
 
 
-def _blend(start: Stylization, end: Stylization, alpha: Mask) -> Stylization:
-    """Interpolates linearly. Pixels that are equal in both stay bit-identical."""
-    large_alpha = resize(alpha, size_of(start.image), "bilinear")[..., None]
-    return Stylization(
-        start.image + large_alpha * (end.image - start.image),
-        start.descriptor + alpha[..., None] * (end.descriptor - start.descriptor),
-    )
+def _blend_weight(reference: Reference) -> FloatArray:
+    return reference.weight * cv2.pow(reference.confidence, _CONFIDENCE_EXPONENT) + 1e-9
 
 
-def _sharpen(image: FloatArray, contrast: FloatArray) -> FloatArray:
-    """Applies unsharp masking to reach a local `contrast`, (h, w), that resampling has reduced."""
-    size = size_of(contrast)
-    detail = _detail(image)
-    deficit = contrast - _local_rms(detail, size)
-    gain = _local_rms(high_pass(detail, _DETAIL_SIGMA_PX), size)  # the filter is linear
-    amount = resize((deficit / gain).clip(-1, 1), size_of(image), "bilinear")
-    return image + (amount * detail)[..., None]
-
-
-def _warp_contrast(reference: Reference) -> FloatArray:
-    """Returns the local contrast of a reference, (h, w), warped to the current frame."""
-    contrast = _local_rms(_detail(reference.stylization.image), size_of(reference.flow))
-    return sample(contrast, reference.flow)
-
-
-def _detail(image: FloatArray) -> FloatArray:
-    gray = np.asarray(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), np.float32)
-    return high_pass(gray, _DETAIL_SIGMA_PX)
-
-
-def _local_rms(values: FloatArray, size: Size) -> FloatArray:
-    mean_square = cv2.GaussianBlur(resize(np.square(values), size, "area"), (9, 9), 0)
-    return np.sqrt(mean_square + 1e-6, dtype=np.float32)
+def _warp_reference(reference: Reference) -> Stylization:
+    stylization = reference.stylization
+    descriptor = sample(stylization.descriptor, reference.flow, cv2.INTER_CUBIC)
+    return Stylization(warp(stylization.image, reference.flow), descriptor)

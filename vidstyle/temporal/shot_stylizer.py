@@ -1,0 +1,286 @@
+"""Stylizes one shot: keyframes with the network, and the frames between them by propagation.
+
+Three stages overlap. A thread decodes and analyses the next interval, the calling thread optimises
+keyframes, and other threads propagate the intervals whose keyframes are done.
+
+Each pixel has one flow vector, so in a dissolve or a reflection the strokes follow one layer only.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import closing
+from dataclasses import dataclass, replace
+from functools import partial
+from itertools import accumulate, chain
+from typing import Any, NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+import torch
+
+from vidstyle.concurrency import TaskQueue, prefetch, thread_count
+from vidstyle.config.settings import Settings
+from vidstyle.flow.estimators import FlowEstimator
+from vidstyle.flow.warp import compose_flows
+from vidstyle.nst.image_stylizer import ImageStylizer
+from vidstyle.nst.inputs import StyleBlend
+from vidstyle.ops.convert import to_array
+from vidstyle.progress import Step, timed
+from vidstyle.temporal.analysis import (
+    MAX_LOOKAHEAD_FRAMES,
+    FrameAnalysis,
+    FrameAnalyzer,
+    FrameContent,
+    select_reference_frame,
+    to_working_size,
+)
+from vidstyle.temporal.black_regions import is_black, restore_bars
+from vidstyle.temporal.keyframes import Keyframe, KeyframeStylizer, split_into_intervals
+from vidstyle.temporal.propagate import Stylization, create_reference, propagate, restore_subjects
+from vidstyle.types import FloatArray, Flow, Frame, ImageArray
+
+logger = logging.getLogger(__name__)
+
+Checkpoint = Mapping[str, Any]
+"""The arrays needed to resume after a keyframe."""
+
+_MAX_PENDING_INTERVALS = 4
+"""Bounds memory: an interval holds its input and output frames."""
+
+
+@dataclass(frozen=True, slots=True)
+class StylizedFrame:
+    """A content frame and its stylization."""
+
+    frame: Frame
+    image: ImageArray
+    """Has the frame's size and bit depth."""
+    checkpoint: Checkpoint | None = None
+    """Only keyframes have one."""
+    mpx_steps: float = 0.0
+    """Optimisation cost, which is 0 between keyframes; see `nst.objective`."""
+    seconds: float = 0.0
+    """Wall time since the previous frame was yielded."""
+
+
+class EndKeyframe(NamedTuple):
+    """A frame after the last one that is stylized elsewhere. The last interval blends into it.
+
+    It is the first frame of a loop, or of the next segment of a long shot.
+    """
+
+    frame: Frame
+    read_image: Callable[[], ImageArray]
+    """Returns its stylization. Called once all earlier intervals have been yielded."""
+
+
+@dataclass(frozen=True)
+class ShotStylizer:
+    """Stylizes shots. It keeps no state between calls."""
+
+    settings: Settings
+    create_stylizer: Callable[[FloatArray], ImageStylizer]
+    """Returns the image stylizer for a reference frame, (h, w, 3) in [0, 1]."""
+    estimate_flow: FlowEstimator
+    blend_at: Callable[[Frame], StyleBlend]
+    user_keyframes: Mapping[int, ImageArray]
+    on_step: Callable[[Step], object] | None
+
+    def stylize(
+        self,
+        frames: Iterator[Frame],
+        checkpoint: Checkpoint | None = None,
+        end: EndKeyframe | None = None,
+        shot_frames: Iterable[Frame] | None = None,
+    ) -> Iterator[StylizedFrame]:
+        """Stylizes the frames of one shot; see `Stylizer.video`."""
+        if checkpoint is not None:
+            yield from self._run(frames, checkpoint["reference_frame"], checkpoint, end)
+            return
+        for first in frames:
+            if self._has_content(first):
+                break
+            yield StylizedFrame(first, first.image)
+        else:
+            return
+        frames = chain([first], frames)
+        limits = self._lookahead, self.settings.run.working_size
+        if shot_frames is None:
+            reference_frame, read_frames = select_reference_frame(frames, *limits)
+            frames = chain(iter(read_frames), frames)
+            del read_frames  # so that they are freed once they have been used
+        else:
+            reference_frame, _ = select_reference_frame(
+                filter(self._has_content, shot_frames), *limits
+            )
+        yield from self._run(frames, reference_frame, None, end)
+
+    @property
+    def _lookahead(self) -> int:
+        interval = self.settings.temporal.keyframe_interval
+        return max(interval, MAX_LOOKAHEAD_FRAMES) if self.user_keyframes else interval
+
+    def _has_content(self, frame: Frame) -> bool:
+        small = to_working_size(frame, self.settings.run.working_size)
+        return frame.index in self.user_keyframes or not is_black(small)
+
+    def _run(
+        self,
+        frames: Iterator[Frame],
+        reference_frame: FloatArray,
+        checkpoint: Checkpoint | None,
+        end: EndKeyframe | None,
+    ) -> Iterator[StylizedFrame]:
+        stylizer = self.create_stylizer(reference_frame)
+        analyzer = FrameAnalyzer(
+            stylizer.targets, reference_frame, self.estimate_flow, self.blend_at
+        )
+        previous, content = (None, None) if checkpoint is None else _load_checkpoint(checkpoint)
+        if end is not None:
+            end = end._replace(frame=replace(end.frame))  # a loop has the same frame at its start
+            frames = chain(frames, [end.frame])
+        intervals = split_into_intervals(
+            analyzer.analyze(frames, self.user_keyframes, content),
+            None if content is None else content.descriptor,
+            self.settings.temporal.keyframe_interval,
+            self._lookahead,
+            has_given_end=end is not None,
+        )
+        threads = min(thread_count(), _MAX_PENDING_INTERVALS)
+        with (
+            closing(prefetch(intervals)) as prefetched,
+            TaskQueue[list[StylizedFrame]](threads) as tasks,
+        ):
+            for interval in prefetched:
+                last = interval[-1]
+                if end is not None and last.frame is end.frame:
+                    yield from chain.from_iterable(tasks.results())
+                    interval[-1] = last._replace(user_keyframe=end.read_image(), has_changed=True)
+                    keyframe = self._stylize_keyframe(stylizer, interval, previous)
+                    yield from _propagate_interval(interval, previous, keyframe)[:-1]
+                    return
+                cost_before = stylizer.mpx_steps
+                keyframe = self._stylize_keyframe(stylizer, interval, previous)
+                checkpoint = _create_checkpoint(keyframe, last.content, reference_frame)
+                cost = stylizer.mpx_steps - cost_before
+                tasks.submit(_propagate_interval, interval, previous, keyframe, checkpoint, cost)
+                # A single frame is ready at once, so do not hold it back for a whole keyframe.
+                max_pending = threads if len(interval) > 1 else 0
+                yield from chain.from_iterable(tasks.results(max_pending))
+                previous = keyframe
+            yield from chain.from_iterable(tasks.results())
+
+    def _stylize_keyframe(
+        self, stylizer: ImageStylizer, interval: Sequence[FrameAnalysis], previous: Keyframe | None
+    ) -> Keyframe:
+        changed = [analysis for analysis in interval if analysis.has_changed]
+        if previous is not None and not changed:
+            return previous
+        analysis = changed[-1]  # later frames repeat it
+        logger.debug("keyframe at frame %d", analysis.frame.index + 1)
+
+        def progress(fraction: float, image: torch.Tensor | None) -> None:
+            if self.on_step is not None:
+                preview = None if image is None else partial(to_array, image)
+                self.on_step(Step(analysis.frame.index, fraction, preview, stylizer.losses))
+
+        is_every_frame = self.settings.temporal.keyframe_interval == 1
+        # Rounding errors would accumulate if every frame were warped from the one before.
+        needs_precision = is_every_frame or analysis.frame.image.dtype == np.uint16
+        keyframes = KeyframeStylizer(stylizer, np.float32 if needs_precision else np.uint8)
+        if analysis.user_keyframe is not None:
+            return keyframes.adopt(analysis, analysis.user_keyframe)
+        if previous is None:  # in a fade-in, the last frame is the brightest
+            return keyframes.stylize_first(interval[-1], progress)
+        if is_every_frame and len(changed) == 1:
+            return keyframes.stylize_whole_frame(analysis, previous, progress)
+        return keyframes.stylize_new_regions(changed, previous, progress)
+
+
+@timed("propagation")
+def _propagate_interval(
+    interval: Sequence[FrameAnalysis],
+    start: Keyframe | None,
+    end: Keyframe,
+    checkpoint: Checkpoint | None = None,
+    cost: float = 0.0,
+) -> list[StylizedFrame]:
+    """Returns the frames of an interval. The last one gets the `checkpoint` and the `cost`."""
+    changed = [analysis for analysis in interval if analysis.has_changed]
+    images = _propagate_frames(changed, start, end)
+    image = None
+    results = []
+    for analysis in interval:
+        if analysis.has_changed:
+            image = next(images)
+        elif image is None:  # it repeats the keyframe before; a shot's first frame never does
+            image = (start or end).stylization.apply_to(analysis.content.descriptor)
+        results.append(StylizedFrame(analysis.frame, _render(analysis, image)))
+    results[-1] = replace(results[-1], checkpoint=checkpoint, mpx_steps=cost)
+    return results
+
+
+def _propagate_frames(
+    frames: Sequence[FrameAnalysis], start: Keyframe | None, end: Keyframe
+) -> Iterator[npt.NDArray[Any]]:
+    """Yields the images of the frames after `start`, up to and including `end`."""
+
+    def compose_all(steps: Iterable[Flow]) -> list[Flow]:
+        return [*accumulate(steps, lambda rest, step: compose_flows(step, rest))]
+
+    flows_to_start = compose_all(analysis.backward_flow for analysis in frames[:-1])
+    flows_to_end = compose_all(analysis.forward_flow for analysis in frames[:0:-1])[::-1]
+    is_static = all(analysis.is_camera_static for analysis in frames)
+    previous = None if start is None else start.stylization
+    plate = start.background_plate if start is not None and is_static else None
+    for index, analysis in enumerate(frames[:-1]):
+        position = (index + 1) / len(frames)
+        sides = [(end, flows_to_end[index], position)]
+        if start is not None:
+            sides.append((start, flows_to_start[index], 1 - position))
+        keyframes = [
+            create_reference(analysis, keyframe.stylization, flow, weight, is_static)
+            for keyframe, flow, weight in sides
+        ]
+        previous, confidence = propagate(analysis, keyframes, plate, previous)
+        yield restore_subjects(previous.apply_to(analysis.content.descriptor), analysis, confidence)
+    yield end.stylization.apply_to(frames[-1].content.descriptor)
+
+
+def _render(analysis: FrameAnalysis, unfaded: npt.NDArray[Any]) -> ImageArray:
+    """Applies a frame's fade and letterbox to an image in [0, 255], and converts its bit depth."""
+    frame = analysis.frame
+    if not analysis.brightness:
+        return frame.image
+    if analysis.brightness == 1 and unfaded.dtype == frame.image.dtype:
+        return restore_bars(unfaded.copy(), frame)
+    gain = np.float32(analysis.brightness * np.iinfo(frame.image.dtype).max / 255)
+    return restore_bars((gain * unfaded.clip(0, 255)).round().astype(frame.image.dtype), frame)
+
+
+def _create_checkpoint(
+    keyframe: Keyframe, content: FrameContent, reference_frame: FloatArray
+) -> Checkpoint:
+    return {
+        "image": keyframe.stylization.image,
+        "image_descriptor": keyframe.stylization.descriptor,
+        "plate": keyframe.background_plate.image,
+        "plate_descriptor": keyframe.background_plate.descriptor,
+        "is_settled": keyframe.is_settled,
+        "log_magnification": keyframe.log_magnification,
+        "content": content.image,
+        "content_descriptor": content.descriptor,
+        "reference_frame": reference_frame,
+    }
+
+
+def _load_checkpoint(arrays: Checkpoint) -> tuple[Keyframe, FrameContent]:
+    keyframe = Keyframe(
+        Stylization(arrays["image"], arrays["image_descriptor"]),
+        Stylization(arrays["plate"], arrays["plate_descriptor"]),
+        arrays["is_settled"],
+        arrays["log_magnification"],
+    )
+    return keyframe, FrameContent(arrays["content"], arrays["content_descriptor"])
