@@ -36,9 +36,11 @@ class TaskQueue(Generic[Result]):
     def __exit__(self, *_: object) -> None:
         self._executor.shutdown(cancel_futures=True)
 
-    def submit(self, function: Callable[..., Result], *arguments: Any) -> None:
+    def submit(self, function: Callable[..., Result], *arguments: Any) -> Future[Result]:
         """Queues a call. It sees the caller's context variables, such as the stage timers."""
-        self._futures.append(self._executor.submit(copy_context().run, function, *arguments))
+        future = self._executor.submit(copy_context().run, function, *arguments)
+        self._futures.append(future)
+        return future
 
     def results(self, max_pending: int = 0) -> Generator[Result]:
         """Yields the results that are ready, and waits until at most `max_pending` tasks remain."""

@@ -14,7 +14,7 @@ from vidstyle.config.settings import flag_table
 from vidstyle.errors import format_message
 from vidstyle.progress import Progress, Step
 
-_LATER_FRAME_COST = 0.08
+_LATER_FRAME_COST = 0.025
 """Average cost of a shot's later frames, relative to its first frame."""
 _MIN_COST_FOR_ESTIMATE = 0.2
 """Work after which the remaining time is estimated, in the same unit. Before that, the elapsed
@@ -98,6 +98,9 @@ class ProgressBar(Progress):
         self._source_name = ""
         self._total_frames = 1
         self._done_frames = 0
+        self._keyframe = 0
+        self._interval_start = 0
+        self._position = 0.0
         self._resumed_cost = 0.0
         self._start_time = time.monotonic()
 
@@ -105,21 +108,25 @@ class ProgressBar(Progress):
         """Resets the bar and the time estimate."""
         self._source_name = source.name
         self._total_frames = total
-        self._done_frames = done
+        self._done_frames = self._keyframe = self._interval_start = done
+        self._position = 0.0
         self._resumed_cost = video_cost(done)
         self._start_time = time.monotonic()
         if done:
             print_message(f"Resuming: {done} of {total} frames are already stylized.")
-        self._show_stylization(0)
+        self._show_stylization(done)
 
     def step(self, step: Step) -> None:
-        """Advances the bar within the current frame."""
-        self._show_stylization(step.fraction)
+        """Advances the bar through the interval that ends at the keyframe being optimised."""
+        if step.frame + 1 != self._keyframe:
+            self._interval_start, self._keyframe = self._keyframe, step.frame + 1
+        length = self._keyframe - self._interval_start
+        self._show_stylization(self._interval_start + step.fraction * length)
 
     def frame(self, index: int, file: Path) -> None:
         """Advances the bar to the next frame."""
         self._done_frames += 1
-        self._show_stylization(0)
+        self._show_stylization(self._done_frames)
 
     def stage(self, name: str, fraction: float = 0.0) -> None:
         """Redraws the bar. Every update goes through this method, those of stylization too."""
@@ -143,14 +150,18 @@ class ProgressBar(Progress):
             self._bar.close()
             self._bar = None
 
-    def _show_stylization(self, frame_fraction: float) -> None:
-        """Shows the number of the current frame and the remaining time."""
+    def _show_stylization(self, position: float) -> None:
+        """Shows the number of the current frame and the remaining time.
+
+        `position` counts frames. Keyframes run ahead of the saved frames, so it can go back.
+        """
+        self._position = max(self._position, position)
         if self._total_frames == 1:
             text = f"stylizing {self._source_name}"
         else:
-            number = min(self._done_frames + 1, self._total_frames)
+            number = min(int(self._position) + 1, self._total_frames)
             text = f"{self._source_name}: frame {number} of {self._total_frames}"
-        done_cost = video_cost(self._done_frames + frame_fraction)
+        done_cost = video_cost(self._position)
         total_cost = video_cost(self._total_frames)
         cost_of_this_run = done_cost - self._resumed_cost
         if cost_of_this_run > _MIN_COST_FOR_ESTIMATE:

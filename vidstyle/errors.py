@@ -120,6 +120,6 @@ def translate_memory_errors() -> Iterator[None]:
             raise
         traceback.clear_frames(error.__traceback__)  # frees their tensors for the next job
         raise OutOfMemoryError(
-            f"{problem}, or start over with a lower %s or %s",
-            *map(SettingName, [*names, "run.size", "run.working_size"]),
+            f"{problem}, or start over with a lower %s",
+            *map(SettingName, [*names, "run.size"]),
         ) from error

@@ -26,7 +26,6 @@ INPUT_LABELS = {
     "mask.paths": "mask",
     "run.device": "device",
     "run.size": "output size",
-    "run.working_size": "working size (preset draft)",
     "style.scale": "style scale",
     "style.weight": "style weight",
 }

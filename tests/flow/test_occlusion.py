@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from vidstyle.flow.occlusion import match_reference, occlusion_mask
+from vidstyle.flow.occlusion import occlusion_mask, warp_confidence
 
 
 def test_stretched_region_has_low_confidence_despite_matching_colors() -> None:
@@ -10,7 +10,7 @@ def test_stretched_region_has_low_confidence_despite_matching_colors() -> None:
     descriptor = np.full((32, 64, 4), 0.5, np.float32)
     flow = np.zeros((32, 64, 2), np.float32)
     flow[..., 0] = -(np.arange(64) - 20).clip(0, 20)
-    confidence = match_reference(descriptor, descriptor, flow).confidence
+    confidence = warp_confidence(descriptor, descriptor, flow)
     assert confidence[:, 24:36].max() < 0.1
     assert confidence[:, 46:].min() > 0.9
 

@@ -69,7 +69,7 @@ def test_upsampling_keeps_motion_boundaries_sharp() -> None:
 
 def test_composed_flow_matches_direct_flow() -> None:
     scene = Scene()
-    composed = compose_flows([scene.flow(5, 4), scene.flow(4, 3)])
+    composed = compose_flows(scene.flow(5, 4), scene.flow(4, 3))
     visible = scene.visible(5, 4) & scene.visible(5, 3)
     assert np.quantile(np.abs(composed - scene.flow(5, 3))[visible], 0.98) < 0.05
 

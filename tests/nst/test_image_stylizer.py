@@ -13,12 +13,13 @@ from vidstyle.errors import UsageError
 from vidstyle.media.images import read_style
 from vidstyle.nst.color_transfer import ColorTransfer
 from vidstyle.nst.image_stylizer import ImageStylizer
-from vidstyle.nst.inputs import StepBudget, StyleBlend, UpdateMasks
+from vidstyle.nst.inputs import StyleBlend, UpdateMasks
 from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest_neighbors, relative_error
 from vidstyle.nst.optimizers import OPTIMIZERS
 from vidstyle.nst.saliency import saliency
 from vidstyle.nst.style_targets import StyleBank
 from vidstyle.nst.weights import load_vgg
+from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.ops.tiling import feather_weights, split_into_tiles
@@ -75,14 +76,17 @@ def test_every_style_loss_reduces_gram_error(results_by_loss, network):
 def test_nearest_neighbor_loss_matches_local_features_better_than_gram(network):
     ones = torch.ones_like(CONTENT[:, :1])
     masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones, moving=0 * ones)
-    without_patches = StepBudget(4, 4, 2, replace_patches=False)
     style_features = network(STYLE, ["relu3_1"])["relu3_1"]
     errors = {}
     for loss in ("nearest", "gram"):
-        stylizer = make_stylizer(STYLE, style={"loss": loss}, content={"weight": 0.1})
-        stylized = stylizer.stylize_warm_start(
-            CONTENT, CONTENT, masks, SINGLE_STYLE, without_patches
+        stylizer = make_stylizer(
+            STYLE,
+            style={"loss": loss},
+            content={"weight": 0.1},
+            method={"patches": False},
+            optimize={"iterations": 12},  # 4 steps at the last scale
         )
+        stylized = stylizer.stylize_warm_start(CONTENT, CONTENT, masks, SINGLE_STYLE)
         features = network(stylized, ["relu3_1"])["relu3_1"]
         errors[loss] = float(relative_error(features, nearest_neighbors(features, style_features)))
     assert errors["nearest"] < 0.95 * errors["gram"]
@@ -95,16 +99,16 @@ def test_moving_objects_stay_closer_to_content():
     errors = []
     for moving in (ones, 0 * ones):
         masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones, moving=moving)
-        stylized = stylizer.stylize_warm_start(CONTENT, CONTENT, masks, SINGLE_STYLE, stylizer.full)
+        stylized = stylizer.stylize_warm_start(CONTENT, CONTENT, masks, SINGLE_STYLE)
         errors.append((stylized - recolored).abs().mean())
     assert errors[0] < 0.9 * errors[1]
 
 
-def test_short_schedule_stays_in_style_gamut():
+def test_warm_start_stays_in_style_gamut():
     stylizer = make_stylizer(STYLE.mean(dim=1, keepdim=True).expand(-1, 3, -1, -1))
     ones = torch.ones_like(CONTENT[:, :1])
     masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones, moving=0 * ones)
-    stylized = stylizer.stylize_warm_start(CONTENT, CONTENT, masks, SINGLE_STYLE, stylizer.short)
+    stylized = stylizer.stylize_warm_start(CONTENT, CONTENT, masks, SINGLE_STYLE)
     assert stylized.std(dim=1).max() < 0.005
 
 
@@ -159,7 +163,7 @@ def test_color_transfer_boosts_weak_detail_without_halos():
     frame[..., :60] -= 0.5
     frame[..., 120:123] -= 0.03
     transfer = ColorTransfer(style, frame)
-    linear = transfer.apply_linear(frame)[0, 0, 40]
+    linear = match_colors(frame, style)[0, 0, 40]
     boosted = transfer.apply(frame)[0, 0, 40]
     assert boosted[100] - boosted[121] > 1.5 * (linear[100] - linear[121])
     halo = boosted[61:80].max() - boosted[100]
@@ -174,7 +178,7 @@ def test_color_transfer_approaches_style_palette():
     def distance(image):
         return torch.cdist(image[0].flatten(1).T, palette).amin(dim=1).mean()
 
-    assert distance(transfer.apply(CONTENT)) < 0.7 * distance(transfer.apply_linear(CONTENT))
+    assert distance(transfer.apply(CONTENT)) < 0.7 * distance(match_colors(CONTENT, style))
 
 
 def test_color_transfer_does_not_clip_midtones_of_bright_scene():
@@ -184,7 +188,7 @@ def test_color_transfer_does_not_clip_midtones_of_bright_scene():
         frame[..., 30:50, column : column + 20] = level
     style = torch.linspace(0, 0.8, 160).expand(1, 3, 80, 160)
     transfer = ColorTransfer(style, frame)
-    assert transfer.apply_linear(frame)[0, 0, 40, 80] < 0.02  # matching the variance clips it
+    assert match_colors(frame, style)[0, 0, 40, 80] < 0.02  # matching the variance clips it
     shadow, darker, lighter = transfer.apply(frame)[0, 0, 40, [30, 80, 130]]
     assert darker > shadow + 0.05
     assert lighter > darker + 0.02

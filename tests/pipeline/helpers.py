@@ -11,8 +11,9 @@ import numpy.typing as npt
 
 from tests.clips import make_clip, moving
 from tests.scenes import Scene, procedural_image
-from vidstyle.config.settings import Settings
-from vidstyle.progress import Progress
+from vidstyle.config.settings import RunSettings, Settings
+from vidstyle.media.source import open_source
+from vidstyle.progress import Progress, Step
 
 FRAMES = 3
 """Length of each of the two shots of `make_video`."""
@@ -32,6 +33,13 @@ def make_video(path: Path) -> Path:
     return make_clip(path, images, codec="ffv1", pix_fmt="bgr0")
 
 
+def make_take(path: Path, frames: int) -> Path:
+    """Writes a lossless 48×32 video of one slow shot."""
+    scene = Scene(size=(32, 48))
+    images = [scene.frame(t / 4) for t in range(frames)]
+    return make_clip(path, images, codec="ffv1", pix_fmt="bgr0")
+
+
 def make_style(path: Path, seed: int = 3) -> Path:
     return write_png(path, procedural_image(40, 40, seed)[:, :, ::-1])
 
@@ -48,6 +56,12 @@ def read_files(directory: Path) -> list[bytes]:
     return [path.read_bytes() for path in sorted(directory.iterdir())]
 
 
+def read_stack(path: Path) -> Any:
+    """Returns the frames of a video or directory as (N, H, W, 3) int."""
+    source = open_source(path, RunSettings())
+    return np.stack([frame.rgb for frame in source.frames()]).astype(int)
+
+
 class Interrupted(Exception):
     """Simulates Ctrl-C."""
 
@@ -58,11 +72,16 @@ class Recorder(Progress):
     def __init__(self, stop_after: int | None = None) -> None:
         self.started: list[tuple[int, int]] = []
         self.frames: list[int] = []
+        self.steps: list[int] = []
+        """The frame index of every optimiser step."""
         self.is_closed = False
         self._stop_after = stop_after
 
     def start(self, source: Path, total: int, done: int) -> None:
         self.started.append((total, done))
+
+    def step(self, step: Step) -> None:
+        self.steps.append(step.frame)
 
     def frame(self, index: int, file: Path) -> None:
         self.frames.append(index)

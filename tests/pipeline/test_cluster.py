@@ -5,15 +5,25 @@ from __future__ import annotations
 import logging
 import os
 import signal
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.clips import read_frames
-from tests.pipeline.helpers import fast_settings, make_style, make_video, read_files, write_png
+from tests.pipeline.helpers import (
+    Recorder,
+    fast_settings,
+    make_style,
+    make_take,
+    make_video,
+    read_files,
+    write_png,
+)
 from tests.scenes import procedural_image
 from vidstyle.errors import BatchError
 from vidstyle.pipeline.batch import stylize_batch
+from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.run import stylize
 from vidstyle.progress import Progress
 
@@ -45,11 +55,32 @@ def _is_child_process(pid: int) -> bool:
     return int(status.split()[1]) == os.getpid()
 
 
-def test_parallel_batch_survives_killed_worker_and_corrupt_input(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The frames are identical to those of a sequential run."""
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[None]:
     ray = pytest.importorskip("ray")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("RAY_worker_niceness", "0")  # niced workers starve on a busy machine
+        with ray.init(
+            num_cpus=2, include_dashboard=False, log_to_driver=False, logging_level=logging.ERROR
+        ):
+            yield
+
+
+@pytest.mark.usefixtures("cluster")
+def test_workers_share_one_long_take(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    take, style = make_take(tmp_path / "take.mkv", 48), make_style(tmp_path / "style.png")
+    job = take, style, tmp_path / "out", fast_settings(temporal={"keyframe_interval": 8})
+    progress = Recorder()
+    stylize(*job, progress=progress, workers=2, keep_workspace=True)
+    assert Job.create(*job).workspace().shot(0).load_split() == [24]
+    assert sorted(progress.frames) == list(range(48))
+    assert progress.steps == []  # nothing was left to this process
+    assert "a worker failed" not in caplog.text
+
+
+@pytest.mark.usefixtures("cluster")
+def test_parallel_batch_survives_killed_worker_and_corrupt_input(tmp_path: Path) -> None:
+    """The frames are identical to those of a sequential run, since no shot is split."""
     style = make_style(tmp_path / "style.png")
     inputs = tmp_path / "in"
     (inputs / "frames").mkdir(parents=True)
@@ -58,16 +89,7 @@ def test_parallel_batch_survives_killed_worker_and_corrupt_input(
     write_png(inputs / "photo.png", procedural_image(32, 48, seed=1))
     (inputs / "broken.mp4").write_bytes(b"not a video")
 
-    monkeypatch.setenv("RAY_worker_niceness", "0")  # niced workers starve on a busy machine
-    with (
-        ray.init(
-            num_cpus=2,
-            include_dashboard=False,
-            log_to_driver=False,
-            logging_level=logging.ERROR,
-        ),
-        pytest.raises(BatchError, match="1 of 3 failed"),
-    ):
+    with pytest.raises(BatchError, match="1 of 3 failed"):
         stylize_batch(
             inputs, style, tmp_path / "out", fast_settings(), progress=WorkerKiller(), workers=2
         )

@@ -20,14 +20,14 @@ from tests.pipeline.helpers import (
     Recorder,
     fast_settings,
     make_style,
+    make_take,
     make_video,
     read_files,
+    read_stack,
     write_png,
 )
 from tests.scenes import procedural_image
-from vidstyle.config.settings import RunSettings
 from vidstyle.errors import UsageError
-from vidstyle.media.source import open_source
 from vidstyle.pipeline.run import stylize, stylize_image
 
 
@@ -54,41 +54,44 @@ def expected(video: Path, style: Path, tmp_path_factory: pytest.TempPathFactory)
     return read_files(output)
 
 
-def read_stack(path: Path) -> Any:
-    source = open_source(path, RunSettings())
-    return np.stack([frame.rgb for frame in source.frames()]).astype(int)
-
-
 KILL_WHILE_SAVING = """
 import os, sys
 from tests.pipeline.helpers import fast_settings
 from vidstyle.pipeline import run, workspace
 
-write, remaining = workspace.write_image, int(sys.argv[1])
+write = workspace._write_png
 
 def write_or_exit(path, image):
-    global remaining
-    remaining -= 1
-    if not remaining:
+    if int(path.stem) == 6:
         path.with_suffix(".part").write_bytes(b"truncated")
         os._exit(9)  # skips all cleanup
     write(path, image)
 
-workspace.write_image = write_or_exit
-run.stylize(*sys.argv[2:], fast_settings())
+workspace._write_png = write_or_exit
+os.environ["OMP_NUM_THREADS"] = "1"  # saves the frames in order
+run.stylize(*sys.argv[1:], fast_settings(temporal={"keyframe_interval": 4}))
 """
 
 
-def test_killed_job_resumes_with_identical_frames(
-    video: Path, style: Path, expected: list[bytes], tmp_path: Path
+def test_killed_job_resumes_from_checkpoint_with_identical_frames(
+    style: Path, tmp_path: Path
 ) -> None:
-    """The process is killed while it is saving a frame."""
-    job = str(video), str(style), str(tmp_path / "out")
-    killed = subprocess.run([sys.executable, "-c", KILL_WHILE_SAVING, "3", *job])
+    """The process is killed while it is saving frame 6, after the keyframes 0 and 4."""
+    take = make_take(tmp_path / "take.mkv", 13)
+    settings = fast_settings(temporal={"keyframe_interval": 4})
+    whole, resumed = Recorder(), Recorder()
+    stylize(take, style, tmp_path / "whole", settings, progress=whole)
+    output = tmp_path / "job" / "out"
+    killed = subprocess.run([sys.executable, "-c", KILL_WHILE_SAVING, take, style, output])
     assert killed.returncode == 9
-    stylize(*job, fast_settings())
-    assert read_files(tmp_path / "out") == expected
-    assert [path.name for path in tmp_path.iterdir()] == ["out"]
+    stylize(take, style, output, settings, progress=resumed)
+    assert resumed.started == [(13, 6)]
+    assert resumed.frames == list(range(6, 13))
+    assert whole.steps[0] == 0
+    assert resumed.steps
+    assert resumed.steps == [index for index in whole.steps if index > 4]
+    assert read_files(output) == read_files(tmp_path / "whole")
+    assert list(output.parent.iterdir()) == [output]
 
 
 def test_job_resumes_with_earlier_end_but_not_with_different_style_scale(

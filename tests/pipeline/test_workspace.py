@@ -31,7 +31,8 @@ def test_frames_and_checkpoints_round_trip(dtype: type, output: Path) -> None:
         shot = workspace.shot(0)
         for index in range(3):
             checkpoint = {"stylized": np.full(3, index, np.float32)}
-            shot.save(index, random_image(index, dtype), checkpoint)
+            shot.save_frame(index, random_image(index, dtype))
+            shot.save_checkpoint(index, checkpoint)
     with Workspace(output, FINGERPRINT) as workspace:
         last, loaded = workspace.shot(0).load_checkpoint()
         assert last == 2
@@ -47,7 +48,7 @@ def test_frames_and_checkpoints_round_trip(dtype: type, output: Path) -> None:
 def test_frames_with_different_fingerprint_are_rejected_and_kept(output: Path) -> None:
     with Workspace(output, FINGERPRINT) as workspace:
         shot = workspace.shot(0)
-        shot.save(0, random_image(0), {})
+        shot.save_frame(0, random_image(0))
     other = Workspace(output, {**FINGERPRINT, "setting": "c"})
     with pytest.raises(UsageError, match="stylized with a different setting"), other:
         pass
@@ -58,7 +59,7 @@ def test_earlier_end_reuses_frames_and_keeps_later_ones(output: Path) -> None:
     with Workspace(output, FINGERPRINT, frames=9) as workspace:
         shot = workspace.shot(0)
         for index in range(4):
-            shot.save(index, random_image(index), {})
+            shot.save_frame(index, random_image(index))
     with Workspace(output, FINGERPRINT, frames=3) as workspace:
         assert workspace.is_complete
         workspace.remove()
@@ -90,7 +91,7 @@ def test_frames_left_by_interrupted_deletion_are_discarded(
 ) -> None:
     with Workspace(output, FINGERPRINT, frames=1) as workspace:
         shot = workspace.shot(0)
-        shot.save(0, random_image(0), {})
+        shot.save_frame(0, random_image(0))
         shot.mark_complete()
         with monkeypatch.context() as patch:
             patch.setattr(shutil, "rmtree", lambda path, **_: None)
@@ -105,7 +106,7 @@ def test_corrupt_frame_deletes_only_its_shot(corrupt_data: bytes, output: Path) 
     with Workspace(output, FINGERPRINT, frames=2) as workspace:
         for number in range(2):
             shot = workspace.shot(number)
-            shot.save(number, random_image(number), {})
+            shot.save_frame(number, random_image(number))
             shot.mark_complete()
         file = workspace.files()[1]
         file.write_bytes(corrupt_data)
@@ -121,8 +122,8 @@ def test_corrupt_frame_deletes_only_its_shot(corrupt_data: bytes, output: Path) 
 def test_corrupt_checkpoint_restarts_shot(output: Path) -> None:
     with Workspace(output, FINGERPRINT) as workspace:
         shot = workspace.shot(0)
-        shot.save(0, random_image(0), {"stylized": np.ones(1000)})
-        path = shot.directory / "state.npz"
+        shot.save_checkpoint(0, {"stylized": np.ones(1000)})
+        path = shot.directory / "state-0.npz"
         path.write_bytes(path.read_bytes()[:500])
         assert shot.load_checkpoint() == (-1, None)
 
@@ -135,9 +136,9 @@ def test_full_disk_error_explains_how_to_resume(
 
     with Workspace(output, FINGERPRINT) as workspace:
         shot = workspace.shot(0)
-        monkeypatch.setattr("vidstyle.pipeline.workspace.write_image", write)
+        monkeypatch.setattr("vidstyle.pipeline.workspace._write_png", write)
         with pytest.raises(WorkspaceError, match=r"No space left on device.* to resume"):
-            shot.save(0, random_image(0), {})
+            shot.save_frame(0, random_image(0))
 
 
 def test_insufficient_disk_space_logs_warning(

@@ -28,7 +28,7 @@ def test_flash_is_not_mistaken_for_motion(network: VGG) -> None:
     settings = Settings()
     styles = StyleBank([to_tensor(procedural_image(40, 40))], settings, network)
     analyzer = FrameAnalyzer(
-        ImageStylizer(styles, settings, to_tensor(reference_frame)),
+        ImageStylizer(styles, settings, to_tensor(reference_frame)).targets,
         reference_frame,
         create_flow_estimator("farneback"),
         lambda frame: StyleBlend((1.0,)),

@@ -1,25 +1,85 @@
-"""Tests for the propagation of stylized frames."""
+"""Tests for what the frames between keyframes look like."""
 
+import cv2
 import numpy as np
 import pytest
 
-from vidstyle.temporal.propagate import Reference, Stylization, blend_references
-
-DESCRIPTOR = np.full((48, 64, 4), 0.5, np.float32)
-
-
-def make_reference(seed: int, shift: float) -> Reference:
-    """Returns fine grey noise with a horizontal flow of `shift` pixels."""
-    texture = np.random.default_rng(seed).normal(0.5, 0.05, (48, 64, 1)).astype(np.float32)
-    flow = np.full((48, 64, 2), (shift, 0), np.float32)
-    return Reference(Stylization(texture.repeat(3, axis=2), DESCRIPTOR), flow, 1)
-
-
-@pytest.mark.parametrize(
-    "references", [[make_reference(0, 0.5)], [make_reference(0, 0), make_reference(1, 0)]]
+from benchmarks.warping_error import measure
+from tests.scenes import Scene
+from tests.temporal.test_stylizer import (
+    PANORAMA,
+    make_stylizer,
+    random_blocks,
+    stack_images,
+    to_frames,
 )
-def test_warping_and_blending_preserve_sharpness(references: list[Reference]) -> None:
-    blended, _ = blend_references(DESCRIPTOR, references)
-    before = np.diff(references[0].stylization.image, axis=1).std()
-    after = np.diff(blended.image[:, :-4], axis=1).std()
-    assert after / before == pytest.approx(1, abs=0.07)
+
+
+def test_video_flickers_much_less_than_independent_frames() -> None:
+    scene = Scene(size=(64, 96))
+    frames = to_frames([scene.frame(t) for t in range(11)])
+    video, independent = (
+        measure(frames, [result.image for result in make_stylizer(temporal=temporal).video(frames)])
+        for temporal in ({"keyframe_interval": 5}, {"weight": 0})
+    )
+    print(video, independent)
+    assert video.normalized_error(1) < 0.3 * independent.normalized_error(1)
+    assert video.normalized_error(10) < 0.5 * independent.normalized_error(10)
+
+
+def test_frames_between_keyframes_are_as_sharp_as_the_keyframes() -> None:
+    """A pan of half a pixel per frame is the worst case for interpolation."""
+    scene = Scene(size=(64, 96), pan=(0.5, 0), zoom=1, turn=0, disc_radius=0)
+    frames = to_frames([scene.frame(t) for t in range(7)])
+    images = stack_images(make_stylizer().video(frames))
+    detail = np.diff(images[:, 8:-8, 8:-8], axis=2).std(axis=(1, 2, 3))
+    print(detail/detail[0])
+    assert detail / detail[0] == pytest.approx(1, abs=0.07)
+
+
+def test_strokes_do_not_jitter_under_image_noise() -> None:
+    """A noisy pan by whole pixels. Noise in the flow would move the strokes."""
+    scene = Scene(size=(64, 96), pan=(2, 0), zoom=1, turn=0, disc_radius=0)
+    noise = np.random.default_rng(0).normal(0, 4, (6, 64, 96, 3))
+    noisy = (np.stack([scene.frame(t) for t in range(6)]) + noise).clip(0, 255).astype(np.uint8)
+    images = stack_images(make_stylizer().video(to_frames(list(noisy))))
+    jitter = np.abs(images[1:, 8:-8, 8:-18] - images[:-1, 8:-8, 10:-16]).mean()
+    one_pixel = np.abs(np.diff(images, axis=2)).mean()
+    print(jitter, one_pixel)
+    assert jitter < 0.2 * one_pixel
+
+
+def test_snow_has_the_same_contrast_on_and_between_keyframes() -> None:
+    wall = cv2.GaussianBlur(PANORAMA[:, :96], (0, 0), 2) // 2 + 30
+    snow = np.zeros((9, 64, 96), np.uint8)
+    rng = np.random.default_rng(0)
+    for flakes in snow[1:]:
+        for y, x in rng.integers(2, (60, 92), (10, 2)):
+            flakes[y : y + 2, x : x + 2] = 1
+    frames = to_frames([wall + 70 * flakes[..., None] for flakes in snow])
+    results = list(make_stylizer(temporal={"keyframe_interval": 4}).video(frames))
+    assert [bool(result.checkpoint) for result in results[1:]] == 2 * [False, False, False, True]
+    images = stack_images(results)
+    contrasts = np.array([(images[t] - images[0])[snow[t] > 0].mean() for t in range(1, 9)])
+    print(contrasts)
+    assert contrasts.min() > 20
+    on_keyframes = contrasts[3::4].mean()
+    assert np.delete(contrasts, [3, 7]).mean() == pytest.approx(on_keyframes, rel=0.15)
+
+
+def test_static_background_is_constant_while_an_object_passes() -> None:
+    images = [random_blocks(0, (96, 128), 16) for _ in range(9)]
+    for index, image in enumerate(images[1:]):
+        image[4:24, 14 * index : 14 * index + 20] = 240, 240, 20
+    stylizer = make_stylizer(temporal={"keyframe_interval": 4})
+    stylized = stack_images(stylizer.video(to_frames(images)))
+    assert np.abs(stylized[3] - stylized[0])[4:24, 28:48].mean() > 20
+    print(np.abs(stylized-stylized[0]).max(axis=(0,2,3)))
+    assert (stylized[:, 56:] == stylized[0, 56:]).all()
+
+
+def test_16_bit_video_keeps_its_precision_between_keyframes() -> None:
+    frames = to_frames([PANORAMA[:, t : t + 96].astype(np.uint16) * 257 for t in range(4)])
+    for result in make_stylizer().video(frames):
+        assert result.image.dtype == np.uint16
+        assert len(np.unique(result.image)) > 2**12

@@ -102,15 +102,14 @@ def test_stylization_follows_camera_and_resumes_from_checkpoint() -> None:
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results)[after:])
 
 
-def test_region_revealed_between_keyframes_gets_keyframe_refinement() -> None:
-    """The `reduced` schedule depends on `first_iterations`; the short schedules do not."""
-    frames = to_frames([PANORAMA[:, left : left + 96] for left in (0, 8, 0)])
-    costs = []
-    for steps in (2, 8):
-        stylizer = make_stylizer(optimize={"first_iterations": steps})
-        _, between, _ = stylizer.video(frames)
-        costs.append(between.mpx_steps)
-    assert costs[1] > 1.2 * costs[0] > 0
+def test_region_revealed_between_keyframes_gets_strokes_without_the_network() -> None:
+    wide = cv2.GaussianBlur(PANORAMA, (0, 0), 3)
+    frames = to_frames([wide[:, left : left + 96] for left in (0, 6, 12, 6, 0)])
+    results = list(make_stylizer().video(frames))
+    assert [result.mpx_steps for result in results[1:-1]] == [0, 0, 0]
+    first, _, between, *_ = stack_images(results)
+    revealed_detail = np.abs(np.diff(between[:, 86:], axis=1)).mean()
+    assert revealed_detail > 0.6 * np.abs(np.diff(first, axis=1)).mean()
 
 
 def test_stylization_follows_subpixel_camera_motion() -> None:

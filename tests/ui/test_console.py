@@ -1,6 +1,7 @@
 """Tests of the progress bar and of log output."""
 
 import logging
+import re
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -59,8 +60,19 @@ def test_remaining_time_is_extrapolated_from_the_first_frame(capsys, clock):
     bar = console.ProgressBar()
     bar.start(Path("clip.mp4"), 101, 0)
     clock.now = 30.0
-    bar.step(Step(0, 0.5, None))  # 60 s for this frame, and 8 % of that for each later one
-    assert "frame 1 of 101, about 8 min left" in capsys.readouterr().err
+    bar.step(Step(0, 0.5, None))  # 60 s for this frame, and a fraction of that for each later one
+    remaining = console.format_duration(30 + 100 * 60 * console._LATER_FRAME_COST)
+    assert f"frame 1 of 101, about {remaining} left" in capsys.readouterr().err
+
+
+def test_bar_advances_while_a_keyframe_is_optimized_and_never_goes_back(capsys):
+    bar = console.ProgressBar()
+    bar.start(Path("clip.mp4"), 101, 0)
+    bar.step(Step(0, 1.0, None))
+    bar.step(Step(20, 0.5, None))
+    bar.frame(0, Path("0.png"))  # saving lags behind
+    bar.close()
+    assert re.findall(r"frame (\d+) of", capsys.readouterr().err)[-1] == "12"
 
 
 def test_remaining_time_of_a_resumed_job_ignores_earlier_frames(capsys, clock):

@@ -333,14 +333,13 @@ class OptimizeSettings(_Section):
     iterations: int = _setting(
         3,
         "--iterations",
-        "optimiser steps for the warm-started frames of a shot",
+        "optimiser steps per scale for the later keyframes of a shot",
         ge=1,
     )
     first_iterations: int = _setting(
         10,
         "--first-iterations",
-        "optimiser steps per scale for an image, the first frame of a shot, and newly visible "
-        "regions of a keyframe",
+        "optimiser steps per scale for an image or the first frame of a shot",
         ge=1,
     )
     init: str = _setting(

@@ -10,7 +10,7 @@ from __future__ import annotations
 import cv2
 import numpy as np
 
-from vidstyle.flow.warp import flow_to_positions, jacobian_determinant, out_of_view_mask, sample
+from vidstyle.flow.warp import flow_to_positions, out_of_view_mask, sample, warp_distortion
 from vidstyle.ops.filters import gaussian_blur
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import FloatArray, Flow, Mask
@@ -23,8 +23,8 @@ _COLORS = slice(3)
 _STYLES = slice(3, None)
 _COLOR_TOLERANCE = 14 / 255
 """Photometric error at which the warp confidence is 0.5."""
-_MIN_AREA_RATIO = 0.5
-"""A warp that changes areas by more smears or aliases the strokes, so its confidence drops."""
+_MAX_DISTORTION = 0.5
+"""A warp with more smears or aliases the strokes. At twice as much, the confidence is 0."""
 _ILLUMINATION_TOLERANCE = 0.05
 """Illumination changes below this RGB difference are ignored."""
 _MAX_UNRELIABLE_FRACTION = 0.15
@@ -60,9 +60,7 @@ def warp_confidence(descriptor: FloatArray, reference: FloatArray, flow: Flow) -
     difference = np.abs(gaussian_blur(colors - warped[..., _COLORS] - illumination, 1))
     error = cv2.transform(difference, np.full((1, 3), 1 / 3))
     confidence = cv2.blur(1 / (1 + np.square(error / _COLOR_TOLERANCE)), (5, 5))
-    determinant = jacobian_determinant(gaussian_blur(flow, 1.5))
-    area_ratio = np.minimum(determinant, 1 / np.maximum(determinant, 1))
-    confidence *= (area_ratio / _MIN_AREA_RATIO).clip(0, 1)
+    confidence *= (2 - gaussian_blur(warp_distortion(flow), 1.5) / _MAX_DISTORTION).clip(0, 1)
     confidence *= 1 - np.square(missing_style_weight(descriptor, warped))
     return np.asarray(confidence * ~out_of_view_mask(flow), np.float32)
 

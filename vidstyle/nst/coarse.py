@@ -90,9 +90,8 @@ class CoarseStage:
                 level = level._replace(update_mask=level.reinitialize_mask)
                 steps = budget.pyramid_steps
             after = self._optimize_level(before, level, steps, level_progress)
-            if (
-                self._method.patches and size != pyramid_sizes(size)[0]
-            ):  # keeps the layout of the content
+            is_coarsest = size == pyramid_sizes(size)[0]  # keeps the layout of the content
+            if self._method.patches and not is_coarsest:
                 amount = _PATCH_AMOUNT * level.background * level.reinitialize_mask
                 after = self._styles.replace_patches(after, level, amount, patch_size)
             image = image + resize(after - before, working_size)  # preserves finer detail

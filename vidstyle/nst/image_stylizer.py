@@ -68,10 +68,12 @@ class ImageStylizer:
         later = settings.optimize.iterations
         has_pyramid = settings.method.coarse_to_fine
         final = max(first // 3, 1) if has_pyramid else first  # the largest level adds least
-        self._first_budget = StepBudget(first, final, max(first // 2, 1))
+        refine = max(first // 2, 1)
+        self._first_budget = StepBudget(first, final, refine)
         self._warm_start_budget = StepBudget(later, later, later)
         if has_pyramid and settings.temporal.keyframe_interval > 1:
-            self._warm_start_budget = StepBudget(later, max(later // 3, 1), later)
+            # New regions get all refinement steps or none, since a few leave ripples.
+            self._warm_start_budget = StepBudget(later, max(later // 3, 1), refine, 2)
 
     @property
     def mpx_steps(self) -> float:

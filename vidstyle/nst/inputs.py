@@ -58,6 +58,9 @@ class StepBudget(NamedTuple):
     """On the last level of the coarse stage."""
     refine_steps: int
     """Per size of the refinement stage."""
+    max_refine_scale: float = 3
+    """Multiple of the working size above which patches alone add the detail. There, optimiser
+    steps would take most of the time and hardly show."""
 
 
 class UpdateMasks(NamedTuple):

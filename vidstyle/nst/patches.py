@@ -14,6 +14,7 @@ import math
 import torch
 from torch.nn import functional
 
+from vidstyle.ops.filters import dilate
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
 from vidstyle.types import Size
@@ -52,7 +53,8 @@ def match_patches(
 
     Args:
         image: (1, 3, H, W) in [0, 1].
-        mask: (1, 1, h, w) of any size: sampling weights for the image's patch distribution.
+        mask: (1, 1, h, w) of any size: sampling weights for the image's patch distribution. Where
+            it is 0, patches are not replaced.
         style: (1, 3, H', W') in [0, 1], at the scale of the image.
         style_weights: like `mask`, for the style.
         patch_size: even, in pixels.
@@ -64,13 +66,16 @@ def match_patches(
     targets = candidates @ axes
     std = float(targets.var(dim=0).sum().sqrt()) + 0.01  # the style may be a flat colour
     stride = math.ceil(patch_size / 3)
+    height, width = size_of(image)
+    grid_mask = resize(mask, (height // stride + 1, width // stride + 1), "bilinear")
+    searched = dilate(grid_mask, 2).flatten().nonzero()[:, 0]
     matched = image
     for _ in range(_ITERATIONS):
         patches = extract_patches(matched, patch_size)
         samples = _sample_patches(patches, mask, _SAMPLE_COUNT, generator)
         transport = SinkhornTransport(samples @ axes, targets, _RELATIVE_SIGMA * std)
-        queries = patches[::stride, ::stride].reshape(-1, 3 * patch_size**2)
-        matches = candidates[transport.hard_assignment(queries @ axes)]
+        matches = patches[::stride, ::stride].flatten(2).flatten(0, 1).clone()
+        matches[searched] = candidates[transport.hard_assignment(matches[searched] @ axes)]
         matched = _blend_patches(matches, size_of(image), patch_size, stride)
     return matched - _LOW_FREQUENCY_WEIGHT * _low_pass(matched - image)
 

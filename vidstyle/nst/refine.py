@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import math
-
 import torch
 from torch.nn import functional
 
@@ -33,9 +31,6 @@ _STRUCTURE_POOL_PX = 4
 _STEP_BLUR_SIGMA_PX = 0.65
 """With less, the network's pooling leaves a grid pattern."""
 _MAX_UPSAMPLING_FACTOR = 2.5
-_MAX_OPTIMIZED_SCALE = 3
-"""Multiple of the working size above which patches alone add the detail. There, optimiser steps
-would take most of the time and hardly show."""
 _CONTEXT_WEIGHT = 0.3
 """Weight of pixels outside the update mask in a tile's statistics. Without them, a small region
 would have to reproduce the contrast of the whole style."""
@@ -54,9 +49,7 @@ class RefinementStage:
         shallow = [name for name in styles.layers if block_of(name) <= _MAX_BLOCK]
         self._layers = tuple(shallow or sorted(styles.layers)[:1])
         self._has_patches = settings.method.patches
-        self._max_optimized_side = math.inf
-        if self._has_patches:
-            self._max_optimized_side = _MAX_OPTIMIZED_SCALE * settings.run.working_size
+        self._working_size = settings.run.working_size
         self._detail_weight = _CONTENT_DETAIL_WEIGHT * min(settings.content.weight, 1.0)
         self._weights = {
             "style": 5.0 * settings.style.weight,
@@ -85,7 +78,8 @@ class RefinementStage:
             image = torch.lerp(level.warped, upsampled, level.update_mask)
             if self._has_patches:
                 image = self._replace_patches(image, level)
-            if max(size) <= self._max_optimized_side:
+            is_large = max(size) > budget.max_refine_scale * self._working_size
+            if not (is_large and self._has_patches):
                 image = self._optimize_level(image, level, budget.refine_steps, level_progress)
             else:
                 level_progress(1, None)

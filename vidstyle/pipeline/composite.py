@@ -10,7 +10,6 @@ from torch.nn import functional
 from vidstyle.config.settings import ColorSettings
 from vidstyle.ops.color import transfer_luminance
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame, ImageArray
 
 _POISSON_PADDING_PX = 8
@@ -18,7 +17,7 @@ _POISSON_PADDING_PX = 8
 
 
 def composite(
-    stylized: ImageArray, frame: Frame, schedule: StyleSchedule, color: ColorSettings, blend: str
+    stylized: ImageArray, frame: Frame, masks: torch.Tensor | None, color: ColorSettings, blend: str
 ) -> ImageArray:
     """Composites a stylized image over its content frame.
 
@@ -28,17 +27,16 @@ def composite(
 
     Args:
         stylized: (H, W, 3), the size of the frame. The result has the same shape and dtype.
-        schedule: provides the frame's style masks.
+        masks: the style masks, (num_styles, 1, H, W). None if the styles cover the frame.
         blend: "alpha", or "poisson" to hide the seam at the mask boundary.
     """
-    if color == ColorSettings() and schedule.covers_frame:
+    if color == ColorSettings() and masks is None:
         return stylized
     image = to_tensor(stylized)
     content = to_tensor(frame.image)
     if color.preserve:
         image = transfer_luminance(image, content)
     opacity = torch.tensor(color.strength)
-    masks = schedule.at(frame).masks
     if masks is not None:
         coverage = masks.sum(dim=0, keepdim=True).clamp(0, 1)
         if blend == "poisson":

@@ -45,7 +45,8 @@ def stylize(
         fresh: delete the workspace of an earlier run instead of resuming.
         keep_workspace: do not delete the workspace when the job has finished.
         progress: receives progress events and intermediate images.
-        workers: the number of shots to stylize in parallel. Requires Ray.
+        workers: the number of shots, or segments of long shots, to stylize in parallel. Requires
+            Ray.
         loss_log: a CSV file for the weighted loss terms of every optimiser step. A resumed job
             appends to it. Cannot be combined with `workers`.
 

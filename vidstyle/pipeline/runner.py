@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
-from itertools import groupby
+from itertools import groupby, islice
 from pathlib import Path
 
+import torch
+
+from vidstyle.concurrency import parallel_map
 from vidstyle.config.settings import ColorSettings
 from vidstyle.device import resolve_device
-from vidstyle.errors import UsageError
+from vidstyle.errors import MediaError, UsageError
 from vidstyle.flow.estimators import create_flow_estimator
 from vidstyle.media.encode import write_frames
-from vidstyle.media.images import read_style
+from vidstyle.media.images import read_image, read_style
 from vidstyle.media.source import Source, open_source
 from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_array, to_tensor
@@ -22,12 +26,14 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.pipeline.composite import composite
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import tracked_masks_path
+from vidstyle.pipeline.saving import FrameCallback, save_frames
+from vidstyle.pipeline.segments import Segment, frame_range, load_segments
 from vidstyle.pipeline.user_keyframes import read_keyframes
 from vidstyle.pipeline.workspace import Workspace, read_stylized_frame
 from vidstyle.progress import Progress, Step, timed, timed_iterator
 from vidstyle.stylizer import Stylizer
 from vidstyle.temporal.overlays import OverlayLayer, PlacedLayers, draw_layers, track_layers
-from vidstyle.temporal.shot_stylizer import Checkpoint, StylizedFrame
+from vidstyle.temporal.shot_stylizer import Checkpoint, EndKeyframe, StylizedFrame
 from vidstyle.temporal.shots import split_shots
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame, ImageArray, Shot
@@ -108,7 +114,10 @@ class JobRunner:
     def stylizer(self) -> Stylizer:
         """Created on first access, since encoding a complete workspace does not need it."""
         init_image = None if self.job.init_image is None else read_style(self.job.init_image)
-        return Stylizer(self._styles, self.job.settings, self._on_step, init_image)
+        # `Stylizer` would close each shot. `_end_keyframe` closes the video instead.
+        temporal = self.job.settings.temporal.model_copy(update={"loop": False})
+        settings = self.job.settings.model_copy(update={"temporal": temporal})
+        return Stylizer(self._styles, settings, self._on_step, init_image)
 
     def stylize_frame(self, index: int = 0) -> StylizedFrame:
         """Stylizes one frame independently of its neighbours."""
@@ -127,33 +136,38 @@ class JobRunner:
         settings = self.job.settings
         image = resize(stylized, size_of(frame.rgb))
         overlays = track_layers(self._overlays, [frame], self._estimate_flow)
-        image = composite(image, frame, self.schedule, color or settings.color, settings.mask.blend)
+        masks = self._composite_masks(frame)
+        image = composite(image, frame, masks, color or settings.color, settings.mask.blend)
         return draw_layers(image, overlays.get(frame.index, []))
 
-    def stylize_shot(
-        self, shot: Shot, workspace: Workspace, on_frame: Callable[[int, Path], object]
-    ) -> None:
+    def stylize_shot(self, shot: Shot, workspace: Workspace, on_frame: FrameCallback) -> None:
         """Stylizes a shot into the workspace, resuming from its last checkpoint.
 
-        `on_frame` receives the index and file of each frame that was not saved before.
+        A shot that an earlier run has split keeps its segments. For `on_frame`, see `save_frames`.
 
         Raises:
             WorkspaceError: a frame cannot be saved.
         """
         shot_workspace = workspace.shot(shot.index)
-        if shot_workspace.is_complete:
-            return
-        checkpoint_index, checkpoint = shot_workspace.load_checkpoint()
-        frames = (frame for frame in shot.frames if frame.index > checkpoint_index)
-        for stylized in self._stylize(frames, checkpoint):
-            index = stylized.frame.index
-            file = shot_workspace.file(index)
-            is_new = not file.exists()  # an interrupted run may have got past its last checkpoint
-            with timed("saving"):
-                shot_workspace.save(index, stylized.image, stylized.checkpoint)
-            if is_new:
-                on_frame(index, file)
-        shot_workspace.mark_complete()
+        if self.job.settings.temporal.loop or shot_workspace.load_split():
+            # These need to know where the shot ends, which costs a second decoding pass.
+            for segment in load_segments(workspace, shot.index, frame_range(shot)):
+                self.stylize_segment(segment, workspace, on_frame)
+        elif not shot_workspace.is_complete:
+            checkpoint_index, checkpoint = shot_workspace.load_checkpoint()
+            frames = (frame for frame in shot.frames if frame.index > checkpoint_index)
+            save_frames(self._stylize(frames, checkpoint), shot_workspace, on_frame)
+            shot_workspace.mark_complete()
+
+    def stylize_segment(
+        self, segment: Segment, workspace: Workspace, on_frame: FrameCallback
+    ) -> None:
+        """Like `stylize_shot`, for one segment. The segments of a job can run in any order."""
+        shot_workspace = workspace.shot(segment.shot_index, segment.number)
+        if not shot_workspace.is_complete:
+            results = self._stylize_segment(segment, workspace, *shot_workspace.load_checkpoint())
+            save_frames(results, shot_workspace, on_frame)
+            shot_workspace.mark_complete()
 
     def encode(self, workspace: Workspace, progress: Progress) -> None:
         """Composites the frames of a complete workspace and writes the output.
@@ -168,23 +182,85 @@ class JobRunner:
             write_frames(job.output, frames, self.source.info, job.settings.encode)
 
     def _stylize(
-        self, frames: Iterable[Frame], checkpoint: Checkpoint | None = None
+        self,
+        frames: Iterable[Frame],
+        checkpoint: Checkpoint | None = None,
+        end: EndKeyframe | None = None,
+        shot_frames: Iterable[Frame] | None = None,
     ) -> Iterator[StylizedFrame]:
         return self.stylizer.video(
-            frames, checkpoint, self.schedule, self._estimate_flow, self._user_keyframes
+            frames,
+            checkpoint,
+            self.schedule,
+            self._estimate_flow,
+            self._user_keyframes,
+            end=end,
+            shot_frames=shot_frames,
         )
+
+    def _stylize_segment(
+        self,
+        segment: Segment,
+        workspace: Workspace,
+        checkpoint_index: int = -1,
+        checkpoint: Checkpoint | None = None,
+    ) -> Iterator[StylizedFrame]:
+        remaining = range(max(segment.frames.start, checkpoint_index + 1), segment.frames.stop)
+        shot_frames = None if segment.frames == segment.shot else self._decode(segment.shot)
+        end = self._end_keyframe(segment, workspace)
+        return self._stylize(self._decode(remaining), checkpoint, end, shot_frames)
+
+    def _decode(self, indices: range) -> Iterator[Frame]:
+        return timed_iterator("decoding", islice(self.source.frames(indices.start), len(indices)))
+
+    def _end_keyframe(self, segment: Segment, workspace: Workspace) -> EndKeyframe | None:
+        """Returns the first frame of the next segment, or of the video if this closes a loop."""
+        if segment.frames.stop < segment.shot.stop:
+            shot_index, number, index = segment.shot_index, segment.number + 1, segment.frames.stop
+        elif self._closes_loop(segment.shot):
+            shot_index, number, index = 0, 0, 0
+        else:
+            return None
+
+        def read_or_stylize() -> ImageArray:
+            with suppress(MediaError):  # not saved yet
+                return read_image(workspace.shot(shot_index).file(index))
+            shot = segment.shot
+            if index not in shot:
+                shot = frame_range(next(split_shots(self.source.frames())))
+            following = load_segments(workspace, shot_index, shot)[number]
+            return next(self._stylize_segment(following, workspace)).image
+
+        return EndKeyframe(next(self.source.frames_at([index])), read_or_stylize)
+
+    def _closes_loop(self, shot: range) -> bool:
+        """Returns whether a shot ends a loop, and leads into the first frame without a cut."""
+        last = self.source.info.frames - 1
+        if not (self.job.settings.temporal.loop and last in shot):
+            return False
+        return 0 in shot or len([*split_shots(self.source.frames_at([last, 0]))]) == 1
+
+    def _composite_masks(self, frame: Frame) -> torch.Tensor | None:
+        return None if self.schedule.covers_frame else self.schedule.at(frame).masks
 
     def _composite_frames(self, files: Mapping[int, Path], progress: Progress) -> Iterator[Frame]:
         """Yields the output frames, given the files of the stylized frames by index."""
         settings = self.job.settings
         overlays = self._track_overlays(files)
-        for frame in self.source.frames():
-            progress.stage("encoding", frame.index / self.source.info.frames)
+
+        def read_and_composite(item: tuple[Frame, torch.Tensor | None]) -> Frame:
+            frame, masks = item
             stylized = read_stylized_frame(files[frame.index])
-            image = composite(stylized, frame, self.schedule, settings.color, settings.mask.blend)
+            image = composite(stylized, frame, masks, settings.color, settings.mask.blend)
             if frame.index in overlays and frame.index not in self._user_keyframes:
                 image = draw_layers(image, overlays[frame.index])
-            yield replace(frame, image=image)
+            return replace(frame, image=image)
+
+        # The schedule is stateful, so the masks are read on this thread.
+        items = ((frame, self._composite_masks(frame)) for frame in self.source.frames())
+        for frame in parallel_map(read_and_composite, items):
+            progress.stage("encoding", frame.index / self.source.info.frames)
+            yield frame
 
     def _track_overlays(self, files: Mapping[int, Path]) -> dict[int, PlacedLayers]:
         """Tracks each overlay through its shot. The workspace has one directory per shot."""

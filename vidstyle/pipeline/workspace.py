@@ -4,12 +4,13 @@
       job.json            the job's fingerprint and frame count
       00003/              one directory per shot
         0000012.png       a stylized frame, before compositing
-        state.npz         the checkpoint of the last saved keyframe
-        complete          marks a shot whose frames are all saved
+        split.json        if the shot is split, the first frames of its segments 1, 2, …
+        state-0.npz       the checkpoint of the last saved keyframe of segment 0
+        complete-0        marks a segment whose frames are all saved
       masks/              tracked masks; see `vidstyle.pipeline.masks`
 
 The process that runs the job locks the directory. Ray workers do not: two workers that stylize the
-same shot write identical frames.
+same segment write identical frames.
 """
 
 from __future__ import annotations
@@ -22,11 +23,12 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
+import cv2
 import numpy as np
 from filelock import FileLock, Timeout
 
 from vidstyle.errors import MediaError, SettingName, UsageError, WorkspaceError
-from vidstyle.media.images import atomic_write, read_image, write_image
+from vidstyle.media.images import atomic_write, read_image
 from vidstyle.types import ImageArray, MediaInfo
 
 if TYPE_CHECKING:
@@ -112,9 +114,9 @@ class Workspace:
         """Returns the files of the saved frames, by frame index."""
         return {int(path.stem): path for path in self.directory.glob("*/[0-9]*.png")}
 
-    def shot(self, index: int) -> ShotWorkspace:
+    def shot(self, index: int, segment: int = 0) -> ShotWorkspace:
         """Returns the part of the workspace that holds one shot."""
-        return ShotWorkspace(self.directory / f"{index:05}")
+        return ShotWorkspace(self.directory / f"{index:05}", segment)
 
     @property
     def is_complete(self) -> bool:
@@ -164,15 +166,31 @@ class Workspace:
 
 
 class ShotWorkspace:
-    """The stylized frames and the checkpoint of one shot."""
+    """The stylized frames of one shot, and the checkpoint of one of its segments."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, segment: int) -> None:
         self.directory = directory
+        self._checkpoint_file = directory / f"state-{segment}.npz"
+        self._complete_file = directory / f"complete-{segment}"
+        self._split_file = directory / "split.json"
 
     @property
     def is_complete(self) -> bool:
-        """Whether `mark_complete` has been called."""
-        return (self.directory / "complete").exists()
+        """Whether `mark_complete` has been called for the segment."""
+        return self._complete_file.exists()
+
+    def load_split(self) -> list[int]:
+        """Returns the first frames of the shot's segments, except the first one."""
+        return json.loads(self._split_file.read_bytes()) if self._split_file.exists() else []
+
+    def save_split(self, starts: list[int]) -> None:
+        """Records the result of `load_split`. Raises WorkspaceError if it cannot be written."""
+        with _translate_write_errors(self.directory), atomic_write(self._split_file) as temporary:
+            temporary.write_text(json.dumps(starts), "utf-8")
+
+    def saved_indices(self) -> set[int]:
+        """Returns the indices of the shot's saved frames."""
+        return {int(path.stem) for path in self.directory.glob("[0-9]*.png")}
 
     def file(self, index: int) -> Path:
         """Returns the path of a frame, which exists once the frame has been saved."""
@@ -180,31 +198,37 @@ class ShotWorkspace:
 
     def load_checkpoint(self) -> tuple[int, Checkpoint | None]:
         """Returns the frame index and contents of the last checkpoint, or (-1, None)."""
-        with suppress(Exception):  # missing or corrupt: restart the shot
-            with (self.directory / "state.npz").open("rb") as file:
+        with suppress(Exception):  # missing or corrupt: restart the segment
+            with self._checkpoint_file.open("rb") as file:
                 checkpoint = dict(np.load(file))
             return int(checkpoint.pop("after_frame")), checkpoint
         return -1, None
 
-    def save(self, index: int, image: ImageArray, checkpoint: Checkpoint | None) -> None:
-        """Saves a stylized frame, and then its checkpoint if it has one.
-
-        Raises:
-            WorkspaceError: the disk is full or not writable.
-        """
+    def save_frame(self, index: int, image: ImageArray) -> None:
+        """Saves a stylized frame. Raises WorkspaceError if the disk is full or not writable."""
         path = self.file(index)
         with _translate_write_errors(path):
-            write_image(path, image)
-            if checkpoint is not None:
-                arrays: dict[str, Any] = {**checkpoint, "after_frame": index}
-                with atomic_write(self.directory / "state.npz") as temporary:
-                    np.savez(temporary, **arrays)
+            _write_png(path, image)
+
+    def save_checkpoint(self, index: int, checkpoint: Checkpoint) -> None:
+        """Saves the checkpoint of a frame, after `save_frame` for it and all earlier ones."""
+        path = self._checkpoint_file
+        arrays: dict[str, Any] = {**checkpoint, "after_frame": index}
+        with _translate_write_errors(path), atomic_write(path) as temporary:
+            np.savez(temporary, **arrays)
 
     def mark_complete(self) -> None:
-        """Records that all frames are saved, and deletes the checkpoint."""
+        """Records that all frames of the segment are saved, and deletes its checkpoint."""
         with _translate_write_errors(self.directory):
-            (self.directory / "complete").touch()
-            (self.directory / "state.npz").unlink(missing_ok=True)
+            self._complete_file.touch()
+            self._checkpoint_file.unlink(missing_ok=True)
+
+
+def _write_png(path: Path, image: ImageArray) -> None:
+    """OpenCV's default, run-length coding, is several times faster than Pillow's lowest level."""
+    _, data = cv2.imencode(".png", cv2.cvtColor(image, cv2.COLOR_RGB2BGR))
+    with atomic_write(path) as temporary:
+        temporary.write_bytes(data.data)
 
 
 def read_stylized_frame(file: Path) -> ImageArray:
@@ -216,7 +240,7 @@ def read_stylized_frame(file: Path) -> ImageArray:
     try:
         return read_image(file)
     except (MediaError, UsageError):
-        shutil.rmtree(file.parent)
+        shutil.rmtree(file.parent, ignore_errors=True)  # another thread may be deleting it too
         raise WorkspaceError(
             f"{file}: corrupt frame; run the same command again to recompute its shot"
         ) from None

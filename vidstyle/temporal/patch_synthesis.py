@@ -160,7 +160,7 @@ def _vote(
     choices: npt.NDArray[np.intp],
     centers: Positions,
     positions: Positions,
-    scale: npt.ArrayLike = 1,
+    scale: npt.NDArray[np.float64] | float = 1,
 ) -> tuple[Region, FloatArray]:
     """Overlap-adds the patch at each position of the chosen image, placed at its centre.
 
@@ -191,4 +191,4 @@ def _vote(
     stop = np.minimum(corner + extent, size)
     inside = tuple(map(slice, start - corner, stop - corner))
     region = slice(start[0], stop[0]), slice(start[1], stop[1])
-    return region, total[inside] / weight[inside][..., None]
+    return region, np.asarray(total[inside] / weight[inside][..., None], np.float32)

@@ -34,6 +34,8 @@ _MIN_FLOW_GAIN = 0.01
 """Gain in confidence without which a static camera's flow counts as spurious."""
 _FULL_PLATE_GAIN = 0.03
 """Gain in confidence at which the background plate replaces the keyframes."""
+_MAX_SHADOW_MISMATCH = 0.12
+"""Local loss of confidence up to which a moving region still counts as static background."""
 _SUBJECT_CONTENT_WEIGHT = 0.6
 _MIN_EDGE_LEVELS = 3
 """Detail below this many of 255 levels is photographic texture rather than an outline."""
@@ -160,29 +162,29 @@ def propagate(
 def restore_subjects(
     image: npt.NDArray[Any], analysis: FrameAnalysis, confidence: Mask
 ) -> npt.NDArray[Any]:
-    """Keeps subjects recognisable where no keyframe matches, as the content loss does in keyframes.
+    """Keeps moving objects recognisable where no keyframe matches them.
 
-    It adds the frame's edges at full resolution, and weakens the residual on moving objects.
+    It weakens their residual and adds their edges at full resolution, as the saliency-weighted
+    content loss does in keyframes.
 
     Args:
         image: (H, W, 3) in [0, 255]. It is changed in place.
         confidence: see `Propagation`.
     """
-    unmatched = gaussian_blur(disocclusion_mask(confidence), 1)
-    if not unmatched.any():
+    mask = gaussian_blur(disocclusion_mask(confidence) * analysis.moving_mask, 1.5)
+    if not mask.any():
         return image
     size = size_of(image)
-    edge_weight = resize(unmatched, size, "bilinear")
-    left, top, width, height = cv2.boundingRect((edge_weight > 0).view(np.uint8))
+    large_mask = resize(mask, size, "bilinear")
+    left, top, width, height = cv2.boundingRect((large_mask > 0).view(np.uint8))
     region = np.s_[top : top + height, left : left + width]
-    moving = unmatched * gaussian_blur(analysis.moving_mask, 1.5)
-    alpha = resize(_SUBJECT_CONTENT_WEIGHT * moving, size, "bilinear")[region]
+    alpha = _SUBJECT_CONTENT_WEIGHT * large_mask[region]
     content = resize(255 * analysis.content.descriptor[..., :3], size)[region]
     blended = cv2.blendLinear(image[region].astype(np.float32), content, 1 - alpha, alpha)
 
     luminance = cv2.cvtColor(analysis.frame.rgb[region], cv2.COLOR_RGB2GRAY).astype(np.float32)
-    detail = high_pass(luminance, size[0] / len(unmatched))
-    edges = edge_weight[region] * soft_threshold(detail, _MIN_EDGE_LEVELS)
+    detail = high_pass(luminance, size[0] / len(mask))
+    edges = large_mask[region] * soft_threshold(detail, _MIN_EDGE_LEVELS)
     image[region] = add_saturated(blended, cv2.merge([edges] * 3), image.dtype)
     return image
 
@@ -191,7 +193,9 @@ def _unwarped_confidence(analysis: FrameAnalysis, stylization: Stylization) -> M
     """A moving object cannot be where it was, even if it has the colour of the background."""
     zero_flow = np.zeros_like(analysis.backward_flow)
     confidence = warp_confidence(analysis.content.descriptor, stylization.descriptor, zero_flow)
-    return confidence * (1 - analysis.moving_mask)
+    # The moving mask also covers what has just been uncovered, and shadows. Both match well.
+    mismatch = confidence_gain(np.ones_like(confidence), confidence) / _MAX_SHADOW_MISMATCH - 1
+    return confidence * (1 - analysis.moving_mask * mismatch.clip(0, 1))
 
 
 def _blend_weight(reference: Reference) -> FloatArray:

@@ -96,6 +96,8 @@ class ShotStylizer:
         shot_frames: Iterable[Frame] | None = None,
     ) -> Iterator[StylizedFrame]:
         """Stylizes the frames of one shot; see `Stylizer.video`."""
+        if end is not None and not self._has_content(end.frame):
+            end = None  # a black frame has no strokes to blend into
         if checkpoint is not None:
             yield from self._run(frames, checkpoint["reference_frame"], checkpoint, end)
             return

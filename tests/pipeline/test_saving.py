@@ -1,0 +1,90 @@
+"""Tests of saving frames in the background, with synthetic frames."""
+
+import threading
+import time
+from fractions import Fraction
+
+import numpy as np
+import pytest
+
+from vidstyle.errors import WorkspaceError
+from vidstyle.pipeline import saving, workspace
+from vidstyle.pipeline.saving import save_frames
+from vidstyle.stylizer import StylizedFrame
+from vidstyle.types import Frame
+
+
+@pytest.fixture
+def shot(tmp_path, monkeypatch):
+    monkeypatch.setattr(saving, "thread_count", lambda: 3)
+    return workspace.ShotWorkspace(tmp_path, 0)
+
+
+def stylized(index):
+    """Every fourth frame is a keyframe."""
+    image = np.full((4, 4, 3), index, np.uint8)
+    checkpoint = None if index % 4 else {"image": image}
+    return StylizedFrame(Frame(index, Fraction(0), image), image, checkpoint)
+
+
+def call_before_writing(monkeypatch, hook):
+    write = workspace._write_png
+
+    def hook_and_write(path, image):
+        hook(int(path.stem))
+        write(path, image)
+
+    monkeypatch.setattr(workspace, "_write_png", hook_and_write)
+
+
+def test_saving_overlaps_stylization_and_is_bounded_and_reported_in_order(shot, monkeypatch):
+    has_continued = threading.Event()
+    reported = []
+
+    def stall(index):
+        if index == 1:
+            assert has_continued.wait(10)
+            time.sleep(0.1)
+
+    def frames():
+        yield stylized(0)
+        assert reported == [0]
+        yield stylized(1)
+        has_continued.set()
+        for index in range(2, 50):
+            assert index - len(reported) <= saving._MAX_PENDING_FRAMES
+            yield stylized(index)
+
+    def on_frame(index, file):
+        assert threading.current_thread() is calling_thread
+        assert file.exists()
+        reported.append(index)
+
+    calling_thread = threading.current_thread()
+    call_before_writing(monkeypatch, stall)
+    save_frames(frames(), shot, on_frame)
+    assert reported == list(range(50))
+
+
+def test_failed_frame_raises_and_prevents_later_checkpoints(shot, monkeypatch):
+    def fail_late(index):
+        if index == 7:
+            time.sleep(0.2)
+            raise OSError(28, "No space left on device")
+
+    call_before_writing(monkeypatch, fail_late)
+    with pytest.raises(WorkspaceError, match="No space left"):
+        save_frames(map(stylized, range(13)), shot, lambda index, file: None)
+    assert shot.load_checkpoint()[0] == 4
+
+
+def test_interrupt_flushes_frames_and_checkpoint(shot, monkeypatch):
+    def frames():
+        yield from map(stylized, range(10))
+        raise KeyboardInterrupt
+
+    call_before_writing(monkeypatch, lambda index: time.sleep(0.03))
+    with pytest.raises(KeyboardInterrupt):
+        save_frames(frames(), shot, lambda index, file: None)
+    assert shot.saved_indices() == set(range(10))
+    assert shot.load_checkpoint()[0] == 8

@@ -1,0 +1,191 @@
+"""Tests of split shots and of loops, which both blend into a frame that is stylized elsewhere."""
+
+import cv2
+import numpy as np
+import pytest
+
+from tests.clips import make_clip, moving
+from tests.pipeline.helpers import (
+    Interrupted,
+    Recorder,
+    fast_settings,
+    make_style,
+    make_take,
+    read_files,
+    read_stack,
+    write_png,
+)
+from tests.scenes import Scene
+from vidstyle.config.settings import TemporalSettings
+from vidstyle.pipeline.cluster import plan_segments
+from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.run import stylize
+from vidstyle.pipeline.runner import JobRunner
+from vidstyle.pipeline.segments import split_evenly
+
+LENGTH = 48
+SEAM = 24
+
+
+def make_settings(loop=False, **sections):
+    """Starts from noise, so that frames which are stylized separately differ visibly."""
+    temporal = {"keyframe_interval": 8, "loop": loop}
+    return fast_settings(temporal=temporal, optimize={"init": "noise"}, **sections)
+
+
+@pytest.fixture(scope="module")
+def style(tmp_path_factory):
+    return make_style(tmp_path_factory.mktemp("style") / "style.png")
+
+
+@pytest.fixture(scope="module")
+def take(tmp_path_factory):
+    return make_take(tmp_path_factory.mktemp("take") / "take.mkv", LENGTH)
+
+
+@pytest.fixture(scope="module")
+def split_output(take, style, tmp_path_factory):
+    """The second segment runs first, so the first one reads its end keyframe."""
+    job = Job.create(take, style, tmp_path_factory.mktemp("split") / "out", make_settings())
+    segments = plan(job, workers=2)
+    assert [segment.frames for segment in segments] == [range(SEAM, LENGTH), range(SEAM)]
+    run_segments(job, segments)
+    assert run(job).steps == []
+    return job.output
+
+
+def plan(job, workers):
+    source = JobRunner(job).source
+    with job.workspace(source.info.frames) as workspace:
+        return [*plan_segments(job, source, workspace, source.info.frames / workers)]
+
+
+def run_segments(job, segments, stop_after=None):
+    """Does what workers do."""
+    for segment in segments:
+        JobRunner(job).stylize_segment(segment, job.workspace(), Recorder(stop_after).frame)
+
+
+def run(job, stop_after=None):
+    progress = Recorder(stop_after)
+    stylize(job.source, job.styles, job.output, job.settings, progress=progress)
+    return progress
+
+
+def changes(frames):
+    """Returns the mean absolute difference of each frame from the next one."""
+    return np.abs(np.diff(frames, axis=0)).mean(axis=(1, 2, 3))
+
+
+@pytest.mark.parametrize(
+    ("length", "temporal", "starts"),
+    [
+        (400, {}, [110, 210, 310]),
+        (150, {}, [85]),
+        (143, {}, []),
+        (400, {"keyframe_interval": 1}, []),
+        (3, {"keyframe_interval": 1, "weight": 0}, [11, 12]),
+    ],
+)
+def test_segments_are_equal_and_not_too_short(length, temporal, starts):
+    assert split_evenly(range(10, 10 + length), 4, TemporalSettings(**temporal)) == starts
+
+
+def test_change_at_seam_is_no_larger_than_elsewhere(
+    split_output, take, style, tmp_path, monkeypatch
+):
+    blended = changes(read_stack(split_output))
+    elsewhere = np.delete(blended, SEAM - 1).max()
+    assert blended[SEAM - 1] <= elsewhere
+
+    monkeypatch.setattr(JobRunner, "_end_keyframe", lambda *_: None)
+    job = Job.create(take, style, tmp_path / "out", make_settings())
+    run_segments(job, plan(job, workers=2))
+    run(job)
+    assert changes(read_stack(job.output))[SEAM - 1] > 1.5 * elsewhere
+
+
+def test_split_survives_resuming_with_other_workers_or_none(split_output, take, style, tmp_path):
+    """The first segment runs first, as after a failed worker, so it computes its end keyframe."""
+    job = Job.create(take, style, tmp_path / "out", make_settings())
+    segments = plan(job, workers=2)
+    with pytest.raises(Interrupted):
+        run_segments(job, segments[1:], stop_after=1)
+    assert plan(job, workers=1) == plan(job, workers=5) == segments
+    resumed = run(job)
+    assert resumed.frames == list(range(1, LENGTH))
+    assert 0 not in resumed.steps
+    assert read_files(job.output) == read_files(split_output)
+
+
+def test_workers_split_the_rest_of_a_sequential_job(style, tmp_path):
+    take = make_take(tmp_path / "take.mkv", LENGTH + 1)
+    job = Job.create(take, style, tmp_path / "out", make_settings())
+    with pytest.raises(Interrupted):
+        run(job, stop_after=1)
+    assert [segment.frames.start for segment in plan(job, workers=2)] == [SEAM + 1, 0]
+
+
+def test_shot_with_user_keyframe_is_not_split(take, style, tmp_path):
+    inverted = (255 - read_stack(take)[0]).astype(np.uint8)
+    keyframes = [str(write_png(tmp_path / "frame_000000.png", inverted))]
+    job = Job.create(take, style, tmp_path / "out", make_settings(style={"keyframes": keyframes}))
+    assert len(plan(job, workers=2)) == 1
+
+
+def test_overlay_is_tracked_across_seam(take, tmp_path):
+    image = read_stack(take)[SEAM - 2].astype(np.uint8)
+    image[10:16, 20:26] = (250, 10, 250)
+    keyframes = [str(write_png(tmp_path / f"frame_{SEAM - 2:06}.png", image))]
+    settings = fast_settings(temporal={"keyframe_interval": 8}, style={"keyframes": keyframes})
+    job = Job.create(take, [], tmp_path / "out", settings)
+    segments = plan(job, workers=2)
+    assert len(segments) == 2
+    run_segments(job, segments)
+    run(job)
+    assert np.abs(read_stack(job.output) - read_stack(take))[SEAM + 1].max() > 100
+
+
+@pytest.mark.parametrize("ends_with_cut", [False, True])
+def test_loop_closes_only_last_shot_and_not_across_cut(ends_with_cut, style, tmp_path):
+    scene = Scene(size=(32, 48))
+    images = [scene.frame(t / 4) for t in (4, 5, 6, 7)] + [moving(t, 48, 32) for t in range(4)]
+    if not ends_with_cut:
+        images += [scene.frame(t / 4) for t in range(4)]
+    video = make_clip(tmp_path / "video.mkv", images, codec="ffv1", pix_fmt="bgr0")
+    plain = read_stack(stylize(video, style, tmp_path / "plain", make_settings()))
+    looped = read_stack(stylize(video, style, tmp_path / "looped", make_settings(loop=True)))
+    np.testing.assert_array_equal(looped[:8], plain[:8])
+    if not ends_with_cut:
+        assert changes(looped[[-1, 0]]) < changes(plain[[-1, 0]])
+        job = Job.create(video, style, tmp_path / "reversed", make_settings(loop=True))
+        run_segments(job, plan(job, workers=1)[::-1])  # the first frame must be computed
+        run(job)
+        np.testing.assert_array_equal(read_stack(job.output), looped)
+
+
+def test_loop_does_not_blend_into_black_first_frame(style, tmp_path):
+    scene = Scene(size=(32, 48))
+    images = [0 * scene.frame(0)] + [scene.frame(t / 4) for t in range(4)]
+    video = make_clip(tmp_path / "video.mkv", images, codec="ffv1", pix_fmt="bgr0")
+    plain = stylize(video, style, tmp_path / "plain", make_settings())
+    looped = stylize(video, style, tmp_path / "looped", make_settings(loop=True))
+    assert read_files(looped) == read_files(plain)
+
+
+def test_loop_with_flow_directory_resumes_with_identical_frames(style, tmp_path):
+    take = make_take(tmp_path / "take.mkv", 16)
+    scene = Scene(size=(32, 48))
+    (tmp_path / "flow").mkdir()
+    for t in range(1, 16):
+        for name, a, b in (("backward", t, t - 1), ("forward", t - 1, t)):
+            path = tmp_path / "flow" / f"{name}_{a + 1}_{b + 1}.flo"
+            assert cv2.writeOpticalFlow(str(path), scene.flow(a / 4, b / 4))
+    settings = make_settings(loop=True, flow={"estimator": str(tmp_path / "flow")})
+    whole = stylize(take, style, tmp_path / "whole", settings)
+    job = Job.create(take, style, tmp_path / "out", settings)
+    for stop_after in (1, 4):
+        with pytest.raises(Interrupted):
+            run(job, stop_after)
+    assert 0 not in run(job).steps
+    assert read_files(job.output) == read_files(whole)

@@ -1,0 +1,187 @@
+"""Tests for the placement of keyframes, the end of a shot, and the threads that stylize it."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator
+from typing import Any
+
+import cv2
+import numpy as np
+import pytest
+
+from tests.scenes import Scene
+from tests.temporal.test_stylizer import (
+    PANORAMA,
+    SIZE,
+    make_stylizer,
+    panning,
+    random_blocks,
+    stack_images,
+    to_frames,
+)
+from vidstyle.stylizer import EndKeyframe
+from vidstyle.temporal.keyframes import END_BLEND_FRAMES
+from vidstyle.types import Frame
+
+BLACK = np.zeros((*SIZE, 3), np.uint8)
+
+
+def keyframe_indices(frames: list[Frame], limit: int) -> list[int]:
+    results = make_stylizer(temporal={"keyframe_interval": limit}).video(frames)
+    return [result.frame.index for result in results if result.checkpoint is not None]
+
+
+def test_keyframes_of_a_calm_shot_are_as_far_apart_as_allowed() -> None:
+    assert keyframe_indices(panning(23, speed=1), limit=10) == [0, 10, 20, 22]
+
+
+def test_keyframes_are_closer_while_new_content_appears() -> None:
+    """A dull scene is calm for one interval. Then colourful content covers it."""
+    scene = np.dstack([cv2.GaussianBlur(PANORAMA[..., 0], (0, 0), 2)] * 3)
+    images = [scene[:, t : t + 96].copy() for t in range(25)]
+    for index in range(13, 25):
+        images[index][:, 24:] = random_blocks(index)[:, 24:]
+    first, calm, *busy = keyframe_indices(to_frames(images), limit=12)
+    assert (first, calm) == (0, 12)
+    assert np.diff([calm, *busy]).max() <= 6
+
+
+def test_temporal_weight_holds_a_later_keyframe_to_the_previous_strokes() -> None:
+    """Only the band next to the revealed strip is optimised under the temporal loss."""
+    errors = []
+    for weight in (0.01, 100):
+        stylizer = make_stylizer(temporal={"weight": weight})
+        first, keyframe = stack_images(stylizer.video(panning(2, speed=12)))
+        errors.append(np.abs(keyframe[:, :84] - first[:, 12:]).mean())
+    print(errors)
+    assert errors[1] < 0.8 * errors[0]
+
+
+def stylize_towards_end(images: list[Any], interval: int = 24, **arguments: Any) -> Any:
+    """Returns each frame's distance from an end keyframe, which shows the last of `images`.
+
+    It is the mean absolute difference, relative to that of the first frame that is not black.
+    """
+    *frames, last = to_frames(images)
+    target = 255 - last.image // 2
+    stylizer = make_stylizer(temporal={"keyframe_interval": interval})
+    results = list(stylizer.video(frames, end=EndKeyframe(last, lambda: target), **arguments))
+    assert [result.frame.index for result in results] == list(range(len(frames)))
+    distances = np.abs(stack_images(results) - target).mean(axis=(1, 2, 3))
+    is_lit = np.array([frame.image.any() for frame in frames])
+    assert not stack_images(results)[~is_lit].any()
+    return distances[is_lit] / distances[is_lit][0]
+
+
+def swaying(count: int) -> list[Any]:
+    """Returns a smooth scene that moves back and forth by one pixel."""
+    scene = cv2.GaussianBlur(PANORAMA, (0, 0), 3)
+    return [scene[:, t % 2 : t % 2 + 96] for t in range(count)]
+
+
+def assert_no_jump(distances: Any) -> None:
+    """No step, including that to the end keyframe, may be much larger than in a linear blend."""
+    steps = np.abs(np.diff([*distances, 0]))
+    print(distances.round(2))
+    assert steps.max() < 1.5 / min(len(distances), END_BLEND_FRAMES)
+
+
+@pytest.mark.parametrize(
+    ("length", "interval"),
+    [(1, 24), (2, 24), (5, 2), (12, 24), (13, 24), (14, 24), (18, 4), (26, 24), (2, 1), (15, 1)],
+)
+def test_last_frames_blend_into_the_end_keyframe(length: int, interval: int) -> None:
+    assert_no_jump(stylize_towards_end(swaying(length + 1), interval))
+
+
+def test_repeated_frames_blend_into_the_end_keyframe() -> None:
+    assert_no_jump(stylize_towards_end(swaying(1) * 9))
+
+
+@pytest.mark.parametrize("black", [[0], [0, 1, 2, 3, 4, 5, 6], [4], [6, 7]], ids=str)
+def test_black_frames_stay_black_before_an_end_keyframe(black: list[int]) -> None:
+    images = [BLACK if index in black else image for index, image in enumerate(swaying(9))]
+    assert_no_jump(stylize_towards_end(images))
+
+
+@pytest.mark.parametrize("index", [0, 10])
+def test_user_keyframe_blends_into_the_end_keyframe(index: int) -> None:
+    images = swaying(17)
+    distances = stylize_towards_end(images, user_keyframes={index: images[index] // 2})
+    assert distances[index] == pytest.approx(1, abs=0.05)
+    assert_no_jump(distances[index:])
+
+
+def test_black_end_keyframe_is_ignored() -> None:
+    *frames, last = to_frames([*swaying(4), BLACK])
+    results = make_stylizer().video(frames, end=EndKeyframe(last, lambda: BLACK))
+    expected = make_stylizer().video(frames)
+    np.testing.assert_array_equal(stack_images(results), stack_images(expected))
+
+
+@pytest.mark.parametrize("interval", [1, 24])
+@pytest.mark.parametrize("pattern", ["x", "xx", ".", ".xx", "xx.", "ux", "xxu"])
+def test_short_loop_keeps_its_black_frames_and_user_keyframes(pattern: str, interval: int) -> None:
+    """In a pattern, `.` is a black frame and `u` a user keyframe."""
+    shot = zip(pattern, swaying(len(pattern)), strict=True)
+    frames = to_frames([BLACK if kind == "." else image for kind, image in shot])
+    painted = {index: 255 - frames[index].image for index, kind in enumerate(pattern) if kind == "u"}
+    stylizer = make_stylizer(temporal={"loop": True, "keyframe_interval": interval})
+    images = stack_images(stylizer.video(frames, user_keyframes=painted))
+    assert [image.any() for image in images] == [kind != "." for kind in pattern]
+    for index, image in painted.items():
+        np.testing.assert_array_equal(images[index], image)
+
+
+@pytest.mark.parametrize("interval", [1, 3])
+@pytest.mark.parametrize("size", [(4, 4), (5, 7), (16, 400), (400, 16), (4, 800)], ids=str)
+def test_tiny_and_thin_frames_are_stylized(size: tuple[int, int], interval: int) -> None:
+    """Unrelated frames need patch synthesis and new strokes."""
+    frames = to_frames([random_blocks(seed, size, 2) for seed in range(4)])
+    results = make_stylizer(temporal={"keyframe_interval": interval}).video(frames)
+    assert stack_images(results).shape == (4, *size, 3)
+
+
+def set_thread_count(monkeypatch: pytest.MonkeyPatch, threads: int) -> None:
+    for module in ("concurrency", "temporal.shot_stylizer"):
+        monkeypatch.setattr(f"vidstyle.{module}.thread_count", lambda: threads)
+
+
+def test_frames_do_not_depend_on_the_number_of_threads(monkeypatch: pytest.MonkeyPatch) -> None:
+    scene = Scene(size=SIZE, pan=(4, 0), disc_step=(5, 1))
+    frames = to_frames([scene.frame(t) for t in range(13)])
+    videos = []
+    for threads in (1, 4):
+        set_thread_count(monkeypatch, threads)
+        videos.append(stack_images(make_stylizer(temporal={"keyframe_interval": 3}).video(frames)))
+    np.testing.assert_array_equal(*videos)
+
+
+def test_no_thread_outlives_an_abandoned_video(monkeypatch: pytest.MonkeyPatch) -> None:
+    set_thread_count(monkeypatch, 3)
+    before = set(threading.enumerate())
+    results: Any = make_stylizer(temporal={"keyframe_interval": 2}).video(panning(30))
+    next(results)
+    results.close()
+    assert set(threading.enumerate()) <= before
+
+
+@pytest.mark.parametrize("failing", ["decoder", "optimizer"])
+def test_error_reaches_the_caller_and_ends_all_threads(
+    failing: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*_: object) -> None:
+        raise OSError(failing)
+
+    def decode() -> Iterator[Frame]:
+        yield from panning(30)
+        fail()
+
+    if failing == "optimizer":
+        monkeypatch.setattr("vidstyle.nst.objective.Objective.__call__", fail)
+    before = set(threading.enumerate())
+    with pytest.raises(OSError, match=failing) as caught:
+        list(make_stylizer(temporal={"keyframe_interval": 8}).video(decode()))
+    assert caught.tb is not None  # it keeps the generators alive, as a notebook does
+    assert set(threading.enumerate()) <= before

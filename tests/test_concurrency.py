@@ -1,0 +1,74 @@
+"""Tests for the bounded background work in `concurrency`."""
+
+import threading
+from contextlib import closing
+from functools import partial
+from itertools import count
+
+import pytest
+
+from vidstyle import concurrency
+from vidstyle.concurrency import TaskQueue, parallel_map, prefetch, thread_count
+
+THREADS = 3
+BOTH = pytest.mark.parametrize(
+    "in_background", [partial(parallel_map, abs), prefetch], ids=["parallel_map", "prefetch"]
+)
+
+
+@pytest.fixture(autouse=True)
+def no_thread_is_left_behind(monkeypatch):
+    monkeypatch.setattr(concurrency, "thread_count", lambda: THREADS)
+    before = set(threading.enumerate())
+    yield
+    assert set(threading.enumerate()) <= before
+
+
+def test_results_keep_their_order_when_a_later_task_ends_first():
+    second_is_done = threading.Event()
+
+    def task(item):
+        if item == 0:
+            assert second_is_done.wait(60)
+        second_is_done.set()
+        return item
+
+    assert list(parallel_map(task, range(10))) == list(range(10))
+
+
+def test_error_in_a_task_is_raised_after_the_earlier_results():
+    results = parallel_map(lambda item: 6 // item, [3, 2, 0, 1])
+    assert (next(results), next(results)) == (2, 3)
+    with pytest.raises(ZeroDivisionError):
+        next(results)
+
+
+@BOTH
+def test_error_in_the_producer_reaches_the_consumer(in_background):
+    with pytest.raises(ZeroDivisionError):
+        list(in_background(6 // item for item in (3, 2, 0, 1)))
+
+
+@BOTH
+def test_consumer_can_stop_an_endless_producer(in_background):
+    items = count()
+    with closing(in_background(items)) as results:
+        assert (next(results), next(results)) == (0, 1)
+    assert next(items) <= 2 + THREADS  # the read-ahead is bounded
+
+
+def test_leaving_a_queue_cancels_tasks_that_have_not_started():
+    is_cancelled = threading.Event()
+    with TaskQueue(1) as tasks:
+        tasks.submit(is_cancelled.wait, 60)
+        waiting = tasks.submit(int)
+        waiting.add_done_callback(lambda _: is_cancelled.set())
+    assert waiting.cancelled()
+
+
+def test_thread_count_is_limited_by_omp_num_threads(monkeypatch):
+    monkeypatch.delenv("OMP_NUM_THREADS")
+    cores = thread_count()
+    for limit, expected in (("1", 1), ("0", 1), ("100000", cores), ("", cores)):
+        monkeypatch.setenv("OMP_NUM_THREADS", limit)
+        assert thread_count() == expected
