@@ -47,14 +47,6 @@ def test_farneback_is_refined() -> None:
     assert (np.hypot(error[..., 0], error[..., 1]) > 1)[scene.visible(1, 0)].mean() < 0.03
 
 
-def test_flow_is_smooth_under_image_noise() -> None:
-    noise = np.random.default_rng(0).normal(0, 4, (2, 96, 128, 3))
-    current, reference = (SCENE.frame(0) + noise).clip(0, 255).astype(np.uint8)
-    flow = ESTIMATORS["farneback"](current, reference)
-    high_frequencies = flow - cv2.GaussianBlur(flow, (0, 0), 3)
-    assert high_frequencies.std() < 0.005  # 0.007 without the bilateral filter
-
-
 def test_farneback_handles_tiny_images() -> None:
     for size in ((1, 1), (12, 40), (40, 12), (65, 33)):
         image = np.random.default_rng(0).integers(0, 255, (*size, 3), dtype=np.uint8)

@@ -41,13 +41,14 @@ def test_pixels_with_zero_flow_are_bit_identical() -> None:
     np.testing.assert_array_equal(warped[is_static], image[is_static])
 
 
-def test_repeated_warping_preserves_detail() -> None:
+def test_repeated_lanczos_warping_preserves_detail() -> None:
+    """With a keyframe interval of 1, each frame is warped from the one before."""
     texture = procedural_image(120, 160).astype(np.float32) / 255
     image = cv2.GaussianBlur(texture, (0, 0), 0.6)  # band-limit it
     warped = image
     for dx, dy in np.random.default_rng(0).uniform(-1, 1, (10, 2)):
-        warped = warp(warped, constant_flow(dx, dy, (120, 160)))
-        warped = warp(warped, constant_flow(-dx, -dy, (120, 160)))
+        warped = warp(warped, constant_flow(dx, dy, (120, 160)), cv2.INTER_LANCZOS4)
+        warped = warp(warped, constant_flow(-dx, -dy, (120, 160)), cv2.INTER_LANCZOS4)
 
     def detail_std(array: np.ndarray) -> float:
         return float((array - cv2.GaussianBlur(array, (0, 0), 1))[24:-24, 24:-24].std())

@@ -147,6 +147,7 @@ def test_mask_video_supports_random_access(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """If the video is too short, its last frame is repeated with a warning."""
+    caplog.set_level("WARNING", "vidstyle")  # an earlier test may have run the command with -q
     discs = [SCENE.on_disc(4 * t) for t in range(4)]
     (tmp_path / "masks").mkdir()
     for t, disc in enumerate(discs):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from fractions import Fraction
 from itertools import islice
 from typing import NamedTuple
@@ -85,7 +85,7 @@ class FrameAnalyzer:
         frames: Iterable[Frame],
         user_keyframes: Mapping[int, ImageArray],
         previous: FrameContent | None = None,
-    ) -> Iterator[FrameAnalysis]:
+    ) -> Generator[FrameAnalysis]:
         """Compares each frame with the one before, or the first with `previous`."""
         return parallel_map(self._add_flow, self._describe_frames(frames, user_keyframes, previous))
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any, NamedTuple
 
+import cv2
 import numpy as np
 import numpy.typing as npt
 import torch
@@ -141,7 +142,7 @@ class KeyframeStylizer:
         confidence = warp_confidence(analysis.content.descriptor, before.descriptor, flow)
         disoccluded = disocclusion_mask(confidence)
         temporal = occlusion_mask(flow, analysis.forward_flow) * (1 - disoccluded)
-        warped = warp(before.image, flow)
+        warped = warp(before.image, flow, cv2.INTER_LANCZOS4)  # bicubic overshoot would accumulate
         update = np.ones_like(temporal)
         result = self._warm_start(analysis, warped, update, disoccluded, temporal, progress)
         return Keyframe.without_history(result)

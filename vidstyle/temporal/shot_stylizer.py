@@ -143,8 +143,9 @@ class ShotStylizer:
         if end is not None:
             end = end._replace(frame=replace(end.frame))  # a loop has the same frame at its start
             frames = chain(frames, [end.frame])
+        analyses = analyzer.analyze(frames, self.user_keyframes, content)
         intervals = split_into_intervals(
-            analyzer.analyze(frames, self.user_keyframes, content),
+            analyses,
             None if content is None else content.descriptor,
             self.settings.temporal.keyframe_interval,
             self._lookahead,
@@ -152,6 +153,7 @@ class ShotStylizer:
         )
         threads = min(thread_count(), _MAX_PENDING_INTERVALS)
         with (
+            closing(analyses),
             closing(prefetch(intervals)) as prefetched,
             TaskQueue[list[StylizedFrame]](threads) as tasks,
         ):
@@ -159,6 +161,8 @@ class ShotStylizer:
                 last = interval[-1]
                 if end is not None and last.frame is end.frame:
                     yield from chain.from_iterable(tasks.results())
+                    # Repeated frames must take part in the blend, or a static shot would jump.
+                    interval[:] = [one._replace(has_changed=one.brightness > 0) for one in interval]
                     interval[-1] = last._replace(user_keyframe=end.read_image(), has_changed=True)
                     keyframe = self._stylize_keyframe(stylizer, interval, previous)
                     yield from _propagate_interval(interval, previous, keyframe)[:-1]
