@@ -47,8 +47,8 @@ def test_repeated_lanczos_warping_preserves_detail() -> None:
     image = cv2.GaussianBlur(texture, (0, 0), 0.6)  # band-limit it
     warped = image
     for dx, dy in np.random.default_rng(0).uniform(-1, 1, (10, 2)):
-        warped = warp(warped, constant_flow(dx, dy, (120, 160)), cv2.INTER_LANCZOS4)
-        warped = warp(warped, constant_flow(-dx, -dy, (120, 160)), cv2.INTER_LANCZOS4)
+        warped = warp(warped, constant_flow(dx, dy, (120, 160)))
+        warped = warp(warped, constant_flow(-dx, -dy, (120, 160)))
 
     def detail_std(array: np.ndarray) -> float:
         return float((array - cv2.GaussianBlur(array, (0, 0), 1))[24:-24, 24:-24].std())

@@ -26,17 +26,13 @@ def test_video_flickers_much_less_than_independent_frames() -> None:
     assert video.normalized_error(10) < 0.3 * independent.normalized_error(10)
 
 
-SOFTENED = pytest.mark.xfail(reason="bicubic warping loses up to 17 % of the finest detail")
-
-
-@pytest.mark.parametrize("tolerance", [0.2, pytest.param(0.07, marks=SOFTENED)])
-def test_frames_between_keyframes_are_as_sharp_as_the_keyframes(tolerance: float) -> None:
+def test_frames_between_keyframes_are_as_sharp_as_the_keyframes() -> None:
     """A pan of half a pixel per frame is the worst case for interpolation."""
     scene = Scene(size=(64, 96), pan=(0.5, 0), zoom=1, turn=0, disc_radius=0)
     frames = to_frames([scene.frame(t) for t in range(7)])
     images = stack_images(make_stylizer().video(frames))
     detail = np.diff(images[:, 8:-8, 8:-8], axis=2).std(axis=(1, 2, 3))
-    assert detail / detail[0] == pytest.approx(1, abs=tolerance)
+    assert detail / detail[0] == pytest.approx(1, abs=0.11)
 
 
 def test_strokes_do_not_jitter_under_image_noise() -> None:

@@ -11,7 +11,7 @@ import cv2
 import numpy as np
 
 from vidstyle.flow.warp import flow_to_positions, out_of_view_mask, sample, warp_distortion
-from vidstyle.ops.filters import gaussian_blur
+from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import FloatArray, Flow, Mask
 
@@ -109,9 +109,11 @@ def has_content_changed(descriptor: FloatArray, previous: FloatArray) -> bool:
     return bool(difference.max() > _CODEC_NOISE_LEVEL)
 
 
-def is_camera_static(flow: Flow) -> bool:
-    """Returns whether the median flow is within its noise."""
-    return bool(np.median(np.linalg.norm(flow[::2, ::2], axis=2)) <= _FLOW_NOISE_PX)
+def is_camera_static(image: FloatArray, flow: Flow) -> bool:
+    """Returns whether the median flow is within its noise, in the textured half of (h, w, 3)."""
+    texture = cv2.blur(np.abs(high_pass(image[..., 1], 2)), (5, 5))[::2, ::2]
+    speeds = np.linalg.norm(flow[::2, ::2], axis=2)[texture >= np.median(texture)]
+    return bool(np.median(speeds) <= _FLOW_NOISE_PX)
 
 
 def moving_object_mask(image: FloatArray, previous: FloatArray, flow: Flow) -> Mask:

@@ -151,7 +151,7 @@ class FrameAnalyzer:
             backward_flow=backward,
             forward_flow=estimate(images, is_forward=True),
             moving_mask=moving_object_mask(*images, backward),
-            is_camera_static=is_camera_static(backward),
+            is_camera_static=is_camera_static(images[0], backward),
         )
 
 

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any, NamedTuple
 
-import cv2
 import numpy as np
 import numpy.typing as npt
 import torch
@@ -39,8 +38,8 @@ _MIN_REGION_PX = 11
 """Thinner disocclusions keep their patches."""
 _TRANSITION_PX = 4
 """Width of the band around new strokes that is optimised under the temporal loss."""
-_MAX_LOG_MAGNIFICATION = 0.18
-"""Strokes are renewed once a zoom has scaled them by about 20 %."""
+_MAX_LOG_MAGNIFICATION = 0.14
+"""Strokes are renewed once a zoom has scaled them by about 15 %."""
 _MAX_MISSING_STYLE_WEIGHT = 0.1
 
 
@@ -98,7 +97,7 @@ def split_into_intervals(
 
 @timed("keyframe selection")
 def _interval_length(frames: Sequence[FrameAnalysis], keyframe: FloatArray) -> int:
-    """Counts frames until too much has appeared that neither the flow nor patches can supply."""
+    """Counts frames until the camera has zoomed, or too much matches neither flow nor patches."""
     flow = np.zeros_like(frames[0].backward_flow)
     mismatch = 0.0
     for length, analysis in enumerate(frames[:-1], 1):
@@ -107,7 +106,8 @@ def _interval_length(frames: Sequence[FrameAnalysis], keyframe: FloatArray) -> i
             flow = compose_flows(analysis.backward_flow, flow)
             mask = disocclusion_mask(warp_confidence(descriptor, keyframe, flow))
             mismatch += patch_mismatch(descriptor, keyframe, mask)
-        if mismatch > _MAX_PATCH_MISMATCH and length >= _MIN_INTERVAL_FRAMES:
+        has_zoomed = abs(np.median(log_magnification(flow))) > 2 * _MAX_LOG_MAGNIFICATION
+        if (has_zoomed or mismatch > _MAX_PATCH_MISMATCH) and length >= _MIN_INTERVAL_FRAMES:
             return length
     return len(frames)
 
@@ -142,7 +142,7 @@ class KeyframeStylizer:
         confidence = warp_confidence(analysis.content.descriptor, before.descriptor, flow)
         disoccluded = disocclusion_mask(confidence)
         temporal = occlusion_mask(flow, analysis.forward_flow) * (1 - disoccluded)
-        warped = warp(before.image, flow, cv2.INTER_LANCZOS4)  # bicubic overshoot would accumulate
+        warped = warp(before.image, flow, always_lanczos=True)  # errors would accumulate
         update = np.ones_like(temporal)
         result = self._warm_start(analysis, warped, update, disoccluded, temporal, progress)
         return Keyframe.without_history(result)
