@@ -15,7 +15,7 @@ from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import FloatArray, Flow, Mask
 
-_FLOW_NOISE_PX = 0.1
+_FLOW_NOISE_PX = 0.05
 _WINDOW_PX = 15
 """Side of the window over which the warp confidence is pooled."""
 
@@ -110,10 +110,10 @@ def has_content_changed(descriptor: FloatArray, previous: FloatArray) -> bool:
 
 
 def is_camera_static(image: FloatArray, flow: Flow) -> bool:
-    """Returns whether the median flow is within its noise, in the textured half of (h, w, 3)."""
+    """Returns whether a quarter of the textured pixels of (h, w, 3) move by no more than noise."""
     texture = cv2.blur(np.abs(high_pass(image[..., 1], 2)), (5, 5))[::2, ::2]
     speeds = np.linalg.norm(flow[::2, ::2], axis=2)[texture >= np.median(texture)]
-    return bool(np.median(speeds) <= _FLOW_NOISE_PX)
+    return bool(np.quantile(speeds, 0.25) <= _FLOW_NOISE_PX)
 
 
 def moving_object_mask(image: FloatArray, previous: FloatArray, flow: Flow) -> Mask:
