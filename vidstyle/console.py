@@ -101,6 +101,7 @@ class ProgressBar(Progress):
         self._keyframe = 0
         self._interval_start = 0
         self._position = 0.0
+        self._first_frame_time: float | None = None
         self._resumed_cost = 0.0
         self._start_time = time.monotonic()
 
@@ -110,6 +111,7 @@ class ProgressBar(Progress):
         self._total_frames = total
         self._done_frames = self._keyframe = self._interval_start = done
         self._position = 0.0
+        self._first_frame_time = None
         self._resumed_cost = video_cost(done)
         self._start_time = time.monotonic()
         if done:
@@ -126,6 +128,8 @@ class ProgressBar(Progress):
     def frame(self, index: int, file: Path) -> None:
         """Advances the bar to the next frame."""
         self._done_frames += 1
+        if self._done_frames == 1:
+            self._first_frame_time = time.monotonic()
         self._show_stylization(self._done_frames)
 
     def stage(self, name: str, fraction: float = 0.0) -> None:
@@ -167,6 +171,10 @@ class ProgressBar(Progress):
         if cost_of_this_run > _MIN_COST_FOR_ESTIMATE:
             elapsed = time.monotonic() - self._start_time
             remaining = elapsed / cost_of_this_run * (total_cost - done_cost)
+            if self._first_frame_time is not None and self._position > 2:
+                # Later frames cost more than assumed if each is a keyframe, or after many cuts.
+                rate = (time.monotonic() - self._first_frame_time) / (self._position - 1)
+                remaining = max(remaining, rate * (self._total_frames - self._position))
             text += f", about {format_duration(remaining)} left"
         self.stylized_fraction = done_cost / total_cost
         self.stage(text, self.stylized_fraction)

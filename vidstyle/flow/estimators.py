@@ -6,6 +6,7 @@ To add an estimator, write an `ImageFlowEstimator`, add it to `ESTIMATORS`, and 
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -104,14 +105,17 @@ class Raft:
                 f"cannot download the weights of raft ({error}); use farneback",
                 setting="flow.estimator",
             ) from None
-        self._network = network.to(device).eval()
-        self._device = device
+        # It runs in other threads than the optimiser, which MPS does not support.
+        self._device = "cpu" if device.startswith("mps") else device
+        self._network = network.to(self._device).eval()
+        self._lock = threading.Lock()  # bounds its memory
 
     @torch.no_grad()
     def __call__(self, current: ImageUint8, reference: ImageUint8) -> Flow:
         """See `ImageFlowEstimator`."""
         height, width = current.shape[:2]
-        steps = self._network(self._preprocess(current), self._preprocess(reference))
+        with self._lock:
+            steps = self._network(self._preprocess(current), self._preprocess(reference))
         flow = steps[-1][0, :, :height, :width].permute(1, 2, 0)
         return np.ascontiguousarray(flow.float().cpu().numpy())
 

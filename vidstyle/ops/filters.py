@@ -80,3 +80,10 @@ def add_saturated(
 ) -> npt.NDArray[Any]:
     """Adds two arrays of any types. The result is float32, or uint8 with rounding and clipping."""
     return cv2.add(first, second, dtype=cv2.CV_8U if dtype == np.uint8 else cv2.CV_32F)
+
+
+def blend_images(start: npt.NDArray[Any], end: npt.NDArray[Any], alpha: Mask) -> npt.NDArray[Any]:
+    """Interpolates between two (H, W, 3) of uint8 or float32. Equal pixels stay bit-identical."""
+    if start.dtype == np.uint8:
+        return cv2.blendLinear(start, end, 1 - alpha, alpha)  # it would darken floats slightly
+    return start + alpha[..., None] * (end - start)

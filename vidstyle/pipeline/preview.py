@@ -96,7 +96,12 @@ def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) 
     """
     max_side = settings.run.size or max(info.height, info.width)
     scale = max_side / max(stylized.frame.rgb.shape)
-    frames = video_cost(info.frames) if settings.temporal.weight else info.frames
+    frames = video_cost(info.frames)
+    if not settings.temporal.weight:
+        frames = info.frames
+    elif settings.temporal.keyframe_interval == 1:
+        relative_steps = settings.optimize.iterations / settings.optimize.first_iterations
+        frames = 1 + relative_steps * (info.frames - 1)
     return scale * frames
 
 

@@ -40,6 +40,8 @@ _TRANSITION_PX = 4
 """Width of the band around new strokes that is optimised under the temporal loss."""
 _MAX_LOG_MAGNIFICATION = 0.14
 """Strokes are renewed once a zoom has scaled them by about 15 %."""
+_RESAMPLING_LOG_MAGNIFICATION = 0.005
+"""Each warp blurs like a slight zoom, so a long hand-held shot has its strokes renewed too."""
 _MAX_MISSING_STYLE_WEIGHT = 0.1
 
 
@@ -160,11 +162,12 @@ class KeyframeStylizer:
         with timed("propagation"):
             reference = create_reference(analysis, previous.stylization, flow, 1, is_static)
             plate = previous.background_plate if is_static else None
-            result, confidence = propagate(analysis, [reference], plate)
+            result, confidence = propagate(analysis, [reference], plate, always_lanczos=True)
 
-        magnification = sample(previous.log_magnification, flow)
+        magnification = sample(previous.log_magnification, reference.flow)
+        magnification += log_magnification(reference.flow)
         if not is_static:
-            magnification += log_magnification(flow)
+            magnification += _RESAMPLING_LOG_MAGNIFICATION
         is_stale = np.abs(magnification) > _MAX_LOG_MAGNIFICATION
         is_stale |= missing_style_weight(descriptor, result.descriptor) > _MAX_MISSING_STYLE_WEIGHT
         confidence = confidence * ~is_stale

@@ -19,7 +19,7 @@ from torch.nn import functional
 
 from vidstyle.nst.patches import extract_patches, principal_axes
 from vidstyle.ops.convert import to_tensor
-from vidstyle.ops.filters import add_saturated
+from vidstyle.ops.filters import add_saturated, blend_images
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import FloatArray, Flow, Mask, Region
 
@@ -121,7 +121,7 @@ def synthesize_patches(
     filled = add_saturated(content, voted, image.dtype)
     alpha = resize(mask, size, "bilinear")[region]
     result = image.copy()
-    result[region] = cv2.blendLinear(image[region], filled, 1 - alpha, alpha)
+    result[region] = blend_images(image[region], filled, alpha)
     return result
 
 

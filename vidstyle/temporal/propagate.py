@@ -20,7 +20,13 @@ import numpy.typing as npt
 
 from vidstyle.flow.occlusion import confidence_gain, disocclusion_mask, warp_confidence
 from vidstyle.flow.warp import sample, warp
-from vidstyle.ops.filters import add_saturated, gaussian_blur, high_pass, soft_threshold
+from vidstyle.ops.filters import (
+    add_saturated,
+    blend_images,
+    gaussian_blur,
+    high_pass,
+    soft_threshold,
+)
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.patch_synthesis import PatchIndex, synthesize_patches
@@ -62,7 +68,7 @@ class Stylization:
         if not alpha.any():
             return self
         large_alpha = resize(alpha, size_of(self.image), "bilinear")
-        image = cv2.blendLinear(self.image, other.image, 1 - large_alpha, large_alpha)
+        image = blend_images(self.image, other.image, large_alpha)
         change = alpha[..., None] * (other.descriptor - self.descriptor)
         return Stylization(image, self.descriptor + change)
 
@@ -119,6 +125,7 @@ def propagate(
     keyframes: Sequence[Reference],
     background_plate: Stylization | None = None,
     previous: Stylization | None = None,
+    always_lanczos: bool = False,
 ) -> Propagation:
     """Warps and blends the keyframes, and fills what they do not show with their patches.
 
@@ -127,8 +134,9 @@ def propagate(
         background_plate: used without warping, where it matches better.
         previous: the previous frame, used where no keyframe matches. A region is thus synthesised
             once and then follows the flow, so that it does not flicker.
+        always_lanczos: for a result that will be warped again; see `warp`.
     """
-    result = _warp_reference(keyframes[0])
+    result = _warp_reference(keyframes[0], always_lanczos)
     total_weight = _blend_weight(keyframes[0])
     for keyframe in keyframes[1:]:
         weight = _blend_weight(keyframe)
@@ -180,7 +188,7 @@ def restore_subjects(
     region = np.s_[top : top + height, left : left + width]
     alpha = _SUBJECT_CONTENT_WEIGHT * large_mask[region]
     content = resize(255 * analysis.content.descriptor[..., :3], size)[region]
-    blended = cv2.blendLinear(image[region].astype(np.float32), content, 1 - alpha, alpha)
+    blended = blend_images(image[region].astype(np.float32), content, alpha)
 
     luminance = cv2.cvtColor(analysis.frame.rgb[region], cv2.COLOR_RGB2GRAY).astype(np.float32)
     detail = high_pass(luminance, size[0] / len(mask))
@@ -202,7 +210,7 @@ def _blend_weight(reference: Reference) -> FloatArray:
     return reference.weight * cv2.pow(reference.confidence, _CONFIDENCE_EXPONENT) + 1e-9
 
 
-def _warp_reference(reference: Reference) -> Stylization:
+def _warp_reference(reference: Reference, always_lanczos: bool = False) -> Stylization:
     stylization = reference.stylization
     descriptor = sample(stylization.descriptor, reference.flow, cv2.INTER_CUBIC)
-    return Stylization(warp(stylization.image, reference.flow), descriptor)
+    return Stylization(warp(stylization.image, reference.flow, always_lanczos), descriptor)

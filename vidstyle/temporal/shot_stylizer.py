@@ -46,8 +46,8 @@ logger = logging.getLogger(__name__)
 Checkpoint = Mapping[str, Any]
 """The arrays needed to resume after a keyframe."""
 
-_MAX_PENDING_INTERVALS = 4
-"""Bounds memory: an interval holds its input and output frames."""
+_MAX_PENDING_BYTES = 700_000_000
+"""Memory for the input and output frames of the intervals that are being propagated."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,18 +151,19 @@ class ShotStylizer:
             self._lookahead,
             has_given_end=end is not None,
         )
-        threads = min(thread_count(), _MAX_PENDING_INTERVALS)
         with (
             closing(analyses),
             closing(prefetch(intervals)) as prefetched,
-            TaskQueue[list[StylizedFrame]](threads) as tasks,
+            TaskQueue[list[StylizedFrame]](thread_count()) as tasks,
         ):
             for interval in prefetched:
                 last = interval[-1]
-                if end is not None and last.frame is end.frame:
-                    yield from chain.from_iterable(tasks.results())
+                is_end = end is not None and last.frame is end.frame
+                if is_end or (previous is not None and last.user_keyframe is not None):
                     # Repeated frames must take part in the blend, or a static shot would jump.
                     interval[:] = [one._replace(has_changed=one.brightness > 0) for one in interval]
+                if end is not None and is_end:
+                    yield from chain.from_iterable(tasks.results())
                     interval[-1] = last._replace(user_keyframe=end.read_image(), has_changed=True)
                     keyframe = self._stylize_keyframe(stylizer, interval, previous)
                     yield from _propagate_interval(interval, previous, keyframe)[:-1]
@@ -172,9 +173,7 @@ class ShotStylizer:
                 checkpoint = _create_checkpoint(keyframe, last.content, reference_frame)
                 cost = stylizer.mpx_steps - cost_before
                 tasks.submit(_propagate_interval, interval, previous, keyframe, checkpoint, cost)
-                # A single frame is ready at once, so do not hold it back for a whole keyframe.
-                max_pending = threads if len(interval) > 1 else 0
-                yield from chain.from_iterable(tasks.results(max_pending))
+                yield from chain.from_iterable(tasks.results(_max_pending(interval)))
                 previous = keyframe
             yield from chain.from_iterable(tasks.results())
 
@@ -203,6 +202,14 @@ class ShotStylizer:
         if is_every_frame and len(changed) == 1:
             return keyframes.stylize_whole_frame(analysis, previous, progress)
         return keyframes.stylize_new_regions(changed, previous, progress)
+
+
+def _max_pending(interval: Sequence[FrameAnalysis]) -> int:
+    """Returns how many intervals like this may be unfinished when the next keyframe starts."""
+    if len(interval) == 1:  # it is ready at once, so do not hold it back for a whole keyframe
+        return 0
+    interval_bytes = 2 * len(interval) * interval[0].frame.image.nbytes
+    return min(max(_MAX_PENDING_BYTES // interval_bytes, 1), thread_count())
 
 
 @timed("propagation")
