@@ -37,7 +37,7 @@ def test_cancelled_job_resumes(tmp_path, options):
     fractions = []
 
     def cancel(fraction, image):
-        if fraction > 0.9:  # after the first frame, which dominates the cost
+        if fraction > 0.97:  # after the first frame, which dominates the cost
             raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
@@ -66,7 +66,7 @@ def test_job_resumes_on_cpu_after_running_out_of_memory(tmp_path, options):
     arguments = make_clip(tmp_path / "video.mp4", 3), "out.mp4", tmp_path
 
     def fill_gpu(fraction, image):
-        if fraction > 0.9:
+        if fraction > 0.97:
             raise torch.OutOfMemoryError
 
     with pytest.raises(OutOfMemoryError, match=r"set device to cpu .* lower output size"):
