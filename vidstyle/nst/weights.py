@@ -33,8 +33,8 @@ _LAYERS = {
 _CAFFE_BIASES = {"vgg19": (0.7302, 0.0649, 0.0343), "vgg16": (0.7343, 0.0934, 0.0678)}
 """First values of the first bias of the original weights, which expect BGR in [0, 255]."""
 _CAFFE_MEAN = torch.tensor([123.68, 116.779, 103.939]) / 255
-_IMAGENET_MEAN = torch.tensor([0.485, 0.456, 0.406])
-_IMAGENET_STD = torch.tensor([0.229, 0.224, 0.225])
+IMAGENET_MEAN = torch.tensor([0.485, 0.456, 0.406])
+IMAGENET_STD = torch.tensor([0.229, 0.224, 0.225])
 
 
 def load_vgg(
@@ -87,7 +87,7 @@ def _download_default() -> Path:
             raise error from error.__cause__
         logger.warning(
             "cannot download VGG-19: %s; using VGG-16 (set %s to vgg16 to hide this warning)",
-            _describe_failure(error.__cause__),
+            describe_failure(error.__cause__),
             SettingName("run.model"),
         )
         return path
@@ -95,28 +95,33 @@ def _download_default() -> Path:
 
 def _download(model: str) -> Path:
     """Returns the file of a model in the Hugging Face cache, and downloads it if necessary."""
-    import huggingface_hub as hub  # slow to import
-
     repository, revision = HUB_MODELS[model]
     try:
-        cached = hub.try_to_load_from_cache(repository, HUB_FILE, revision=revision)
-        if isinstance(cached, str):
-            return Path(cached)
-        # Without a connection, this request fails at once, whereas the download would be retried.
-        url = hub.hf_hub_url(repository, HUB_FILE, revision=revision)
-        hub.get_hf_file_metadata(url, timeout=hub.constants.HF_HUB_ETAG_TIMEOUT)
-        return Path(hub.hf_hub_download(repository, HUB_FILE, revision=revision))
+        return download_file(repository, HUB_FILE, revision)
     except Exception as error:  # errors can come from several libraries
         raise WeightsError(
             "cannot download %s (%s): %s; fix that, or give a file with %s",
             _NAMES[model],
             repository,
-            _describe_failure(error),
+            describe_failure(error),
             SettingName("run.weights"),
         ) from error
 
 
-def _describe_failure(error: BaseException | None) -> str:
+def download_file(repository: str, name: str, revision: str) -> Path:
+    """Returns a file in the Hugging Face cache. Downloads it, with a progress bar, if necessary."""
+    import huggingface_hub as hub  # slow to import
+
+    cached = hub.try_to_load_from_cache(repository, name, revision=revision)
+    if isinstance(cached, str):
+        return Path(cached)
+    # Without a connection, this request fails at once, whereas the download would be retried.
+    url = hub.hf_hub_url(repository, name, revision=revision)
+    hub.get_hf_file_metadata(url, timeout=hub.constants.HF_HUB_ETAG_TIMEOUT)
+    return Path(hub.hf_hub_download(repository, name, revision=revision))
+
+
+def describe_failure(error: BaseException | None) -> str:
     """Returns the cause of a failed download, from the chain of its exceptions.
 
     Matches class names and messages, since the HTTP client depends on the version of
@@ -198,6 +203,6 @@ def _fold_normalization(
         scaled = 255 * weight.flip(1)
         mean = _CAFFE_MEAN
     else:
-        scaled = weight / _IMAGENET_STD[:, None, None]
-        mean = _IMAGENET_MEAN
+        scaled = weight / IMAGENET_STD[:, None, None]
+        mean = IMAGENET_MEAN
     return scaled, bias - scaled.sum(dim=(2, 3)) @ mean
