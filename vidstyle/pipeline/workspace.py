@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
+MASKS_DIRECTORY = "masks"
 _PNG_BYTES_PER_PIXEL = 2
 """Typical for a stylized frame."""
 
@@ -76,20 +77,23 @@ class Workspace:
         return self
 
     def __exit__(self, exception_type: type[BaseException] | None, *_: object) -> None:
-        """Releases the lock. Removes the workspace if the job failed before saving a frame."""
-        if exception_type is not None and not self.files():
+        """Releases the lock. Removes the workspace if the job failed before saving anything."""
+        has_masks = (self.directory / MASKS_DIRECTORY).exists()
+        if exception_type is not None and not (self.files() or has_masks):
             self.remove()
         self._lock.release()
 
     def _prepare(self) -> None:
         manifest_file = self.directory / "job.json"
-        if self.files() and manifest_file.exists():
-            self._check_manifest(json.loads(manifest_file.read_bytes()))
-        else:  # empty, or left over from an interrupted deletion
+        manifest = {"frames": len(self._frame_indices), **self._fingerprint}
+        saved = json.loads(manifest_file.read_bytes()) if manifest_file.exists() else None
+        if self.files() and saved is not None:
+            self._check_manifest(saved)
+        else:  # without frames, or left over from an interrupted deletion
             for subdirectory in self.directory.glob("*/"):
-                shutil.rmtree(subdirectory)
+                if subdirectory.name != MASKS_DIRECTORY or saved != manifest:
+                    shutil.rmtree(subdirectory)
         if not self._has_extra_frames():
-            manifest = {"frames": len(self._frame_indices), **self._fingerprint}
             with atomic_write(manifest_file) as temporary:
                 temporary.write_text(json.dumps(manifest, indent=2), "utf-8")
 
