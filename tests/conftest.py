@@ -78,6 +78,20 @@ def real_hub(offline_hub: tuple[str, bool], monkeypatch: pytest.MonkeyPatch) -> 
 
 
 @pytest.fixture(scope="session")
+def sam(offline_hub: tuple[str, bool]) -> Iterator[None]:
+    """Loads SAM 2 (0.2 GB) through the user's cache and connection, with a small input size."""
+    from vidstyle.device import resolve_device
+    from vidstyle.tracking import model
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(model, "INPUT_SIDE_PX", 256)
+        with pytest.MonkeyPatch.context() as hub_patch:
+            configure_hub(hub_patch, *offline_hub)
+            model.load_model(resolve_device("auto"))
+        yield
+
+
+@pytest.fixture(scope="session")
 def network() -> VGG:
     """VGG-19 with the test weights."""
     from vidstyle.nst.weights import load_vgg  # keeps torch out of the xdist controller

@@ -47,7 +47,7 @@ def test_cancelled_job_resumes(tmp_path, options):
 
 
 @pytest.mark.parametrize("as_video", [True, False])
-def test_images_are_stylized_only_inside_mask(tmp_path, options, as_video):
+def test_images_are_stylized_only_inside_mask(tmp_path, options, as_video, sam):
     images = torch.stack([torch.from_numpy(moving(index) / 255).float() for index in range(2)])
     mask = torch.zeros(1, 48, 64)
     mask[..., :32] = 1

@@ -74,7 +74,7 @@ def write_rgb(path, image):
 
 
 @pytest.mark.parametrize("page", ["README.md", "docs/presets.md", "docs/recipes.md"])
-def test_every_command_on_a_page_runs(page, tmp_path, monkeypatch):
+def test_every_command_on_a_page_runs(page, tmp_path, monkeypatch, sam):
     for number, argv in enumerate(documented_commands(page)):
         (tmp_path / f"{number}").mkdir()
         monkeypatch.chdir(tmp_path / f"{number}")

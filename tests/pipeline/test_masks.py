@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
-import cv2
 import numpy as np
 import pytest
 
 from tests.clips import make_clip
-from tests.pipeline.helpers import fast_settings, make_style
+from tests.pipeline.helpers import fast_settings, make_style, read_stack, write_png
 from tests.scenes import Scene, procedural_image
+from vidstyle import stylize
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.masks import track_masks, tracked_masks_path
-from vidstyle.progress import Progress
+from vidstyle.pipeline.masks import format_frames, track_masks, tracked_masks_path
+from vidstyle.progress import Progress, Step
+from vidstyle.tracking.segment import iou
+
+pytestmark = pytest.mark.usefixtures("sam")
 
 SCENE = Scene(size=(108, 192), disc_start=(0.2, 0.5), disc_step=(2.4, 0.4), pan=(-0.8, 0.6))
 """A disc moves over a panning background."""
@@ -23,46 +29,90 @@ SECOND_SCENE = Scene((108, 192), procedural_image(150, 240, 9), disc_start=(0.2,
 """A second shot with the same disc on another background."""
 
 
-def track(scenes: list[tuple[Scene, int]], directory: Path, mask: np.ndarray) -> np.ndarray:
-    """Tracks `mask` through a video of (scene, frame count) pairs.
+def make_video(directory: Path, *shots: tuple[Scene, Iterable[int]]) -> Path:
+    """Writes a video of (scene, times) pairs."""
+    images = [scene.frame(t) for scene, times in shots for t in times]
+    return make_clip(directory / "video.mkv", images, codec="ffv1", pix_fmt="bgr0")
 
-    Returns the boolean masks of all frames, (frames, H, W).
-    """
-    images = [scene.frame(t) for scene, frames in scenes for t in range(frames)]
-    video = make_clip(directory / "video.mkv", images, codec="ffv1", pix_fmt="bgr0")
-    cv2.imwrite(str(directory / "mask.png"), 255 * mask.astype(np.uint8))
-    settings = fast_settings(mask={"paths": [str(directory / "mask.png")], "track": True})
-    job = Job.create(video, make_style(directory / "style.png"), directory / "out.mp4", settings)
+
+def mask_settings(path: Path, mask: np.ndarray) -> dict[str, Any]:
+    return {"paths": [str(write_png(path, 255 * mask.astype(np.uint8)))], "track": True}
+
+
+def track(video: Path, **sections: dict[str, Any]) -> np.ndarray:
+    """Returns the tracked boolean masks of all frames, (frames, H, W)."""
+    settings = fast_settings(**sections)
+    job = Job(video, (), video.with_name("out.mp4"), settings)
     track_masks(job, open_source(video, settings.run), Progress())
-    masks = open_source(tracked_masks_path(job) / "0", settings.run)
-    return np.stack([frame.rgb[..., 0] > 127 for frame in masks.frames()])
-
-
-def iou(first: np.ndarray, second: np.ndarray) -> float:
-    return float((first & second).sum() / (first | second).sum())
+    return read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
 
 
 def test_mask_tracks_moving_object_and_restarts_in_each_shot(tmp_path: Path) -> None:
-    masks = track([(SCENE, 50), (SECOND_SCENE, 4)], tmp_path, SCENE.on_disc(0))
-    assert iou(masks[49], SCENE.on_disc(49)) > 0.9
-    assert iou(masks[50], SECOND_SCENE.on_disc(0)) > 0.9
-    assert iou(masks[53], SECOND_SCENE.on_disc(3)) > 0.9
+    video = make_video(tmp_path, (SCENE, range(0, 15, 3)), (SECOND_SCENE, range(4)))
+    masks = track(video, mask=mask_settings(tmp_path / "mask.png", SCENE.on_disc(0)))
+    assert iou(masks[3], SCENE.on_disc(9)) > 0.9  # a frame that the model skips
+    assert iou(masks[4], SCENE.on_disc(12)) > 0.9
+    assert iou(masks[5], SECOND_SCENE.on_disc(0)) > 0.9
+    assert iou(masks[8], SECOND_SCENE.on_disc(3)) > 0.9
 
 
-def test_warning_names_frame_where_object_is_lost(
+def test_each_shot_starts_from_its_own_frame_of_a_mask_video(tmp_path: Path) -> None:
+    second = replace(SECOND_SCENE, disc_start=(0.7, 0.5))
+    video = make_video(tmp_path, (SCENE, range(3)), (second, range(3)))
+    (tmp_path / "masks").mkdir()
+    for index, scene in enumerate([SCENE] * 3 + [second] * 3):
+        write_png(tmp_path / "masks" / f"{index}.png", scene.on_disc(0) * np.uint8(255))
+    masks = track(video, mask={"paths": [str(tmp_path / "masks")], "track": True})
+    assert iou(masks[5], second.on_disc(2)) > 0.9
+
+
+def test_point_in_input_pixels_selects_object_up_to_the_cut(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    video = make_video(tmp_path, (SCENE, range(3)), (SECOND_SCENE, range(3)))
+    masks = track(video, mask={"select": ["38,54"]}, run={"size": 384})
+    assert iou(masks[2, ::2, ::2], SCENE.on_disc(2)) > 0.85
+    assert not masks[3:].any()
+    (message,) = caplog.messages
+    assert message.startswith("mask.select: the object of 38,54 is absent from frames 4-6;")
+
+
+def test_warning_names_frames_from_which_object_is_absent(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     scene = Scene((144, 256), disc_start=(0.5, 0.5), disc_step=(6, 0), disc_radius=0.25)
-    masks = track([(scene, 30)], tmp_path, scene.on_disc(0))
-    lost = masks.any(axis=(1, 2)).argmin()
-    assert scene.on_disc(lost - 1).any()
-    assert scene.on_disc(lost).sum() < 20
+    video = make_video(tmp_path, (scene, [12, 15, 18, 29, 30, 31, 18]))
+    masks = track(video, mask=mask_settings(tmp_path / "mask.png", scene.on_disc(12)))
+    assert iou(masks[6], scene.on_disc(18)) > 0.9
     (message,) = caplog.messages
-    assert message.startswith(
-        f"mask.track: lost the object of {tmp_path / 'mask.png'} at frame {lost + 1};"
-    )
+    assert message.startswith(f"mask.track: the object of {tmp_path / 'mask.png'} is absent from")
 
 
 def test_black_mask_is_rejected(tmp_path: Path) -> None:
+    mask = mask_settings(tmp_path / "mask.png", np.zeros(SCENE.size))
     with pytest.raises(UsageError, match=r"mask\.png is black in its first frame"):
-        track([(SCENE, 2)], tmp_path, np.zeros(SCENE.size))
+        track(make_video(tmp_path, (SCENE, range(2))), mask=mask)
+
+
+def test_job_interrupted_before_its_first_frame_does_not_track_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Interrupt(Progress):
+        def step(self, step: Step) -> None:
+            raise KeyboardInterrupt
+
+    video = make_video(tmp_path, (SCENE, range(2)))
+    arguments = video, make_style(tmp_path / "style.png"), tmp_path / "out"
+    for point in ("150,10", "38,54"):  # the masks of other settings are not reused
+        settings = fast_settings(mask={"select": [point], "invert": True})
+        with pytest.raises(KeyboardInterrupt):
+            stylize(*arguments, settings, progress=Interrupt())
+    monkeypatch.delattr("vidstyle.pipeline.masks.track")
+    change = np.abs(read_stack(stylize(*arguments, settings)) - read_stack(video))[1].mean(axis=2)
+    assert np.median(change[SCENE.on_disc(1)]) == 0
+    assert np.median(change[~SCENE.on_disc(1)]) > 2
+
+
+def test_frames_are_formatted_as_ranges() -> None:
+    assert format_frames([3]) == "frame 3"
+    assert format_frames([9, 3, 4, 5]) == "frames 3-5, 9"

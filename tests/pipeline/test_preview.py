@@ -41,7 +41,7 @@ def test_preview_of_single_frame_10_bit_video(tmp_path):
     assert (tmp_path / "sheet.png").exists()
 
 
-def test_preview_refines_rough_mask_to_be_tracked(tmp_path):
+def test_preview_refines_rough_mask_to_be_tracked(tmp_path, sam):
     scene = Scene(size=(192, 256), disc_start=(0.5, 0.5), disc_radius=0.25)
     clip = make_clip(tmp_path / "clip.mp4", [scene.frame(0)])
     rough = cv2.dilate(scene.on_disc(0).astype(np.uint8), np.ones((15, 15)))

@@ -179,6 +179,7 @@ def test_only_masked_region_is_stylized(video: Path, style: Path, tmp_path: Path
     assert seams["poisson"] < seams["alpha"] / 2
 
 
+@pytest.mark.usefixtures("sam")
 def test_shots_and_stage_times_are_logged(
     video: Path, style: Path, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

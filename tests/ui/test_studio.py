@@ -204,7 +204,7 @@ def test_invalid_keyframe_is_rejected(studio, tmp_path, name, message):
 
 
 @pytest.fixture
-def selecting(studio, tmp_path):
+def selecting(studio, tmp_path, sam):
     """A studio in selection mode, after one stroke over the disc in the middle frame."""
     studio.open(str(make_clip(tmp_path / "disc.mp4", [SCENE.frame(t) for t in range(3)])))
     studio.begin_selection()
@@ -229,7 +229,7 @@ def mean_differences(content, image, frame):
 
 
 def test_stroke_selects_and_highlights_whole_object(selecting):
-    mask = selecting.parameters.selection.prompts[1] > 0.5
+    mask = selecting.parameters.selection.mask(1) > 0.5
     on_disc = SCENE.on_disc(1)
     assert (mask & on_disc).sum() > 0.85 * (mask | on_disc).sum()
     frame = selecting.preview.frame
@@ -237,7 +237,7 @@ def test_stroke_selects_and_highlights_whole_object(selecting):
         frame.rgb, np.asarray(draw_selection(selecting.parameters.selection, frame)), 1
     )
     assert tint > 3 * tint_on_disc
-    assert "Brush over a region to add or remove it" in properties_of(selecting, "hint")["value"]
+    assert "brush over a region to add or remove it" in properties_of(selecting, "hint")["value"]
 
 
 def test_strokes_are_undone_one_by_one(selecting):
@@ -247,7 +247,7 @@ def test_strokes_are_undone_one_by_one(selecting):
     selecting.undo_selection()
     assert selecting.parameters.selection is disc
     selecting.undo_selection()
-    assert not selecting.parameters.selection.prompts
+    assert not selecting.parameters.selection.objects
 
 
 def test_only_selected_object_is_stylized(selecting):
@@ -278,20 +278,27 @@ def test_excluded_object_is_tracked_in_both_directions(selecting):
         assert elsewhere > 3 * on_disc
 
 
-def test_lost_object_can_be_selected_again(studio, tmp_path):
-    leaving = [*range(12, 34, 2), *range(32, 10, -2)]
+def test_absent_object_can_be_selected_again(studio, tmp_path, sam):
+    leaving = [12, 16, 20, 30, 32, 20]
     studio.open(str(make_clip(tmp_path / "leaves.mp4", [SCENE.frame(t) for t in leaving])))
     studio.update(frame=0)
     studio.begin_selection()
-    x, y = disc_center(12)
-    studio.add_stroke([[x, y - 0.09], [x, y + 0.09]])
+    studio.add_stroke([disc_center(12)])
     studio.update(mask_mode="exclude")
-    wait_until(lambda: studio.parameters.selection.lost)
-    lost = studio.parameters.selection.lost[0]
-    assert properties_of(studio, "select")["value"].startswith(f"Object lost in frame {lost}")
+    wait_until(lambda: len(list(studio.parameters.selection.directory.glob("*.png"))) == 6)
+    assert properties_of(studio, "select")["value"].startswith("Object absent from frames 3-4")
     studio.begin_selection()
-    assert studio.parameters.frame == lost
-    assert f"lost in frame {lost}" in properties_of(studio, "hint")["value"]
+    assert studio.parameters.frame == 3
+    assert "absent from frames 3-4" in properties_of(studio, "hint")["value"]
+
+
+def test_next_stroke_can_select_another_object(selecting):
+    (disc,) = selecting.parameters.selection.objects
+    properties_of(selecting, "add-object")["on_click"]()
+    assert "next object" in properties_of(selecting, "hint")["value"]
+    selecting.add_stroke([[0.9, 0.05]])
+    first, _ = selecting.parameters.selection.objects
+    assert first is disc
 
 
 def test_stroke_outside_image_is_ignored(selecting):
@@ -382,7 +389,7 @@ def test_unreadable_input_leaves_parameters_unchanged(studio, tmp_path):
 
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
-def test_job_started_in_chromium_continues_after_tab_is_closed(tmp_path, monkeypatch):
+def test_job_started_in_chromium_continues_after_tab_is_closed(tmp_path, monkeypatch, sam):
     chromium = shutil.which("chromium") or shutil.which("google-chrome")
     if chromium is None:
         pytest.skip("Chromium is not installed")

@@ -87,6 +87,30 @@ class Position:
         return f"{float(self.seconds or 0):.10g}"
 
 
+@dataclass(frozen=True, slots=True)
+class Pixel:
+    """A position in a frame, counted from its top left corner."""
+
+    x: int
+    y: int
+
+    @classmethod
+    def parse(cls, value: object) -> Self:
+        """Parses `320,180` or a pair of integers.
+
+        Raises:
+            ValueError: the value is neither.
+        """
+        text = ",".join(map(str, value)) if isinstance(value, tuple | list) else str(value)
+        match = re.fullmatch(r"([0-9]{1,9}), *([0-9]{1,9})", text)
+        if match is None:
+            raise ValueError(f"{text!r} is not a position; use X,Y in pixels, such as 320,180")
+        return cls(int(match[1]), int(match[2]))
+
+    def __str__(self) -> str:
+        return f"{self.x},{self.y}"
+
+
 _SCHEDULE_ENTRY = re.compile(r"\s*(?P<time>[0-9][0-9:.]*[sf]?)\s*:\s*(?P<path>\S.*?)\s*")
 _SCHEDULE_SEPARATOR = re.compile(r",(?=\s*[0-9][0-9:.]*[sf]?\s*:)")
 
@@ -261,10 +285,16 @@ class MaskSettings(_Section):
         "image, video or directory that is white where a style applies: one per STYLE, or one "
         "fewer, in which case the last style fills the rest",
     )
+    select: tuple[Annotated[Pixel, PlainValidator(Pixel.parse)], ...] = _setting(
+        (),
+        "--select",
+        "select and track the object at this pixel of the input's first frame, instead of --mask; "
+        "repeat it for more points on the object",
+    )
     invert: bool = _setting(
         False,
         "--mask-invert",
-        "apply the style where the mask is black instead of white",
+        "apply the style where the mask is black instead of white, or around the selected object",
     )
     feather: float = _setting(
         0.0,
@@ -286,6 +316,16 @@ class MaskSettings(_Section):
         "track the objects that the masks select in the first frame of each shot; rough masks are "
         "sufficient",
     )
+
+    @property
+    def count(self) -> int:
+        """The number of masks. All points of `select` form one."""
+        return len(self.paths) + bool(self.select)
+
+    @property
+    def tracks_objects(self) -> bool:
+        """Whether the masks come from SAM 2."""
+        return self.track or bool(self.select)
 
 
 class TemporalSettings(_Section):
@@ -510,7 +550,14 @@ class Settings(_Section):
                 0, or masks are combined with blend weights or a schedule.
         """
         weights = self.style.blend or (1.0,) * num_styles
-        num_masks = len(self.mask.paths)
+        num_masks = self.mask.count
+        mask_setting = "mask.select" if self.mask.select else "mask.paths"
+        if self.mask.select and self.mask.paths:
+            raise UsageError(
+                "cannot be combined with %s; use only one of them",
+                SettingName("mask.paths"),
+                setting="mask.select",
+            )
         if len(weights) != num_styles or (num_styles and not sum(weights)):
             raise UsageError(
                 f"got {len(weights)} weights for {num_styles} styles; "
@@ -521,14 +568,14 @@ class Settings(_Section):
             raise UsageError(
                 f"got {num_masks} masks for {num_styles} styles; "
                 "give one per style, or one fewer to let the last style fill the rest",
-                setting="mask.paths",
+                setting=mask_setting,
             )
         if num_masks and (self.style.blend or self.style.schedule):
             raise UsageError(
                 "cannot be combined with %s or %s; use only one of them",
                 SettingName("style.blend"),
                 SettingName("style.schedule"),
-                setting="mask.paths",
+                setting=mask_setting,
             )
         return tuple(weight / sum(weights) for weight in weights)
 

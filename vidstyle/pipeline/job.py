@@ -19,6 +19,7 @@ from vidstyle.media.sequences import frame_files
 from vidstyle.media.source import input_kind, open_source
 from vidstyle.pipeline.user_keyframes import check_keyframes
 from vidstyle.pipeline.workspace import Workspace
+from vidstyle.tracking import check_installed
 from vidstyle.types import ImageArray, MediaInfo
 
 PathLike = str | Path
@@ -93,6 +94,8 @@ class Job:
         check_keyframes(self.settings.style.keyframes, source)
         for mask in self.settings.mask.paths:
             self._check_mask(Path(mask), source.info)
+        if self.settings.mask.select:
+            self._check_points()
         return source.info
 
     def check_styles(self) -> None:
@@ -109,12 +112,26 @@ class Job:
         if self.styles:
             # Raises if the number of weights or masks does not match.
             self.settings.style_weights(len(self.styles))
-        if self.settings.mask.track and not self.settings.mask.paths:
+        if self.settings.mask.track and not self.settings.mask.count:
             raise UsageError(
-                "no mask to track; pass one with %s",
+                "no mask to track; pass one with %s, or a point with %s",
                 SettingName("mask.paths"),
+                SettingName("mask.select"),
                 setting="mask.track",
             )
+        if self.settings.mask.tracks_objects:
+            check_installed()
+
+    def _check_points(self) -> None:
+        """Raises UsageError if a point of `mask.select` is outside the input."""
+        info = open_source(self.source, RunSettings()).info
+        for point in self.settings.mask.select:
+            if point.x >= info.width or point.y >= info.height:
+                raise UsageError(
+                    f"{point} is outside {self.source} ({info.width}×{info.height}); "
+                    "give X,Y in pixels from the top left corner",
+                    setting="mask.select",
+                )
 
     def _check_mask(self, path: Path, source_info: MediaInfo) -> None:
         """Raises UsageError if a mask has the wrong aspect ratio or is empty in every frame."""

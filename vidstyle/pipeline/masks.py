@@ -4,164 +4,156 @@ from __future__ import annotations
 
 import logging
 import shutil
-import tempfile
-from collections.abc import Iterator, Mapping, Sequence
-from itertools import islice
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import groupby, islice, takewhile
 from pathlib import Path
 
-import cv2
 import numpy as np
+import torch
 
+from vidstyle.device import resolve_device
 from vidstyle.errors import SettingName, UsageError
 from vidstyle.media.images import read_image, write_image
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import Source
-from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.workspace import workspace_path
+from vidstyle.pipeline.workspace import MASKS_DIRECTORY, workspace_path
 from vidstyle.progress import Progress, timed
 from vidstyle.temporal.shots import split_shots
-from vidstyle.temporal.style_schedule import MaskSequence
-from vidstyle.tracking.brush import brush
-from vidstyle.tracking.follow import Follower
-from vidstyle.types import Frame, Mask
+from vidstyle.temporal.style_schedule import object_selectors
+from vidstyle.tracking.matting import matte
+from vidstyle.tracking.track import track
+from vidstyle.types import BoolMask, Frame, Mask
 
 logger = logging.getLogger(__name__)
 
-_MAX_MASK_SIDE_PX = 1920
-_BRUSH_WIDTH_FRACTION = 0.02
-"""Relative to the frame width. Must match the stroke that the studio draws."""
+MAX_MASK_SIDE_PX = 1920
 _REVERSE_CHUNK_FRAMES = 16
 """Number of frames decoded per seek when reading a video backwards."""
 
 
 def tracked_masks_path(job: Job) -> Path:
     """Returns the directory of a job's tracked masks, with one numbered subdirectory per mask."""
-    return workspace_path(job.output) / "masks"
+    return workspace_path(job.output) / MASKS_DIRECTORY
 
 
 def track_masks(job: Job, source: Source, progress: Progress) -> None:
-    """Tracks the object that each mask selects in the first frame of every shot.
+    """Tracks the objects that `mask.select` or `mask.paths` select in the first frame of a shot.
 
-    Writes to `tracked_masks_path`. Does nothing if that exists, or if `mask.track` is off.
+    Writes to `tracked_masks_path`. Does nothing if that exists, or if no object is to be tracked.
 
     Raises:
-        UsageError: the first frame of a mask is black.
+        UsageError: no object is selected in any shot.
+        WeightsError: SAM 2 cannot be loaded.
     """
     settings = job.settings
     directory = tracked_masks_path(job)
-    if directory.exists() or not settings.mask.track:
+    if directory.exists() or not settings.mask.tracks_objects:
         return
+    setting = "mask.select" if settings.mask.select else "mask.track"
+    names = settings.mask.paths or (" ".join(map(str, settings.mask.select)),)
     with timed("mask tracking"):
-        downscaled = source.downscale(_MAX_MASK_SIDE_PX)
+        source = source.downscale(MAX_MASK_SIDE_PX)
         temporary = directory.with_suffix(".part")
         shutil.rmtree(temporary, ignore_errors=True)  # left by a killed job
-        for number, path in enumerate(settings.mask.paths):
-            mask = MaskSequence(Path(path), settings.run, downscaled.info).at(0)
-            if mask.max() < 0.5:
+        progress.stage("tracking masks")
+        for number, select in enumerate(object_selectors(settings, source.info)):
+            name = names[number]
+            if names.index(name) < number:  # several styles have the same mask
+                shutil.copytree(temporary / str(names.index(name)), temporary / str(number))
+                continue
+            masks = MaskDirectory(temporary / str(number))
+            for shot in split_shots(source.frames()):
+                first = next(shot.frames)
+                mask = select(first)
+                masks.write(first, mask)
+                device = resolve_device(settings.run.device)
+                for frame, tracked in track(first, mask, shot.frames, device):
+                    masks.write(frame, tracked)
+                    progress.stage("tracking masks", frame.index / source.info.frames)
+            if len(masks.absent) == source.info.frames:
+                problem = "is on no object" if settings.mask.select else "is black"
                 raise UsageError(
-                    f"{path} is black in its first frame; mark the object to track",
-                    setting="mask.paths",
+                    f"{name} {problem} in its first frame; mark the object to track",
+                    setting="mask.select" if settings.mask.select else "mask.paths",
                 )
-            prompts = {
-                shot.first: Follower(next(shot.frames).rgb, mask).mask
-                for shot in split_shots(downscaled.frames())
-            }
-            tracked = TrackedObject(downscaled, prompts, temporary / str(number))
-            for index in tracked.follow():
-                progress.stage("tracking masks", index / source.info.frames)
-            if tracked.lost:
+            if masks.absent:
                 logger.warning(
-                    "%s: lost the object of %s at frame %d; if it is still visible, "
-                    "start at that frame (%s) with a new mask",
-                    SettingName("mask.track"),
-                    path,
-                    source.info.number + tracked.lost[0],
+                    "%s: the object of %s is absent from %s; if it is visible there, "
+                    "select it again in the studio, or start at that frame (%s)",
+                    SettingName(setting),
+                    name,
+                    format_frames(source.info.number + index for index in masks.absent),
                     SettingName("run.start"),
                 )
         temporary.rename(directory)
 
 
-class TrackedObject:
-    """An object that is tracked forwards and backwards from prompt frames, within their shots.
+def format_frames(numbers: Iterable[int]) -> str:
+    """Formats frame numbers as ranges: `frame 3`, or `frames 3-5, 9`."""
+    ordered = sorted(numbers)
+    ranges = []
+    for _, group in groupby(enumerate(ordered), key=lambda pair: pair[1] - pair[0]):
+        first, *others = (number for _, number in group)
+        ranges.append(f"{first}-{others[-1]}" if others else str(first))
+    return f"{'frame' if len(ordered) == 1 else 'frames'} {', '.join(ranges)}"
 
-    Args:
-        source: the video.
-        prompts: the prompts, as masks by frame index. If empty, nothing is tracked.
-        directory: the directory that receives one mask image per frame.
-    """
 
-    def __init__(
-        self, source: Source, prompts: Mapping[int, Mask] = {}, directory: Path = Path()
-    ) -> None:
-        self._source = source.downscale(_MAX_MASK_SIDE_PX)
-        self.prompts = prompts
-        self.directory = directory
-        self.lost: list[int] = []
-        """Indices of the frames in which the tracker lost the object."""
-        self._pending = self._track()
-        self.previous: TrackedObject | None = None
-        """The object before the last brush stroke, for undo."""
-        directory.mkdir(parents=True, exist_ok=True)
-        for index, mask in prompts.items():
-            self._write_mask(index, mask)
+class MaskDirectory:
+    """The masks of one object, as one image per frame."""
 
-    def follow(self) -> Iterator[int]:
-        """Writes the missing masks, yielding each frame index. A later call resumes tracking."""
-        return self._pending
+    def __init__(self, path: Path) -> None:
+        path.mkdir(parents=True, exist_ok=True)
+        self.path = path
+        self.absent: set[int] = set()
+        """Indices of the frames that were written with an empty mask."""
 
     def file(self, index: int) -> Path:
-        """Returns the path of a frame's mask, which exists once tracking has reached the frame."""
-        return self.directory / frame_name(index)
+        """Returns the path of a frame's mask, which exists once it has been written."""
+        return self.path / frame_name(index)
 
-    def with_stroke(self, index: int, points: Sequence[Sequence[float]]) -> TrackedObject:
-        """Returns the object with one more brush stroke as a prompt in frame `index`.
+    def read(self, index: int) -> Mask | None:
+        """Returns the mask of a frame, or None if it has not been written."""
+        if not self.file(index).exists():
+            return None
+        return np.asarray(read_image(self.file(index))[..., 0] / np.float32(255), np.float32)
 
-        The region under the stroke is added, or removed if most of it is already selected.
-        `points` are (x, y), both as fractions of the frame width.
-        """
-        image = next(self._source.frames_at([index])).rgb
-        height, width = size_of(image)
-        # Repeat the last point, so that a single click draws a dot.
-        polyline = np.asarray(np.array([*points, points[-1]]) * width, np.int32)
-        thickness = round(_BRUSH_WIDTH_FRACTION * width)
-        stroke = cv2.polylines(np.zeros((height, width)), [polyline], False, 1, thickness) > 0
-        if not stroke.any():  # entirely outside the image
-            return self
-        previous_mask = np.zeros((height, width), np.float32)
-        if self.prompts and self.file(index).exists():
-            previous_mask = self._read_mask(index)
-        mask = brush(image, previous_mask, stroke)
-        if not mask.any():
-            return self
-        directory = tempfile.mkdtemp(prefix="object-", dir=self._source.info.path.parent)
-        updated = TrackedObject(self._source, {**self.prompts, index: mask}, Path(directory))
-        updated.previous = self
-        return updated
+    def write(self, frame: Frame, coarse_mask: BoolMask) -> None:
+        """Writes the alpha matte of a coarse mask."""
+        if not coarse_mask.any():
+            self.absent.add(frame.index)
+        write_mask(self.file(frame.index), matte(frame.rgb, coarse_mask))
 
-    def _track(self) -> Iterator[int]:
-        for start, mask in self.prompts.items():
-            for frames in (self._source.frames(start), _read_backwards(self._source, start)):
-                shot_frames = next(split_shots(frames)).frames
-                tracker = Follower(next(shot_frames).rgb, mask)
-                for frame in shot_frames:
-                    if self.file(frame.index).exists():
-                        break
-                    self._write_mask(frame.index, tracker.follow(frame.rgb))
-                    if tracker.lost:
-                        self.lost.append(frame.index)
-                    yield frame.index
-        for index in range(self._source.info.frames):
-            if self.prompts and not self.file(index).exists():  # a shot without a prompt
-                self._write_mask(index, np.zeros_like(mask))
-                yield index
 
-    def _read_mask(self, index: int) -> Mask:
-        return np.asarray(read_image(self.file(index))[..., 0] / 255, np.float32)
+def write_mask(path: Path, mask: Mask) -> None:
+    """Writes a mask as a grey image."""
+    write_image(path, np.dstack([(255 * mask).round().astype(np.uint8)] * 3))
 
-    def _write_mask(self, index: int, mask: Mask) -> None:
-        gray = np.asarray(255 * mask, np.uint8)
-        write_image(self.file(index), np.dstack([gray] * 3))
+
+def track_from_prompts(
+    source: Source, prompts: Mapping[int, BoolMask], device: torch.device
+) -> Iterator[tuple[Frame, BoolMask]]:
+    """Yields every frame without a prompt once, with its coarse mask.
+
+    A prompt is tracked forwards up to the next one, and the first prompt of a shot also backwards.
+    In a shot without a prompt, the masks are empty.
+
+    Args:
+        prompts: coarse masks of one object by frame index, at least one. The last is tracked first.
+    """
+    done = set(prompts)
+    for read in (Source.frames, _read_backwards):
+        for start, mask in reversed([*prompts.items()]):
+            shot = next(split_shots(read(source, start))).frames
+            first = next(shot)
+            missing = takewhile(lambda frame: frame.index not in done, shot)
+            for frame, tracked in track(first, mask, missing, device):
+                done.add(frame.index)
+                yield frame, tracked
+    if len(done) < source.info.frames:
+        for frame in source.frames():
+            if frame.index not in done:
+                yield frame, np.zeros_like(mask)
 
 
 def _read_backwards(source: Source, start: int) -> Iterator[Frame]:

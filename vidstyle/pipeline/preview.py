@@ -83,7 +83,7 @@ def preview(
 
 def _preview_index(settings: Settings, info: MediaInfo) -> int:
     """Returns the index of the frame to preview. Tracked masks are defined on frame 0."""
-    if settings.run.start or settings.mask.track:
+    if settings.run.start or settings.mask.tracks_objects:
         return 0
     return info.frames // 2
 

@@ -16,7 +16,7 @@ from vidstyle.config.settings import (
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import Source
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.masks import TrackedObject
+from vidstyle.studio.selection import Selection
 
 
 @dataclass(frozen=True)
@@ -24,8 +24,7 @@ class Parameters:
     """The input and everything that the user has chosen for it."""
 
     source: Source
-    selection: TrackedObject
-    """The selected object. It has no prompts if nothing is selected."""
+    selection: Selection
     user_keyframes: Mapping[int, Path]
     """Image files by frame index."""
     styles: tuple[str, ...]
@@ -41,7 +40,7 @@ class Parameters:
     frame: int = 0
     """Index of the previewed frame."""
     mask_mode: str | None = "exclude"
-    """How the selected object is treated: "exclude" leaves it unstylized, "only" stylizes nothing
+    """How the selection is treated: "exclude" leaves it unstylized, "only" stylizes nothing
     else, and the path of an image gives it its own style. None while it is being selected."""
     device: str = "auto"
 
@@ -66,7 +65,7 @@ class Parameters:
     def _create_job(self, output: str, mask_path: Path) -> Job:
         styles = [*self.styles]
         mask = MaskSettings()
-        if self.selection.prompts:
+        if self.selection.objects:
             paths = (str(mask_path),) * len(styles)
             mask = MaskSettings(paths=paths, invert=self.mask_mode != "only")
             if self.mask_mode not in (None, "exclude", "only"):

@@ -14,9 +14,9 @@ from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
 from vidstyle.media.images import read_image_size, write_image
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import open_source
-from vidstyle.pipeline.masks import TrackedObject
 from vidstyle.pipeline.user_keyframes import check_keyframes, read_keyframes
 from vidstyle.studio.parameters import Parameters
+from vidstyle.studio.selection import Selection
 from vidstyle.studio.tasks import FramePreview, VideoJob
 
 _MIN_HISTORY_FRACTION = 0.2
@@ -46,7 +46,7 @@ class Studio:
     def __init__(self, styles: Sequence[Path], device: str = "auto") -> None:
         self.available_styles = tuple(str(style) for style in styles)
         placeholder = open_source(styles[0], RunSettings())
-        selection = TrackedObject(placeholder)
+        selection = Selection(placeholder)
         self.preview = FramePreview(
             Parameters(placeholder, selection, {}, self.available_styles[:1], device=device)
         )
@@ -82,7 +82,7 @@ class Studio:
             replace(
                 self.parameters,
                 source=source,
-                selection=TrackedObject(source),
+                selection=Selection(source),
                 user_keyframes={},
                 size=0,
                 frame=source.info.frames // 2,
@@ -131,13 +131,19 @@ class Studio:
         )
 
     def begin_selection(self) -> None:
-        """Enters selection mode, at the frame where tracking lost the object if there is one."""
-        candidates = [*self.parameters.selection.lost, self.parameters.frame]
-        self.update(frame=candidates[0], mask_mode=None)
+        """Enters selection mode, at the first frame from which an object is absent, if any."""
+        frame = min(self.parameters.selection.absent, default=self.parameters.frame)
+        self.update(frame=frame, mask_mode=None)
 
     def add_stroke(self, points: Sequence[Sequence[float]]) -> None:
-        """Selects an object or corrects its mask. See `TrackedObject.brushed`."""
-        self.update(selection=self.parameters.selection.with_stroke(self.parameters.frame, points))
+        """Selects an object or corrects its mask. See `Selection.with_stroke`."""
+        parameters = self.parameters
+        selection = parameters.selection.with_stroke(parameters.frame, points, parameters.device)
+        self.update(selection=selection)
+
+    def add_object(self) -> None:
+        """Makes the next stroke select another object."""
+        self.update(selection=replace(self.parameters.selection, starts_object=True))
 
     def undo_selection(self) -> None:
         """Undoes the last stroke in selection mode. Otherwise clears the selection."""
@@ -145,7 +151,7 @@ class Studio:
         if parameters.mask_mode is None and parameters.selection.previous is not None:
             self.update(selection=parameters.selection.previous)
         else:
-            self.update(selection=TrackedObject(parameters.source), mask_mode="exclude")
+            self.update(selection=Selection(parameters.source), mask_mode="exclude")
 
     def export_frame(self) -> Path:
         """Writes the previewed content frame as a full-size PNG, to be edited into a keyframe."""

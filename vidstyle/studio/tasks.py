@@ -70,10 +70,8 @@ class FramePreview:
 
         selection = self.parameters.selection
         index = self.parameters.frame
-        for _ in selection.follow():
+        for _ in selection.track(until=index):
             check_cancelled()
-            if selection.file(index).exists():
-                break
         if self.fraction < 1:
             self._runner = JobRunner(self.job, on_step, _PREVIEW_SIDE_PX)
             stylized = self._runner.stylize_frame(index)
@@ -82,7 +80,7 @@ class FramePreview:
             self._stylized = stylized.image
             self.composite(self.parameters)
             self.fraction = 1.0
-        for _ in selection.follow():
+        for _ in selection.track():
             check_cancelled()
 
 
@@ -121,8 +119,8 @@ class VideoJob(ProgressBar):
         self._check_cancelled = check_cancelled
         job = self.job
         info = self._parameters.source.info
-        for index in self._parameters.selection.follow():
-            self.stage("tracking the selected object", index / info.frames)
+        for index in self._parameters.selection.track():
+            self.stage("tracking the selection", index / info.frames)
         digest = hashlib.sha256(repr(job.fingerprint).encode()).hexdigest()
         directory = job.source.parent / digest[:12]
         output = directory / job.output

@@ -11,14 +11,16 @@ from pathlib import Path
 from typing import Any
 
 import gradio as gr
+import numpy as np
 from PIL import Image, ImageFilter
 
 from vidstyle.config.flags import format_command
 from vidstyle.console import format_duration
 from vidstyle.media.images import read_style
-from vidstyle.pipeline.masks import TrackedObject
+from vidstyle.pipeline.masks import format_frames
 from vidstyle.pipeline.preview import relative_cost
 from vidstyle.studio.parameters import Parameters
+from vidstyle.studio.selection import Selection
 from vidstyle.studio.state import Studio
 from vidstyle.types import Frame
 
@@ -48,7 +50,7 @@ def _render_viewport(studio: Studio, declare: Declare) -> None:
     parameters = studio.parameters
     selection = parameters.selection
     is_selecting = parameters.mask_mode is None
-    has_selection = bool(selection.prompts)
+    has_selection = bool(selection.objects)
     user_keyframes = parameters.user_keyframes
     last_index = parameters.source.info.frames - 1
     comparison = studio.video_job.comparison
@@ -113,6 +115,13 @@ def _render_viewport(studio: Studio, declare: Declare) -> None:
             on_click=studio.begin_selection,
             value=_select_label(selection),
             visible=not is_selecting,
+        )
+        declare(
+            gr.Button,
+            "add-object",
+            on_click=studio.add_object,
+            value="Add another object",
+            visible=is_selecting and has_selection and not selection.starts_object,
         )
         declare(
             gr.Button,
@@ -291,16 +300,16 @@ def _render_sidebar(studio: Studio, declare: Declare) -> None:
     )
 
 
-def draw_selection(selection: TrackedObject, frame: Frame) -> Image.Image:
+def draw_selection(selection: Selection, frame: Frame) -> Image.Image:
     """Returns the frame with the selection outlined and the background tinted.
 
     The frame is returned unchanged if it has no mask yet.
     """
     image = Image.fromarray(frame.rgb)
-    mask_path = selection.file(frame.index)
-    if not selection.prompts or not mask_path.exists():
+    alpha = selection.mask(frame.index)
+    if alpha is None:
         return image
-    mask = Image.open(mask_path).convert("L").resize(image.size)
+    mask = Image.fromarray((255 * alpha).astype(np.uint8)).resize(image.size)
     tint = Image.new("RGB", image.size, _BACKGROUND_TINT_RGB)
     result = Image.composite(image, Image.blend(image, tint, 0.7), mask)
     outline = mask.point(lambda value: 255 * (value > 127)).filter(ImageFilter.FIND_EDGES)
@@ -313,30 +322,31 @@ def _style_choices(studio: Studio) -> list[tuple[str, str]]:
     return [(Path(path).stem.replace("-", " ").capitalize(), path) for path in paths]
 
 
-def _select_label(selection: TrackedObject) -> str:
-    if selection.lost:
-        return f"Object lost in frame {selection.lost[0]}: select it again"
-    if selection.prompts:
+def _select_label(selection: Selection) -> str:
+    if absent := selection.absent:
+        return f"Object absent from {format_frames(absent)}: edit selection"
+    if selection.objects:
         return "Edit selection"
     return "Select an object to keep or stylize separately"
 
 
 def _undo_label(parameters: Parameters) -> str:
-    if not parameters.selection.prompts:
+    if not parameters.selection.objects:
         return "Cancel"
     return "Undo last stroke" if parameters.mask_mode is None else "Clear selection"
 
 
-def _selection_hint(selection: TrackedObject) -> str:
-    if not selection.prompts:
-        return "Draw one stroke across all parts of the object, staying inside its outline."
-    if selection.lost:
-        index = selection.lost[0]
-        return f"Object lost in frame {index}. If it is visible there, brush over it in that frame."
-    return "Brush over a region to add or remove it, then choose an option below."
+def _selection_hint(selection: Selection) -> str:
+    if not selection.objects:
+        return "Click the object, or draw a stroke across it. The first click loads the model."
+    if selection.starts_object:
+        return "Click the next object, or draw a stroke across it."
+    if absent := selection.absent:
+        return f"Object absent from {format_frames(absent)}. If it is visible there, click it."
+    return "Click or brush over a region to add or remove it, in any frame. Then choose an option."
 
 
-def _brush_html(selection: TrackedObject, frame: Frame) -> str:
+def _brush_html(selection: Selection, frame: Frame) -> str:
     """Returns the frame and the SVG layer on which `brush.js` draws."""
     image = draw_selection(selection, frame)
     image_tag = f'<img src="{_to_data_url(image)}" draggable="false">'

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from fractions import Fraction
+from functools import partial
 from pathlib import Path
 
 import cv2
@@ -11,12 +13,14 @@ import numpy as np
 import torch
 
 from vidstyle.config.settings import Position, RunSettings, Settings, schedule_entries
+from vidstyle.device import resolve_device
 from vidstyle.errors import SettingName
 from vidstyle.media.source import input_kind, open_matching, open_source
 from vidstyle.nst.inputs import StyleBlend
-from vidstyle.ops.resize import resize
-from vidstyle.tracking.follow import Follower
-from vidstyle.types import FloatArray, Frame, Mask, MediaInfo
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.tracking.matting import matte
+from vidstyle.tracking.segment import Point, coarse_size, refine_mask, segment
+from vidstyle.types import BoolMask, FloatArray, Frame, Mask, MediaInfo
 
 logger = logging.getLogger(__name__)
 
@@ -31,8 +35,8 @@ class StyleSchedule:
         settings: the `style`, `mask` and `run` sections are used.
         num_styles: number of style images.
         info: properties of the input.
-        tracked_masks: a directory with one tracked mask sequence (`0/`, `1/`, …) in place of each
-            of `mask.paths`. Without it, `mask.track` refines the masks on each frame independently.
+        tracked_masks: a directory with one tracked sequence (`0/`, `1/`, …) in place of each mask.
+            Without it, the objects to track are selected in each frame independently.
 
     Raises:
         UsageError: the number of weights or masks does not match `num_styles`.
@@ -52,19 +56,22 @@ class StyleSchedule:
         self._style_starts: list[Position] = []
         if settings.style.schedule:
             self._style_starts = [start for start, _ in schedule_entries(settings.style.schedule)]
-        run = settings.run
-        paths = [Path(path) for path in settings.mask.paths]
-        if tracked_masks is not None:
-            run = RunSettings()  # tracked masks exist only for the selected frames
-            paths = [tracked_masks / str(index) for index in range(len(paths))]
-        self._sequences = [MaskSequence(path, run, info) for path in paths]
-        self._has_background_style = len(paths) < num_styles
-        self._refine_masks = settings.mask.track and tracked_masks is None
+        self._readers: list[Callable[[Frame], Mask]]
+        if tracked_masks is not None:  # they exist only for the selected frames
+            paths = [tracked_masks / str(index) for index in range(settings.mask.count)]
+            self._readers = [MaskSequence(path, RunSettings(), info).at for path in paths]
+        elif settings.mask.tracks_objects:
+            selectors = object_selectors(settings, info)
+            self._readers = [partial(_select_matte, select) for select in selectors]
+        else:
+            paths = [Path(path) for path in settings.mask.paths]
+            self._readers = [MaskSequence(path, settings.run, info).at for path in paths]
+        self._has_background_style = settings.mask.count < num_styles
 
     @property
     def covers_frame(self) -> bool:
         """Whether the styles cover every pixel. Otherwise, unmasked regions stay unstylized."""
-        return not self._sequences or self._has_background_style
+        return not self._readers or self._has_background_style
 
     def at(self, frame: Frame) -> StyleBlend:
         """Returns the style weights of a frame and, if there are any, its masks.
@@ -76,9 +83,9 @@ class StyleSchedule:
         """
         if self._style_starts:
             return StyleBlend(self._scheduled_weights(frame))
-        if not self._sequences:
+        if not self._readers:
             return StyleBlend(self._weights)
-        masks = np.stack([self._read_mask(sequence, frame) for sequence in self._sequences])
+        masks = np.stack([read(frame) for read in self._readers])
         if self._settings.mask.invert:
             masks = 1 - masks
         if self._settings.mask.feather:
@@ -88,12 +95,6 @@ class StyleSchedule:
             background = 1 - masks.sum(axis=0, keepdims=True)
             masks = np.concatenate([masks, background.clip(0)])
         return StyleBlend(self._weights, torch.from_numpy(masks)[:, None])
-
-    def _read_mask(self, sequence: MaskSequence, frame: Frame) -> Mask:
-        mask = sequence.at(frame.index)
-        if self._refine_masks:
-            return Follower(frame.rgb, mask).mask
-        return mask
 
     def _scheduled_weights(self, frame: Frame) -> tuple[float, ...]:
         """Returns the weights when each style fades in linearly over `style.fade` seconds."""
@@ -110,6 +111,33 @@ class StyleSchedule:
             return float((frame.index - start.frames) / self._info.rate)
         elapsed = frame.time - self._info.start - (start.seconds or 0)
         return round(float(elapsed), 6)
+
+
+def object_selectors(settings: Settings, info: MediaInfo) -> list[Callable[[Frame], BoolMask]]:
+    """Returns one function per mask, from the first frame of a shot to the object's coarse mask.
+
+    The points of `mask.select` refer to frame 0, so they select nothing in other frames.
+    """
+    device = resolve_device(settings.run.device)
+
+    def from_mask(sequence: MaskSequence, frame: Frame) -> BoolMask:
+        return refine_mask(frame.rgb, sequence.at(frame), device)
+
+    def from_points(frame: Frame) -> BoolMask:
+        if frame.index:
+            return np.zeros(coarse_size(size_of(frame.rgb)), np.bool_)
+        unscaled = open_source(info.path, RunSettings()).info
+        points = [Point(p.x / unscaled.width, p.y / unscaled.height) for p in settings.mask.select]
+        return segment(frame.rgb, points, device)
+
+    if settings.mask.select:
+        return [from_points]
+    sequences = [MaskSequence(Path(path), settings.run, info) for path in settings.mask.paths]
+    return [partial(from_mask, sequence) for sequence in sequences]
+
+
+def _select_matte(select: Callable[[Frame], BoolMask], frame: Frame) -> Mask:
+    return matte(frame.rgb, select(frame))
 
 
 class MaskSequence:
@@ -149,11 +177,11 @@ class MaskSequence:
         self._cached_index = -1
         self._cached_mask = np.zeros(self._size, np.float32)
 
-    def at(self, index: int) -> Mask:
-        """Returns the mask for the frame with this index, at the frame's size."""
+    def at(self, frame: Frame) -> Mask:
+        """Returns the mask for a frame, at the frame's size."""
         tolerance = min(self._masks_per_frame, Fraction(1)) / 4  # same rounding as run.fps
         last_index = self._source.info.frames - 1
-        mask_index = min(int(index * self._masks_per_frame + tolerance), last_index)
+        mask_index = min(int(frame.index * self._masks_per_frame + tolerance), last_index)
         if mask_index == self._cached_index:
             return self._cached_mask
         if mask_index != self._cached_index + 1:

@@ -1,94 +1,134 @@
-"""Finds the thing under a stroke with a network made for that: Segment Anything 2.1 (arXiv
-2408.00714).
+"""Segments an object in one image with SAM 2, from points or from a rough mask.
 
-It is better than `brush` alone, but large. So it is only used if somebody has downloaded it.
+The results are coarse masks, of `coarse_size`. `matting.matte` brings them to the image's size.
 """
 
 from __future__ import annotations
 
-from contextlib import suppress
-from functools import cache, lru_cache
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import NamedTuple
 
 import cv2
 import numpy as np
 import torch
-from huggingface_hub import try_to_load_from_cache
 
-from vidstyle.device import resolve_device
-from vidstyle.tracking.matting import downscale_for_tracking
-from vidstyle.types import BoolMask, ImageUint8, Mask
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.tracking.model import load_model, preprocess
+from vidstyle.types import BoolMask, FloatArray, ImageUint8, Mask, Size
 
-if TYPE_CHECKING:
-    from transformers import Sam2Model
+_COARSE_SIDE_PX = 768
+_MASK_LOGIT = 10
+"""The logit of a pixel inside a mask prompt, as in SAM 2's own mask inputs."""
+_MIN_REFINED_IOU = 0.6
+"""A region that overlaps its refinement less than this does not outline an object."""
+_MIN_REFINED_FRACTION = 0.001
+"""Area, relative to the image, below which a region is too small for the model to refine."""
 
-MODEL = "facebook/sam2.1-hiera-tiny"
-"""On Hugging Face."""
-_SIDE = 768
-"""Side in pixels of the square that the network sees. It was trained with 1024, which takes twice
-as long."""
-_MEAN = torch.tensor([0.485, 0.456, 0.406])
-_DEVIATION = torch.tensor([0.229, 0.224, 0.225])
+NEGATIVE, POSITIVE, _BOX_TOP_LEFT, _BOX_BOTTOM_RIGHT = range(4)
+"""SAM 2's point labels."""
 
 
-def segmented(picture: ImageUint8, mask: Mask, stroke: BoolMask) -> BoolMask | None:
-    """Returns a thing after a stroke of a brush, small, or None without the network.
+class Point(NamedTuple):
+    """A point prompt. Its coordinates are fractions of the image's width and height."""
 
-    For the arguments, see `brush`.
+    x: float
+    y: float
+    label: int = POSITIVE
+
+
+def segment(
+    image: ImageUint8, points: Sequence[Point], device: torch.device, mask: Mask | None = None
+) -> BoolMask:
+    """Returns the coarse mask of the object that includes the positive points, but no negative one.
+
+    Args:
+        mask: an earlier estimate that the points correct, of any size.
+
+    Raises:
+        UsageError, WeightsError: see `load_model`.
     """
-    network = load_network()
-    if network is None:
-        return None
-    adds = bool(mask[stroke].mean() < 0.5)
-    brushed = np.argwhere(stroke)
-    places = [brushed[round(share * (len(brushed) - 1))] for share in (0.1, 0.5, 0.9)]
-    belongs = [adds, adds, adds]
-    known = None
-    if mask.any():
-        known = torch.from_numpy(20 * mask - 10)[None, None].to(network.device)
-        rest = ((mask > 0.5) & ~stroke).astype(np.uint8)
-        depth = cv2.distanceTransform(rest, cv2.DIST_L2, 5)
-        places.append(np.argwhere(depth == depth.max())[0])
-        belongs.append(True)
-
-    points = torch.from_numpy(np.array(places)[:, ::-1] / mask.shape[::-1] * _SIDE).float()
-    square = cv2.resize(picture, (_SIDE, _SIDE), interpolation=cv2.INTER_AREA)
-    for _ in range(2):  # the second time, it corrects itself
-        found = network(
-            image_embeddings=_features(square.tobytes()),
-            input_points=points[None, None].to(network.device),
-            input_labels=torch.tensor(belongs)[None, None].int().to(network.device),
-            input_masks=known,
-            multimask_output=False,
-        )
-        known = found.pred_masks[0]
-    height, width = downscale_for_tracking(picture).shape[:2]
-    likely = cv2.resize(found.pred_masks[0, 0, 0].cpu().numpy(), (width, height))
-    return np.asarray(likely > 0)
+    candidates = _predict(image, points, device, mask)
+    # One point can mean a part or the whole. The model's own score often prefers a part.
+    largest = max(candidates, key=lambda logits: (logits > 0).sum())
+    return to_coarse_mask(largest, size_of(image))
 
 
-@lru_cache(maxsize=1)  # the next stroke is often in the same frame
-def _features(square: bytes) -> list[torch.Tensor]:
-    """Returns what the network sees in a picture with equal sides."""
-    network = load_network()
-    assert network is not None
-    pixels = torch.frombuffer(bytearray(square), dtype=torch.uint8).view(_SIDE, _SIDE, 3)
-    image = (pixels / 255 - _MEAN) / _DEVIATION
-    return network.get_image_embeddings(image.permute(2, 0, 1)[None].to(network.device))
+def refine_mask(image: ImageUint8, rough_mask: Mask, device: torch.device) -> BoolMask:
+    """Fits each connected region of a mask to the outline of its object. Returns a coarse mask.
+
+    A region that does not outline an object, such as one half of the image, is kept as it is.
+
+    Raises:
+        UsageError, WeightsError: see `load_model`.
+    """
+    rough = to_coarse_mask(rough_mask - 0.5, size_of(image))
+    height, width = size_of(rough)
+    count, labels, statistics, _ = cv2.connectedComponentsWithStats(rough.astype(np.uint8))
+    result = np.zeros_like(rough)
+    for label in range(1, count):
+        region = labels == label
+        if region.mean() >= _MIN_REFINED_FRACTION:
+            left, top, box_width, box_height, _ = statistics[label]
+            box = [
+                Point(left / width, top / height, _BOX_TOP_LEFT),
+                Point((left + box_width) / width, (top + box_height) / height, _BOX_BOTTOM_RIGHT),
+            ]
+            refined = segment(image, box, device, region.astype(np.float32))
+            if iou(refined, region) >= _MIN_REFINED_IOU:
+                region = refined
+        result |= region
+    return result
 
 
-@cache
-def load_network() -> Sam2Model | None:
-    """Loads the network, or returns None if it was not downloaded. Cached."""
-    if not isinstance(try_to_load_from_cache(MODEL, "model.safetensors"), str):
-        return None
-    with suppress(ImportError, OSError):
-        from transformers import Sam2Config, Sam2Model  # takes ten seconds
+def iou(first: BoolMask, second: BoolMask) -> float:
+    """Returns the intersection over union of two masks. It is 1 if both are empty."""
+    union = (first | second).sum()
+    return float((first & second).sum() / union) if union else 1.0
 
-        config = Sam2Config()
-        config.prompt_encoder_config.image_size = _SIDE
-        config.vision_config.backbone_config.image_size = [_SIDE, _SIDE]
-        config.vision_config.backbone_feature_sizes = [[_SIDE // n] * 2 for n in (4, 8, 16)]
-        network = Sam2Model.from_pretrained(MODEL, config=config, local_files_only=True)
-        return network.requires_grad_(False).to(resolve_device("auto"))
-    return None
+
+def coarse_size(size: Size) -> Size:
+    """Returns the size of the coarse masks of an image."""
+    return fit_size(size, _COARSE_SIDE_PX, min_side=1)
+
+
+def to_coarse_mask(logits: FloatArray, size: Size) -> BoolMask:
+    """Thresholds logits, (h, w), at 0 into the coarse mask of an image of this size."""
+    return np.asarray(resize(logits, coarse_size(size), "bilinear") > 0)
+
+
+@torch.inference_mode()
+def _predict(
+    image: ImageUint8, points: Sequence[Point], device: torch.device, mask: Mask | None
+) -> FloatArray:
+    """Returns the logits of the candidate masks, (N, h, w): three for one point, else one."""
+    model = load_model(device)
+    *high_resolution, embedding = _embed(image.tobytes(), size_of(image), device)
+    mask_logits = None
+    if mask is not None:
+        small = resize(mask, model.prompt_encoder.mask_input_size, "area")
+        mask_logits = _MASK_LOGIT * (2 * to_tensor(small, device) - 1)
+    positions = torch.tensor([point[:2] for point in points], dtype=torch.float32)
+    labels = torch.tensor([point.label for point in points], dtype=torch.int32)
+    sparse, dense = model.get_prompt_embeddings(
+        input_points=model.image_size * positions[None, None].to(device),
+        input_labels=labels[None, None].to(device),
+        input_masks=mask_logits,
+    )
+    logits, *_ = model.mask_decoder(
+        image_embeddings=embedding,
+        image_positional_embeddings=model.get_image_wide_positional_embeddings(),
+        sparse_prompt_embeddings=sparse,
+        dense_prompt_embeddings=dense,
+        multimask_output=len(points) == 1,
+        high_resolution_features=high_resolution,
+    )
+    return logits[0, 0].cpu().numpy()
+
+
+@lru_cache(maxsize=1)  # the next prompt is usually in the same image
+def _embed(pixels: bytes, size: Size, device: torch.device) -> list[torch.Tensor]:
+    model = load_model(device)
+    image = np.frombuffer(pixels, np.uint8).reshape(*size, 3)
+    return model.get_image_embeddings(preprocess(model, image))

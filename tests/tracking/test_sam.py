@@ -1,0 +1,69 @@
+"""Tests of segmentation and tracking with SAM 2."""
+
+import sys
+from pathlib import Path
+
+import cv2
+import numpy as np
+import pytest
+
+from tests.clips import make_clip
+from tests.pipeline.helpers import fast_settings, make_style
+from tests.scenes import Scene
+from vidstyle.config.settings import RunSettings
+from vidstyle.device import resolve_device
+from vidstyle.errors import UsageError, WeightsError
+from vidstyle.media.images import read_style
+from vidstyle.media.source import open_source
+from vidstyle.pipeline.job import Job
+from vidstyle.tracking.model import load_model
+from vidstyle.tracking.segment import Point, iou, refine_mask, segment
+from vidstyle.tracking.track import Tracker
+
+MEDIA = Path(__file__).parents[2] / "sample_media"
+SCENE = Scene(size=(144, 256), disc_start=(0.5, 0.5), disc_step=(6, 0), disc_radius=0.25)
+DEVICE = resolve_device("auto")
+
+
+def test_one_point_selects_whole_object(sam):
+    image = next(open_source(MEDIA / "clip.mp4", RunSettings()).frames(24)).rgb
+    rabbit = read_style(MEDIA / "masks" / "rabbit.png")[..., 0] > 127
+    height, width = rabbit.shape
+    assert iou(segment(image, [Point(211 / width, 198 / height)], DEVICE), rabbit) > 0.8
+
+
+def test_rough_mask_is_refined_and_keeps_its_other_regions(sam):
+    rough = cv2.dilate(SCENE.on_disc(0).astype(np.float32), np.ones((7, 7)))
+    assert iou(rough > 0, SCENE.on_disc(0)) < 0.85
+    rough[10:13, 10:13] = 1
+    refined = refine_mask(SCENE.frame(0), rough, DEVICE)
+    assert iou(refined, SCENE.on_disc(0)) > 0.95
+    assert refined[10:13, 10:13].all()
+
+
+def test_memory_is_bounded(sam, monkeypatch):
+    model = load_model(DEVICE)
+    monkeypatch.setattr(model, "num_maskmem", 2)
+    monkeypatch.setattr(model.config, "max_object_pointers_in_encoder", 2)
+    tracker = Tracker(SCENE.on_disc(0), DEVICE)
+    for t in range(5):
+        tracker.step(SCENE.frame(t))
+    session = tracker._session
+    assert not session.processed_frames
+    assert [*session.output_dict_per_obj[0]["non_cond_frame_outputs"]] == [3, 4]
+    assert [*session.frames_tracked_per_obj[0]] == [3, 4]
+
+
+def test_missing_package_is_reported_before_the_job_starts(tmp_path, monkeypatch):
+    monkeypatch.setitem(sys.modules, "transformers", None)
+    inputs = make_clip(tmp_path / "clip.mp4", 1), make_style(tmp_path / "style.png")
+    job = Job.create(*inputs, tmp_path / "out.mp4", fast_settings(mask={"select": [(1, 1)]}))
+    with pytest.raises(UsageError, match="requires Transformers: pip install"):
+        job.check()
+
+
+def test_failed_download_is_reported_in_one_line():
+    with pytest.raises(
+        WeightsError, match=r"^cannot download SAM 2 .* offline mode is on .*frame$"
+    ):
+        load_model(DEVICE, side=64)  # a size that is not cached

@@ -1,0 +1,195 @@
+"""The objects that the user has selected with clicks and strokes, and their tracked masks."""
+
+from __future__ import annotations
+
+import math
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+import torch
+
+from vidstyle.device import resolve_device
+from vidstyle.media.sequences import frame_name
+from vidstyle.media.source import Source
+from vidstyle.ops.resize import size_of
+from vidstyle.pipeline.masks import MAX_MASK_SIDE_PX, MaskDirectory, track_from_prompts, write_mask
+from vidstyle.tracking.segment import NEGATIVE, POSITIVE, Point, segment
+from vidstyle.types import BoolMask, Frame, Mask
+
+_MAX_CLICK_LENGTH = 0.02
+"""Extent, relative to the frame, up to which a stroke is a click."""
+_STROKE_SAMPLES = (0.1, 0.5, 0.9)
+"""Positions along a stroke that become point prompts."""
+
+
+class Prompt(NamedTuple):
+    """The user's points in one frame, and the coarse mask that results from them."""
+
+    points: tuple[Point, ...]
+    mask: BoolMask
+
+
+class TrackedObject:
+    """One object, with its prompts by frame index. The masks of other frames come from `track`."""
+
+    def __init__(self, source: Source, prompts: Mapping[int, Prompt], device: torch.device) -> None:
+        self.prompts = prompts
+        self.masks = MaskDirectory(_make_directory(source))
+        self._source = source
+        self._device = device
+        self._pending: Iterator[tuple[Frame, BoolMask]] | None = None
+        for frame in source.frames_at(prompts):
+            self.masks.write(frame, prompts[frame.index].mask)
+
+    def track(self, until: int | None = None) -> Iterator[int]:
+        """Writes masks until that of frame `until` exists, or all do. Yields each frame index.
+
+        A later call resumes tracking, or restarts it after an error.
+        """
+        if self._pending is None:
+            masks = {index: prompt.mask for index, prompt in self.prompts.items()}
+            self._pending = track_from_prompts(self._source, masks, self._device)
+        while until is None or not self.masks.file(until).exists():
+            try:
+                frame, mask = next(self._pending)
+                self.masks.write(frame, mask)
+            except StopIteration:
+                return
+            except Exception:
+                self._pending = None
+                raise
+            yield frame.index
+
+
+@dataclass(frozen=True, eq=False)
+class Selection:
+    """Any number of objects, which are tracked separately and form one mask."""
+
+    source: Source
+    objects: tuple[TrackedObject, ...] = ()
+    directory: Path = Path()
+    """Receives the union of the objects' masks, as one image per frame."""
+    previous: Selection | None = None
+    """The selection before the last stroke, for undo."""
+    starts_object: bool = False
+    """Whether the next stroke selects another object, instead of correcting one."""
+
+    @property
+    def absent(self) -> set[int]:
+        """Indices of the frames, among those tracked so far, from which an object is absent."""
+        return set().union(*(tracked.masks.absent for tracked in self.objects))
+
+    def mask(self, index: int) -> Mask | None:
+        """Returns the union of the objects that have been tracked to a frame, if any."""
+        masks = [tracked.masks.read(index) for tracked in self.objects]
+        available = [mask for mask in masks if mask is not None]
+        return np.maximum.reduce(available) if available else None
+
+    def track(self, until: int | None = None) -> Iterator[int]:
+        """Writes the mask of frame `until`, or of all frames, to `directory`.
+
+        Yields the index of each frame that it works on, so that the caller can stop and resume.
+        """
+        if not self.objects:
+            return
+        for tracked in self.objects:
+            yield from tracked.track(until)
+        for index in range(self.source.info.frames) if until is None else [until]:
+            file = self.directory / frame_name(index)
+            if not file.exists() and (mask := self.mask(index)) is not None:
+                write_mask(file, mask)
+                yield index
+
+    def with_stroke(self, index: int, stroke: Sequence[Sequence[float]], device: str) -> Selection:
+        """Returns the selection after a click or stroke in frame `index`.
+
+        It adds a region to the nearest object, or removes one if it lies mostly inside the object.
+
+        Args:
+            stroke: points (x, y), both as fractions of the frame width.
+
+        Raises:
+            UsageError, WeightsError: SAM 2 cannot be loaded.
+        """
+        source = self.source.downscale(MAX_MASK_SIDE_PX)
+        points = _sample_stroke(stroke, source.info.width / source.info.height)
+        if not points:
+            return self
+        objects = [*self.objects]
+        prompts: Mapping[int, Prompt] = {}
+        mask = None
+        if objects and not self.starts_object:
+            masks = {tracked: tracked.masks.read(index) for tracked in reversed(objects)}
+            nearest = min(masks, key=lambda tracked: _distance(masks[tracked], points))
+            objects.remove(nearest)
+            prompts, mask = nearest.prompts, masks[nearest]
+        if mask is None or mask.max() <= 0.5:
+            mask = None
+        else:
+            is_inside = np.mean(mask[_to_pixels(points, mask)] > 0.5) > 0.5
+            points = [point._replace(label=NEGATIVE if is_inside else POSITIVE) for point in points]
+            earlier = prompts[index].points if index in prompts else ()
+            kept = [point for point in earlier if not _is_near(point, points)]
+            if not any(point.label == POSITIVE for point in kept):
+                kept.append(_anchor(mask, points))
+            points = kept + points
+        torch_device = resolve_device(device)
+        image = next(source.frames_at([index])).rgb
+        prompt = Prompt(tuple(points), segment(image, points, torch_device, mask))
+        objects.append(TrackedObject(source, {**prompts, index: prompt}, torch_device))
+        previous = replace(self, starts_object=False) if self.starts_object else self
+        return Selection(self.source, tuple(objects), _make_directory(source), previous)
+
+
+def _sample_stroke(stroke: Sequence[Sequence[float]], aspect_ratio: float) -> list[Point]:
+    """Returns point prompts along the part of a stroke that is inside the frame."""
+    points = [Point(x, y * aspect_ratio) for x, y in stroke]
+    points = [point for point in points if 0 <= point.x < 1 and 0 <= point.y < 1]
+    if not points:
+        return []
+    xs, ys, _ = np.transpose(points)
+    if max(np.ptp(xs), np.ptp(ys)) <= _MAX_CLICK_LENGTH:
+        return points[:1]
+    lengths = np.cumsum([0, *np.hypot(np.diff(xs), np.diff(ys))])
+    return [
+        Point(float(np.interp(length, lengths, xs)), float(np.interp(length, lengths, ys)))
+        for length in lengths[-1] * np.array(_STROKE_SAMPLES)
+    ]
+
+
+def _is_near(point: Point, others: Sequence[Point]) -> bool:
+    """Returns whether one of `others` repeats the click at `point`, and thus replaces it."""
+    return any(math.dist(point[:2], other[:2]) <= _MAX_CLICK_LENGTH for other in others)
+
+
+def _to_pixels(points: Sequence[Point], mask: Mask) -> tuple[list[int], list[int]]:
+    """Returns the rows and columns of points in a mask."""
+    height, width = size_of(mask)
+    return [int(point.y * height) for point in points], [int(point.x * width) for point in points]
+
+
+def _distance(mask: Mask | None, points: Sequence[Point]) -> float:
+    """Returns the mean distance in pixels from points to a mask."""
+    if mask is None or mask.max() <= 0.5:
+        return math.inf
+    distances = cv2.distanceTransform((mask <= 0.5).astype(np.uint8), cv2.DIST_L2, 3)
+    return float(distances[_to_pixels(points, mask)].mean())
+
+
+def _anchor(mask: Mask, corrections: Sequence[Point]) -> Point:
+    """Returns a point deep inside a tracked mask, so that a correction keeps the rest of it."""
+    inside = (mask > 0.5).astype(np.uint8)
+    inside[_to_pixels(corrections, mask)] = 0
+    depth = cv2.distanceTransform(np.pad(inside, 1), cv2.DIST_L2, 3)[1:-1, 1:-1]
+    height, width = size_of(mask)
+    row, column = divmod(int(depth.argmax()), width)
+    return Point(column / width, row / height)
+
+
+def _make_directory(source: Source) -> Path:
+    return Path(tempfile.mkdtemp(prefix="object-", dir=source.info.path.parent))

@@ -1,0 +1,88 @@
+"""Downloads and loads SAM 2.1 (Ravi et al. 2024, arXiv 2408.00714), and prepares its input."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import cache
+from typing import TYPE_CHECKING
+
+import torch
+
+from vidstyle.errors import WeightsError
+from vidstyle.nst.weights import IMAGENET_MEAN, IMAGENET_STD, describe_failure, download_file
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.resize import resize
+from vidstyle.tracking import check_installed
+from vidstyle.types import ImageUint8
+
+if TYPE_CHECKING:
+    from transformers import Sam2VideoModel
+
+REPOSITORY = "facebook/sam2.1-hiera-tiny"
+REVISION = "de431c4043854a71d8101e17995dfe596bf101a5"
+INPUT_SIDE_PX = 512
+"""Side of the square that the model sees. It was trained at 1024, which is much slower."""
+
+
+def load_model(device: torch.device, side: int | None = None) -> Sam2VideoModel:
+    """Loads the model for inputs of `side` pixels, by default `INPUT_SIDE_PX`. Cached.
+
+    Raises:
+        UsageError: Transformers is not installed.
+        WeightsError: the model cannot be downloaded or loaded.
+    """
+    return _load_model(device, side or INPUT_SIDE_PX)
+
+
+def preprocess(model: Sam2VideoModel, image: ImageUint8) -> torch.Tensor:
+    """Returns the model's input for an image: (1, 3, side, side), on the model's device."""
+    square = to_tensor(resize(image, (model.image_size, model.image_size)))
+    return ((square - IMAGENET_MEAN[:, None, None]) / IMAGENET_STD[:, None, None]).to(model.device)
+
+
+@cache
+def _load_model(device: torch.device, side: int) -> Sam2VideoModel:
+    check_installed()
+    try:
+        download_file(REPOSITORY, "config.json", REVISION)
+        directory = download_file(REPOSITORY, "model.safetensors", REVISION).parent
+    except Exception as error:  # errors can come from several libraries
+        raise WeightsError(
+            f"cannot download SAM 2 ({REPOSITORY}), which selects and tracks objects: "
+            f"{describe_failure(error)}; fix that, or give a mask for every frame"
+        ) from error
+    try:
+        from transformers import Sam2VideoConfig, Sam2VideoModel  # takes seconds
+
+        with _silence_transformers():
+            config = Sam2VideoConfig.from_pretrained(directory)
+            config.image_size = config.prompt_encoder_config.image_size = side
+            config.vision_config.backbone_config.image_size = [side, side]
+            config.vision_config.backbone_feature_sizes = [[side // n] * 2 for n in (4, 8, 16)]
+            config.memory_attention_rope_feat_sizes = [side // 16] * 2
+            model = Sam2VideoModel.from_pretrained(directory, config=config)
+    except Exception as error:  # as above
+        raise WeightsError(
+            f"cannot load SAM 2 ({describe_failure(error)}); run pip install -U transformers, "
+            f"or delete {directory.parents[1]} to download it again"
+        ) from error
+    return model.eval().requires_grad_(False).to(device)
+
+
+@contextmanager
+def _silence_transformers() -> Iterator[None]:
+    """Hides a progress bar, and a warning about a deprecated key in the published config."""
+    from transformers.utils import logging
+
+    verbosity = logging.get_verbosity()
+    logging.set_verbosity_error()
+    was_enabled = logging.is_progress_bar_enabled()
+    if was_enabled:
+        logging.disable_progress_bar()
+    try:
+        yield
+    finally:
+        logging.set_verbosity(verbosity)
+        if was_enabled:
+            logging.enable_progress_bar()

@@ -1,0 +1,96 @@
+"""Tracks an object through a shot with SAM 2, and with optical flow in the frames that it skips."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+import numpy as np
+import torch
+
+from vidstyle.flow.estimators import farneback
+from vidstyle.flow.warp import sample
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.tracking.matting import downscale_for_tracking
+from vidstyle.tracking.model import load_model, preprocess
+from vidstyle.tracking.segment import coarse_size, to_coarse_mask
+from vidstyle.types import BoolMask, FloatArray, Frame, ImageUint8
+
+_MAX_LOGIT = 4
+"""Logits are clipped before they are averaged, so that neither neighbour outweighs the other."""
+
+
+def track(
+    first: Frame, mask: BoolMask, frames: Iterable[Frame], device: torch.device
+) -> Iterator[tuple[Frame, BoolMask]]:
+    """Yields each of `frames` with its coarse mask, which is empty where the object is absent.
+
+    The model sees every second frame, and the last one.
+
+    Args:
+        first, mask: a frame and the object's mask in it, of any size.
+        frames: the frames after `first`, or those before it in reverse order.
+
+    Raises:
+        UsageError, WeightsError: see `load_model`.
+    """
+    size = size_of(first.rgb)
+    remaining = iter(frames)
+    if not mask.any():
+        yield from ((frame, np.zeros(coarse_size(size), np.bool_)) for frame in remaining)
+    tracker = None
+    for skipped in remaining:
+        if tracker is None:  # a still image does not need it
+            tracker = Tracker(mask, device)
+            previous = first.rgb, tracker.step(first.rgb)
+        frame = next(remaining, skipped)
+        logits = tracker.step(frame.rgb)
+        current = frame.rgb, logits
+        if frame is not skipped:
+            warped = _warp_logits(*previous, skipped.rgb) + _warp_logits(*current, skipped.rgb)
+            yield skipped, to_coarse_mask(warped, size)
+        yield frame, to_coarse_mask(logits, size)
+        previous = current
+
+
+class Tracker:
+    """SAM 2's memory of one object. Its size does not depend on the number of frames.
+
+    Args:
+        mask: the object in the image of the first `step`.
+    """
+
+    def __init__(self, mask: BoolMask, device: torch.device) -> None:
+        self._model = load_model(device)
+        from transformers import Sam2VideoInferenceSession  # `load_model` reports if it is missing
+
+        self._session = Sam2VideoInferenceSession(
+            inference_device=device,
+            inference_state_device=device,
+            video_storage_device=device,
+            dtype=torch.float32,
+        )
+        side = self._model.image_size
+        square = resize(mask.astype(np.float32), (side, side), "bilinear")
+        self._session.add_mask_inputs(self._session.obj_id_to_idx(0), 0, to_tensor(square))
+        self._session.obj_with_new_inputs = [0]
+        self._index = 0
+
+    def step(self, image: ImageUint8) -> FloatArray:
+        """Returns the logits of the object's mask in the next image, at the model's resolution."""
+        model, session = self._model, self._session
+        output = model(session, frame_idx=self._index, frame=preprocess(model, image))
+        # The session keeps everything, but the model reads only the prompt and the last outputs.
+        expired = self._index - max(model.num_maskmem, model.config.max_object_pointers_in_encoder)
+        session.output_dict_per_obj[0]["non_cond_frame_outputs"].pop(expired, None)
+        session.frames_tracked_per_obj[0].pop(expired, None)
+        session.processed_frames.clear()
+        self._index += 1
+        return output.pred_masks[0, 0].cpu().numpy()
+
+
+def _warp_logits(reference: ImageUint8, logits: FloatArray, image: ImageUint8) -> FloatArray:
+    """Warps the logits of `reference` to `image`."""
+    flow = farneback(downscale_for_tracking(image), downscale_for_tracking(reference))
+    resized = resize(logits, size_of(flow), "bilinear")
+    return sample(resized.clip(-_MAX_LOGIT, _MAX_LOGIT), flow)
