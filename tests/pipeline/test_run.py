@@ -116,6 +116,7 @@ def test_job_resumes_with_earlier_end_but_not_with_different_style_scale(
 
 
 @pytest.mark.parametrize("feature", ["schedule", "loop with tracked mask"])
+@pytest.mark.usefixtures("sam")
 def test_resuming_gives_identical_frames(
     feature: str, video: Path, style: Path, tmp_path: Path
 ) -> None:
