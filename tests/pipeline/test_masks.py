@@ -27,6 +27,7 @@ SCENE = Scene(size=(108, 192), disc_start=(0.2, 0.5), disc_step=(2.4, 0.4), pan=
 """A disc moves over a panning background."""
 SECOND_SCENE = Scene((108, 192), procedural_image(150, 240, 9), disc_start=(0.2, 0.5))
 """A second shot with the same disc on another background."""
+MOVED_SCENE = replace(SECOND_SCENE, disc_start=(0.7, 0.5))
 
 
 def make_video(directory: Path, *shots: tuple[Scene, Iterable[int]]) -> Path:
@@ -57,19 +58,18 @@ def test_mask_tracks_moving_object_and_restarts_in_each_shot(tmp_path: Path) -> 
 
 
 def test_each_shot_starts_from_its_own_frame_of_a_mask_video(tmp_path: Path) -> None:
-    second = replace(SECOND_SCENE, disc_start=(0.7, 0.5))
-    video = make_video(tmp_path, (SCENE, range(3)), (second, range(3)))
+    video = make_video(tmp_path, (SCENE, range(3)), (MOVED_SCENE, range(3)))
     (tmp_path / "masks").mkdir()
-    for index, scene in enumerate([SCENE] * 3 + [second] * 3):
+    for index, scene in enumerate([SCENE] * 3 + [MOVED_SCENE] * 3):
         write_png(tmp_path / "masks" / f"{index}.png", scene.on_disc(0) * np.uint8(255))
     masks = track(video, mask={"paths": [str(tmp_path / "masks")], "track": True})
-    assert iou(masks[5], second.on_disc(2)) > 0.9
+    assert iou(masks[5], MOVED_SCENE.on_disc(2)) > 0.9
 
 
 def test_point_in_input_pixels_selects_object_up_to_the_cut(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    video = make_video(tmp_path, (SCENE, range(3)), (SECOND_SCENE, range(3)))
+    video = make_video(tmp_path, (SCENE, range(3)), (MOVED_SCENE, range(3)))
     masks = track(video, mask={"select": ["38,54"]}, run={"size": 384})
     assert iou(masks[2, ::2, ::2], SCENE.on_disc(2)) > 0.85
     assert not masks[3:].any()

@@ -52,7 +52,8 @@ def test_objects_selected_in_different_frames_are_tracked_in_both_directions(tmp
 
 
 def test_correction_adds_or_removes_a_part_from_its_frame_on(tmp_path, sam):
-    red = open_squares(tmp_path, 80).with_stroke(0, click(30, 0), "auto")
+    across_red = [[0.2, 0.25], [0.35, 0.35]]  # a click would select both squares as one object
+    red = open_squares(tmp_path, 80).with_stroke(0, across_red, "auto")
     list(red.track(until=1))
     both = red.with_stroke(1, click(80, 1), "auto")
     masks = tracked_masks(both)
