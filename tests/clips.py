@@ -50,12 +50,15 @@ def make_clip(
     color_range: int = 1,
     tagged: bool = True,
     transfer: int | None = None,
+    primaries: int | None = None,
     aspect: Fraction | None = None,
     rotation: int = 0,
+    mirrored: bool = False,
     audio: str | Sequence[str] | None = None,
     seconds: float | None = None,
     subtitles: list[tuple[float, float, str]] | None = None,
     chapters: list[tuple[float, float, str]] | None = None,
+    font: bytes | None = None,
     metadata: dict[str, str] | None = None,
     container_options: dict[str, str] | None = None,
 ) -> Path:
@@ -91,13 +94,17 @@ def make_clip(
             context.color_primaries = context.color_trc = {1: 1, 9: 9}.get(matrix, 6)
         if transfer:
             context.color_trc = transfer
-        if rotation:
-            video.set_display_rotation(rotation)
+        if primaries:
+            context.color_primaries = primaries
+        if rotation or mirrored:
+            video.set_display_rotation(rotation, hflip=mirrored)
         packets: list[av.Packet] = []
         for audio_codec in [audio] if isinstance(audio, str) else audio or ():
             packets += _add_sine_audio(container, audio_codec, duration)
         if subtitles:
             packets += _add_subtitles(container, subtitles)
+        if font:
+            container.add_attachment("sign.ttf", "font/ttf", font)
         if chapters:
             container.set_chapters([_chapter(*chapter) for chapter in chapters])
         for image, timestamp in zip(frames, pts, strict=True):

@@ -9,13 +9,16 @@ from __future__ import annotations
 import argparse
 import ctypes
 import difflib
+import io
 import logging
 import os
 import platform
+import signal
 import sys
 import time
-from collections.abc import Sequence
-from contextlib import closing
+import warnings
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
 from functools import partial
 from importlib.metadata import version
 from importlib.util import find_spec
@@ -129,8 +132,31 @@ def settings_of(arguments: argparse.Namespace, preset: str | None = None) -> Set
     return Settings.from_mapping(*layers, flag_values(arguments))
 
 
+class _Terminated(KeyboardInterrupt):
+    """The process has received SIGTERM."""
+
+
+@contextmanager
+def _interrupt_on_sigterm() -> Iterator[None]:
+    """Makes SIGTERM act like Ctrl-C. Without a handler, process 1 of a container ignores it."""
+
+    def interrupt(*_: object) -> None:
+        raise _Terminated
+
+    previous = signal.signal(signal.SIGTERM, interrupt)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, previous)
+
+
+@_interrupt_on_sigterm()
 def main(argv: Sequence[str] | None = None) -> int:
-    """Runs the command and returns its exit code: 0, that of a `VidstyleError`, or 130 (Ctrl-C)."""
+    """Runs the command.
+
+    Returns:
+        The exit code: 0, that of a `VidstyleError`, 130 after Ctrl-C, or 143 after SIGTERM.
+    """
     argv = sys.argv[1:] if argv is None else list(argv)
     _configure_runtime()
     if not argv or "--help-all" in argv:
@@ -149,19 +175,28 @@ def main(argv: Sequence[str] | None = None) -> int:
             progress = ProgressBar(min_interval=0 if os.isatty(2) else _LOG_FILE_INTERVAL_SECONDS)
         with closing(progress):
             summary = _dispatch(arguments, progress)
-    except KeyboardInterrupt:
+    except KeyboardInterrupt as interrupt:
         print_message("Interrupted. To resume, run the same command without --fresh.")
-        return 130
+        return 128 + (signal.SIGTERM if isinstance(interrupt, _Terminated) else signal.SIGINT)
     except VidstyleError as error:
         print_message(f"error: {error.describe(flag_labels())}")
         return error.exit_code
+    except OSError as error:  # any access to a path can fail, even a test for its existence
+        if error.filename is None:
+            raise
+        print_message(f"error: {error.filename}: {error.strerror}; check the path and permissions")
+        return 1
     if not arguments.quiet:
         print(summary)
     return 0
 
 
 def _configure_runtime() -> None:
-    """Configures OpenMP, MKL and the memory allocators. Must run before torch is imported."""
+    """Configures output, OpenMP, MKL and the allocators. Must run before torch is imported."""
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper):  # the locale may not encode a file name
+            stream.reconfigure(errors="backslashreplace")
+    warnings.filterwarnings("ignore", module="PIL")  # `media.diagnostics` logs them, once per file
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")  # idle threads sleep instead of spinning
     os.environ.setdefault("MKL_CBWR", "AUTO")  # reproducible results
     os.environ.setdefault("THP_MEM_ALLOC_ENABLE", "1")  # huge pages cause fewer page faults
@@ -216,6 +251,8 @@ def _run_studio(argv: Sequence[str]) -> None:
     from vidstyle.device import resolve_device
 
     resolve_device(arguments.device)  # fail before the browser opens
+    # Exit at once, as the studio does on Ctrl-C: an exception would wait for its running job.
+    signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
     studio.main(arguments.source, arguments.styles, arguments.device)
 
 
@@ -235,7 +272,7 @@ def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress
         check_no_overlap(arguments.loss_log, map(Path, others))
     start_time = time.monotonic()
     run = stylize_batch if arguments.batch else partial(stylize, loss_log=arguments.loss_log)
-    run(
+    result = run(
         arguments.source,
         arguments.styles,
         arguments.output,
@@ -246,7 +283,10 @@ def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress
         workers=arguments.workers,
         progress=progress,
     )
-    summary = f"Wrote {arguments.output} in {format_duration(time.monotonic() - start_time)}."
+    written = arguments.output
+    if isinstance(result, list):  # a batch skips complete outputs
+        written = f"{len(result)} output{'' if len(result) == 1 else 's'} to {written}"
+    summary = f"Wrote {written} in {format_duration(time.monotonic() - start_time)}."
     if arguments.compare:
         summary += " " + _run_comparison(arguments, settings, Path(arguments.output), progress)
     return summary

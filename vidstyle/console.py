@@ -37,8 +37,8 @@ def video_cost(frames: float) -> float:
 
 
 def print_message(text: str) -> None:
-    """Prints a line to stderr, above the progress bar."""
-    tqdm.write(text, file=sys.stderr)
+    """Prints a line to stderr, above the progress bar. A file name in it may have line breaks."""
+    tqdm.write(" ".join(text.splitlines()), file=sys.stderr)
 
 
 def flag_labels() -> dict[str, str]:

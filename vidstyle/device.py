@@ -28,7 +28,7 @@ def resolve_device(name: str) -> torch.device:
         name = available[0]
     try:
         return torch.empty(0, device=name).device
-    except (RuntimeError, AssertionError) as error:
+    except (RuntimeError, AssertionError, ImportError) as error:
         raise UsageError(
             f"{name} is not available; this machine has {' and '.join(available)}",
             setting="run.device",

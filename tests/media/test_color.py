@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import numpy as np
 import pytest
+from av.video.reformatter import ColorPrimaries, ColorTrc
 
 from tests.clips import moving
-from vidstyle.media.color import HLG, PQ, from_rgb, to_rgb, tone_map
+from vidstyle.media.color import HLG, PQ, from_rgb, to_rgb, to_srgb
 from vidstyle.types import to_uint8
 
 
@@ -14,6 +15,10 @@ def pq(nits: float) -> float:
     """Converts luminance to a code value in [0, 1] (SMPTE ST 2084)."""
     power = (nits / 10000) ** 0.1593017578125
     return float(((0.8359375 + 18.8515625 * power) / (1 + 18.6875 * power)) ** 78.84375)
+
+
+def tone_map(image: np.ndarray, transfer: int) -> np.ndarray:
+    return to_uint8(to_srgb(image, ColorPrimaries.BT2020, transfer))
 
 
 def grey(value: float) -> np.ndarray:
@@ -32,6 +37,13 @@ def test_rgb_round_trip(pix_fmt: str) -> None:
     if "422" not in pix_fmt:
         decoded = to_uint8(to_rgb(from_rgb(moving(0), pix_fmt)))
         assert np.abs(decoded.astype(int) - moving(0)).mean() < 0.5
+
+
+def test_linear_video_is_gamma_encoded_and_keeps_alpha() -> None:
+    image = np.dstack([grey(0.18), grey(0.3)[..., 0]])
+    converted = to_srgb(image, ColorPrimaries.BT709, ColorTrc.LINEAR)
+    np.testing.assert_allclose(converted[..., :3], grey(0.18 ** (1 / 2.4)), atol=2)
+    np.testing.assert_array_equal(converted[..., 3], image[..., 3])
 
 
 def test_tone_mapping_preserves_sdr_luminance() -> None:

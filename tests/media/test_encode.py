@@ -16,8 +16,14 @@ from tests.clips import make_clip, moving, quadrants, read_frames, read_times
 from tests.media.helpers import convert, matches_frame, mean_abs_error, read
 from vidstyle.config.settings import EncodeSettings, RunSettings
 from vidstyle.errors import MediaError, UsageError
-from vidstyle.media.encode import check_no_overlap, check_output, output_kind, write_frames
-from vidstyle.media.images import flatten_alpha
+from vidstyle.media.encode import (
+    check_no_overlap,
+    check_output,
+    output_kind,
+    output_path,
+    write_frames,
+)
+from vidstyle.media.images import flatten_alpha, read_style
 from vidstyle.media.source import open_source
 from vidstyle.types import Frame, MediaInfo, to_uint8
 
@@ -110,6 +116,13 @@ def test_variable_frame_durations_are_preserved(tmp_path: Path, suffix: str) -> 
             assert container.duration / 1e6 == pytest.approx(seconds, abs=0.002)
 
 
+def test_default_quality_is_much_smaller_than_a_master(tmp_path: Path) -> None:
+    painting = read_style(Path(__file__).parents[2] / "sample_media/styles/starry-night.jpg")
+    images = [painting[:128, 128 * number :][:, :128] for number in range(4)]
+    master = write(tmp_path / "master.mp4", images, crf=12)
+    assert write(tmp_path / "a.mp4", images).stat().st_size < 0.6 * master.stat().st_size
+
+
 def test_missing_directories_are_created(tmp_path: Path) -> None:
     for name in ("new/a.mp4", "newer/a.png", "a new/one/"):
         assert write(tmp_path / name, IMAGES[:1]).exists()
@@ -184,6 +197,14 @@ def test_output_kind_is_inferred_from_the_path() -> None:
     assert {name: output_kind(Path(name)) for name in kinds} == kinds
     with pytest.raises(UsageError, match=r"cannot write \.avi files; choose \.mp4"):
         output_kind(Path("a.avi"))
+
+
+@pytest.mark.parametrize("name", ["out_0.01", "take.mp4"])
+def test_trailing_slash_selects_a_directory(tmp_path: Path, name: str) -> None:
+    assert output_kind(output_path(f"{tmp_path}/{name}/")) == "frames"
+    (tmp_path / "file.1").touch()
+    with pytest.raises(UsageError, match="cannot create the directory"):
+        output_path(f"{tmp_path}/file.1/")
 
 
 @pytest.mark.parametrize(

@@ -17,8 +17,9 @@ from tests.clips import corrupt_packets, make_clip, make_variable_size_clip, mov
 from tests.media.helpers import matches_frame, mean_abs_error, read
 from vidstyle.config.settings import RunSettings
 from vidstyle.errors import MediaError, UsageError
-from vidstyle.media.color import tone_map
+from vidstyle.media.color import to_srgb
 from vidstyle.media.source import input_kind, open_source
+from vidstyle.temporal.black_regions import restore_bars
 
 
 @pytest.fixture(scope="module")
@@ -135,10 +136,16 @@ def test_resampling_drops_or_repeats_frames_evenly(tmp_path: Path) -> None:
     assert [frame.time * 10 for frame in read(uneven, fps=10)] == [0, 1, 2, 3, 4]
 
 
-def test_frames_are_upright_and_have_square_pixels(tmp_path: Path) -> None:
-    for rotation, turns in ((90, 1), (180, 2), (-90, 3)):
-        path = make_clip(tmp_path / f"{turns}.mp4", [quadrants(96, 48)] * 2, rotation=rotation)
-        assert mean_abs_error(read(path)[0].rgb, np.rot90(quadrants(96, 48), turns)) < 4
+@pytest.mark.parametrize("mirrored", [False, True])
+@pytest.mark.parametrize("rotation", [0, 90, 180, -90])
+def test_display_matrix_is_applied(tmp_path: Path, rotation: int, mirrored: bool) -> None:
+    image = quadrants(96, 48)
+    path = make_clip(tmp_path / "a.mp4", [image] * 2, rotation=rotation, mirrored=mirrored)
+    expected = np.rot90(image, rotation // 90)[:, :: -1 if mirrored else 1]
+    assert all(mean_abs_error(frame.rgb, expected) < 4 for frame in read(path))
+
+
+def test_frames_have_square_pixels(tmp_path: Path) -> None:
     wide = make_clip(tmp_path / "wide.mp4", 1, aspect=Fraction(4, 3))
     assert read(wide)[0].rgb.shape == (48, 85, 3)
     source = open_source(wide, RunSettings(size=50))
@@ -160,12 +167,22 @@ def test_tagged_and_untagged_colors_are_decoded(tmp_path: Path) -> None:
         assert mean_abs_error(read(path)[0].rgb, image) < 0.9
 
 
+@pytest.mark.parametrize(
+    ("primaries", "stored"), [(9, (174, 76, 52)), (11, (198, 62, 52)), (12, (194, 61, 52))]
+)
+def test_wide_gamut_is_converted(tmp_path: Path, primaries: int, stored: tuple[int, ...]) -> None:
+    """`stored` is one sRGB red in BT.2020, DCI-P3 and Display P3, as converted by zimg."""
+    image = np.full((16, 16, 3), stored, np.uint8)
+    path = make_clip(tmp_path / "a.mov", [image], primaries=primaries, **PRORES)
+    np.testing.assert_allclose(read(path)[0].rgb[8, 8], (210, 40, 40), atol=4)
+
+
 def test_ten_bits_are_kept_and_hdr_is_tone_mapped(tmp_path: Path) -> None:
     (frame,) = read(make_clip(tmp_path / "a.mov", 1, **PRORES))
     assert frame.image.dtype == np.uint16
     for transfer in (16, 18):  # PQ and HLG
         hdr = make_clip(tmp_path / f"{transfer}.mov", 1, transfer=transfer, matrix=9, **PRORES)
-        expected = tone_map(moving(0).astype(np.uint16) * 257, transfer)
+        expected = to_srgb(moving(0), 9, transfer)
         assert mean_abs_error(read(hdr)[0].rgb, expected) < 8
 
 
@@ -197,6 +214,31 @@ def test_variable_size_video_is_resized_to_its_first_frame(tmp_path: Path) -> No
     assert matches_frame(large[-1].rgb, len(large) - 1)
 
 
+@pytest.mark.parametrize("sizes", [[(64, 48), (48, 64)], [(48, 64), (64, 48)]])
+def test_turned_recording_gets_black_bars(tmp_path: Path, sizes: list[tuple[int, int]]) -> None:
+    frame = read(make_variable_size_clip(tmp_path / "a.webm", sizes))[-1]
+    is_bar = frame.rgb.max(axis=2) == 0
+    expected = np.pad(np.zeros((48, 36), bool), ((0, 0), (14, 14)), constant_values=True)
+    np.testing.assert_array_equal(is_bar, expected if sizes[0] == (64, 48) else expected.T)
+    stylized = restore_bars(np.full_like(frame.rgb, 200), frame)
+    np.testing.assert_array_equal(stylized[..., 0] == 0, is_bar)
+
+
+def test_broadcast_changes_its_pixel_shape_and_size(tmp_path: Path) -> None:
+    """The clock restarts with each part. The last two have the same shape on screen."""
+    options = {"flags": "+ildct+ilme"}
+    parts = [
+        make_clip(tmp_path / f"{n}.ts", 6, size=(width, 48), aspect=aspect, options=options)
+        for n, (width, aspect) in enumerate(
+            [(64, Fraction(2)), (64, Fraction(1)), (32, Fraction(2))]
+        )
+    ]
+    (tmp_path / "a.ts").write_bytes(b"".join(part.read_bytes() for part in parts))
+    frames = read(tmp_path / "a.ts")
+    assert [frame.time * 25 for frame in frames] == list(range(18))
+    assert [frame.rgb[0].any(axis=1).sum() for frame in frames] == [128] * 6 + [64] * 12
+
+
 @pytest.mark.parametrize("suffix", [".gif", ".webp", ".png"])
 def test_animations_are_read_as_videos(tmp_path: Path, suffix: str) -> None:
     noise = np.random.default_rng(0).integers(0, 256, (3, 60, 80, 3), dtype=np.uint8)
@@ -214,10 +256,14 @@ def test_animations_are_read_as_videos(tmp_path: Path, suffix: str) -> None:
         read(path)
 
 
-def test_corrupt_frames_are_replaced_to_keep_audio_in_sync(clip: Path, tmp_path: Path) -> None:
+def test_corrupt_frames_are_replaced_to_keep_audio_in_sync(
+    clip: Path, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     intact = make_clip(tmp_path / "whole.mkv", 24, codec="ffv1", pix_fmt="bgr0")
     frames = read(corrupt_packets(intact, tmp_path / "a.mkv", [10, 11]))
     assert [frame.time * 25 for frame in frames] == list(range(24))
+    (warning,) = caplog.messages
+    assert "a.mkv has damaged frames, the first at 0.40 s" in warning
     expected_indices = [12 if index in (10, 11) else index for index in range(24)]
     for frame, index in zip(frames, expected_indices, strict=True):
         assert np.array_equal(frame.rgb, moving(index))
@@ -229,6 +275,17 @@ def test_corrupt_frames_are_replaced_to_keep_audio_in_sync(clip: Path, tmp_path:
     *_, last = source.frames()
     assert last.index == 59
     assert matches_frame(last.rgb, 23)
+
+
+@pytest.mark.parametrize(("name", "options"), [("a.mkv", {}), ("a.mp4", {"movflags": "faststart"})])
+def test_truncated_file_logs_a_warning(
+    tmp_path: Path, name: str, options: dict[str, str], caplog: pytest.LogCaptureFixture
+) -> None:
+    path = make_clip(tmp_path / name, 50, options={"g": "1"}, container_options=options)
+    path.write_bytes(path.read_bytes()[: path.stat().st_size // 2])
+    assert open_source(path, RunSettings()).info.frames < 30
+    assert f"{name} is truncated" in caplog.text
+    assert "of 2.00 s" in caplog.text
 
 
 PLAYLIST = b"#EXTM3U\n#EXT-X-TARGETDURATION:1\n#EXTINF:1,\nvideo.mp4\n#EXT-X-ENDLIST\n"

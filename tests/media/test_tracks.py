@@ -11,8 +11,11 @@ import av
 import numpy as np
 import pytest
 
-from tests.clips import make_clip, read_packets, read_times
+from tests.clips import make_clip, moving, read_packets, read_times
 from tests.media.helpers import convert
+from vidstyle.config.settings import EncodeSettings, RunSettings
+from vidstyle.media.encode import check_output
+from vidstyle.media.source import open_source
 
 SUBTITLES = [(0.1, 0.35, "first <i>words</i>"), (0.5, 0.9, "zweite Wörter")]
 
@@ -101,10 +104,183 @@ def test_unsupported_audio_is_transcoded(
     )
 
 
-def test_dropped_subtitles_log_a_warning(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    convert(make_tagged_clip(tmp_path / "in.mkv"), tmp_path / "a.mp4")
-    expected = "a.mp4: this format does not support the subtitles of in.mkv; use .mkv to keep them"
-    assert expected in caplog.text
+FONT = b"glyphs" * 20
+CHAPTERS = [(0.0, 0.2, "One"), (0.2, 0.6, "Two"), (0.6, 1.2, "Three")]
+TIMECODE = {"timecode": "01:02:03:04"}
+
+
+@pytest.mark.parametrize(
+    ("source", "contents", "target", "start", "lost"),
+    [
+        ("in.mkv", {"subtitles": SUBTITLES, "font": FONT, "chapters": CHAPTERS}, "a.mkv", None, ""),
+        ("in.mov", {"metadata": TIMECODE, "chapters": CHAPTERS}, "a.mp4", None, ""),
+        (
+            "in.mkv",
+            {"subtitles": SUBTITLES, "font": FONT},
+            "a.mp4",
+            None,
+            "subtitles (deu, subrip), attachment (font/ttf); .mkv keeps more",
+        ),
+        (
+            "in.mp4",
+            {"audio": ["aac", "aac"], "chapters": CHAPTERS},
+            "a.gif",
+            None,
+            "2 × audio (fra, aac), chapters; .mp4 keeps more",
+        ),
+        ("in.mov", {"metadata": TIMECODE}, "a.mov", "1f", "the timecode"),
+        (
+            "in.mkv",
+            {"metadata": {"location": "+52+013/"}},
+            "a.mp4",
+            None,
+            "the location (for privacy)",
+        ),
+        ("in.mp4", {"transfer": 18, "matrix": 9}, "frames", None, "HDR (tone-mapped to SDR)"),
+        ("in.mp4", {"options": {"x264-params": "frame-packing=3"}}, "a.mp4", None, "the 3D layout"),
+    ],
+)
+def test_one_warning_names_what_is_lost_before_the_work(
+    tmp_path: Path,
+    source: str,
+    contents: dict[str, Any],
+    target: str,
+    start: str | None,
+    lost: str,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    info = open_source(make_clip(tmp_path / source, 30, **contents), RunSettings(start=start)).info
+    check_output(tmp_path / target, EncodeSettings(), False, info)
+    expected = f"{tmp_path / target} will lack these parts of {tmp_path / source}: {lost}"
+    assert caplog.messages == ([expected] if lost else [])
+
+
+@pytest.mark.parametrize("suffix", [".mp4", ".mov", ".mkv", ".webm"])
+def test_chapters_are_trimmed_with_the_video(tmp_path: Path, suffix: str) -> None:
+    original = make_clip(tmp_path / "in.mkv", 30, chapters=CHAPTERS)
+    with av.open(str(convert(original, tmp_path / f"a{suffix}", start="0.4", end="1"))) as output:
+        chapters = [
+            (
+                c["start"] * c["time_base"] * 10,
+                c["end"] * c["time_base"] * 10,
+                c["metadata"]["title"],
+            )
+            for c in output.chapters()
+        ]
+    assert chapters == [(0, 2, "Two"), (2, 6, "Three")]
+
+
+def test_attached_fonts_are_copied(tmp_path: Path) -> None:
+    original = make_clip(tmp_path / "in.mkv", font=FONT)
+    with av.open(str(convert(original, tmp_path / "a.mkv"))) as output:
+        (font,) = output.streams.attachments
+        assert (font.name, font.mimetype, font.data) == ("sign.ttf", "font/ttf", FONT)
+
+
+def test_camera_tags_and_timecode_are_copied(tmp_path: Path) -> None:
+    """The timecode is only true of an output that starts with the first frame."""
+    tags = {"com.apple.quicktime.model": "Phone", **TIMECODE}
+    options = {"movflags": "use_metadata_tags"}
+    original = make_clip(tmp_path / "in.mov", metadata=tags, container_options=options)
+    for start, timecode in ((None, "01:02:03:04"), ("2f", None)):
+        with av.open(str(convert(original, tmp_path / f"{start}.mp4", start=start))) as output:
+            assert output.metadata["com.apple.quicktime.model"] == "Phone"
+            assert output.streams.video[0].metadata.get("timecode") == timecode
+
+
+@pytest.mark.parametrize("suffix", [".mkv", ".mp4"])
+def test_subtitle_on_screen_at_the_start_is_kept(tmp_path: Path, suffix: str) -> None:
+    subtitles = [(0.0, 0.1, "over"), (0.1, 0.6, "on screen"), (0.8, 1.2, "later")]
+    original = make_clip(tmp_path / f"in{suffix}", 30, subtitles=subtitles)
+    with av.open(str(convert(original, tmp_path / f"a{suffix}", start="0.4", end="1"))) as output:
+        shown = [
+            (p.pts * p.time_base * 10, p.duration * p.time_base * 10, bytes(p)[-5:])
+            for p in output.demux(subtitles=0)
+            if p.size > 2
+        ]
+    assert shown == [(0, 2, b"creen"), (4, 2, b"later")]
+
+
+def blu_ray_subtitle(is_visible: bool) -> bytes:
+    """Returns a PGS display set that shows one pixel, or clears the screen."""
+    header = "0040 0030 10 0000 80 00 00"
+    segments = [(0x16, f"{header} 00")]
+    if is_visible:
+        segments = [
+            (0x16, f"{header} 01 0000 00 00 0000 0000"),
+            (0x14, "00 00 01 eb 80 80 ff"),
+            (0x15, "0000 00 c0 000007 0001 0001 01 0000"),
+        ]
+    payloads = [(kind, bytes.fromhex(text)) for kind, text in [*segments, (0x80, "")]]
+    return b"".join(bytes([kind, 0, len(data)]) + data for kind, data in payloads)
+
+
+def test_bitmap_subtitle_on_screen_at_the_start_is_kept(tmp_path: Path) -> None:
+    """It has no duration, and stays until it is cleared."""
+    show, clear = blu_ray_subtitle(True), blu_ray_subtitle(False)
+    original = tmp_path / "in.mkv"
+    with (
+        av.open(str(make_clip(tmp_path / "v.mkv", 30))) as video,
+        av.open(str(original), "w") as mkv,
+    ):
+        stream = mkv.add_stream_from_template(video.streams.video[0])
+        subtitles = mkv.add_mux_stream("hdmv_pgs_subtitle")
+        for tenths, data in ((2, show), (6, clear)):
+            packet = av.Packet(data)
+            packet.stream, packet.time_base = subtitles, Fraction(1, 10)
+            packet.pts = packet.dts = tenths
+            mkv.mux(packet)
+        for packet in video.demux():
+            if packet.size:
+                packet.stream = stream
+                mkv.mux(packet)
+    during = convert(original, tmp_path / "a.mkv", start="0.4")
+    assert read_packets(during, "subtitle") == [(0, show), (Fraction(1, 5), clear)]
+    assert not read_packets(convert(original, tmp_path / "b.mkv", start="0.8"), "subtitle")
+
+
+def make_audio_clip(path: Path, layout: str) -> Path:
+    """Writes 12 frames with silent AC-3 audio."""
+    with av.open(str(path), "w") as container:
+        video = container.add_stream("libx264", rate=25, width=64, height=48)
+        audio = container.add_stream("ac3", rate=48000, layout=layout)
+        silence = np.zeros((audio.channels, 23040), np.float32)
+        sound = av.AudioFrame.from_ndarray(silence, format="fltp", layout=layout)
+        sound.sample_rate, sound.pts = 48000, 0
+        for number in range(12):
+            container.mux(video.encode(av.VideoFrame.from_ndarray(moving(number))))
+        container.mux([*video.encode(None), *audio.encode(sound), *audio.encode(None)])
+    return path
+
+
+def test_transcoded_audio_keeps_its_channels_when_a_broadcast_switches(tmp_path: Path) -> None:
+    parts = [make_audio_clip(tmp_path / f"{layout}.ts", layout) for layout in ("5.1", "stereo")]
+    with av.open(str(convert(parts[0], tmp_path / "a.webm"))) as output:
+        assert output.streams.audio[0].channels == 6
+    (tmp_path / "in.ts").write_bytes(b"".join(part.read_bytes() for part in parts))
+    assert audio_summary(convert(tmp_path / "in.ts", tmp_path / "b.webm"))[2] > 0.9
+
+
+def test_concatenated_recordings_play_one_after_the_other(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    part = make_clip(tmp_path / "part.ts", 20, audio="aac")
+    (tmp_path / "in.ts").write_bytes(2 * part.read_bytes())
+    output = convert(tmp_path / "in.ts", tmp_path / "a.mp4")
+    assert len(read_times(output)) == 40
+    assert audio_summary(output)[2] == pytest.approx(1.6, abs=0.1)
+    assert not caplog.messages
+
+
+def test_damaged_audio_logs_a_warning_before_the_work(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    original = make_clip(tmp_path / "in.mp4", audio="aac")
+    _, packet = read_packets(original, "audio")[5]
+    original.write_bytes(original.read_bytes().replace(packet, b"\x5a" * len(packet)))
+    info = open_source(original, RunSettings()).info
+    check_output(tmp_path / "a.webm", EncodeSettings(), False, info)
+    assert "in.mp4: skipping 1 audio packets that are damaged or out of order" in caplog.text
 
 
 @pytest.mark.parametrize("audio", ["aac", "pcm_s16le"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
 import pytest
@@ -43,3 +44,40 @@ def test_batch_stylizes_each_valid_input_once(
 def test_directory_without_inputs_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(UsageError, match="contains no videos, images"):
         stylize_batch(tmp_path, "style.png", tmp_path / "out")
+
+
+NO_STYLE = {"style": {"weight": 0}}
+
+
+@pytest.fixture
+def inputs(tmp_path: Path) -> Path:
+    """A batch with one directory of two frames."""
+    (tmp_path / "in" / "shot_1").mkdir(parents=True)
+    for index in range(2):
+        write_png(tmp_path / "in" / "shot_1" / f"{index}.png", procedural_image(32, 48))
+    return tmp_path / "in"
+
+
+def test_unfinished_output_is_not_skipped(inputs: Path, tmp_path: Path) -> None:
+    batch = inputs, [], tmp_path / "out", fast_settings(**NO_STYLE)
+    output = tmp_path / "out" / "shot_1"
+    (output / ".vidstyle-killed").mkdir(parents=True)
+    assert stylize_batch(*batch) == [output]
+    assert stylize_batch(*batch) == []
+    (output / "1.png").unlink()
+    write_png(inputs / "photo.png", procedural_image(32, 48))
+    (tmp_path / "out" / "photo.png").touch()
+    with pytest.raises(BatchError, match="2 of 2 failed"):  # replacing files needs `overwrite`
+        stylize_batch(*batch)
+
+
+def test_corrupt_image_does_not_stop_the_batch(inputs: Path, tmp_path: Path) -> None:
+    (inputs / "broken.png").write_bytes(b"not an image")
+    with pytest.raises(BatchError, match="1 of 2 failed"):
+        stylize_batch(inputs, [], tmp_path / "out", fast_settings(**NO_STYLE))
+
+
+def test_inputs_with_the_same_output_are_rejected(inputs: Path, tmp_path: Path) -> None:
+    shutil.copytree(inputs / "shot_1", inputs / "shot.1")
+    with pytest.raises(UsageError, match=r"shot\.1 and .*shot_1 would both be written to"):
+        stylize_batch(inputs, [], tmp_path / "out", fast_settings(**NO_STYLE), overwrite=True)

@@ -1,6 +1,5 @@
 """Tests of the `vidstyle` command."""
 
-import logging
 import re
 import subprocess
 import sys
@@ -15,15 +14,6 @@ from vidstyle.config.flags import format_command
 from vidstyle.config.settings import Settings, flag_table
 
 FEW_STEPS = ["--iterations", "1", "--first-iterations", "1"]
-
-
-@pytest.fixture(autouse=True)
-def restore_logger():
-    logger = logging.getLogger("vidstyle")
-    level, handlers = logger.level, list(logger.handlers)
-    yield
-    logger.setLevel(level)
-    logger.handlers[:] = handlers
 
 
 def settings_of(*words):
@@ -126,6 +116,11 @@ USAGE_ERRORS = {
     "clip.mpf style.jpg -o a.mp4": "clip.mpf: no such file or directory; check the name",
     "style.jpg clip.mp4 -o a.png": "clip.mp4: a style must be an image",
     "clip.mp4 style.jpg -o a.mp4 --init gone.png": "gone.png: no such file or directory",
+    "clip.mp4 style.jpg -o a.mp4 --init nosie": (
+        "--init: nosie: no such file or directory; choose content, noise, style or the path of an"
+    ),
+    "clip.mp4 style.jpg -o a.mp4 --init clip.mp4": "--init: clip.mp4: not an image; choose content",
+    "clip.mp4 style.jpg -o a.mp4 --workspace notes.txt": "--workspace: cannot write to notes.txt",
     "clip.mp4 notes.txt -o a.mp4": "notes.txt: a style must be an image",
     "clip.mp4 style.jpg -o a.mp4 --compare style.jpg": "style.jpg already exists",
     "clip.mp4 style.jpg -o a.mp4 --compare b.png": "b.png: this format holds only one frame",

@@ -33,6 +33,8 @@ def _argparse_options(info: FlagInfo) -> dict[str, Any]:
         return {"action": argparse.BooleanOptionalAction}
     if info.key == "keyframes":  # one value per flag, so that a positional STYLE can follow
         return {"action": "append", "metavar": "PATH"}
+    if info.key == "workspace":
+        return {"metavar": "DIR"}
     if "tuple" in str(info.annotation):
         return {"action": "extend", "metavar": info.key.upper(), "nargs": "+"}
     return {"metavar": info.key.upper()}

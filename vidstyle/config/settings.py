@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import difflib
 import json
+import os
 import re
 import tomllib
 import typing
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from fractions import Fraction
 from pathlib import Path
@@ -50,6 +52,8 @@ VggLayer = Literal[
 """The name of a VGG-19 activation that a loss can use."""
 VGG_LAYERS: tuple[str, ...] = typing.get_args(VggLayer)
 """All layer names, from shallow to deep."""
+FLOW_ESTIMATORS = ("farneback", "raft", "none")
+"""Any other value of `flow.estimator` is a directory."""
 
 
 # Values parsed from strings -----------------------------------------------------------------------
@@ -118,7 +122,7 @@ def _check_schedule(text: str) -> str:
 
 def _check_flow(name: str) -> str:
     has_files = any(Path(name).glob("backward_*.flo"))
-    if name not in ("farneback", "raft", "none") and not has_files:
+    if name not in FLOW_ESTIMATORS and not has_files:
         raise ValueError(
             f"{name!r} is neither a flow estimator nor a directory of .flo files; "
             "use farneback, raft, none or a directory with backward_2_1.flo, forward_1_2.flo, …"
@@ -126,6 +130,13 @@ def _check_flow(name: str) -> str:
     return name
 
 
+def _check_path(path: Path) -> Path:
+    with suppress(OSError):  # it need not exist
+        os.stat(path)  # raises ValueError for characters that no file name can have
+    return path
+
+
+NewPath = Annotated[Path, AfterValidator(_check_path)]
 FlowName = Annotated[str, AfterValidator(_check_flow)]
 Layers = Annotated[tuple[VggLayer, ...], Field(min_length=1)]
 Timestamp = Annotated[Position, PlainValidator(Position.parse)]
@@ -405,6 +416,7 @@ class RunSettings(_Section):
         "--size",
         "longer side of the output in pixels (default: that of the input)",
         ge=16,
+        le=2**15,
     )
     working_size: int = _setting(
         384,
@@ -454,6 +466,13 @@ class RunSettings(_Section):
         "random seed for --init noise",
         ge=0,
         lt=2**63,
+    )
+    workspace: NewPath | None = _setting(
+        None,
+        "--workspace",
+        "directory, such as one on another disk, that holds the stylized frames until the output "
+        "is written (default: that of the output)",
+        affects_frames=False,
     )
 
 
@@ -637,8 +656,12 @@ def preset_values(name: str) -> dict[str, Any]:
 
 
 def _read_toml(path: Path) -> dict[str, Any]:
-    data = path.read_bytes()
     try:
-        return tomllib.loads(data.decode(json.detect_encoding(data)))  # Windows may write UTF-16
-    except ValueError as error:
+        data = path.read_bytes()
+        values = tomllib.loads(data.decode(json.detect_encoding(data)))  # Windows may write UTF-16
+        repr(values)  # raises for an integer that is too long for an error message
+        return values
+    except OSError as error:
+        raise UsageError(f"cannot read {path}: {error.strerror}; choose another file") from None
+    except (ValueError, RecursionError) as error:
         raise UsageError(f"{path}: invalid TOML: {error}") from None

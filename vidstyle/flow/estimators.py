@@ -1,7 +1,7 @@
 """Optical flow estimators, and a reader for precomputed .flo files.
 
 To add an estimator, write an `ImageFlowEstimator`, add it to `ESTIMATORS`, and add its name to
-`_check_flow` and the help of `--flow` in `config/settings.py`.
+`FLOW_ESTIMATORS` and the help of `--flow` in `config/settings.py`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Colour conversion at the file boundary: YUV to and from RGB, HDR tone mapping, linear light."""
+"""Colour conversion at the file boundary: YUV and RGB, wide gamut, HDR, linear light."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ import numpy as np
 import numpy.typing as npt
 from av.video.format import VideoFormat
 from av.video.frame import VideoFrame
-from av.video.reformatter import ColorRange, ColorTrc, Interpolation
+from av.video.reformatter import ColorPrimaries, ColorRange, ColorTrc, Interpolation
 
-from vidstyle.types import FloatArray, ImageArray, ImageUint8, to_uint16
+from vidstyle.types import FloatArray, ImageArray, to_uint8, to_uint16
 
 PQ = ColorTrc.SMPTE2084
 """The perceptual quantizer, an HDR transfer function."""
@@ -76,7 +76,7 @@ def _rgb_format(is_16_bit: bool, with_alpha: bool) -> str:
     return "rgba" if with_alpha else "rgb24"
 
 
-# HDR ------------------------------------------------------------------------------------------
+# Wide gamut and HDR ---------------------------------------------------------------------------
 
 _REFERENCE_WHITE_NITS = 203.0
 """The luminance of SDR white (ITU-R BT.2408)."""
@@ -84,27 +84,69 @@ _PEAK_NITS = 1000.0
 """Highlights are clipped above this luminance, the most common mastering peak."""
 _KNEE_NITS = 90.0
 """Highlights are compressed above this luminance."""
-_BT2020_TO_BT709 = np.array(
-    [[1.6605, -0.5876, -0.0728], [-0.1246, 1.1329, -0.0083], [-0.0182, -0.1006, 1.1187]],
-    np.float32,
-)
+_DISPLAY_GAMMA = 2.4
+"""The transfer function of an SDR display (ITU-R BT.1886)."""
+_TO_BT709: dict[int, list[list[float]]] = {
+    ColorPrimaries.BT2020: [
+        [1.6605, -0.5876, -0.0728],
+        [-0.1246, 1.1329, -0.0083],
+        [-0.0182, -0.1006, 1.1187],
+    ],
+    ColorPrimaries.SMPTE431: [  # DCI-P3, with its white adapted to D65
+        [1.1575, -0.1550, -0.0025],
+        [-0.0415, 1.0456, -0.0041],
+        [-0.0180, -0.0786, 1.0966],
+    ],
+    ColorPrimaries.SMPTE432: [  # Display P3
+        [1.2249, -0.2249, 0.0],
+        [-0.0421, 1.0421, 0.0],
+        [-0.0196, -0.0786, 1.0982],
+    ],
+}
+"""Matrices for linear light. Most players show the primaries of SD video as those of BT.709."""
 
 
-def tone_map(image: ImageArray, transfer: int) -> ImageUint8:
-    """Tone-maps an HDR image to (H, W, 3) uint8 sRGB. Out-of-gamut colours are clipped.
+def to_srgb(image: ImageArray, primaries: int, transfer: int) -> ImageArray:
+    """Converts wide-gamut, HDR or linear video to sRGB. Other video is returned as it is.
+
+    HDR is tone-mapped, and out-of-gamut colours are clipped. The shape, the dtype and alpha are
+    kept. (swscale could do this too, but it builds a slow 3D lookup table for every frame.)
 
     Args:
-        image: (H, W, 3) code values with BT.2020 primaries.
-        transfer: `PQ` or `HLG`.
+        image: (H, W, 3 or 4) code values.
+        primaries, transfer: FFmpeg's codes.
     """
-    linear = _tone_curve_lut(transfer)[to_uint16(image)] @ _BT2020_TO_BT709.T
-    encoded = linear.clip(0, 1) ** np.float32(1 / 2.4)  # SDR display gamma (ITU-R BT.1886)
-    return (encoded * 255).round().astype(np.uint8)
+    is_hdr = transfer in (PQ, HLG)
+    if is_hdr and primaries == ColorPrimaries.UNSPECIFIED:
+        primaries = ColorPrimaries.BT2020
+    if not (is_hdr or primaries in _TO_BT709 or transfer == ColorTrc.LINEAR):
+        return image
+    matrix = np.array(_TO_BT709.get(primaries, np.eye(3)), np.float32)
+    linear = _linear_light_lut(transfer)[to_uint16(image[..., :3])] @ matrix.T
+    if transfer == ColorTrc.IEC61966_2_1:
+        encoded = linear_to_srgb(linear)
+    else:
+        power = linear.clip(0, 1) ** np.float32(1 / _DISPLAY_GAMMA)
+        encoded = (power * 65535).round().astype(np.uint16)
+    result = image.copy()
+    result[..., :3] = encoded if image.dtype == np.uint16 else to_uint8(encoded)
+    return result
 
 
 @cache
+def _linear_light_lut(transfer: int) -> FloatArray:
+    """Returns a lookup table from 16-bit code values to linear light, with SDR white at 1."""
+    if transfer in (PQ, HLG):
+        return _tone_curve_lut(transfer)
+    codes = np.arange(65536, dtype=np.uint16)
+    if transfer == ColorTrc.IEC61966_2_1:
+        return srgb_to_linear(codes)
+    gamma = 1 if transfer == ColorTrc.LINEAR else _DISPLAY_GAMMA
+    return ((codes / 65535) ** gamma).astype(np.float32)
+
+
 def _tone_curve_lut(transfer: int) -> FloatArray:
-    """Returns a lookup table from 16-bit code values to linear light, with SDR white at 1.
+    """Returns `_linear_light_lut` for HDR.
 
     Luminance between the knee and the peak is compressed with FFmpeg's `mobius` curve.
     """

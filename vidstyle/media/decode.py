@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from fractions import Fraction
-from itertools import chain
+from itertools import chain, groupby, islice
 from pathlib import Path
 from typing import Any
 
@@ -18,15 +19,31 @@ from av.video.frame import VideoFrame
 from av.video.stream import VideoStream
 
 from vidstyle.errors import MediaError
-from vidstyle.media.color import HLG, PQ, to_rgb, tone_map
+from vidstyle.media.color import HLG, PQ, to_rgb, to_srgb
 from vidstyle.media.timeline import exact_rate, snap_to_frame_rate
 from vidstyle.ops.resize import resize
 from vidstyle.types import ImageArray
+
+logger = logging.getLogger(__name__)
 
 _ALLOWED_DEMUXERS = "mov,matroska,avi,mpeg,mpegts,mxf,asf,flv,ogg,dv,rm,gif,apng,webp_pipe"
 """Playlist formats are excluded, because a playlist can make FFmpeg open arbitrary files."""
 _ALPHA_DECODERS = {"vp8": "libvpx", "vp9": "libvpx-vp9"}
 """Replacements for FFmpeg's native decoders, which ignore the alpha channel."""
+_SIDE_DATA_NAMES = {
+    "A53_CC": "closed captions",
+    "DOVI_METADATA": "Dolby Vision",
+    "SPHERICAL": "the 360° projection",
+    "STEREO3D": "the 3D layout",
+}
+"""Side data of frames that players use, and that is neither applied nor copied."""
+_MAX_GAP_SECONDS = 10
+"""A longer gap in an MPEG stream is a jump of its clock. FFmpeg uses the same limit."""
+_MAX_MISSING_SECONDS = 0.25
+"""A file is truncated if its header declares this much more than it contains."""
+
+_DecodedFrame = tuple[VideoFrame, Fraction]
+"""A frame and its sample aspect ratio."""
 
 
 class VideoDecoder:
@@ -42,9 +59,10 @@ class VideoDecoder:
 
     def __init__(self, path: Path) -> None:
         self._path = path
+        self._has_warned = False
         with open_video(path) as (container, stream):
-            self._transfer = stream.codec_context.color_trc  # some decoders drop this tag
-            self._sample_aspect_ratio = stream.sample_aspect_ratio or Fraction(1)
+            context = stream.codec_context  # some decoders drop these tags from the frames
+            self._color_tags = context.color_primaries, context.color_trc
             self.rate = exact_rate(float(stream.guessed_rate or 25))
             self._container_times = _read_timestamps(container, stream, 1 / self.rate)
         self.times = snap_to_frame_rate(self._container_times, self.rate)
@@ -52,46 +70,79 @@ class VideoDecoder:
     def read(self, numbers: Sequence[int]) -> Iterator[ImageArray]:
         """Yields the frames with these ascending, zero-based numbers as (H, W, 3 or 4) sRGB.
 
-        A corrupt frame is replaced by the next valid one, which keeps the audio in sync.
+        A corrupt frame is replaced by the next valid one, which keeps the audio in sync. The first
+        replacement logs a warning.
 
         Raises:
             MediaError: no frame can be decoded.
         """
         frames = self._decode_from(numbers[0])
-        frame = next(frames, None)
-        if frame is None:
+        current = next(frames, None)
+        if current is None:
             raise MediaError(
                 f"cannot decode any frame of {self._path}; convert it to another format"
             )
         for number in numbers:
-            while (frame.pts or 0) * (frame.time_base or 0) < self._container_times[number]:
-                next_frame = next(frames, None)
-                if next_frame is None:
-                    break
-                frame = next_frame
-            image = to_rgb(frame)
-            if self._transfer in (PQ, HLG):
-                image = tone_map(image[..., :3], self._transfer)
-            if abs(self._sample_aspect_ratio - 1) > 0.01:  # ignore rounding, such as 1281:1280
-                width = round(frame.width * self._sample_aspect_ratio)
-                image = resize(image, (frame.height, width))
-            yield np.rot90(image, frame.rotation // 90)
+            time = self._container_times[number]
+            while _frame_time(current[0]) < time and (following := next(frames, None)):
+                current = following
+            # Half a frame is no damage: the two fields of a frame can be separate packets.
+            if abs(_frame_time(current[0]) - time) * self.rate > 0.75 and not self._has_warned:
+                self._has_warned = True
+                logger.warning(
+                    "%s has damaged frames, the first at %.2f s; intact ones are repeated instead",
+                    self._path,
+                    float(time),
+                )
+            yield self._to_image(*current)
 
-    def _decode_from(self, first: int) -> Iterator[VideoFrame]:
+    def _to_image(self, frame: VideoFrame, sample_aspect_ratio: Fraction) -> ImageArray:
+        """Returns a frame as a player shows it."""
+        with _translate_errors(self._path):
+            image = to_srgb(to_rgb(frame), *self._color_tags)
+        if abs(sample_aspect_ratio - 1) > 0.01:  # ignore rounding, such as 1281:1280
+            image = resize(image, (frame.height, max(round(frame.width * sample_aspect_ratio), 1)))
+        return _apply_display_matrix(image, frame)
+
+    def _decode_from(self, first: int) -> Iterator[_DecodedFrame]:
         """Decodes and deinterlaces, starting at a seek point before frame number `first`."""
-        with open_video(self._path) as (container, stream):
+        with open_video(self._path) as (container, stream), _translate_errors(self._path):
             is_avi = container.format.name == "avi"
             # MPEG streams have no index, so seeking in them can miss frames.
-            has_index = "mpeg" not in container.format.name
-            if first and has_index and not is_avi:
+            if first and not _is_mpeg(container) and not is_avi:
                 container.seek(max(int((self._container_times[first] - 1) * av.time_base), 0))
-            for number, frame in enumerate(
-                _deinterlace(_decode_valid_frames(container, stream), stream)
-            ):
+            frames = _deinterlace(_decode_valid_frames(container, stream))
+            for number, (frame, sample_aspect_ratio) in enumerate(frames):
                 if is_avi:  # AVI stores no presentation timestamps
                     frame.time_base = 1 / self.rate
                     frame.pts = number
-                yield frame
+                yield frame, sample_aspect_ratio
+
+
+def lost_in_decoding(container: InputContainer, stream: VideoStream) -> list[str]:
+    """Names what a video stream has, but the images of `VideoDecoder` do not."""
+    is_hdr = stream.codec_context.color_trc in (PQ, HLG)
+    lost = ["HDR (tone-mapped to SDR)"] if is_hdr else []
+    with _translate_errors(_path_of(container)):
+        for frame, _ in islice(_deinterlace(_decode_valid_frames(container, stream)), 1):
+            lost += [name for key, name in _SIDE_DATA_NAMES.items() if key in frame.side_data]
+    return lost
+
+
+def _frame_time(frame: VideoFrame) -> Fraction:
+    return (frame.pts or 0) * (frame.time_base or Fraction(0))
+
+
+def _apply_display_matrix(image: ImageArray, frame: VideoFrame) -> ImageArray:
+    """Rotates and mirrors an image to the nearest of the eight axis-aligned orientations."""
+    side_data: Any = frame.side_data.get("DISPLAYMATRIX")
+    if side_data is None:
+        return image
+    matrix = np.frombuffer(side_data, np.int32).reshape(3, 3)[:2, :2].astype(float)
+    if abs(matrix[0, 1]) > abs(matrix[0, 0]):  # (x, y) is shown at (x, y) @ matrix
+        image, matrix = image.swapaxes(0, 1), matrix[::-1]
+    x_step, y_step = np.where(matrix.diagonal() < 0, -1, 1)
+    return image[::y_step, ::x_step]
 
 
 def _read_timestamps(
@@ -100,48 +151,86 @@ def _read_timestamps(
     """Returns the start of every frame and the end of the last one, without decoding.
 
     The last frame lasts `default_duration` seconds if the container stores no duration for it.
+    Logs a warning if the file is truncated, or if frames share a timestamp.
     """
-    time_base = stream.time_base or Fraction(1)
-    timings = sorted(
-        (packet.pts or 0, packet.duration or 0)
-        for packet in demux_packets(container, [stream])
-        if not packet.is_discard
-    )
-    if not timings:
-        raise MediaError(f"{container.name.removeprefix('file:')}: the video has no frames")
+    name = _path_of(container)
+    durations: dict[Fraction, Fraction] = {}
+    count, end = 0, Fraction(0)
+    for packet in demux_packets(container, list(container.streams)):
+        start = (packet.pts or 0) * packet.time_base
+        duration = max(packet.duration or 0, 0) * packet.time_base or default_duration
+        end = max(end, start + duration)
+        if packet.stream is stream and not packet.is_discard:
+            durations[start] = duration
+            count += 1
+    if not count:
+        raise MediaError(f"{name}: the video has no frames")
     if container.format.name == "avi":
-        return [number * default_duration for number in range(len(timings) + 1)]
-    starts = [pts * time_base for pts, _ in timings]
-    return [*starts, starts[-1] + (timings[-1][1] * time_base or default_duration)]
+        return [number * default_duration for number in range(count + 1)]
+    declared = ((container.duration or 0) - max(container.start_time or 0, 0)) / av.time_base
+    if declared - end > _MAX_MISSING_SECONDS and not _is_mpeg(container):  # MPEG has no header
+        logger.warning("%s is truncated: it ends after %.2f of %.2f s", name, float(end), declared)
+    if count > len(durations):
+        logger.warning(
+            "%s: skipping %d frames without a timestamp of their own", name, count - len(durations)
+        )
+    starts = sorted(durations)
+    return [*starts, starts[-1] + durations[starts[-1]]]
 
 
-def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iterator[VideoFrame]:
+def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iterator[_DecodedFrame]:
     """Decodes frames in presentation order, skipping corrupt ones."""
     decoder: Any = stream.codec_context
-    if stream.metadata.get("alpha_mode") == "1":
+    if stream.metadata.get("alpha_mode") == "1" and decoder.name in _ALPHA_DECODERS:
         decoder = av.CodecContext.create(_ALPHA_DECODERS[decoder.name], "r")
+    # The ratio can change within a broadcast, unless the container overrides the codec's.
+    initial_ratio = stream.sample_aspect_ratio or Fraction(1)
+    is_overridden = initial_ratio != decoder.sample_aspect_ratio
+    ratios: dict[int | None, Fraction] = {}  # by PTS, since the decoder delays frames
     for packet in chain(demux_packets(container, [stream]), [None]):  # None flushes
-        with suppress(av.FFmpegError):
-            for frame in decoder.decode(packet):
+        with suppress(av.FFmpegError):  # `VideoDecoder.read` reports the missing frames
+            frames = decoder.decode(packet)
+            if packet is not None and not is_overridden:
+                ratios[packet.pts] = decoder.sample_aspect_ratio or initial_ratio
+            for frame in frames:
                 if not frame.is_corrupt:
                     frame.time_base = stream.time_base
-                    yield frame
+                    yield frame, ratios.pop(frame.pts, initial_ratio)
 
 
-def _deinterlace(frames: Iterator[VideoFrame], stream: VideoStream) -> Iterator[VideoFrame]:
+def _deinterlace(frames: Iterator[_DecodedFrame]) -> Iterator[_DecodedFrame]:
     """Deinterlaces the frames flagged as interlaced. Yields one frame per input frame."""
-    graph = Graph()
-    graph.link_nodes(
-        graph.add_buffer(template=stream),
-        graph.add("bwdif", "mode=send_frame:deint=interlaced"),
-        graph.add("buffersink"),
-    )
-    graph.configure()
-    for frame in chain(frames, [None]):  # None flushes
-        graph.vpush(frame)
-        with suppress(av.BlockingIOError, av.EOFError):
-            while True:
-                yield graph.vpull()
+
+    def geometry(decoded: _DecodedFrame) -> tuple[Any, ...]:
+        frame, ratio = decoded
+        return frame.width, frame.height, frame.format.name, frame.time_base, ratio
+
+    for (width, height, pix_fmt, time_base, ratio), group in groupby(frames, geometry):
+        graph = Graph()  # a graph accepts only one size and format
+        graph.link_nodes(
+            graph.add_buffer(width=width, height=height, format=pix_fmt, time_base=time_base),
+            graph.add("bwdif", "mode=send_frame:deint=interlaced"),
+            # PyAV's `side_data` frees the name of an ICC profile twice, which crashes.
+            graph.add("sidedata", "mode=delete:type=ICC_PROFILE"),
+            graph.add("buffersink"),
+        )
+        graph.configure()
+        for frame in chain((frame for frame, _ in group), [None]):  # None flushes
+            graph.vpush(frame)
+            with suppress(av.BlockingIOError, av.EOFError):
+                while True:
+                    yield graph.vpull(), ratio
+
+
+@contextmanager
+def _translate_errors(path: Path) -> Iterator[None]:
+    """Raises MediaError if FFmpeg fails on a file."""
+    try:
+        yield
+    except (av.FFmpegError, OSError) as error:
+        raise MediaError(
+            f"cannot read {path} as a video: {error.strerror}; convert it to .mp4"
+        ) from None
 
 
 @contextmanager
@@ -152,12 +241,8 @@ def open_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
         MediaError: FFmpeg cannot read the file, or it has no decodable video stream.
     """
     options = {"protocol_whitelist": "file", "format_whitelist": _ALLOWED_DEMUXERS}
-    try:  # without "file:", a colon in the name would be parsed as a protocol
+    with _translate_errors(path):  # without "file:", a colon in the name would start a protocol
         container = av.open(f"file:{path}", options=options, metadata_errors="replace")
-    except (av.FFmpegError, OSError) as error:
-        raise MediaError(
-            f"cannot read {path} as a video: {error.strerror}; convert it to .mp4"
-        ) from None
     with container:
         stream = container.streams.best("video")
         if not isinstance(stream, VideoStream) or not stream.codec_context:
@@ -171,16 +256,66 @@ def demux_packets(
     """Yields the non-empty packets of `streams`, with timestamps relative to `start` seconds.
 
     The container's start time is subtracted too, since it is arbitrary in transport streams.
+
+    Raises:
+        MediaError: the container is corrupt.
     """
     start += Fraction(max(container.start_time or 0, 0), av.time_base)
-    for packet in container.demux(streams):
-        if packet.size and packet.stream in streams:  # demux([]) yields all streams
-            offset = round(start / packet.time_base)
-            if packet.pts is not None:
-                packet.pts -= offset
-            if packet.dts is not None:
-                packet.dts -= offset
+    packets: Iterator[av.Packet[Any]] = (packet for packet in container.demux() if packet.size)
+    # After the last packet, PyAV raises IndexError if a stream has appeared since the header.
+    with _translate_errors(_path_of(container)), suppress(IndexError):
+        for packet in _join_recordings(packets) if _is_mpeg(container) else packets:
+            if packet.stream in streams:
+                _shift(packet, -start)
+                yield packet
+
+
+def _join_recordings(packets: Iterator[av.Packet[Any]]) -> Iterator[av.Packet[Any]]:
+    """Makes timestamps continuous where the clock jumps, as between concatenated recordings.
+
+    The first stream to reach a jump sets the new offset. The others adopt it if it fits, which
+    keeps them in sync.
+    """
+    latest_offset = Fraction(0)
+    offsets: dict[Stream, Fraction] = {}
+    decode_times: dict[Stream, Fraction] = {}
+    ends: dict[Stream, Fraction] = {}
+    for packet in packets:
+        stream = packet.stream
+        if stream.type not in ("audio", "video") or None in (packet.pts, packet.dts):
+            _shift(packet, offsets.get(stream, latest_offset))
             yield packet
+            continue
+        start = (packet.pts or 0) * packet.time_base
+        time = decode_time(packet) + offsets.setdefault(stream, latest_offset)
+        if stream in ends and not (
+            decode_times[stream] <= time <= max(ends.values()) + _MAX_GAP_SECONDS
+        ):
+            if not 0 <= start + latest_offset - ends[stream] <= 1:
+                latest_offset = ends[stream] - start
+            offsets[stream] = latest_offset
+        end = start + offsets[stream] + (packet.duration or 1) * packet.time_base
+        ends[stream] = max(ends.get(stream, end), end)
+        _shift(packet, offsets[stream])
+        decode_times[stream] = decode_time(packet)
+        yield packet
+
+
+def _path_of(container: InputContainer) -> Path:
+    return Path(container.name.removeprefix("file:"))
+
+
+def _is_mpeg(container: InputContainer) -> bool:
+    """Returns whether a container is an MPEG program or transport stream."""
+    return "mpeg" in container.format.name
+
+
+def _shift(packet: av.Packet[Any], seconds: Fraction) -> None:
+    offset = round(seconds / packet.time_base)
+    if packet.pts is not None:
+        packet.pts += offset
+    if packet.dts is not None:
+        packet.dts += offset
 
 
 def decode_time(packet: av.Packet[Stream]) -> Fraction:

@@ -5,14 +5,11 @@
 
 from __future__ import annotations
 
-import io
 import logging
 import os
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from fractions import Fraction
-from heapq import merge
 from pathlib import Path
 from typing import Any
 
@@ -25,9 +22,10 @@ from av.video.stream import VideoStream
 from vidstyle.config.settings import EncodeSettings
 from vidstyle.errors import SettingName, UsageError
 from vidstyle.media.color import BT709, from_rgb, has_alpha
-from vidstyle.media.decode import decode_time, open_video
+from vidstyle.media.decode import lost_in_decoding, open_video
 from vidstyle.media.images import (
     ANIMATED_SUFFIXES,
+    READABLE_SUFFIXES,
     WRITABLE_SUFFIXES,
     atomic_write,
     flatten_alpha,
@@ -35,7 +33,7 @@ from vidstyle.media.images import (
     write_image_output,
 )
 from vidstyle.media.sequences import check_sequence_output, is_sequence, write_sequence
-from vidstyle.media.tracks import add_tracks, track_packets
+from vidstyle.media.tracks import lost_tracks, mux_with_tracks
 from vidstyle.types import Frame, MediaInfo, MediaKind
 
 logger = logging.getLogger(__name__)
@@ -49,16 +47,36 @@ _CONTAINERS = {
 }
 """The container format and default encoder for each suffix."""
 _ENCODER_OPTIONS: dict[str, dict[str, str]] = {
-    # Low CRFs, because stylized texture compresses poorly. x264's mbtree makes such files larger
-    # and non-deterministic.
-    "libx264": {"crf": "16", "preset": "slow", "mbtree": "0"},
-    "libx265": {"crf": "18", "x265-params": "log-level=error"},
-    "libvpx-vp9": {"crf": "20", "b": "0", "deadline": "good", "cpu-used": "2", "row-mt": "1"},
-    "libsvtav1": {"crf": "26", "preset": "6"},
+    # At these CRFs, strokes are intact at full size. With x264, fine texture softens from 26 on.
+    # Its mbtree makes stylized videos larger and non-deterministic.
+    "libx264": {"crf": "23", "preset": "slow", "mbtree": "0"},
+    "libx265": {"crf": "23", "x265-params": "log-level=error"},
+    "libvpx-vp9": {"crf": "38", "b": "0", "deadline": "good", "cpu-used": "2", "row-mt": "1"},
+    "libsvtav1": {"crf": "35", "preset": "6"},
 }
 _DEFAULT_PIX_FMTS = {"prores_ks": "yuv422p10le", "ffv1": "bgr0", "libx264rgb": "rgb24"}
 """Encoders that are not listed use yuv420p."""
 _ALPHA_PIX_FMTS = {"prores_ks": "yuva444p10le", "libvpx-vp9": "yuva420p", "ffv1": "bgra"}
+
+
+def output_path(name: str | Path) -> Path:
+    """Converts the name of an output to a path.
+
+    A trailing slash selects a directory, but `Path` drops it. If the name would then be taken for
+    a file, as `out_0.01/` would, the directory is created.
+
+    Raises:
+        UsageError: the directory cannot be created.
+    """
+    path = Path(name)
+    if path.suffix and str(name).endswith(("/", os.sep)):
+        try:
+            path.mkdir(parents=True, exist_ok=True)
+        except OSError as error:
+            raise UsageError(
+                f"cannot create the directory {path}: {error.strerror}; choose another path"
+            ) from None
+    return path
 
 
 def output_kind(path: Path) -> MediaKind:
@@ -78,14 +96,14 @@ def output_kind(path: Path) -> MediaKind:
         return "video"
     raise UsageError(
         f"{path}: cannot write {suffix} files; choose {' '.join(_CONTAINERS)} for a video,"
-        f" {' '.join(WRITABLE_SUFFIXES)} for an image, or no extension for a directory of frames"
+        f" {' '.join(WRITABLE_SUFFIXES)} for an image, or a trailing / for a directory of frames"
     )
 
 
 def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: MediaInfo) -> None:
     """Checks that the source `info` can be written to `path`.
 
-    Logs a warning if a video would lose transparency or subtitles.
+    Logs a warning that names what the output will lose of the source.
 
     Raises:
         UsageError: the output exists and `overwrite` is false, its directory is not writable, the
@@ -95,14 +113,39 @@ def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: Medi
     check_parent_writable(path)
     if kind == "frames":
         check_sequence_output(path, overwrite)
-        return
-    check_file(path, overwrite)
+    else:
+        check_file(path, overwrite)
     if kind == "video":
         _check_video(path, encode, info)
-    elif info.frames > 1 and path.suffix.lower() not in ANIMATED_SUFFIXES:
+    elif kind == "image" and info.frames > 1 and path.suffix.lower() not in ANIMATED_SUFFIXES:
         raise UsageError(
             f"{path}: this format holds only one frame, but {info.path} has {info.frames};"
             " choose a video format, .gif or .webp"
+        )
+    if _has_container(info):
+        _warn_about_losses(path, info)
+
+
+def _has_container(info: MediaInfo) -> bool:
+    """Returns whether a source can have audio and other tracks, unlike images and animations."""
+    return info.kind == "video" and info.path.suffix.lower() not in READABLE_SUFFIXES
+
+
+def _warn_about_losses(path: Path, info: MediaInfo) -> None:
+    """Names what `path` will lack of the source, and the format that keeps most, if any."""
+    container = _container_format(path) if output_kind(path) == "video" else None
+    with open_video(info.path) as (source, video):
+        lost = lost_tracks(source, video, container, info)
+        counts = {
+            suffix: len(lost_tracks(source, video, other, info))
+            for suffix, (other, _) in _CONTAINERS.items()
+        }
+        best = min(counts, key=counts.__getitem__)
+        advice = f"; {best} keeps more" if counts[best] < len(lost) else ""
+        lost = lost_in_decoding(source, video) + lost
+    if lost:
+        logger.warning(
+            "%s will lack these parts of %s: %s%s", path, info.path, ", ".join(lost), advice
         )
 
 
@@ -143,7 +186,7 @@ def write_frames(
     Args:
         path: left unchanged if iterating over `frames` raises an exception.
         frames: must have the size given in `info`.
-        info: the source. Its audio and subtitles are copied into a video.
+        info: the source. Its other tracks and its metadata are copied into a video.
 
     Raises:
         MediaError: the output cannot be written.
@@ -161,8 +204,8 @@ def write_frames(
 
 
 def _check_video(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
-    """Opens the encoder on an in-memory file, and warns about lost alpha or subtitles."""
-    with av.open(io.BytesIO(), "w", format=_container_format(path)) as trial:
+    """Writes everything but the frames to the null device, so that problems show up early."""
+    with av.open(f"file:{os.devnull}", "w", format=_container_format(path)) as trial:
         stream = _add_video_stream(trial, path, encode, info)
         if info.has_alpha and not has_alpha(stream.format):
             logger.warning(
@@ -170,16 +213,16 @@ def _check_video(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
                 " use .webm or .mov to keep transparency",
                 path,
             )
-        if info.kind == "video":
-            with open_video(info.path) as (source, _):
-                tracks = add_tracks(source, trial)
-                if not tracks.keys() >= {*source.streams.subtitles}:
-                    logger.warning(
-                        "%s: this format does not support the subtitles of %s; use %s to keep them",
-                        path,
-                        info.path.name,
-                        info.path.suffix,
-                    )
+        if not _has_container(info):
+            return
+        try:
+            mux_with_tracks(trial, [], info)
+            trial.close()
+        except av.FFmpegError as error:
+            raise UsageError(
+                f"cannot copy the tracks of {info.path} to {path}: {error.strerror};"
+                " choose another format"
+            ) from None
 
 
 def _write_video(
@@ -194,17 +237,11 @@ def _write_video(
     ):
         stream = _add_video_stream(output, path, encode, info)
         video_packets = _encode_frames(frames, stream, info)
-        if info.kind != "video":
+        if _has_container(info):
+            mux_with_tracks(output, video_packets, info)
+        else:
             for packet in video_packets:
                 output.mux(packet)
-            return
-        with open_video(info.path) as (source, _):
-            tracks = add_tracks(source, output)
-            other_packets = track_packets(source, tracks, info.start, info.duration)
-            output.start_encoding()
-            for packet in merge(video_packets, other_packets, key=decode_time):
-                with suppress(ValueError):  # non-monotonic DTS, as in concatenated recordings
-                    output.mux(packet)
 
 
 def _container_format(path: Path) -> str:
@@ -221,6 +258,8 @@ def _add_video_stream(
     """
     try:
         codec = av.Codec(encode.codec or _CONTAINERS[path.suffix.lower()][1], "w").name
+        if av.Codec(codec, "w").type != "video":
+            raise ValueError(f"{codec} is not a video codec")
         options = dict(_ENCODER_OPTIONS.get(codec, {}))
         if encode.crf is not None:
             options["crf"] = f"{encode.crf:g}"

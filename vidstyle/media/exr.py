@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Any
 
@@ -69,13 +70,15 @@ def write_exr(path: Path, image: ImageArray) -> None:
         alpha = pixels[..., 3:] / np.float32(65535)
         linear = np.dstack([linear * alpha, alpha])
     header = {"compression": OpenEXR.ZIP_COMPRESSION, "type": OpenEXR.scanlineimage}
-    OpenEXR.File(header, {"RGBA"[: linear.shape[2]]: linear.astype(np.float16)}).write(str(path))
+    file = OpenEXR.File(header, {"RGBA"[: linear.shape[2]]: linear.astype(np.float16)})
+    file.write(os.fsencode(path))
 
 
 def _open_exr(path: Path, header_only: bool = False) -> Any:
     try:
-        file = OpenEXR.File(str(path), separate_channels=True, header_only=header_only)
-        file.header()  # raises if the pixel data is corrupt
+        file = OpenEXR.File(os.fsencode(path), separate_channels=True, header_only=header_only)
+        if not file.parts:
+            raise ValueError("its pixel data is corrupt")
         return file
     except (RuntimeError, ValueError, TypeError) as error:
         raise MediaError(f"cannot read {path} as an EXR image: {error}; export it again") from None

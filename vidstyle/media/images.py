@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
 import io
+import os
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from fractions import Fraction
@@ -18,6 +20,7 @@ from PIL.ExifTags import Base as Tag
 
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.color import to_rgb
+from vidstyle.media.diagnostics import collect_diagnostics
 from vidstyle.media.exr import read_exr, read_exr_size, write_exr
 from vidstyle.types import Frame, ImageArray, ImageUint8, MediaInfo, Size, to_uint8, to_uint16
 
@@ -68,7 +71,9 @@ def open_image(path: Path) -> Iterator[Image.Image]:
     try:
         with Image.open(path) as image:
             yield image
-    except (OSError, EOFError, ValueError, SyntaxError, Image.DecompressionBombError) as error:
+    except MemoryError:
+        raise
+    except Exception as error:  # damaged files raise errors of many kinds
         raise MediaError(
             f"cannot read {path} as an image: {error}; convert it to PNG or JPEG"
             " (for HEIC, run: pip install pillow-heif)"
@@ -79,7 +84,7 @@ def is_animated(path: Path) -> bool:
     """Returns whether an image has several frames. Raises MediaError if it is corrupt."""
     if path.suffix.lower() not in _POSSIBLY_ANIMATED_SUFFIXES:
         return False
-    with open_image(path) as image:
+    with collect_diagnostics(path), open_image(path) as image:
         return bool(getattr(image, "is_animated", False))
 
 
@@ -89,10 +94,11 @@ def read_image_size(path: Path) -> Size:
     Raises:
         MediaError: the file is not an image or is corrupt.
     """
-    if path.suffix.lower() == ".exr":
-        return read_exr_size(path)
-    with open_image(path) as image:
-        return image.height, image.width
+    with collect_diagnostics(path):
+        if path.suffix.lower() == ".exr":
+            return read_exr_size(path)
+        with open_image(path) as image:
+            return image.height, image.width
 
 
 def read_image(path: Path) -> ImageArray:
@@ -106,8 +112,9 @@ def read_image(path: Path) -> ImageArray:
         MediaError: the file is not an image or is corrupt.
     """
     if path.suffix.lower() == ".exr":
-        return drop_opaque_alpha(read_exr(path))
-    with open_image(path) as image:
+        with collect_diagnostics(path):
+            return drop_opaque_alpha(read_exr(path))
+    with collect_diagnostics(path), open_image(path) as image:
         pixels = _read_16_bit(path, image) if _is_16_bit(image) else to_srgb_array(image)
         # Read the tag after decoding: Pillow orients TIFFs itself and then removes the tag.
         orientation = image.getexif().get(Tag.Orientation, 1)
@@ -123,7 +130,7 @@ def _is_16_bit(image: Image.Image) -> bool:
 
 def _apply_orientation(pixels: ImageArray, orientation: int) -> ImageArray:
     """Rotates and flips an image according to its EXIF orientation, 1 to 8."""
-    if orientation >= 5:
+    if orientation in (5, 6, 7, 8):
         pixels = pixels.swapaxes(0, 1)
     if orientation in (2, 3, 6, 7):
         pixels = pixels[:, ::-1]
@@ -236,6 +243,14 @@ def check_aspect_ratio(name: str, size: Size, frame_size: Size, setting: str | N
 # Writing --------------------------------------------------------------------------------------
 
 
+def shorten_name(name: str) -> str:
+    """Returns a file name that leaves room for a suffix. Most file systems allow 255 bytes."""
+    encoded = os.fsencode(name)
+    if len(encoded) <= 200:
+        return name
+    return f"{name[:40]}-{hashlib.sha256(encoded).hexdigest()[:16]}"
+
+
 @contextmanager
 def atomic_write(path: Path) -> Iterator[Path]:
     """Yields a temporary path that atomically replaces `path` if the block succeeds.
@@ -245,8 +260,8 @@ def atomic_write(path: Path) -> Iterator[Path]:
     Raises:
         MediaError: the file cannot be written.
     """
-    target = path.resolve()  # write through symbolic links
-    temporary = target.with_name(f".{target.stem}.part{target.suffix}")
+    target = Path(os.path.realpath(path))  # write through symbolic links
+    temporary = target.with_name(f".{shorten_name(target.stem)}.part{target.suffix}")
     try:
         target.parent.mkdir(parents=True, exist_ok=True)
         yield temporary
@@ -319,7 +334,7 @@ def _read_metadata(path: Path) -> dict[str, Any]:
     """Returns `exif` and `dpi` for Pillow's `save`, without the orientation and GPS tags."""
     if path.suffix.lower() == ".exr":
         return {}
-    with open_image(path) as image:
+    with collect_diagnostics(path), open_image(path) as image:
         metadata = {"dpi": image.info["dpi"]} if image.info.get("dpi") else {}
         exif = image.getexif()
         exif.pop(Tag.Orientation, None)

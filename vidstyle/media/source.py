@@ -8,8 +8,11 @@ from copy import copy
 from dataclasses import replace
 from fractions import Fraction
 from pathlib import Path
+from typing import Any
 
+import cv2
 import numpy as np
+import numpy.typing as npt
 from PIL import ImageSequence
 
 from vidstyle.config.settings import RunSettings
@@ -123,6 +126,7 @@ class Source:
             self.names = [reader.paths[entry.number].name for entry in timeline]
             number = reader.first_number + timeline[0].number
         height, width, channels = next(reader.read([0])).shape
+        self._aspect_ratio = Fraction(width, height)
         height, width = _scale_size((height, width), run.size or max(width, height))
         self.info = MediaInfo(
             path,
@@ -146,8 +150,7 @@ class Source:
         timeline = self._timeline[first:]
         images = self._reader.read([entry.number for entry in timeline])
         for index, image in enumerate(images, first):
-            filled = _fill_transparent_pixels(image)
-            scaled = resize(filled, (self.info.height, self.info.width))
+            scaled = self._fit(_fill_transparent_pixels(image))
             yield Frame(
                 index,
                 self._timeline[index].start,
@@ -155,6 +158,16 @@ class Source:
                 name=self.names[index],
                 alpha=scaled[..., 3] if scaled.shape[2] == 4 else None,
             )
+
+    def _fit(self, image: ImageArray) -> npt.NDArray[Any]:
+        """Scales an image to the frame size, with black bars if its shape is not the first's."""
+        height, width = self.info.height, self.info.width
+        relative_width = Fraction(image.shape[1], image.shape[0]) / self._aspect_ratio
+        top = max(int(height * (1 - 1 / relative_width) / 2), 0)
+        left = max(int(width * (1 - relative_width) / 2), 0)
+        scaled = resize(image, (height - 2 * top, width - 2 * left))
+        black = (0, 0, 0, np.iinfo(image.dtype).max)
+        return cv2.copyMakeBorder(scaled, top, top, left, left, cv2.BORDER_CONSTANT, value=black)
 
     def frames_at(self, indices: Iterable[int]) -> Iterator[Frame]:
         """Yields the frames at these indices, seeking to each one."""

@@ -1,20 +1,32 @@
-"""Copying of audio, subtitles and metadata from the source video to the output.
+"""Copying of audio, subtitles, attachments, chapters and tags from a source video to the output.
 
-If the output container does not support a codec, audio is transcoded and subtitles are dropped.
+If the output container does not support a codec, audio is transcoded and other streams are
+dropped. `lost_tracks` names everything that `mux_with_tracks` does not copy.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import io
+import logging
+import math
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from fractions import Fraction
+from functools import cache
+from heapq import merge
 from typing import Any
 
 import av
 from av.container import InputContainer, OutputContainer
-from av.stream import Stream
+from av.stream import Discard, Disposition, Stream
 
-from vidstyle.media.decode import decode_time, demux_packets
+from vidstyle.media.decode import decode_time, demux_packets, open_video
+from vidstyle.media.timeline import exact_rate
+from vidstyle.types import MediaInfo
+
+logger = logging.getLogger(__name__)
 
 _MP4_CODECS = {"aac", "mp3float", "ac3", "eac3", "alac", "mov_text"}
 _PLAYABLE_CODECS = {
@@ -23,59 +35,281 @@ _PLAYABLE_CODECS = {
     "webm": {"opus", "vorbis", "webvtt"},
 }
 """The codecs that players support in each container, by decoder name. Matroska has no limits."""
+_LAYOUTS = {1: "mono", 2: "stereo", 6: "5.1", 8: "7.1"}
+"""The channel layouts of transcoded audio. Other numbers of channels are mixed down to stereo."""
 _AUDIO_PRIMING_SECONDS = Fraction(1, 20)
 """Pre-roll that an audio decoder may need before the first frame."""
+_LOCATION_TAG = re.compile("location", re.IGNORECASE)
+"""Removed for privacy: phones record GPS coordinates."""
+_ENCODING_TAG = re.compile(
+    "(encoder|major_brand|minor_version|compatible_brands|vendor_id|alpha_mode|stereo_mode|timecode"
+    r"|duration|bps|number_of_\w+|_statistics_\w+)(-\w+)?$",
+    re.IGNORECASE,
+)
+"""Tags that describe how the source was encoded, and could be false of the output."""
+_STANDARD_MP4_TAGS = {"title", "artist", "album", "comment", "date", "genre", "creation_time"}
+"""Tags that MP4 and MOV both have a field for."""
 
 
-def add_tracks(source: InputContainer, output: OutputContainer) -> dict[Stream, Any]:
-    """Copies the source's metadata, and adds output streams for its audio and subtitles.
+# What is lost ---------------------------------------------------------------------------------
 
-    Returns:
-        The output stream for each source stream. Unsupported subtitles are omitted, as is audio
-        that FFmpeg cannot decode, such as the spatial audio of phones.
+
+def lost_tracks(
+    source: InputContainer, video: Stream, container: str | None, info: MediaInfo
+) -> list[str]:
+    """Names the parts of a source that an output cannot hold.
+
+    Args:
+        video: the stream that is stylized.
+        container: FFmpeg's name of the output format, or None for images.
+        info: the selected range of the source.
     """
-    for name, value in source.metadata.items():
-        if "location" not in name.lower():  # for privacy: phones record GPS coordinates
-            output.metadata[name] = value
-    playable = _PLAYABLE_CODECS.get(output.format.name, output.supported_codecs)
-    tracks: dict[Stream, Any] = {}
-    streams: list[Any] = [*source.streams.audio, *source.streams.subtitles]
+    lost = []
+    streams: list[Any] = list(source.streams)
     for stream in streams:
-        if stream.codec_context is None:
+        if stream is video or _is_metadata_track(stream):
             continue
-        if stream.codec_context.name in playable:
-            tracks[stream] = output.add_stream_from_template(stream, opaque=True)
-        elif stream.type == "audio":
-            encoder = "libopus" if output.format.name == "webm" else "aac"
-            layout = "mono" if stream.channels == 1 else "stereo"
-            tracks[stream] = output.add_stream(encoder, rate=48000, layout=layout)
-    for stream, track in tracks.items():
-        track.disposition = stream.disposition
-        track.metadata.update(stream.metadata)
-    return tracks
+        if container is None or not _is_kept(stream, container):
+            lost.append(_describe(stream))
+        elif _is_transcoded(stream, container) and stream.channels not in _LAYOUTS:
+            lost.append(f"the {stream.channels} separate channels of {_describe(stream)}")
+    if container is None and _chapters(source, info):
+        lost.append("chapters")
+    if _timecode(source) and not (container and _has_same_clock(source, video, info)):
+        lost.append("the timecode")
+    if container and any(map(_LOCATION_TAG.search, source.metadata)):
+        lost.append("the location (for privacy)")
+    return [name if n == 1 else f"{n} × {name}" for name, n in Counter(lost).items()]
 
 
-def track_packets(
-    source: InputContainer, tracks: Mapping[Stream, Any], start: Fraction, duration: Fraction
-) -> Iterator[av.Packet[Any]]:
-    """Yields the output packets for `duration` seconds from `start`, shifted to begin at 0.
+def _describe(stream: Stream) -> str:
+    """Returns a name such as `subtitles (deu, subrip)`."""
+    if stream.disposition & Disposition.attached_pic:
+        return "cover art"
+    if stream.type == "attachment":
+        return f"attachment ({stream.metadata.get('mimetype')})"
+    kind = {"subtitle": "subtitles", "video": "additional video"}.get(stream.type, stream.type)
+    codec = stream.codec_context.codec.canonical_name if stream.codec_context else None
+    details = [
+        stream.language if stream.language != "und" else None,
+        codec or getattr(stream, "name", None) or stream.metadata.get("handler_name"),
+    ]
+    return f"{kind} ({', '.join(filter(None, details)) or 'unknown format'})"
 
-    `tracks` is the result of `add_tracks`.
+
+def _is_metadata_track(stream: Stream) -> bool:
+    """Returns whether a stream is an MP4 chapter or timecode track, which the muxer recreates."""
+    is_timecode = "timecode" in stream.metadata and stream.frames <= 1
+    return stream.type == "data" and (is_timecode or stream.discard == Discard.all)
+
+
+def _is_kept(stream: Any, container: str) -> bool:
+    if stream.type == "attachment":
+        return container == "matroska"
+    if stream.codec_context is None:  # no decoder, as for the spatial audio of phones
+        return False
+    if stream.type == "audio":  # a broadcast can announce streams that it never sends
+        return bool(stream.sample_rate and stream.channels)
+    return stream.type == "subtitle" and stream.codec_context.name in _playable_codecs(container)
+
+
+def _is_transcoded(stream: Stream, container: str) -> bool:
+    return stream.type == "audio" and stream.codec_context.name not in _playable_codecs(container)
+
+
+@cache
+def _playable_codecs(container: str) -> set[str]:
+    with av.open(io.BytesIO(), "w", format=container) as output:
+        return _PLAYABLE_CODECS.get(container) or output.supported_codecs
+
+
+# Metadata -------------------------------------------------------------------------------------
+
+
+def _copy_metadata(
+    source: InputContainer, video: Stream, output: OutputContainer, info: MediaInfo
+) -> None:
+    """Copies the chapters, and the tags of the container and of the video stream."""
+    output.set_chapters(_chapters(source, info))
+    output.metadata.update(_tags(source.metadata))
+    if not {name.lower() for name in output.metadata} <= _STANDARD_MP4_TAGS:
+        # Stores any tag, such as the camera model, but in a form that fewer players show.
+        options = output.container_options
+        options["movflags"] = options.get("movflags", "") + "+use_metadata_tags"
+    tags = output.streams.video[0].metadata
+    tags.update(_tags(video.metadata))
+    if (timecode := _timecode(source)) and _has_same_clock(source, video, info):
+        tags["timecode"] = timecode
+
+
+def _tags(metadata: Mapping[str, str]) -> dict[str, str]:
+    return {
+        name: value
+        for name, value in metadata.items()
+        if not (_LOCATION_TAG.search(name) or _ENCODING_TAG.match(name))
+    }
+
+
+def _chapters(source: InputContainer, info: MediaInfo) -> list[Any]:
+    """Returns the chapters, clipped to the selected range and shifted to begin at 0."""
+    offset = info.start + Fraction(max(source.start_time or 0, 0), av.time_base)
+    chapters: list[Any] = []
+    for chapter in source.chapters():
+        time_base = chapter["time_base"] or Fraction(0)
+        start = round(1000 * max(chapter["start"] * time_base - offset, Fraction(0)))
+        end = round(1000 * min(chapter["end"] * time_base - offset, info.duration))
+        if start < end:
+            timing = {"start": start, "end": end, "time_base": Fraction(1, 1000)}
+            chapters.append({**chapter, **timing, "id": len(chapters) + 1})
+    return chapters
+
+
+def _timecode(source: InputContainer) -> str | None:
+    """Returns the SMPTE timecode of the first frame, if there is one."""
+    for tags in (source.metadata, *(stream.metadata for stream in source.streams)):
+        if timecode := tags.get("timecode") or tags.get("TIMECODE"):
+            return timecode
+    return None
+
+
+def _has_same_clock(source: InputContainer, video: Stream, info: MediaInfo) -> bool:
+    """Returns whether the output has the first frame and the frame rate of the source."""
+    first = (video.start_time or 0) * (video.time_base or 0)
+    first -= Fraction(max(source.start_time or 0, 0), av.time_base)
+    has_same_rate = exact_rate(float(video.guessed_rate or 0)) == info.rate
+    return has_same_rate and (info.start - first) * info.rate < 0.5
+
+
+# Packets --------------------------------------------------------------------------------------
+
+
+def mux_with_tracks(
+    output: OutputContainer, video_packets: Iterable[av.Packet[Any]], info: MediaInfo
+) -> None:
+    """Writes video packets, and all else that the source `info` has in its range.
+
+    Audio and subtitle packets that are corrupt or out of order are skipped with a warning.
+
+    Args:
+        output: has its video stream, and no other.
     """
-    transcoded = [track for track in tracks.values() if track.codec_context.is_encoder]
-    for packet in demux_packets(source, list(tracks), start):
-        time = decode_time(packet)
-        if not -_AUDIO_PRIMING_SECONDS <= time < duration:
+    skipped: Counter[str] = Counter()
+    with open_video(info.path) as (source, video):
+        _copy_metadata(source, video, output, info)
+        tracks = {
+            stream.index: _add_track(output, stream)
+            for stream in source.streams
+            if _is_kept(stream, output.format.name)
+        }
+        output.start_encoding()
+        subtitles = _subtitle_packets(source, tracks, info)
+    audio = _audio_packets(tracks, info, skipped)
+    for packet in merge(video_packets, audio, subtitles, key=decode_time):
+        try:
+            output.mux(packet)
+        except ValueError:  # the packet is invalid; a failing disk raises OSError
+            if packet.stream.type == "video":
+                raise
+            skipped[packet.stream.type] += 1
+    if skipped:
+        counts = " and ".join(f"{count} {kind}" for kind, count in sorted(skipped.items()))
+        logger.warning(
+            "%s: skipping %s packets that are damaged or out of order", info.path, counts
+        )
+
+
+def _add_track(output: OutputContainer, stream: Any) -> Any:
+    """Adds the output stream for a source stream."""
+    track: Any
+    if _is_transcoded(stream, output.format.name):
+        encoder = "libopus" if output.format.name == "webm" else "aac"
+        layout = _LAYOUTS.get(stream.channels, "stereo")
+        track = output.add_stream(encoder, rate=48000, layout=layout)
+    else:
+        track = output.add_stream_from_template(stream, opaque=True)
+    track.disposition = stream.disposition
+    track.metadata.update(_tags(stream.metadata))
+    return track
+
+
+def _audio_packets(
+    tracks: Mapping[int, Any], info: MediaInfo, skipped: Counter[str]
+) -> Iterator[av.Packet[Any]]:
+    """Yields the audio of the selected range, and counts corrupt packets in `skipped`.
+
+    `tracks` maps the indices of source streams to output streams.
+    """
+    resamplers: dict[tuple[Any, ...], av.AudioResampler] = {}
+    with open_video(info.path) as (source, _):
+        streams = [stream for stream in source.streams.audio if stream.index in tracks]
+        for packet in demux_packets(source, streams, info.start):
+            if not -_AUDIO_PRIMING_SECONDS <= decode_time(packet) < info.duration:
+                continue
+            _clip_end(packet, info.duration)
+            track = tracks[packet.stream.index]
+            if not track.codec_context.is_encoder:
+                packet.stream = track
+                yield packet
+                continue
+            try:
+                frames: list[Any] = packet.decode()
+            except av.FFmpegError:
+                skipped["audio"] += 1
+                continue
+            for frame in frames:
+                # A broadcast can switch between stereo and 5.1, but a resampler has one input.
+                key = track.index, frame.format.name, frame.layout.name, frame.sample_rate
+                if key not in resamplers:
+                    resamplers[key] = av.AudioResampler(track.format, track.layout, track.rate)
+                for resampled in resamplers[key].resample(frame):
+                    yield from track.encode(resampled)
+        for stream in streams:
+            if tracks[stream.index].codec_context.is_encoder:
+                yield from tracks[stream.index].encode(None)
+
+
+def _subtitle_packets(
+    source: InputContainer, tracks: Mapping[int, Any], info: MediaInfo
+) -> list[av.Packet[Any]]:
+    """Returns the subtitles of the selected range, with those on screen at its start moved to 0."""
+    streams = [stream for stream in source.streams.subtitles if stream.index in tracks]
+    all_packets = list(demux_packets(source, streams, info.start)) if streams else []
+    selected = []
+    for stream in streams:
+        packets = [packet for packet in all_packets if packet.stream is stream]
+        shown = _shown_at_zero([packet for packet in packets if decode_time(packet) < 0])
+        for packet in shown:
+            packet.duration = max((packet.pts or 0) + (packet.duration or 0), 0)
+            packet.pts = packet.dts = 0
+        selected += shown
+        selected += [p for p in packets if p not in shown and 0 <= decode_time(p) < info.duration]
+    for packet in selected:
+        _clip_end(packet, info.duration)
+        packet.stream = tracks[packet.stream.index]
+    return sorted(selected, key=decode_time)
+
+
+def _shown_at_zero(earlier: list[av.Packet[Any]]) -> list[av.Packet[Any]]:
+    """Selects those packets of a subtitle stream that are still on screen at time 0.
+
+    The bitmaps of discs and broadcasts often have no duration: they stay until the next one,
+    which may be empty, and one bitmap can span several packets.
+    """
+    timed, bitmap, incomplete = [], [], []
+    for packet in earlier:
+        if packet.duration or packet.stream.codec_context.codec.text_sub:
+            if (packet.pts or 0) + (packet.duration or 0) > 0:
+                timed.append(packet)
             continue
-        remaining = round((duration - time) / packet.time_base)
-        packet.duration = min(packet.duration or 0, remaining)
-        track = tracks[packet.stream]
-        if track not in transcoded:
-            packet.stream = track
-            yield packet
-            continue
-        with suppress(av.FFmpegError):  # skip corrupt packets
-            for frame in packet.decode():
-                yield from track.encode(frame)
-    for track in transcoded:
-        yield from track.encode(None)
+        incomplete.append(packet)
+        with suppress(av.FFmpegError):  # a corrupt bitmap is not on screen
+            if (subtitle := packet.stream.codec_context.decode2(packet)) is not None:
+                timeout = subtitle.end_display_time / 1000 or math.inf
+                is_shown = subtitle.rects and decode_time(packet) + timeout > 0
+                bitmap, incomplete = incomplete if is_shown else [], []
+    return timed + bitmap
+
+
+def _clip_end(packet: av.Packet[Any], end: Fraction) -> None:
+    remaining = round((end - decode_time(packet)) / packet.time_base)
+    packet.duration = min(packet.duration or 0, remaining)

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from vidstyle.config.settings import Settings
-from vidstyle.errors import BatchError, SettingName, UsageError
-from vidstyle.media.encode import output_kind
+from vidstyle.errors import BatchError, MediaError, SettingName, UsageError, VidstyleError
+from vidstyle.media.encode import output_kind, output_path
 from vidstyle.media.images import READABLE_SUFFIXES, is_animated
 from vidstyle.media.sequences import list_images
-from vidstyle.media.source import VIDEO_SUFFIXES
+from vidstyle.media.source import VIDEO_SUFFIXES, open_source
 from vidstyle.pipeline.job import Job, PathLike, check_workers
 from vidstyle.pipeline.run import stylize
 from vidstyle.progress import Progress
@@ -35,25 +35,26 @@ def stylize_batch(
 ) -> list[Path]:
     """Stylizes every video, image and directory of frames in a directory.
 
-    Outputs are named after their inputs. Existing outputs are skipped unless `overwrite` is set.
+    Outputs are named after their inputs. Complete outputs are skipped unless `overwrite` is set.
     `workers` are shared by the shots of all videos. For the other arguments, see `stylize`.
 
     Returns:
         The paths of the outputs that were written.
 
     Raises:
-        UsageError: there are no inputs, or the styles or settings are invalid.
+        UsageError: there are no inputs, two have the same output, or the settings are invalid.
         BatchError: some jobs failed and their errors were logged. The others were completed.
     """
-    output_directory = Path(output_directory)
+    output_directory = output_path(output_directory)
     progress = progress or Progress()
     jobs = [
         Job.create(path, styles, _output_path(path, output_directory), settings)
         for path in _list_inputs(Path(directory), output_directory)
     ]
+    _check_distinct_outputs(jobs)
     jobs[0].check_styles()
     check_workers(workers)
-    pending = [job for job in jobs if overwrite or not job.output.exists()]
+    pending = [job for job in jobs if overwrite or not _is_finished(job)]
     if len(pending) < len(jobs):
         logger.warning(
             "%s: skipping %d of %d outputs, which already exist; use %s to replace them",
@@ -92,6 +93,28 @@ def stylize_batch(
             "fix the errors above, then run the same command again"
         )
     return outputs
+
+
+def _check_distinct_outputs(jobs: Iterable[Job]) -> None:
+    """Raises UsageError if two jobs have the same output."""
+    sources: dict[Path, Path] = {}
+    for job in jobs:
+        other = sources.setdefault(job.output, job.source)
+        if other != job.source:
+            raise UsageError(
+                f"{other} and {job.source} would both be written to {job.output}; rename one"
+            )
+
+
+def _is_finished(job: Job) -> bool:
+    """Returns whether the output is complete. A file appears atomically, a directory does not."""
+    with suppress(VidstyleError, OSError):  # the job reports it
+        if not job.output.is_dir():
+            return job.output.stat().st_size > 0
+        written = {file.stem for file in list_images(job.output)}
+        names = open_source(job.source, job.settings.run).names
+        return all(Path(name).stem in written for name in names)
+    return False
 
 
 def _list_inputs(directory: Path, output_directory: Path) -> list[Path]:
@@ -135,7 +158,10 @@ def _output_path(path: Path, directory: Path) -> Path:
     if path.is_dir():
         return directory / path.name.replace(".", "_")
     suffix = path.suffix.lower()
-    is_video = suffix not in READABLE_SUFFIXES or is_animated(path)
+    try:
+        is_video = suffix not in READABLE_SUFFIXES or is_animated(path)
+    except MediaError:  # the job reports it
+        is_video = False
     if is_video and suffix == ".png":
         return directory / f"{path.stem}.apng"
     with suppress(UsageError):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import os
+import signal
 from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
@@ -88,7 +89,7 @@ def _submit(
     with suppress(Exception), job.workspace(submission.frame_count) as workspace:  # as above
         if not workspace.is_complete:
             source = open_source(job.source, job.settings.run)
-            track_masks(job, source, Progress())
+            track_masks(job.relocated, source, Progress())
             for segment in plan_segments(job, source, workspace, frames_per_worker):
                 submission.tasks.append(remote_function.remote(job, segment, os.getcwd(), threads))
 
@@ -158,11 +159,14 @@ def _connect_ray() -> Iterator[Any]:
 
     connection: AbstractContextManager[Any] = nullcontext()
     if not ray.is_initialized():
+        handler = signal.getsignal(signal.SIGTERM)
         try:
             connection = ray.init(log_to_driver=False, logging_level=logging.ERROR)
         except ConnectionError as error:
             raise UsageError(
                 f"cannot connect to the Ray cluster: {error}; check RAY_ADDRESS"
             ) from None
+        if callable(handler) and handler is not signal.getsignal(signal.SIGTERM):
+            signal.signal(signal.SIGTERM, handler)  # Ray has replaced it
     with connection:
         yield ray

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import hashlib
+import os
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
-from functools import cached_property
+from dataclasses import dataclass, replace
+from functools import cache, cached_property
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Self
 
 from vidstyle._version import __version__
-from vidstyle.config.settings import RunSettings, Settings, schedule_entries
+from vidstyle.config.settings import FLOW_ESTIMATORS, RunSettings, Settings, schedule_entries
 from vidstyle.errors import SettingName, UsageError
-from vidstyle.media.encode import check_no_overlap, check_output
+from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_path
 from vidstyle.media.images import check_aspect_ratio, read_image_size
 from vidstyle.media.sequences import frame_files
 from vidstyle.media.source import input_kind, open_source
@@ -25,6 +26,9 @@ PathLike = str | Path
 
 _HASHED_WEIGHTS_BYTES = 2**20
 """Length of the hashed prefix of the weights file. Hashing all of it would take a second."""
+_PACKAGE_DIRECTORY = Path(__file__).parents[1]
+_FRONT_ENDS = {"cli.py", "console.py", "studio", "styles"}
+"""The parts of the package that cannot affect a job's frames."""
 
 
 @dataclass(frozen=True)
@@ -67,13 +71,24 @@ class Job:
             style_paths = [Path(source)]
         if settings.style.weight and not (style_paths or settings.style.keyframes):
             raise UsageError("no style image given; pass one after the input video or image")
-        return cls(Path(source), tuple(style_paths), Path(output), settings)
+        return cls(Path(source), tuple(style_paths), output_path(output), settings)
 
     @property
     def init_image(self) -> Path | None:
         """The image that initialises the optimisation, if `optimize.init` is a path."""
         init = self.settings.optimize.init
         return None if init in ("content", "noise", "style") else Path(init)
+
+    @property
+    def relocated(self) -> Self:
+        """The job with its output in `run.workspace`, for code that derives workspace paths."""
+        directory = self.settings.run.workspace
+        if directory is None:
+            return self
+        # Outputs of the same name in different directories must not share a workspace.
+        output = Path(os.path.realpath(self.output))
+        digest = hashlib.sha256(bytes(output)).hexdigest()
+        return replace(self, output=directory / f"{digest[:8]}-{output.name}")
 
     def check(self, overwrite: bool = False) -> None:
         """Validates all paths and settings, without loading torch.
@@ -85,6 +100,14 @@ class Job:
         info = self.check_inputs()
         check_no_overlap(self.output, [self.source, *self.styles])
         check_output(self.output, self.settings.encode, overwrite, info)
+        if self.settings.run.workspace is not None:
+            try:
+                check_parent_writable(self.relocated.output)
+            except UsageError:
+                raise UsageError(
+                    f"cannot write to {self.settings.run.workspace}; choose a writable directory",
+                    setting="run.workspace",
+                ) from None
 
     def check_inputs(self) -> MediaInfo:
         """Like `check`, but ignores the output. Returns the properties of the source."""
@@ -98,8 +121,14 @@ class Job:
     def check_styles(self) -> None:
         """Validates the style images and their settings, which all jobs of a batch share."""
         image_paths = list(self.styles)
-        if self.init_image is not None:
-            image_paths.append(self.init_image)
+        if (init := self.init_image) is not None:
+            if not (init.is_file() and input_kind(init) == "image"):
+                problem = "not an image" if init.exists() else "no such file or directory"
+                raise UsageError(
+                    f"{init}: {problem}; choose content, noise, style or the path of an image",
+                    setting="optimize.init",
+                )
+            image_paths.append(init)
         for path in image_paths:
             if input_kind(path) != "image":
                 raise UsageError(
@@ -147,27 +176,28 @@ class Job:
         values = settings.frame_values()
         if not settings.temporal.loop:  # only a loop's frames depend on where it ends
             del values["run.end"]
-        files = {
+        flow = settings.flow.estimator
+        files: dict[str, Iterable[PathLike]] = {
             "style.keyframes": settings.style.keyframes,
             "mask.paths": settings.mask.paths,
-            "flow.estimator": [settings.flow.estimator],
-            "optimize.init": [settings.optimize.init],
+            "flow.estimator": [] if flow in FLOW_ESTIMATORS else sorted(Path(flow).glob("*.flo")),
+            "optimize.init": [self.init_image] if self.init_image else [],
         }
         for name, paths in files.items():
-            values[name] += " " + _hash_files(Path(path) for path in paths)
+            values[name] += " " + _hash_files(map(Path, paths))
         del values["run.weights"]  # only the file's content matters, not how it was selected
         with weights_file(settings.run.weights, settings.run.model).open("rb") as weights:
             values["run.model"] = hashlib.sha256(weights.read(_HASHED_WEIGHTS_BYTES)).hexdigest()
         return {
             "input": _hash_files([self.source]),
             "style": _hash_files(self.styles),
-            "version of vidstyle": __version__,
+            "version of vidstyle": f"{__version__} {_hash_code(_PACKAGE_DIRECTORY)}",
             **values,
         }
 
     def workspace(self, frames: int = 0) -> Workspace:
         """Returns the job's workspace. Pass the job's number of `frames` in order to enter it."""
-        return Workspace(self.output, self.fingerprint, frames)
+        return Workspace(self.relocated.output, self.fingerprint, frames)
 
 
 def check_workers(workers: int | None) -> None:
@@ -181,12 +211,22 @@ def check_workers(workers: int | None) -> None:
 
 
 def _hash_files(paths: Iterable[Path]) -> str:
-    """Returns one SHA-256 digest of files, image sequences, and directories of frames or flow."""
+    """Returns one SHA-256 digest of files, image sequences, and directories of frames."""
     digest = hashlib.sha256()
     for path in paths:
-        for file in [*frame_files(path).values(), *sorted(path.glob("*.flo"))]:
-            if file.is_file():  # a setting may hold a method name instead of a path
-                digest.update(file.name.encode())  # the name assigns a keyframe or flow to a frame
-                with file.open("rb") as stream:
-                    digest.update(hashlib.file_digest(stream, "sha256").digest())
+        for file in frame_files(path).values():
+            digest.update(os.fsencode(file.name))  # the name assigns a keyframe or flow to a frame
+            with file.open("rb") as stream:
+                digest.update(hashlib.file_digest(stream, "sha256").digest())
+    return digest.hexdigest()
+
+
+@cache  # a running process keeps its code when the files are updated
+def _hash_code(package: Path) -> str:
+    """Returns a SHA-256 digest of the code and data that compute the frames, on any platform."""
+    digest = hashlib.sha256()
+    files = [*package.rglob("[!.]*.py"), *package.rglob("[!.]*.jpg")]
+    for parts in sorted(file.relative_to(package).parts for file in files):
+        if parts[0] not in _FRONT_ENDS:
+            digest.update(package.joinpath(*parts).read_bytes().replace(b"\r\n", b"\n"))
     return digest.hexdigest()

@@ -47,7 +47,8 @@ class LossLog:
             raise UsageError(f"{path} is a directory; give a file name", setting="loss_log")
         self._path = path
         self._steps: Counter[int] = Counter()
-        self._append = resume and bool(Workspace(job.output, {}).files()) and _is_loss_log(path)
+        saved_frames = Workspace(job.relocated.output, {}).files()
+        self._append = resume and bool(saved_frames) and _is_loss_log(path)
         check_file(path, overwrite or self._append)
 
     def start(self) -> None:

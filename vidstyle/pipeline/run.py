@@ -32,8 +32,9 @@ def stylize(
 ) -> Path:
     """Stylizes a video, an image or an image sequence, and writes the result.
 
-    Stylized frames are kept in the workspace `OUTPUT.vidstyle/` until the output is written, so
-    repeating an interrupted call resumes it. Shots and stage times are logged at level INFO.
+    Stylized frames are kept in the workspace `OUTPUT.vidstyle/`, or in one under `run.workspace`,
+    until the output is written, so repeating an interrupted call resumes it. Shots and stage times
+    are logged at level INFO.
 
     Args:
         source: a video, an image, a directory of frames, or a pattern such as `shot.%04d.png`.
@@ -97,7 +98,7 @@ def stylize(
                 log.start()
             if not workspace.is_complete:
                 workspace.check_disk_space(info)
-                track_masks(job, runner.source, progress)
+                track_masks(job.relocated, runner.source, progress)
                 progress.start(job.source, info.frames, len(workspace.files()))
                 for shot in decode_shots(runner.source):
                     runner.stylize_shot(shot, workspace, progress.frame)

@@ -106,7 +106,7 @@ class JobRunner:
     @cached_property
     def schedule(self) -> StyleSchedule:
         """The style weights and masks of each frame. Call `track_masks` before the first access."""
-        directory = tracked_masks_path(self.job)
+        directory = tracked_masks_path(self.job.relocated)
         tracked_masks = directory if directory.is_dir() else None
         return StyleSchedule(self.job.settings, len(self._styles), self.source.info, tracked_masks)
 

@@ -28,7 +28,7 @@ import numpy as np
 from filelock import FileLock, Timeout
 
 from vidstyle.errors import MediaError, SettingName, UsageError, WorkspaceError
-from vidstyle.media.images import atomic_write, read_image
+from vidstyle.media.images import atomic_write, read_image, shorten_name
 from vidstyle.types import ImageArray, MediaInfo
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ _PNG_BYTES_PER_PIXEL = 2
 def workspace_path(output: Path) -> Path:
     """Returns the workspace directory of the job that writes `output`."""
     absolute = output.absolute()
-    return absolute.with_name(f"{absolute.name}.vidstyle")
+    return absolute.parent.joinpath(f"{shorten_name(absolute.name)}.vidstyle")
 
 
 class Workspace:

@@ -1,0 +1,55 @@
+"""Collects what image libraries print about a damaged file."""
+
+from __future__ import annotations
+
+import io
+import logging
+import os
+import threading
+import warnings
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, redirect_stdout
+from pathlib import Path
+from tempfile import TemporaryFile
+
+logger = logging.getLogger(__name__)
+
+_PRINTING_SUFFIXES = (".exr", ".tif", ".tiff")
+"""OpenEXR and libtiff print their errors, and offer Python no way to prevent it."""
+
+
+@contextmanager
+def collect_diagnostics(path: Path) -> Iterator[None]:
+    """Logs the messages of a block that reads `path` as one warning, unless the block raises.
+
+    Warning filters and file descriptors are global, so this acts only on the main thread, which
+    validates every input.
+    """
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    printed = io.StringIO()
+    with ExitStack() as stack:
+        caught = stack.enter_context(warnings.catch_warnings(record=True))
+        warnings.filterwarnings("always", module="PIL")
+        if path.suffix.lower() in _PRINTING_SUFFIXES:
+            stack.enter_context(_capture_output(printed))
+        yield
+    messages = [*(str(warning.message) for warning in caught), *printed.getvalue().splitlines()]
+    if messages:
+        logger.warning("%s: %s", path, "; ".join(list(dict.fromkeys(messages))[:3]))
+
+
+@contextmanager
+def _capture_output(target: io.StringIO) -> Iterator[None]:
+    """Redirects `sys.stdout`, and the standard error of C libraries."""
+    with TemporaryFile() as file, redirect_stdout(target):
+        stderr = os.dup(2)
+        try:
+            os.dup2(file.fileno(), 2)
+            yield
+        finally:
+            os.dup2(stderr, 2)
+            os.close(stderr)
+        file.seek(0)
+        target.write(file.read().decode(errors="replace"))
