@@ -317,3 +317,28 @@ def test_transport_stream_offset_is_removed_in_sync(tmp_path: Path) -> None:
     audio_starts = [read_packets(path, "audio")[0][0] for path in (original, output)]
     assert 0 <= video_starts[1] < 0.1
     assert abs((video_starts[1] - audio_starts[1]) - (video_starts[0] - audio_starts[0])) < 0.001
+
+
+def test_late_chapter_and_marker_keep_their_start_in_mp4(tmp_path: Path) -> None:
+    chapters = [(0.4, 0.7, "Late"), (0.7, 0.7, "Marker")]
+    original = make_clip(tmp_path / "in.mkv", 30, chapters=chapters)
+    with av.open(str(convert(original, tmp_path / "a.mp4"))) as output:
+        assert [c["start"] * c["time_base"] * 10 for c in output.chapters()] == [0, 4, 7]
+
+
+def test_copyright_does_not_displace_the_standard_mp4_tags(tmp_path: Path) -> None:
+    original = make_clip(tmp_path / "in.mp4", metadata={"title": "T", "copyright": "C"})
+    assert b"\xa9nam" in convert(original, tmp_path / "a.mp4").read_bytes()
+
+
+def test_program_stream_with_untimed_frames_keeps_them_all(tmp_path: Path) -> None:
+    """Small H.264 frames share a packet, which has only one timestamp."""
+    with av.open(str(tmp_path / "in.mpg"), "w", format="vob") as container:
+        stream = container.add_stream("libx264", 25, width=64, height=48, pix_fmt="yuv420p")
+        for level in range(50):
+            image = np.full((48, 64, 3), 5 * level, np.uint8)
+            container.mux(stream.encode(av.VideoFrame.from_ndarray(image, "rgb24")))
+        container.mux(stream.encode())
+    with av.open(str(convert(tmp_path / "in.mpg", tmp_path / "a.mp4"))) as output:
+        levels = [frame.to_ndarray(format="rgb24").mean() for frame in output.decode(video=0)]
+    assert levels == pytest.approx(range(0, 250, 5), abs=4)

@@ -64,7 +64,9 @@ class VideoDecoder:
             context = stream.codec_context  # some decoders drop these tags from the frames
             self._color_tags = context.color_primaries, context.color_trc
             self.rate = exact_rate(float(stream.guessed_rate or 25))
-            self._container_times = _read_timestamps(container, stream, 1 / self.rate)
+            self._container_times, self._is_counted = _read_timestamps(
+                container, stream, 1 / self.rate
+            )
         self.times = snap_to_frame_rate(self._container_times, self.rate)
 
     def read(self, numbers: Sequence[int]) -> Iterator[ImageArray]:
@@ -107,15 +109,14 @@ class VideoDecoder:
     def _decode_from(self, first: int) -> Iterator[_DecodedFrame]:
         """Decodes and deinterlaces, starting at a seek point before frame number `first`."""
         with open_video(self._path) as (container, stream), _translate_errors(self._path):
-            is_avi = container.format.name == "avi"
             # MPEG streams have no index, so seeking in them can miss frames.
-            if first and not _is_mpeg(container) and not is_avi:
+            if first and not _is_mpeg(container) and not self._is_counted:
                 container.seek(max(int((self._container_times[first] - 1) * av.time_base), 0))
             frames = _deinterlace(_decode_valid_frames(container, stream))
             for number, (frame, sample_aspect_ratio) in enumerate(frames):
-                if is_avi:  # AVI stores no presentation timestamps
+                if self._is_counted:
                     frame.time_base = 1 / self.rate
-                    frame.pts = number
+                    frame.pts = number + int(self._container_times[0] * self.rate)
                 yield frame, sample_aspect_ratio
 
 
@@ -147,15 +148,16 @@ def _apply_display_matrix(image: ImageArray, frame: VideoFrame) -> ImageArray:
 
 def _read_timestamps(
     container: InputContainer, stream: VideoStream, default_duration: Fraction
-) -> list[Fraction]:
+) -> tuple[list[Fraction], bool]:
     """Returns the start of every frame and the end of the last one, without decoding.
 
+    Also returns whether frames had to be counted, because the container lacks their timestamps.
     The last frame lasts `default_duration` seconds if the container stores no duration for it.
     Logs a warning if the file is truncated, or if frames share a timestamp.
     """
     name = _path_of(container)
     durations: dict[Fraction, Fraction] = {}
-    count, end = 0, Fraction(0)
+    count, untimed, end = 0, 0, Fraction(0)
     for packet in demux_packets(container, list(container.streams)):
         start = (packet.pts or 0) * packet.time_base
         duration = max(packet.duration or 0, 0) * packet.time_base or default_duration
@@ -163,10 +165,13 @@ def _read_timestamps(
         if packet.stream is stream and not packet.is_discard:
             durations[start] = duration
             count += 1
+            untimed += packet.pts is None
     if not count:
         raise MediaError(f"{name}: the video has no frames")
-    if container.format.name == "avi":
-        return [number * default_duration for number in range(count + 1)]
+    if container.format.name == "avi" or untimed > 1:
+        first = round(min(filter(None, durations), default=0) / default_duration)
+        first *= _is_mpeg(container)  # other containers begin at 0
+        return [(first + number) * default_duration for number in range(count + 1)], True
     declared = ((container.duration or 0) - max(container.start_time or 0, 0)) / av.time_base
     if declared - end > _MAX_MISSING_SECONDS and not _is_mpeg(container):  # MPEG has no header
         logger.warning("%s is truncated: it ends after %.2f of %.2f s", name, float(end), declared)
@@ -175,7 +180,7 @@ def _read_timestamps(
             "%s: skipping %d frames without a timestamp of their own", name, count - len(durations)
         )
     starts = sorted(durations)
-    return [*starts, starts[-1] + durations[starts[-1]]]
+    return [*starts, starts[-1] + durations[starts[-1]]], False
 
 
 def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iterator[_DecodedFrame]:

@@ -47,7 +47,17 @@ _ENCODING_TAG = re.compile(
     re.IGNORECASE,
 )
 """Tags that describe how the source was encoded, and could be false of the output."""
-_STANDARD_MP4_TAGS = {"title", "artist", "album", "comment", "date", "genre", "creation_time"}
+_STANDARD_MP4_TAGS = {
+    "title",
+    "artist",
+    "album",
+    "comment",
+    "date",
+    "genre",
+    "creation_time",
+    "copyright",
+    "description",
+}
 """Tags that MP4 and MOV both have a field for."""
 
 
@@ -130,7 +140,10 @@ def _copy_metadata(
     source: InputContainer, video: Stream, output: OutputContainer, info: MediaInfo
 ) -> None:
     """Copies the chapters, and the tags of the container and of the video stream."""
-    output.set_chapters(_chapters(source, info))
+    chapters = _chapters(source, info)
+    if chapters and output.format.name in ("mp4", "mov"):
+        chapters = _close_gaps(chapters, round(1000 * info.duration))
+    output.set_chapters(chapters)
     output.metadata.update(_tags(source.metadata))
     if not {name.lower() for name in output.metadata} <= _STANDARD_MP4_TAGS:
         # Stores any tag, such as the camera model, but in a form that fewer players show.
@@ -158,10 +171,18 @@ def _chapters(source: InputContainer, info: MediaInfo) -> list[Any]:
         time_base = chapter["time_base"] or Fraction(0)
         start = round(1000 * max(chapter["start"] * time_base - offset, Fraction(0)))
         end = round(1000 * min(chapter["end"] * time_base - offset, info.duration))
-        if start < end:
+        if start < end or (start == end > 0 and chapter["start"] == chapter["end"]):  # a marker
             timing = {"start": start, "end": end, "time_base": Fraction(1, 1000)}
             chapters.append({**chapter, **timing, "id": len(chapters) + 1})
     return chapters
+
+
+def _close_gaps(chapters: list[Any], duration_ms: int) -> list[Any]:
+    """Makes chapters contiguous from 0, since MP4 stores only their durations."""
+    if chapters[0]["start"]:
+        chapters = [{**chapters[0], "id": 0, "start": 0, "metadata": {"title": ""}}, *chapters]
+    ends = [chapter["start"] for chapter in chapters[1:]] + [duration_ms]
+    return [{**chapter, "end": end} for chapter, end in zip(chapters, ends, strict=True)]
 
 
 def _timecode(source: InputContainer) -> str | None:

@@ -75,12 +75,14 @@ def stylize_batch(
     outputs = []
     for job in ready:
         try:
+            # A job that was killed while it wrote its frames still has its workspace.
+            is_interrupted = job.output.is_dir() and job.workspace().directory.exists()
             output = stylize(
                 job.source,
                 styles,
                 job.output,
                 settings,
-                overwrite=overwrite,
+                overwrite=overwrite or is_interrupted,
                 progress=progress,
                 **options,
             )
