@@ -35,6 +35,8 @@ def _argparse_options(info: FlagInfo) -> dict[str, Any]:
         return {"action": "append", "metavar": "PATH"}
     if info.key == "select":
         return {"action": "append", "metavar": "X,Y"}
+    if info.key == "workspace":
+        return {"metavar": "DIR"}
     if "tuple" in str(info.annotation):
         return {"action": "extend", "metavar": info.key.upper(), "nargs": "+"}
     return {"metavar": info.key.upper()}

@@ -34,7 +34,7 @@ _REVERSE_CHUNK_FRAMES = 16
 
 def tracked_masks_path(job: Job) -> Path:
     """Returns the directory of a job's tracked masks, with one numbered subdirectory per mask."""
-    return workspace_path(job.output) / MASKS_DIRECTORY
+    return workspace_path(job.workspace_stem) / MASKS_DIRECTORY
 
 
 def track_masks(job: Job, source: Source, progress: Progress) -> None:
