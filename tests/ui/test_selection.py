@@ -52,8 +52,9 @@ def test_objects_selected_in_different_frames_are_tracked_in_both_directions(tmp
 
 
 def test_correction_adds_or_removes_a_part_from_its_frame_on(tmp_path, sam):
-    across_red = [[0.2, 0.25], [0.35, 0.35]]  # a click would select both squares as one object
-    red = open_squares(tmp_path, 80).with_stroke(0, across_red, "auto")
+    whole = open_squares(tmp_path, 80).with_stroke(0, click(30, 0), "auto")
+    assert iou(whole.mask(0) > 0.5, square(30, 0) | square(80, 0)) > 0.9
+    red = whole.with_stroke(0, click(80, 0), "auto")
     list(red.track(until=1))
     both = red.with_stroke(1, click(80, 1), "auto")
     masks = tracked_masks(both)
