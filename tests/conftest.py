@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import shutil
 from collections.abc import Iterator
@@ -97,3 +98,13 @@ def network() -> VGG:
     from vidstyle.nst.weights import load_vgg  # keeps torch out of the xdist controller
 
     return load_vgg()
+
+
+@pytest.fixture(autouse=True)
+def restore_logger() -> Iterator[None]:
+    """Undoes the command's logging set-up, whose `--quiet` would hide warnings from other tests."""
+    logger = logging.getLogger("vidstyle")
+    level, handlers = logger.level, list(logger.handlers)
+    yield
+    logger.setLevel(level)
+    logger.handlers[:] = handlers

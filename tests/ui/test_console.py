@@ -12,15 +12,6 @@ from vidstyle.errors import SettingName
 from vidstyle.progress import Step
 
 
-@pytest.fixture(autouse=True)
-def restore_logger():
-    logger = logging.getLogger("vidstyle")
-    level, handlers = logger.level, list(logger.handlers)
-    yield
-    logger.setLevel(level)
-    logger.handlers[:] = handlers
-
-
 def test_format_duration():
     assert console.format_duration(0.2) == "1 s"
     assert console.format_duration(85) == "85 s"

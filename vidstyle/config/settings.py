@@ -299,8 +299,8 @@ class MaskSettings(_Section):
     select: tuple[Annotated[Pixel, PlainValidator(Pixel.parse)], ...] = _setting(
         (),
         "--select",
-        "select and track the object at this pixel of the input's first frame, instead of --mask; "
-        "repeat it for more points on the object",
+        "select and track the object at this pixel of the frame at --start, before --size, "
+        "instead of --mask; repeat it for more points on the object",
     )
     invert: bool = _setting(
         False,

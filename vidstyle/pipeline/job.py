@@ -82,7 +82,7 @@ class Job:
 
     @property
     def workspace_stem(self) -> Path:
-        """The path that the workspace is named after: the output, or its name in `run.workspace`."""
+        """The path that the workspace is named after: the output, or one in `run.workspace`."""
         directory = self.settings.run.workspace
         if directory is None:
             return self.output
