@@ -15,9 +15,13 @@ Result = TypeVar("Result")
 
 def thread_count() -> int:
     """Returns the number of cores that this process may use, limited by `OMP_NUM_THREADS`."""
-    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
+    cores = os.cpu_count() or 1
+    if hasattr(os, "sched_getaffinity"):
+        cores = len(os.sched_getaffinity(0))
     limit = os.environ.get("OMP_NUM_THREADS", "")
-    return max(min(cores or 1, int(limit)) if limit.isdigit() else cores or 1, 1)
+    if limit.isdigit():
+        cores = min(cores, int(limit))
+    return max(cores, 1)
 
 
 class TaskQueue(Generic[Result]):
