@@ -78,9 +78,12 @@ def real_hub(offline_hub: tuple[str, bool], monkeypatch: pytest.MonkeyPatch) -> 
     configure_hub(monkeypatch, *offline_hub)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture
 def sam(offline_hub: tuple[str, bool]) -> Iterator[None]:
-    """Loads SAM 2 (0.2 GB) through the user's cache and connection, with a small input size."""
+    """Loads SAM 2 (0.2 GB) through the user's cache and connection, with a small input size.
+
+    Only that size is cached, so a test that lacks this fixture fails in any order.
+    """
     from vidstyle.device import resolve_device
     from vidstyle.tracking import model
 

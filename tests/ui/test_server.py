@@ -62,7 +62,7 @@ def test_sigterm_handler_survives_the_start_of_ray(monkeypatch):
         signal.raise_signal(signal.SIGTERM)
 
 
-def test_workspace_flag_moves_frames_and_masks_and_cleans_up(monkeypatch):
+def test_workspace_flag_moves_frames_and_masks_and_cleans_up(monkeypatch, sam):
     mask = Image.new("L", (64, 48))
     mask.paste(255, (16, 12, 48, 36))
     mask.save("mask.png")
