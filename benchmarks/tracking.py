@@ -100,7 +100,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as directory:
         job = Job(arguments.clip, (), Path(directory) / "out.mp4", settings)
         wall, cpu = time.perf_counter(), time.process_time()
-        track_masks(job, source, Progress())
+        track_masks(job, Progress())
         wall, cpu = time.perf_counter() - wall, time.process_time() - cpu
         frames = source.info.frames
         print(f"{wall / frames:.2f} s per frame ({cpu / frames:.2f} CPU seconds), {frames} frames")

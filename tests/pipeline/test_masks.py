@@ -15,7 +15,6 @@ from tests.pipeline.helpers import fast_settings, make_style, read_stack, write_
 from tests.scenes import Scene, procedural_image
 from vidstyle import stylize
 from vidstyle.errors import UsageError
-from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import format_frames, track_masks, tracked_masks_path
 from vidstyle.progress import Progress, Step
@@ -44,7 +43,7 @@ def track(video: Path, **sections: dict[str, Any]) -> np.ndarray:
     """Returns the tracked boolean masks of all frames, (frames, H, W)."""
     settings = fast_settings(**sections)
     job = Job(video, (), video.with_name("out.mp4"), settings)
-    track_masks(job, open_source(video, settings.run), Progress())
+    track_masks(job, Progress())
     return read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
 
 
@@ -70,8 +69,9 @@ def test_point_in_input_pixels_selects_object_up_to_the_cut(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     video = make_video(tmp_path, (SCENE, range(3)), (MOVED_SCENE, range(3)))
-    masks = track(video, mask={"select": ["38,54"]}, run={"size": 384})
-    assert iou(masks[2, ::2, ::2], SCENE.on_disc(2)) > 0.85
+    masks = track(video, mask={"select": ["38,54"]}, run={"size": 48})
+    assert masks.shape[1:] == SCENE.size  # tracked at the size of the input
+    assert iou(masks[2], SCENE.on_disc(2)) > 0.85
     assert not masks[3:].any()
     (message,) = caplog.messages
     assert message.startswith("mask.select: the object of 38,54 is absent from frames 4-6;")

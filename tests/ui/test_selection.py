@@ -1,5 +1,6 @@
 """Tests of the studio's object selection."""
 
+import gc
 from dataclasses import replace
 
 import numpy as np
@@ -14,6 +15,7 @@ from vidstyle.config.settings import RunSettings
 from vidstyle.media.source import open_source
 from vidstyle.studio.selection import Selection
 from vidstyle.tracking.segment import iou
+from vidstyle.tracking.track import Tracker
 
 BACKGROUND = Scene(size=(120, 200), disc_radius=0).frame(0)
 
@@ -73,3 +75,16 @@ def test_tracking_restarts_after_an_error(tmp_path, sam, monkeypatch):
         with pytest.raises(MemoryError):
             list(red.track())
     assert iou(tracked_masks(red)[2], square(30, 2)) > 0.9
+
+
+def test_undo_history_holds_no_tracker(tmp_path, sam):
+    def count_trackers():
+        gc.collect()
+        return sum(type(item) is Tracker for item in gc.get_objects())
+
+    before = count_trackers()
+    red = open_squares(tmp_path, 130).with_stroke(0, click(30, 0), "auto")
+    list(red.track(until=1))
+    both = red.with_stroke(1, click(130, 1), "auto")
+    assert count_trackers() <= before
+    assert iou(tracked_masks(both.previous)[2], square(30, 2)) > 0.9

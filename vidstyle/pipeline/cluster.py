@@ -89,7 +89,7 @@ def _submit(
     with suppress(Exception), job.workspace(submission.frame_count) as workspace:  # as above
         if not workspace.is_complete:
             source = open_source(job.source, job.settings.run)
-            track_masks(job, source, Progress())
+            track_masks(job, Progress())
             for segment in plan_segments(job, source, workspace, frames_per_worker):
                 submission.tasks.append(remote_function.remote(job, segment, os.getcwd(), threads))
 

@@ -15,7 +15,7 @@ from vidstyle.device import resolve_device
 from vidstyle.errors import SettingName, UsageError
 from vidstyle.media.images import read_image, write_image
 from vidstyle.media.sequences import frame_name
-from vidstyle.media.source import Source
+from vidstyle.media.source import Source, open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.workspace import MASKS_DIRECTORY, workspace_path
 from vidstyle.progress import Progress, timed
@@ -37,7 +37,7 @@ def tracked_masks_path(job: Job) -> Path:
     return workspace_path(job.workspace_stem) / MASKS_DIRECTORY
 
 
-def track_masks(job: Job, source: Source, progress: Progress) -> None:
+def track_masks(job: Job, progress: Progress) -> None:
     """Tracks the objects that `mask.select` or `mask.paths` select in the first frame of a shot.
 
     Writes to `tracked_masks_path`. Does nothing if that exists, or if no object is to be tracked.
@@ -53,7 +53,9 @@ def track_masks(job: Job, source: Source, progress: Progress) -> None:
     setting = "mask.select" if settings.mask.select else "mask.track"
     names = settings.mask.paths or (" ".join(map(str, settings.mask.select)),)
     with timed("mask tracking"):
-        source = source.downscale(MAX_MASK_SIDE_PX)
+        # A small output must not cost the model any detail.
+        unscaled = open_source(job.source, settings.run.model_copy(update={"size": None}))
+        source = unscaled.downscale(MAX_MASK_SIDE_PX)
         temporary = directory.with_suffix(".part")
         shutil.rmtree(temporary, ignore_errors=True)  # left by a killed job
         progress.stage("tracking masks")

@@ -98,7 +98,7 @@ def stylize(
                 log.start()
             if not workspace.is_complete:
                 workspace.check_disk_space(info)
-                track_masks(job, runner.source, progress)
+                track_masks(job, progress)
                 progress.start(job.source, info.frames, len(workspace.files()))
                 for shot in decode_shots(runner.source):
                     runner.stylize_shot(shot, workspace, progress.frame)

@@ -43,6 +43,7 @@ class TrackedObject:
         self._source = source
         self._device = device
         self._pending: Iterator[tuple[Frame, BoolMask]] | None = None
+        self._is_complete = False
         for frame in source.frames_at(prompts):
             self.masks.write(frame, prompts[frame.index].mask)
 
@@ -51,19 +52,24 @@ class TrackedObject:
 
         A later call resumes tracking, or restarts it after an error.
         """
-        if self._pending is None:
-            masks = {index: prompt.mask for index, prompt in self.prompts.items()}
-            self._pending = track_from_prompts(self._source, masks, self._device)
-        while until is None or not self.masks.file(until).exists():
+        masks = {index: prompt.mask for index, prompt in self.prompts.items()}
+        pending = self._pending or track_from_prompts(self._source, masks, self._device)
+        self._pending = pending
+        while not (self._is_complete or (until is not None and self.masks.file(until).exists())):
             try:
-                frame, mask = next(self._pending)
+                frame, mask = next(pending)
                 self.masks.write(frame, mask)
             except StopIteration:
+                self._is_complete = True
                 return
             except Exception:
-                self._pending = None
+                self.release_tracker()
                 raise
             yield frame.index
+
+    def release_tracker(self) -> None:
+        """Frees the memory and the decoder of unfinished tracking, which `track` then restarts."""
+        self._pending = None
 
 
 @dataclass(frozen=True, eq=False)
@@ -127,6 +133,7 @@ class Selection:
             masks = {tracked: tracked.masks.read(index) for tracked in reversed(objects)}
             nearest = min(masks, key=lambda tracked: _distance(masks[tracked], points))
             objects.remove(nearest)
+            nearest.release_tracker()  # the undo history keeps the object
             prompts, mask = nearest.prompts, masks[nearest]
         if mask is None or mask.max() <= 0.5:
             mask = None
