@@ -7,13 +7,16 @@ INSTALL := $(VENV)/bin/python -m pip install --quiet --no-compile --constraint c
 # Many containers set this, which makes every process spend seconds recompiling torch.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test lint types clean
+.PHONY: demo test coverage lint types docs notebook clean
 
 demo: $(VENV)/.installed
-	$(VENV)/bin/vidstyle sample_media/clip.mp4 sample_media/styles/stained-glass.jpg -o out.mp4 -y --preset draft
+	$(VENV)/bin/vidstyle sample_media/clip.mp4 sample_media/styles/great-wave.jpg -o out.mp4 -y --preset draft
 
 test: $(VENV)/.installed-test
 	$(VENV)/bin/python -m pytest -n 2 --dist loadfile --max-worker-restart 0
+
+coverage:
+	PYTEST_ADDOPTS=--cov $(MAKE) test
 
 lint: $(VENV)/.installed-test
 	$(VENV)/bin/ruff check .
@@ -22,8 +25,14 @@ lint: $(VENV)/.installed-test
 types: $(VENV)/.installed-test
 	$(VENV)/bin/mypy
 
+docs: $(VENV)/.installed-docs
+	$(VENV)/bin/sphinx-build --quiet --fail-on-warning --fresh-env --conf-dir docs . site
+
+notebook: $(VENV)/.installed-docs
+	$(VENV)/bin/jupyter-execute docs/quickstart.ipynb
+
 clean:
-	rm -rf $(VENV) out.mp4 out.mp4.vidstyle
+	rm -rf $(VENV) site out.mp4 out.mp4.vidstyle
 
 $(VENV)/.installed: pyproject.toml constraints.txt
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \
@@ -33,6 +42,6 @@ $(VENV)/.installed: pyproject.toml constraints.txt
 	$(INSTALL) .
 	@touch $@
 
-$(VENV)/.installed-test: $(VENV)/.installed
-	$(INSTALL) '.[test]'
+$(VENV)/.installed-%: $(VENV)/.installed
+	$(INSTALL) '.[$*]'
 	@touch $@

@@ -69,7 +69,7 @@ def threes() -> Images:
 
 
 def fade() -> Images:
-    for index, frame in enumerate(read_clip(SAMPLES / "flight.mp4")):
+    for index, frame in enumerate(read_clip(SAMPLES / "clip.mp4")):
         yield (frame * min(index / 12, 1)).astype(np.uint8)
 
 
@@ -95,15 +95,13 @@ def lamps() -> Images:
 
 
 CASES: dict[str, tuple[str, Callable[[], Images]]] = {
-    "fog": ("starry-night", lambda: read_clip(SAMPLES / "fog.mp4")),
+    "samoyed": ("great-wave", lambda: read_clip(SAMPLES / "clip.mp4")),
+    "cockatoo": ("auvers", lambda: read_clip(SAMPLES / "cockatoo.mp4")),
+    "city": ("starry-night", lambda: read_clip(SAMPLES / "city.mp4", 12)),
     "pan": ("starry-night", pan),
-    "flight": ("points", lambda: read_clip(SAMPLES / "flight.mp4", 24)),
-    "runner": ("poppies", lambda: read_clip(SAMPLES / "runner.mp4")),
     "face": ("starry-night", face),
-    "close": ("linocut", lambda: read_clip(SAMPLES / "runner.mp4", 25)),
-    "still": ("stained-glass", lambda: read_clip(SAMPLES / "clip.mp4", 12)),
-    "threes": ("ink-wash", threes),
-    "fade": ("poppies", fade),
+    "threes": ("linocut", threes),
+    "fade": ("auvers", fade),
     "dissolve": ("stained-glass", dissolve),
     "lamps": ("starry-night", lamps),
 }
@@ -116,7 +114,8 @@ def render_strip(
     """Stylizes a video. Returns five input frames above their results, with a caption."""
     frames = []
     for index, image in enumerate(islice(images, arguments.frames)):
-        small = resize(image, fit_size(image.shape[:2], arguments.size))
+        side = min(arguments.size, max(image.shape))
+        small = resize(image, fit_size(image.shape[:2], side))
         frames.append(Frame(index, Fraction(index, 24), small))
     stylizer = Stylizer([read_style(style)], Settings.preset(arguments.preset))
     first, *later = stylizer.video(frames)
@@ -149,7 +148,9 @@ def main() -> None:
     )
     parser.add_argument("--frames", type=int, default=24)
     parser.add_argument("--preset", default="balanced")
-    parser.add_argument("--size", type=int, default=320, help="longest side in pixels")
+    parser.add_argument(
+        "--size", type=int, default=640, help="limit for the longest side, in pixels"
+    )
     parser.add_argument("-o", dest="output", type=Path, default=Path("video.jpg"))
     arguments = parser.parse_args()
 

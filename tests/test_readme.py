@@ -49,8 +49,6 @@ def make_input(path, name, argv):
     path.parent.mkdir(parents=True, exist_ok=True)
     if (ROOT / path).is_file():
         shutil.copy(ROOT / path, path)
-    elif (ROOT / path).is_dir() and name.startswith("sample_media/"):
-        shutil.copytree(ROOT / path, path)
     elif "%" in name:
         for number in range(1001, 1004):
             write_rgb(Path(name % number), moving(number))
@@ -92,14 +90,21 @@ def test_gallery_commands_pass_validation(tmp_path, monkeypatch):
         Job.create(arguments.source, arguments.styles, arguments.output, settings).check()
 
 
-def test_python_examples_run(tmp_path, monkeypatch):
+@pytest.mark.parametrize(
+    ("page", "outputs"),
+    [
+        ("README.md", ["draft.mp4"]),
+        ("docs/api.md", ["stylized.mp4", "stylized.png", "result.png", "0.png", "1.png"]),
+    ],
+)
+def test_python_examples_run(page, outputs, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     make_clip(Path("clip.mp4"), 1, size=(32, 24))
     write_rgb(Path("photo.jpg"), moving(0, 32, 24))
     write_rgb(Path("style.jpg"), moving(1))
-    text = (ROOT / "docs" / "api.md").read_text(encoding="utf-8")
+    text = (ROOT / page).read_text(encoding="utf-8")
     exec("".join(re.findall(r"```python\n(.*?)```", text, re.DOTALL)), {})
-    for name in ("stylized.mp4", "stylized.png", "result.png", "0.png", "1.png"):
+    for name in outputs:
         assert Path(name).exists()
 
 

@@ -47,11 +47,11 @@ jobs:
           vidstyle sample_media/photo.jpg sample_media/style.jpg -o stylized.png
           --device mps --preset gatys --size 128 --verbose
 
-  lint:
+  checks:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
-      - run: make lint types
+      - run: .ci/run

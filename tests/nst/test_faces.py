@@ -1,13 +1,13 @@
 """Tests for template-based face detection."""
 
+from pathlib import Path
+
 import numpy as np
 import pytest
 import torch
 
 from benchmarks.styles import SAMPLES
-from vidstyle.config.settings import RunSettings
 from vidstyle.media.images import read_style
-from vidstyle.media.source import open_source
 from vidstyle.nst.faces import FACE_LAYER, detect_faces
 from vidstyle.nst.saliency import SaliencyEstimator
 from vidstyle.nst.weights import load_vgg
@@ -29,8 +29,8 @@ def test_detects_face_but_not_helmet(network, exposure):
 
 
 def test_animal_face_detection_is_contrast_invariant(network):
-    frame = next(open_source(SAMPLES / "clip.mp4", RunSettings()).frames())
-    sunny = resize(to_tensor(frame.rgb), (288, 512)).clamp(0, 1)
+    rabbit = read_style(Path(__file__).with_name("rabbit.jpg"))
+    sunny = resize(to_tensor(rabbit), (288, 512)).clamp(0, 1)
     masks = []
     foggy = 0.7 + 0.25 * sunny
     for image in (sunny, foggy):

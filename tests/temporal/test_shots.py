@@ -119,7 +119,9 @@ def test_flashes_fades_and_subtitles_are_not_cuts() -> None:
     assert cuts(titled) == []
 
 
-@pytest.mark.parametrize(("clip", "expected"), [("clip.mp4", []), ("cut.mp4", [12])])
+@pytest.mark.parametrize(
+    ("clip", "expected"), [("clip.mp4", []), ("cockatoo.mp4", []), ("city.mp4", [12])]
+)
 def test_cuts_in_sample_videos_are_detected(clip: str, expected: list[int]) -> None:
     images = [
         cv2.resize(image, (192, 108), interpolation=cv2.INTER_AREA)

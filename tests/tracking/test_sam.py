@@ -13,7 +13,6 @@ from tests.scenes import Scene
 from vidstyle.config.settings import RunSettings
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, WeightsError
-from vidstyle.media.images import read_style
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.tracking.model import load_model
@@ -26,10 +25,13 @@ DEVICE = resolve_device("auto")
 
 
 def test_one_point_selects_whole_object(sam):
-    image = next(open_source(MEDIA / "clip.mp4", RunSettings()).frames(24)).rgb
-    rabbit = read_style(MEDIA / "masks" / "rabbit.png")[..., 0] > 127
-    height, width = rabbit.shape
-    assert iou(segment(image, [Point(211 / width, 198 / height)], DEVICE), rabbit) > 0.8
+    image = next(open_source(MEDIA / "clip.mp4", RunSettings()).frames()).rgb
+    xs = 158, 182, 215, 300, 370, 396, 378, 325, 275, 200, 145
+    ys = 140, 60, 55, 28, 65, 130, 215, 288, 265, 275, 210
+    outline = np.int32([xs, ys]).T
+    dog = cv2.fillPoly(np.zeros((360, 640), np.uint8), [outline], 1) > 0
+    paw = Point(230 / 640, 230 / 360)
+    assert iou(segment(image, [paw], DEVICE), dog) > 0.8
 
 
 def test_rough_mask_is_refined_and_keeps_its_other_regions(sam):

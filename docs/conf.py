@@ -1,0 +1,75 @@
+"""Sphinx configuration: `make docs`.
+
+The source directory is the repository root, so that the same relative links work on the site and
+in the repository.
+"""
+
+from sphinx.application import Sphinx
+
+from vidstyle import __version__
+
+project = "vidstyle"
+copyright = "The vidstyle authors"
+release = __version__
+
+extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinx.ext.napoleon"]
+root_doc = "README"
+include_patterns = [
+    "README.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "docs/*.md",
+    "docs/*.rst",
+    "integrations/*/README.md",
+    "sample_media/CREDITS.md",
+]
+exclude_patterns = [".*", "site"]
+
+default_role = "code"
+autodoc_member_order = "bysource"
+autodoc_typehints = "description"
+myst_enable_extensions = ["dollarmath"]
+myst_heading_anchors = 3
+
+html_theme = "furo"
+html_extra_path = ["index.html"]
+html_copy_source = False
+
+NAVIGATION = """
+```{toctree}
+:hidden:
+:caption: Guide
+docs/gallery
+docs/presets
+docs/recipes
+docs/api
+integrations/comfyui/README
+```
+```{toctree}
+:hidden:
+:caption: Reference
+docs/options
+docs/reference
+docs/how-it-works
+docs/performance
+```
+```{toctree}
+:hidden:
+:caption: Project
+docs/architecture
+CONTRIBUTING
+CHANGELOG
+sample_media/CREDITS
+```
+"""
+
+
+def add_navigation(_: Sphinx, name: str, source: list[str]) -> None:
+    """Appends the sidebar's entries to the README, which must stay plain Markdown."""
+    if name == root_doc:
+        source[0] += NAVIGATION
+
+
+def setup(app: Sphinx) -> None:
+    """Registers the hooks."""
+    app.connect("source-read", add_navigation)
