@@ -214,8 +214,9 @@ class Vidstyle(ComfyExtension):
 
 
 async def comfy_entrypoint() -> ComfyExtension:
-    """Copies the example workflows' samples to `input/vidstyle`, and returns the extension."""
+    """Copies the example workflows' samples to `input`, and returns the extension."""
     samples = Path(__file__).parent / "samples"
     inputs = Path(folder_paths.get_input_directory())
-    shutil.copytree(samples, inputs / "vidstyle", dirs_exist_ok=True)
+    # Not into a subdirectory: ComfyUI's loaders would mark the files as missing.
+    shutil.copytree(samples, inputs, dirs_exist_ok=True)
     return Vidstyle()

@@ -12,6 +12,7 @@ from tests.clips import make_clip
 from tests.pipeline.helpers import read_stack
 from tests.scenes import Scene
 from vidstyle.config.settings import RunSettings
+from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
 from vidstyle.studio.selection import Selection
 from vidstyle.tracking.segment import iou
@@ -57,6 +58,8 @@ def test_correction_adds_or_removes_a_part_from_its_frame_on(tmp_path, sam):
     whole = open_squares(tmp_path, 80).with_stroke(0, click(30, 0), "auto")
     assert iou(whole.mask(0) > 0.5, square(30, 0) | square(80, 0)) > 0.9
     red = whole.with_stroke(0, click(80, 0), "auto")
+    with pytest.raises(UsageError, match="tracking has not reached this frame"):
+        red.with_stroke(1, click(80, 1), "auto")
     list(red.track(until=1))
     both = red.with_stroke(1, click(80, 1), "auto")
     masks = tracked_masks(both)

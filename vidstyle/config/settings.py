@@ -300,7 +300,7 @@ class MaskSettings(_Section):
         (),
         "--select",
         "select and track the object at this pixel of the frame at --start, before --size, "
-        "instead of --mask; repeat it for more points on the object",
+        "instead of --mask; repeat it for more parts or objects",
     )
     invert: bool = _setting(
         False,

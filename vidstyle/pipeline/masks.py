@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import logging
 import shutil
-from collections.abc import Iterable, Iterator, Mapping
-from itertools import groupby, islice, takewhile
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import chain, groupby, islice, takewhile
 from pathlib import Path
 
 import numpy as np
@@ -40,7 +40,8 @@ def tracked_masks_path(job: Job) -> Path:
 def track_masks(job: Job, progress: Progress) -> None:
     """Tracks the objects that `mask.select` or `mask.paths` select in the first frame of a shot.
 
-    Writes to `tracked_masks_path`. Does nothing if that exists, or if no object is to be tracked.
+    Writes to `tracked_masks_path`, and continues from the masks that an interrupted job left there.
+    Does nothing if no object is to be tracked.
 
     Raises:
         UsageError: no object is selected in any shot.
@@ -48,32 +49,29 @@ def track_masks(job: Job, progress: Progress) -> None:
     """
     settings = job.settings
     directory = tracked_masks_path(job)
-    if directory.exists() or not settings.mask.tracks_objects:
+    if not settings.mask.tracks_objects:
         return
+    # A small output must not cost the model any detail.
+    unscaled = open_source(job.source, settings.run.model_copy(update={"size": None}))
+    source = unscaled.downscale(MAX_MASK_SIDE_PX)
+    device = resolve_device(settings.run.device)
     setting = "mask.select" if settings.mask.select else "mask.track"
     names = settings.mask.paths or (" ".join(map(str, settings.mask.select)),)
     with timed("mask tracking"):
-        # A small output must not cost the model any detail.
-        unscaled = open_source(job.source, settings.run.model_copy(update={"size": None}))
-        source = unscaled.downscale(MAX_MASK_SIDE_PX)
-        temporary = directory.with_suffix(".part")
-        shutil.rmtree(temporary, ignore_errors=True)  # left by a killed job
-        progress.stage("tracking masks")
         for number, select in enumerate(object_selectors(settings, source.info)):
             name = names[number]
-            if names.index(name) < number:  # several styles have the same mask
-                shutil.copytree(temporary / str(names.index(name)), temporary / str(number))
+            masks = MaskDirectory(directory / str(number))
+            if all(masks.file(index).exists() for index in range(source.info.frames)):
                 continue
-            masks = MaskDirectory(temporary / str(number))
+            if names.index(name) < number:  # several styles have the same mask
+                shutil.copytree(directory / str(names.index(name)), masks.path, dirs_exist_ok=True)
+                continue
+            progress.stage("tracking masks")
             for shot in split_shots(source.frames()):
-                first = next(shot.frames)
-                mask = select(first)
-                masks.write(first, mask)
-                device = resolve_device(settings.run.device)
-                for frame, tracked in track(first, mask, shot.frames, device):
-                    masks.write(frame, tracked)
-                    progress.stage("tracking masks", frame.index / source.info.frames)
+                for index in _track_shot(shot.frames, select, masks, device):
+                    progress.stage("tracking masks", index / source.info.frames)
             if len(masks.absent) == source.info.frames:
+                shutil.rmtree(masks.path)  # or the next run would accept them
                 problem = "is on no object" if settings.mask.select else "is black"
                 raise UsageError(
                     f"{name} {problem} in its first frame; mark the object to track",
@@ -88,7 +86,38 @@ def track_masks(job: Job, progress: Progress) -> None:
                     format_frames(source.info.number + index for index in masks.absent),
                     SettingName("run.start"),
                 )
-        temporary.rename(directory)
+
+
+def _track_shot(
+    frames: Iterator[Frame],
+    select: Callable[[Frame], BoolMask],
+    masks: MaskDirectory,
+    device: torch.device,
+) -> Iterator[int]:
+    """Writes the missing masks of a shot, from the last one that shows the object.
+
+    Yields the index of each tracked frame.
+    """
+    prompt = None
+    for frame in frames:
+        saved = masks.read(frame.index)
+        if saved is None:
+            break
+        mask = saved > 0.5
+        if not mask.any():
+            masks.absent.add(frame.index)
+        if prompt is None or mask.any():
+            prompt = frame, mask
+    else:
+        return
+    if prompt is None:
+        prompt = frame, select(frame)
+        masks.write(*prompt)
+    else:
+        frames = chain([frame], frames)
+    for frame, mask in track(*prompt, frames, device):
+        masks.write(frame, mask)
+        yield frame.index
 
 
 def format_frames(numbers: Iterable[int]) -> str:

@@ -78,7 +78,7 @@ class Workspace:
 
     def __exit__(self, exception_type: type[BaseException] | None, *_: object) -> None:
         """Releases the lock. Removes the workspace if the job failed before saving anything."""
-        has_masks = (self.directory / MASKS_DIRECTORY).exists()
+        has_masks = any(self.directory.glob(f"{MASKS_DIRECTORY}/*/*.png"))
         if exception_type is not None and not (self.files() or has_masks):
             self.remove()
         self._lock.release()

@@ -14,6 +14,7 @@ import numpy as np
 import torch
 
 from vidstyle.device import resolve_device
+from vidstyle.errors import UsageError
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import Source
 from vidstyle.ops.resize import size_of
@@ -120,6 +121,7 @@ class Selection:
             stroke: points (x, y), both as fractions of the frame width.
 
         Raises:
+            UsageError: an object has not been tracked to this frame yet.
             UsageError, WeightsError: SAM 2 cannot be loaded.
         """
         source = self.source.downscale(MAX_MASK_SIDE_PX)
@@ -131,6 +133,8 @@ class Selection:
         mask = None
         if objects and not self.starts_object:
             masks = {tracked: tracked.masks.read(index) for tracked in reversed(objects)}
+            if any(mask is None for mask in masks.values()):
+                raise UsageError("tracking has not reached this frame; wait for the outline")
             nearest = min(masks, key=lambda tracked: _distance(masks[tracked], points))
             objects.remove(nearest)
             nearest.release_tracker()  # the undo history keeps the object

@@ -128,7 +128,8 @@ def object_selectors(settings: Settings, info: MediaInfo) -> list[Callable[[Fram
             return np.zeros(coarse_size(size_of(frame.rgb)), np.bool_)
         unscaled = open_source(info.path, RunSettings()).info
         points = [Point(p.x / unscaled.width, p.y / unscaled.height) for p in settings.mask.select]
-        return segment(frame.rgb, points, device)
+        # One prompt per point, since a joint one fails for points on different objects.
+        return np.logical_or.reduce([segment(frame.rgb, [point], device) for point in points])
 
     if settings.mask.select:
         return [from_points]

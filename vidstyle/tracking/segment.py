@@ -25,6 +25,8 @@ _MIN_REFINED_IOU = 0.6
 """A region that overlaps its refinement less than this does not outline an object."""
 _MIN_REFINED_FRACTION = 0.001
 """Area, relative to the image, below which a region is too small for the model to refine."""
+_MIN_BACKGROUND_BORDER_FRACTION = 0.75
+"""A mask that covers more of the image's border than this marks the background of an object."""
 
 NEGATIVE, POSITIVE, _BOX_TOP_LEFT, _BOX_BOTTOM_RIGHT = range(4)
 """SAM 2's point labels."""
@@ -64,6 +66,8 @@ def refine_mask(image: ImageUint8, rough_mask: Mask, device: torch.device) -> Bo
         UsageError, WeightsError: see `load_model`.
     """
     rough = to_coarse_mask(rough_mask - 0.5, size_of(image))
+    if is_background(rough):
+        return ~refine_mask(image, (~rough).astype(np.float32), device)
     height, width = size_of(rough)
     count, labels, statistics, _ = cv2.connectedComponentsWithStats(rough.astype(np.uint8))
     result = np.zeros_like(rough)
@@ -80,6 +84,12 @@ def refine_mask(image: ImageUint8, rough_mask: Mask, device: torch.device) -> Bo
                 region = refined
         result |= region
     return result
+
+
+def is_background(mask: BoolMask) -> bool:
+    """Returns whether a mask surrounds the image, so that the objects are in its complement."""
+    border = np.concatenate([mask[0], mask[-1], mask[:, 0], mask[:, -1]])
+    return bool(border.mean() > _MIN_BACKGROUND_BORDER_FRACTION)
 
 
 def iou(first: BoolMask, second: BoolMask) -> float:

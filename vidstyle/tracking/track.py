@@ -13,7 +13,7 @@ from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.tracking.matting import downscale_for_tracking
 from vidstyle.tracking.model import load_model, preprocess
-from vidstyle.tracking.segment import coarse_size, to_coarse_mask
+from vidstyle.tracking.segment import coarse_size, is_background, to_coarse_mask
 from vidstyle.types import BoolMask, FloatArray, Frame, ImageUint8
 
 _MAX_LOGIT = 4
@@ -34,6 +34,9 @@ def track(
     Raises:
         UsageError, WeightsError: see `load_model`.
     """
+    if is_background(mask):  # the model tracks objects
+        yield from ((frame, ~tracked) for frame, tracked in track(first, ~mask, frames, device))
+        return
     size = size_of(first.rgb)
     remaining = iter(frames)
     if not mask.any():
