@@ -77,15 +77,6 @@ def test_point_in_input_pixels_selects_object_up_to_the_cut(
     assert message.startswith("mask.select: the object of 38,54 is absent from frames 4-6;")
 
 
-def test_points_on_different_objects_select_both(tmp_path: Path) -> None:
-    image = np.full((108, 192, 3), 220, np.uint8)
-    image[30:80, 15:55] = 200, 60, 40
-    image[30:80, 135:175] = 40, 60, 200
-    video = make_clip(tmp_path / "video.mkv", [image], codec="ffv1", pix_fmt="bgr0")
-    (mask,) = track(video, mask={"select": ["35,55", "155,55"]})
-    assert iou(mask, image[..., 1] == 60) > 0.9
-
-
 def test_warning_names_frames_from_which_object_is_absent(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -140,12 +131,6 @@ def test_interrupted_tracking_continues_from_the_last_mask(tmp_path: Path) -> No
     assert all(file.stat().st_mtime_ns == time for file, time in saved.items())
     masks = read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
     assert all(iou(masks[index], SCENE.on_disc(3 * index)) > 0.85 for index in (3, 4))
-
-
-def test_white_background_is_tracked_as_the_complement_of_its_object(tmp_path: Path) -> None:
-    video = make_video(tmp_path, (SCENE, range(0, 9, 3)))
-    masks = track(video, mask=mask_settings(tmp_path / "mask.png", ~SCENE.on_disc(0)))
-    assert iou(~masks[2], SCENE.on_disc(6)) > 0.9
 
 
 def test_frames_are_formatted_as_ranges() -> None:

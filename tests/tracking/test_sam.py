@@ -15,23 +15,48 @@ from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, WeightsError
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
+from vidstyle.temporal.style_schedule import object_selectors
 from vidstyle.tracking.model import load_model
 from vidstyle.tracking.segment import Point, iou, refine_mask, segment
-from vidstyle.tracking.track import Tracker
+from vidstyle.tracking.track import Tracker, track
 
 MEDIA = Path(__file__).parents[2] / "sample_media"
 SCENE = Scene(size=(144, 256), disc_start=(0.5, 0.5), disc_step=(6, 0), disc_radius=0.25)
 DEVICE = resolve_device("auto")
+DOG_OUTLINE = np.int32(
+    [
+        [158, 182, 215, 300, 370, 396, 378, 325, 275, 200, 145],
+        [140, 60, 55, 28, 65, 130, 215, 288, 265, 275, 210],
+    ]
+).T
+DOG = cv2.fillPoly(np.zeros((360, 640), np.uint8), [DOG_OUTLINE], 1) > 0
+"""The dog in the first frame of the sample clip."""
 
 
-def test_one_point_selects_whole_object(sam):
-    image = next(open_source(MEDIA / "clip.mp4", RunSettings()).frames()).rgb
-    xs = 158, 182, 215, 300, 370, 396, 378, 325, 275, 200, 145
-    ys = 140, 60, 55, 28, 65, 130, 215, 288, 265, 275, 210
-    outline = np.int32([xs, ys]).T
-    dog = cv2.fillPoly(np.zeros((360, 640), np.uint8), [outline], 1) > 0
+@pytest.fixture
+def clip():
+    return open_source(MEDIA / "clip.mp4", RunSettings(end="2f"))
+
+
+def test_one_point_selects_whole_object(clip, sam):
     paw = Point(230 / 640, 230 / 360)
-    assert iou(segment(image, [paw], DEVICE), dog) > 0.8
+    assert iou(segment(next(clip.frames()).rgb, [paw], DEVICE), DOG) > 0.8
+
+
+def test_points_on_different_objects_select_both(clip, sam):
+    (select,) = object_selectors(fast_settings(mask={"select": ["270,110", "450,80"]}), clip.info)
+    mask = select(next(clip.frames()))
+    assert mask[DOG].mean() > 0.9
+    assert mask[40:120, 440:480].mean() > 0.9  # the door frame
+
+
+def test_white_background_is_treated_as_the_complement_of_its_object(clip, sam):
+    first, second = clip.frames()
+    background = refine_mask(first.rgb, np.float32(~DOG), DEVICE)
+    assert iou(~background, DOG) > 0.9
+    ((_, tracked_background),) = track(first, background, [second], DEVICE)
+    ((_, tracked_dog),) = track(first, ~background, [second], DEVICE)
+    np.testing.assert_array_equal(tracked_background, ~tracked_dog)
 
 
 def test_rough_mask_is_refined_and_keeps_its_other_regions(sam):
