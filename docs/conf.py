@@ -26,8 +26,10 @@ include_patterns = [
 exclude_patterns = [".*", "site"]
 
 default_role = "code"
+smartquotes = False  # they would turn the two hyphens of a flag into a dash
 autodoc_member_order = "bysource"
 autodoc_typehints = "description"
+autodoc_typehints_description_target = "documented_params"
 myst_enable_extensions = ["dollarmath"]
 myst_heading_anchors = 3
 
