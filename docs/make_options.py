@@ -12,6 +12,7 @@ Every flag below has a key in the TOML files that `--config FILE` reads: `--styl
 `scale = 2` under `[style]`. In Python and in its error messages, that setting is `style.scale`.
 Flags override `--config`, which overrides `--preset`, which overrides the defaults.
 Every boolean flag has a negation: `--no-loop` turns off `loop = true` from a preset or a file.
+For the flags that are not settings, such as `--batch` and `--workers`, run `vidstyle --help-all`.
 """
 
 

@@ -244,7 +244,9 @@ def _run_studio(argv: Sequence[str]) -> None:
     for style in arguments.styles:
         read_image_size(style)
     if find_spec("gradio") is None:
-        raise UsageError("the studio requires Gradio: pip install gradio")
+        raise UsageError(
+            "the studio requires Gradio and Transformers: pip install gradio 'transformers>=5'"
+        )
     log_to_terminal()
 
     from vidstyle import studio

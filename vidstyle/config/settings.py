@@ -257,7 +257,7 @@ class ContentSettings(_Section):
 
 
 class MethodSettings(_Section):
-    """Additions to the published method. With all of them off, it runs as published."""
+    """Additions to the published method. The presets `gatys` and `ruder` turn all off."""
 
     color_transfer: bool = _setting(
         True,
