@@ -16,7 +16,7 @@ test: $(VENV)/.installed-test
 	$(VENV)/bin/python -m pytest -n 2 --dist loadfile --max-worker-restart 0
 
 coverage:
-	PYTEST_ADDOPTS=--cov $(MAKE) test
+	PYTEST_ADDOPTS="--cov $$PYTEST_ADDOPTS" $(MAKE) test
 
 lint: $(VENV)/.installed-test
 	$(VENV)/bin/ruff check .
