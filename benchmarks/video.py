@@ -114,8 +114,7 @@ def render_strip(
     """Stylizes a video. Returns five input frames above their results, with a caption."""
     frames = []
     for index, image in enumerate(islice(images, arguments.frames)):
-        side = min(arguments.size, max(image.shape))
-        small = resize(image, fit_size(image.shape[:2], side))
+        small = resize(image, fit_size(image.shape[:2], arguments.size))
         frames.append(Frame(index, Fraction(index, 24), small))
     stylizer = Stylizer([read_style(style)], Settings.preset(arguments.preset))
     first, *later = stylizer.video(frames)

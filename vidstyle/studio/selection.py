@@ -121,8 +121,8 @@ class Selection:
             stroke: points (x, y), both as fractions of the frame width.
 
         Raises:
-            UsageError: an object has not been tracked to this frame yet.
-            UsageError, WeightsError: SAM 2 cannot be loaded.
+            UsageError: an object has not been tracked to this frame, or Transformers is missing.
+            WeightsError: SAM 2 cannot be loaded.
         """
         source = self.source.downscale(MAX_MASK_SIDE_PX)
         points = _sample_stroke(stroke, source.info.width / source.info.height)
@@ -132,9 +132,7 @@ class Selection:
         prompts: Mapping[int, Prompt] = {}
         mask = None
         if objects and not self.starts_object:
-            masks = {tracked: tracked.masks.read(index) for tracked in reversed(objects)}
-            if any(mask is None for mask in masks.values()):
-                raise UsageError("tracking has not reached this frame; wait for the outline")
+            masks = {tracked: _read_tracked(tracked, index) for tracked in reversed(objects)}
             nearest = min(masks, key=lambda tracked: _distance(masks[tracked], points))
             objects.remove(nearest)
             nearest.release_tracker()  # the undo history keeps the object
@@ -184,9 +182,17 @@ def _to_pixels(points: Sequence[Point], mask: Mask) -> tuple[list[int], list[int
     return [int(point.y * height) for point in points], [int(point.x * width) for point in points]
 
 
-def _distance(mask: Mask | None, points: Sequence[Point]) -> float:
+def _read_tracked(tracked: TrackedObject, index: int) -> Mask:
+    """Returns an object's mask in a frame. Raises UsageError if tracking has not reached it."""
+    mask = tracked.masks.read(index)
+    if mask is None:
+        raise UsageError("tracking has not reached this frame; wait for the outline")
+    return mask
+
+
+def _distance(mask: Mask, points: Sequence[Point]) -> float:
     """Returns the mean distance in pixels from points to a mask."""
-    if mask is None or mask.max() <= 0.5:
+    if mask.max() <= 0.5:
         return math.inf
     distances = cv2.distanceTransform((mask <= 0.5).astype(np.uint8), cv2.DIST_L2, 3)
     return float(distances[_to_pixels(points, mask)].mean())

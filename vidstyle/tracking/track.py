@@ -45,12 +45,13 @@ def track(
     for skipped in remaining:
         if tracker is None:  # a still image does not need it
             tracker = Tracker(mask, device)
-            previous = first.rgb, tracker.step(first.rgb)
+            previous = downscale_for_tracking(first.rgb), tracker.step(first.rgb)
         frame = next(remaining, skipped)
         logits = tracker.step(frame.rgb)
-        current = frame.rgb, logits
+        current = downscale_for_tracking(frame.rgb), logits
         if frame is not skipped:
-            warped = _warp_logits(*previous, skipped.rgb) + _warp_logits(*current, skipped.rgb)
+            image = downscale_for_tracking(skipped.rgb)
+            warped = _warp_logits(*previous, image) + _warp_logits(*current, image)
             yield skipped, to_coarse_mask(warped, size)
         yield frame, to_coarse_mask(logits, size)
         previous = current
@@ -93,7 +94,7 @@ class Tracker:
 
 
 def _warp_logits(reference: ImageUint8, logits: FloatArray, image: ImageUint8) -> FloatArray:
-    """Warps the logits of `reference` to `image`."""
-    flow = farneback(downscale_for_tracking(image), downscale_for_tracking(reference))
+    """Warps the logits of `reference` to `image`. Both come from `downscale_for_tracking`."""
+    flow = farneback(image, reference)
     resized = resize(logits, size_of(flow), "bilinear")
     return sample(resized.clip(-_MAX_LOGIT, _MAX_LOGIT), flow)
