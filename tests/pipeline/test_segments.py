@@ -126,24 +126,13 @@ def test_workers_split_the_rest_of_a_sequential_job(style, tmp_path):
     assert [segment.frames.start for segment in plan(job, workers=2)] == [SEAM + 1, 0]
 
 
-def test_shot_with_user_keyframe_is_not_split(take, style, tmp_path):
-    inverted = (255 - read_stack(take)[0]).astype(np.uint8)
-    keyframes = [str(write_png(tmp_path / "frame_000000.png", inverted))]
+@pytest.mark.parametrize("region", [np.s_[:], np.s_[10:20, 20:30]], ids=["whole", "small"])
+def test_shot_with_user_keyframe_is_not_split(region, take, style, tmp_path):
+    image = read_stack(take)[0].astype(np.uint8)
+    image[region] = 255 - image[region]
+    keyframes = [str(write_png(tmp_path / "frame_000000.png", image))]
     job = Job.create(take, style, tmp_path / "out", make_settings(style={"keyframes": keyframes}))
     assert len(plan(job, workers=2)) == 1
-
-
-def test_overlay_is_tracked_across_seam(take, tmp_path):
-    image = read_stack(take)[SEAM - 2].astype(np.uint8)
-    image[10:16, 20:26] = (250, 10, 250)
-    keyframes = [str(write_png(tmp_path / f"frame_{SEAM - 2:06}.png", image))]
-    settings = fast_settings(temporal={"keyframe_interval": 8}, style={"keyframes": keyframes})
-    job = Job.create(take, [], tmp_path / "out", settings)
-    segments = plan(job, workers=2)
-    assert len(segments) == 2
-    run_segments(job, segments)
-    run(job)
-    assert np.abs(read_stack(job.output) - read_stack(take))[SEAM + 1].max() > 100
 
 
 @pytest.mark.parametrize("ends_with_cut", [False, True])

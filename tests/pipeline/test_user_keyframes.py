@@ -8,12 +8,21 @@ import pytest
 from PIL import Image
 
 from tests.clips import read_frames
-from tests.pipeline.helpers import FRAMES, fast_settings, make_video
+from tests.pipeline.helpers import (
+    FRAMES,
+    fast_settings,
+    make_style,
+    make_take,
+    make_video,
+    read_stack,
+    write_png,
+)
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
+from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.run import stylize
-from vidstyle.pipeline.user_keyframes import export_keyframes
+from vidstyle.pipeline.user_keyframes import export_keyframes, read_keyframes
 
 
 @pytest.fixture(scope="module")
@@ -66,17 +75,26 @@ def test_user_keyframe_is_reproduced_in_any_format(saved_as, video, keyframes, t
     assert np.abs(result - image).mean() < (8 if saved_as == "jpg" else 1)
 
 
-def test_without_style_only_overlay_changes_video(video, keyframes, tmp_path):
-    first = min(keyframes.iterdir())
-    image = np.array(Image.open(first))
+def test_small_drawing_makes_whole_frame_a_keyframe(tmp_path):
+    take = make_take(tmp_path / "take.mkv", 2)
+    image = read_frames(take)[0].copy()
     image[10:16, 20:26] = (250, 10, 250)
-    Image.fromarray(image).save(first)
-    frames = stylize_from_keyframes(video, keyframes, tmp_path)
+    keyframe = write_png(tmp_path / "frame_000000.png", image)
+    style = make_style(tmp_path / "style.png")
+    settings = fast_settings(style={"keyframes": [str(keyframe)]})
+    frames = read_stack(stylize(take, style, tmp_path / "out", settings))
     np.testing.assert_array_equal(frames[0], image)
-    for index, (output, source) in enumerate(zip(frames, read_frames(video), strict=True)):
-        changed = np.abs(output.astype(int) - source).max(axis=2) > 2
-        assert changed.any() == (index < FRAMES)  # the second shot has no overlay
-        assert changed.sum() < 100
+    assert np.abs(frames[1] - image)[11:15, 21:25].max() < 60
+
+
+@pytest.mark.parametrize("quality", [50, 75, 95])
+def test_jpeg_counts_as_edited_only_with_drawing(quality, video, keyframes):
+    first, second = sorted(keyframes.iterdir())
+    drawn = Image.open(first)
+    drawn.paste((250, 10, 250), (20, 10, 26, 16))
+    drawn.save(first.with_suffix(".jpg"), quality=quality)
+    Image.open(second).save(second.with_suffix(".jpg"), quality=quality)
+    assert list(read_keyframes([str(keyframes)], open_source(video, Settings().run))) == [0]
 
 
 def test_renaming_keyframe_changes_fingerprint(video, keyframes, tmp_path):

@@ -140,13 +140,14 @@ def test_earlier_preview_can_be_restored(studio):
     assert studio.parameters.scale == 1
 
 
-def test_user_keyframe_appears_in_preview_and_video(studio, tmp_path):
+@pytest.mark.parametrize("size", [10, 40])
+def test_user_keyframe_appears_in_preview_and_video(size, studio, tmp_path):
     wait_for_preview(studio)
     before = studio.preview
     studio.update(frame=2)
     saved = studio.export_frame()
     edited = tmp_path / f"{saved.stem} (1).png"  # how browsers name a repeated download
-    image = draw_square(saved, edited)
+    image = draw_square(saved, edited, size=size)
     studio.update(frame=4)
     studio.add_keyframes([str(edited)])
     assert studio.parameters.frame == 2
@@ -163,15 +164,6 @@ def test_user_keyframe_appears_in_preview_and_video(studio, tmp_path):
     studio.update(frame=2)
     studio.remove_keyframe()
     assert studio.parameters.user_keyframes == {}
-
-
-def test_overlay_is_composited_over_preview(studio, tmp_path):
-    draw_square(studio.export_frame(), tmp_path / "frame_000004.png", size=10)
-    studio.add_keyframes([str(tmp_path / "frame_000004.png")])
-    wait_for_preview(studio)
-    frame, stylized = preview_arrays(studio)
-    assert (stylized[5:13, 5:13] == RED).all()
-    assert np.abs(frame - stylized)[20:].mean() > 5
 
 
 def test_user_keyframes_need_no_style(studio, tmp_path):

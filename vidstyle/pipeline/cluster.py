@@ -102,12 +102,11 @@ def plan_segments(
     A shot's segments come last to first, so that each finds its end keyframe in the workspace.
     """
     keyframes = read_keyframes(job.settings.style.keyframes, source)
-    user_indices = [index for index, keyframe in keyframes.items() if not keyframe.overlay]
     for shot in decode_shots(source):
         frames = frame_range(shot)
         shot_workspace = workspace.shot(shot.index)
         # A user keyframe determines the rest of its shot, which other segments would not see.
-        if not (shot_workspace.load_split() or any(index in frames for index in user_indices)):
+        if not (shot_workspace.load_split() or any(index in frames for index in keyframes)):
             last_saved = max(shot_workspace.saved_indices(), default=frames.start - 1)
             count = round(len(frames) / frames_per_worker)
             unsaved = range(last_saved + 1, frames.stop)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
-from itertools import groupby, islice
+from itertools import islice
 from pathlib import Path
 
 import torch
@@ -32,7 +32,6 @@ from vidstyle.pipeline.user_keyframes import read_keyframes
 from vidstyle.pipeline.workspace import Workspace, read_stylized_frame
 from vidstyle.progress import Progress, Step, timed, timed_iterator
 from vidstyle.stylizer import Stylizer
-from vidstyle.temporal.overlays import OverlayLayer, PlacedLayers, draw_layers, track_layers
 from vidstyle.temporal.shot_stylizer import Checkpoint, EndKeyframe, StylizedFrame
 from vidstyle.temporal.shots import split_shots
 from vidstyle.temporal.style_schedule import StyleSchedule
@@ -85,14 +84,10 @@ class JobRunner:
         self._estimate_flow = create_flow_estimator(settings.flow.estimator, str(device))
         self._on_step = on_step
         self._user_keyframes: dict[int, ImageArray] = {}
-        self._overlays: dict[int, list[OverlayLayer]] = {}
         if settings.style.keyframes:
-            for index, keyframe in read_keyframes(settings.style.keyframes, self.source).items():
-                if keyframe.overlay:
-                    self._overlays[index] = keyframe.overlay
-                else:
-                    self._user_keyframes[index] = keyframe.image
-            if not (self._user_keyframes or self._overlays):
+            keyframes = read_keyframes(settings.style.keyframes, self.source)
+            self._user_keyframes = {index: keyframe.image for index, keyframe in keyframes.items()}
+            if not keyframes:
                 raise UsageError(
                     "no keyframe was edited; paint over one and save it under the same name",
                     setting="style.keyframes",
@@ -127,7 +122,7 @@ class JobRunner:
     def composite_frame(
         self, stylized: ImageArray, frame: Frame, color: ColorSettings | None = None
     ) -> ImageArray:
-        """Composites a single frame as it would appear in the output, with its own overlay.
+        """Composites a single frame as it would appear in the output.
 
         Args:
             stylized: (h, w, 3), resized to the frame. It may be the image of a `Step`.
@@ -135,10 +130,8 @@ class JobRunner:
         """
         settings = self.job.settings
         image = resize(stylized, size_of(frame.rgb))
-        overlays = track_layers(self._overlays, [frame], self._estimate_flow)
         masks = self._composite_masks(frame)
-        image = composite(image, frame, masks, color or settings.color, settings.mask.blend)
-        return draw_layers(image, overlays.get(frame.index, []))
+        return composite(image, frame, masks, color or settings.color, settings.mask.blend)
 
     def stylize_shot(self, shot: Shot, workspace: Workspace, on_frame: FrameCallback) -> None:
         """Stylizes a shot into the workspace, resuming from its last checkpoint.
@@ -246,14 +239,11 @@ class JobRunner:
     def _composite_frames(self, files: Mapping[int, Path], progress: Progress) -> Iterator[Frame]:
         """Yields the output frames, given the files of the stylized frames by index."""
         settings = self.job.settings
-        overlays = self._track_overlays(files)
 
         def read_and_composite(item: tuple[Frame, torch.Tensor | None]) -> Frame:
             frame, masks = item
             stylized = read_stylized_frame(files[frame.index])
             image = composite(stylized, frame, masks, settings.color, settings.mask.blend)
-            if frame.index in overlays and frame.index not in self._user_keyframes:
-                image = draw_layers(image, overlays[frame.index])
             return replace(frame, image=image)
 
         # The schedule is stateful, so the masks are read on this thread.
@@ -261,15 +251,6 @@ class JobRunner:
         for frame in parallel_map(read_and_composite, items):
             progress.stage("encoding", frame.index / self.source.info.frames)
             yield frame
-
-    def _track_overlays(self, files: Mapping[int, Path]) -> dict[int, PlacedLayers]:
-        """Tracks each overlay through its shot. The workspace has one directory per shot."""
-        tracked: dict[int, PlacedLayers] = {}
-        if self._overlays:
-            shots = groupby(self.source.frames(), lambda frame: files[frame.index].parent)
-            for _, frames in shots:
-                tracked |= track_layers(self._overlays, frames, self._estimate_flow)
-        return tracked
 
 
 def _recolor_styles(styles: list[ImageArray], source: Source) -> list[ImageArray]:

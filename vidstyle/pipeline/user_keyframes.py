@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+import cv2
 import numpy as np
 
 from vidstyle.config.settings import Settings
@@ -17,20 +18,18 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.temporal.shots import split_shots
 from vidstyle.types import ImageArray, ImageUint8, to_uint8
 
-if TYPE_CHECKING:
-    from vidstyle.temporal.overlays import OverlayLayer
-
 _EXPORT_INTERVAL_SECONDS = 2
+_EDIT_BLUR_SIGMA_PX = 2
+_MAX_JPEG_DIFFERENCE = 32
+"""Difference between blurred images, in 8-bit levels, that compression can explain."""
 
 
 class UserKeyframe(NamedTuple):
-    """A frame that the user has painted over, or drawn an overlay on."""
+    """A frame that the user has painted over."""
 
     file: Path
     image: ImageArray
     """(H, W, 3) at the frame's size, composited over the frame if the file has transparency."""
-    overlay: list[OverlayLayer]
-    """The layers drawn on the frame. Empty if the frame was painted over."""
 
 
 def export_keyframes(source: Path, directory: Path, settings: Settings, overwrite: bool) -> None:
@@ -67,16 +66,21 @@ def read_keyframes(paths: Iterable[str], source: Source) -> dict[int, UserKeyfra
 
     `paths` must have passed `check_keyframes`.
     """
-    from vidstyle.temporal.overlays import extract_layers, is_changed  # loads torch
-
     files = _find_keyframe_files(paths, source)
     keyframes = {}
     for frame in source.frames_at(sorted(files)):
         for path in files[frame.index]:
             image = _read_keyframe(path, frame.rgb)
-            if is_changed(image, frame.rgb):
-                keyframes[frame.index] = UserKeyframe(path, image, extract_layers(image, frame.rgb))
+            if _is_edited(image, frame.rgb):
+                keyframes[frame.index] = UserKeyframe(path, image)
     return keyframes
+
+
+def _is_edited(keyframe: ImageArray, content: ImageUint8) -> bool:
+    """Returns whether a keyframe differs from its content frame by more than JPEG artefacts."""
+    difference = to_uint8(keyframe).astype(np.float32) - content
+    blurred = cv2.GaussianBlur(difference, (0, 0), _EDIT_BLUR_SIGMA_PX)
+    return bool(np.abs(blurred).max() > _MAX_JPEG_DIFFERENCE)
 
 
 def _find_keyframe_files(paths: Iterable[str], source: Source) -> dict[int, list[Path]]:

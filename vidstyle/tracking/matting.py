@@ -11,8 +11,8 @@ import numpy.typing as npt
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.types import BoolMask, FloatArray, ImageUint8, Mask
 
-TRACKING_SIDE_PX = 384
-"""Longest side of the frames in which the motion of masks and overlays is estimated."""
+_TRACKING_SIDE_PX = 384
+"""Longest side of the frames in which the motion of masks is estimated."""
 _GUIDED_FILTER_EPSILON = 1e-4
 
 
@@ -47,8 +47,8 @@ def matte(image: ImageUint8, mask: BoolMask | Mask, radius: int = 2) -> Mask:
 
 
 def downscale_for_tracking(image: ImageUint8) -> ImageUint8:
-    """Returns a copy of an image, (H, W, C), with no side longer than `TRACKING_SIDE_PX`."""
-    size = fit_size(size_of(image), TRACKING_SIDE_PX)
+    """Returns a copy of an image, (H, W, C), with no side longer than `_TRACKING_SIDE_PX`."""
+    size = fit_size(size_of(image), _TRACKING_SIDE_PX)
     return resize(image, size, "area").copy()
 
 
