@@ -54,7 +54,7 @@ style = { loss = "gram", layers = ["relu1_1", "relu2_1"], scale = 1.5, blend = [
 mask = { paths = ["../originals/rgb.png"], feather = 2.5, invert = true }
 flow.estimator = "farneback"
 optimize.init = "content"
-color = { preserve = true, strength = 0.8 }
+color = { preserve = 0.5, strength = 0.8 }
 encode = { codec = "libx264", crf = 20, pix_fmt = "yuv420p" }
 run = { size = 48, start = "1f", end = "0:00.2", fps = 12.5, device = "cpu", seed = 7 }
 """

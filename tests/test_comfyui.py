@@ -95,6 +95,8 @@ def test_errors_use_node_input_labels(tmp_path, options):
         stylize(*arguments, mask=square, **options)
     with pytest.raises(UsageError, match=r"^output size: must be at least 16, not 6"):
         stylize(*arguments, size=6, **options)
+    with pytest.raises(UsageError, match=r"^preserve colours: must be at most 1, not 2"):
+        stylize(*arguments, preserve_color=2, **options)
     batch = torch.cat([options["style"]] * 2)
     with pytest.raises(UsageError, match=r"^second style: must be a single image when a mask"):
         stylize(*arguments, mask=square, second_style=batch, **options)

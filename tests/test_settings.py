@@ -21,6 +21,8 @@ from vidstyle.errors import UsageError
         ({"style": {"layers": ["conv4_1"]}}, "style.layers: must be 'relu1_1', "),
         ({"style": {"schedule": "a.jpg, 3s: b.jpg"}}, "'a.jpg' is not of the form TIME: IMAGE"),
         ({"style": {"schedule": "1s: a.jpg"}}, "the first style of a schedule must start at 0s"),
+        ({"color": {"preserve": 1.5}}, "color.preserve: must be at most 1, not 1.5"),
+        ({"color": {"preserve": -1}}, "color.preserve: must be at least 0, not -1"),
         ({"run": {"start": "later"}}, "'later' is not a time"),
     ],
 )

@@ -25,7 +25,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from vidstyle._version import __version__
-from vidstyle.config.flags import add_setting_flags, flag_values
+from vidstyle.config.flags import add_setting_flags, expand_bare_flags, flag_values
 from vidstyle.config.settings import RunSettings, Settings, preset_values, presets
 from vidstyle.console import (
     ProgressBar,
@@ -109,7 +109,7 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
         UsageError: a flag is unknown. The message suggests the closest one.
     """
     parser = build_parser()
-    arguments, unknown = parser.parse_known_intermixed_args(argv)
+    arguments, unknown = parser.parse_known_intermixed_args(expand_bare_flags(argv))
     if unknown:
         flags = {_sort_words(flag): flag for flag in parser._option_string_actions}
         closest = flags[difflib.get_close_matches(_sort_words(unknown[0]), flags, cutoff=0)[0]]

@@ -76,11 +76,14 @@ def common_inputs() -> list[Any]:
             step=0.05,
             tooltip="Opacity of the stylized image over the input.",
         ),
-        io.Boolean.Input(
+        io.Float.Input(
             "preserve_color",
-            "preserve colours",
-            default=False,
-            tooltip="Keeps the colours of the input and transfers luminance only.",
+            INPUT_LABELS["color.preserve"],
+            default=0,
+            min=0,
+            max=1,
+            step=0.05,
+            tooltip="How much of the input's colours to keep. 1 transfers luminance only.",
         ),
         io.Int.Input(
             "size",

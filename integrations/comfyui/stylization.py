@@ -22,6 +22,7 @@ from vidstyle.pipeline.job import Job
 from vidstyle.progress import ProgressCallback, Step
 
 INPUT_LABELS = {
+    "color.preserve": "preserve colours",
     "color.strength": "strength",
     "mask.paths": "mask",
     "run.device": "device",
@@ -93,7 +94,7 @@ def stylize(
     weight: float = 1,
     scale: float = 1,
     strength: float = 1,
-    preserve_color: bool = False,
+    preserve_color: float = 0,
     size: int = 0,
     as_video: bool = True,
     device: str = "auto",

@@ -18,7 +18,7 @@ from vidstyle.pipeline.preview import preview, relative_cost
 from vidstyle.progress import Progress
 from vidstyle.stylizer import Stylizer
 
-PRESETS = {"one": fast_settings(), "two": fast_settings(color={"preserve": True})}
+PRESETS = {"one": fast_settings(), "two": fast_settings(color={"preserve": 1.0})}
 
 
 def test_sheet_shows_middle_frame_with_every_preset(tmp_path):

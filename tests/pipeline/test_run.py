@@ -161,8 +161,9 @@ def test_color_settings_reuse_frames_of_kept_workspace(
 
     np.testing.assert_array_equal(recomposite(strength=0.0), source)
     assert np.abs(recomposite(strength=0.5) - (source + stylized) / 2).max() <= 1
-    preserved = recomposite(preserve=True)
+    preserved = recomposite(preserve=1.0)
     assert np.abs(preserved.mean(axis=(1, 2)) - source.mean(axis=(1, 2))).max() < 3
+    assert np.abs(recomposite(preserve=0.25) - (0.75 * stylized + 0.25 * preserved)).max() <= 1
 
 
 def test_only_masked_region_is_stylized(video: Path, style: Path, tmp_path: Path) -> None:

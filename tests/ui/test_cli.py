@@ -64,6 +64,26 @@ def test_flags_and_paths_can_be_interleaved():
         assert arguments.styles == [Path("a"), Path("b")]
 
 
+@pytest.mark.parametrize(
+    ("words", "amount"),
+    [
+        ("clip a", 0),
+        ("clip a --preserve-color", 1),
+        ("clip a --preserve-color --size 32", 1),
+        ("--preserve-color clip a", 1),
+        ("clip --preserve-color a", 1),
+        ("--preserve-color 0.5 clip a", 0.5),
+        ("clip a --preserve-color=0.25", 0.25),
+        ("clip a --preset own-colors", 1),
+        ("clip a --preset own-colors --preserve-color 0", 0),
+    ],
+)
+def test_preserve_color_takes_an_optional_amount(words, amount):
+    arguments = cli.parse(words.split())
+    assert (arguments.source, arguments.styles) == (Path("clip"), [Path("a")])
+    assert cli.settings_of(arguments, arguments.preset).color.preserve == amount
+
+
 def test_help_is_short_and_help_all_has_every_setting(capsys, monkeypatch):
     monkeypatch.setenv("COLUMNS", "100")
     with pytest.raises(SystemExit):

@@ -301,7 +301,7 @@ def test_stroke_outside_image_is_ignored(selecting):
 
 @pytest.mark.parametrize(
     "fields",
-    [{}, {"weight": 2.5, "scale": 0.3, "strength": 0.65, "preserve_color": True, "size": 320}],
+    [{}, {"weight": 2.5, "scale": 0.3, "strength": 0.65, "preserve_color": 0.4, "size": 320}],
 )
 def test_displayed_command_reproduces_job(studio, fields):
     studio.update(**fields)

@@ -7,6 +7,7 @@ import shlex
 import subprocess
 import sys
 from collections.abc import Container, Sequence
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -35,11 +36,32 @@ def _argparse_options(info: FlagInfo) -> dict[str, Any]:
         return {"action": "append", "metavar": "PATH"}
     if info.key == "select":
         return {"action": "append", "metavar": "X,Y"}
+    if info.key == "preserve":  # `expand_bare_flags` supplies a missing amount
+        return {"metavar": "AMOUNT", "nargs": "?"}
     if info.key == "workspace":
         return {"metavar": "DIR"}
     if "tuple" in str(info.annotation):
         return {"action": "extend", "metavar": info.key.upper(), "nargs": "+"}
     return {"metavar": info.key.upper()}
+
+
+def expand_bare_flags(argv: Sequence[str]) -> list[str]:
+    """Gives `--preserve-color` the amount 1, unless a number follows it.
+
+    With argparse's `const`, a path after the flag would be taken for the amount.
+    """
+    return [
+        f"{word}=1" if word == "--preserve-color" and not _is_number(following) else word
+        for word, following in pairwise([*argv, ""])
+    ]
+
+
+def _is_number(word: str) -> bool:
+    try:
+        float(word)
+    except ValueError:
+        return False
+    return True
 
 
 def flag_values(arguments: argparse.Namespace) -> dict[str, dict[str, Any]]:

@@ -408,11 +408,14 @@ class OptimizeSettings(_Section):
 class ColorSettings(_Section):
     """Colour adjustments applied after stylization."""
 
-    preserve: bool = _setting(
-        False,
+    preserve: float = _setting(
+        0.0,
         "--preserve-color",
-        "keep the input's colours and take only the luminance from the stylized frame",
+        "how much of the input's colours to keep, from 0 to 1; 1, or the flag alone, takes only "
+        "the luminance from the stylized frame",
         affects_frames=False,
+        ge=0,
+        le=1,
     )
     strength: float = _setting(
         1.0,

@@ -21,9 +21,9 @@ def composite(
 ) -> ImageArray:
     """Composites a stylized image over its content frame.
 
-    The opacity is `color.strength` times the sum of the style masks. With `color.preserve`, only
-    the luminance is stylized (Gatys et al. 2016, "Preserving Color in Neural Artistic Style
-    Transfer").
+    The opacity is `color.strength` times the sum of the style masks.
+    `color.preserve` blends linearly towards stylizing only the luminance (Gatys et al. 2016,
+    "Preserving Color in Neural Artistic Style Transfer").
 
     Args:
         stylized: (H, W, 3), the size of the frame. The result has the same shape and dtype.
@@ -35,7 +35,7 @@ def composite(
     image = to_tensor(stylized)
     content = to_tensor(frame.image)
     if color.preserve:
-        image = transfer_luminance(image, content)
+        image = torch.lerp(image, transfer_luminance(image, content), color.preserve)
     opacity = torch.tensor(color.strength)
     if masks is not None:
         coverage = masks.sum(dim=0, keepdim=True).clamp(0, 1)

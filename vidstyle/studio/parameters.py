@@ -34,7 +34,7 @@ class Parameters:
     weight: float = 1.0
     scale: float = 1.0
     strength: float = 1.0
-    preserve_color: bool = False
+    preserve_color: float = 0.0
     size: int = 0
     """Longest side of the output in pixels. 0 keeps the size of the input."""
     frame: int = 0
@@ -50,7 +50,7 @@ class Parameters:
         Parameters with equal preview jobs can use the same stylized frame. User keyframes at other
         indices are left out, unless they serve as the style.
         """
-        parameters = replace(self, size=0, strength=1.0, preserve_color=False)
+        parameters = replace(self, size=0, strength=1.0, preserve_color=0.0)
         if self.styles and self.frame not in self.user_keyframes:
             parameters = replace(parameters, user_keyframes={})
         output = frame_name(self.frame)

@@ -257,10 +257,13 @@ def _render_sidebar(studio: Studio, declare: Declare) -> None:
             label="Strength",
         )
         declare(
-            gr.Checkbox,
+            gr.Slider,
             "preserve-color",
             on_input=partial(studio.set, "preserve_color"),
             value=parameters.preserve_color,
+            minimum=0,
+            maximum=1,
+            step=0.05,
             label="Preserve colours",
         )
         declare(
