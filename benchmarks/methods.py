@@ -18,7 +18,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from benchmarks.warping_error import measure
+from benchmarks.metrics import measure
 from vidstyle.config.settings import RunSettings
 from vidstyle.media.source import open_pair
 

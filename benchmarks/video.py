@@ -3,7 +3,7 @@
     python -m benchmarks.video [NAME ...] [--clip CLIP STYLE ...] [--frames 24] [-o video.jpg]
 
 Each caption gives the cost of the first frame, the mean cost of the others, and the temporal
-consistency as defined in `warping_error.py`.
+consistency as defined in `metrics.py`.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from pathlib import Path
 import cv2
 import numpy as np
 
+from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES, add_caption, stack_rows
-from benchmarks.warping_error import measure
 from vidstyle.config.settings import RunSettings, Settings
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.source import open_source
@@ -121,7 +121,8 @@ def render_strip(
     stylized = [first, *later]
 
     cost = np.mean([frame.mpx_steps for frame in later])
-    consistency = measure(frames, [frame.image for frame in stylized])
+    keyframes = {result.frame.index for result in stylized if result.checkpoint}
+    consistency = measure(frames, [frame.image for frame in stylized], keyframes)
     text = f"{name}, {style.stem}: {first.mpx_steps:.2f}, then {cost:.3f} Mpx-steps; {consistency}"
     print(text, flush=True)
     samples = [stylized[round(quarter * len(later) / 4)] for quarter in range(5)]

@@ -9,8 +9,8 @@ import torch
 from PIL import Image
 from torch.nn import functional
 
+from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES
-from benchmarks.warping_error import measure
 from vidstyle import Settings, Stylizer, cli
 from vidstyle.config.settings import MethodSettings
 from vidstyle.media.images import read_style
