@@ -62,7 +62,7 @@ class Stylizer:
 
     def image(self, image: ImageArray) -> ImageArray:
         """Stylizes one image. The result has its size and type. For errors, see `video`."""
-        return next(self.video([Frame(0, Fraction(0), image)])).image
+        return next(self.video([Frame(0, Fraction(0), image, is_still=True)])).image
 
     @torch.inference_mode(False)  # also enables gradients, which callers may have disabled
     def video(

@@ -66,6 +66,8 @@ class Frame:
     """File name without the directory. Video frames get numbered names."""
     alpha: npt.NDArray[np.uint8] | npt.NDArray[np.uint16] | None = field(default=None, repr=False)
     """Opacity, (H, W). None if the frame is opaque."""
+    is_still: bool = False
+    """Whether this is a single image rather than a frame of a video."""
 
     @cached_property
     def rgb(self) -> ImageUint8:

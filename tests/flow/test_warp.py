@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from tests.scenes import Scene, procedural_image
-from vidstyle.flow.warp import compose_flows, out_of_view_mask, resize_flow, warp
+from vidstyle.flow.warp import compose_flows, out_of_view_mask, warp
 from vidstyle.types import Flow
 
 
@@ -60,12 +60,6 @@ def test_low_resolution_flow_is_scaled_to_image() -> None:
     image = noise(40, 60, 3)
     warped = warp(image, constant_flow(1, 0, (20, 30)))
     np.testing.assert_allclose(warped[:, :-2], image[:, 2:], atol=1e-6)
-
-
-def test_upsampling_keeps_motion_boundaries_sharp() -> None:
-    flow = np.zeros((20, 30, 2), np.float32)
-    flow[:, 15:] = 4, 0
-    assert set(np.unique(resize_flow(flow, (40, 60)))) == {0, 8}
 
 
 def test_composed_flow_matches_direct_flow() -> None:

@@ -19,7 +19,7 @@ from vidstyle.config.settings import RunSettings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.color import to_srgb
 from vidstyle.media.source import input_kind, open_source
-from vidstyle.temporal.black_regions import restore_bars
+from vidstyle.temporal.black_regions import find_active_area
 
 
 @pytest.fixture(scope="module")
@@ -220,8 +220,8 @@ def test_turned_recording_gets_black_bars(tmp_path: Path, sizes: list[tuple[int,
     is_bar = frame.rgb.max(axis=2) == 0
     expected = np.pad(np.zeros((48, 36), bool), ((0, 0), (14, 14)), constant_values=True)
     np.testing.assert_array_equal(is_bar, expected if sizes[0] == (64, 48) else expected.T)
-    stylized = restore_bars(np.full_like(frame.rgb, 200), frame)
-    np.testing.assert_array_equal(stylized[..., 0] == 0, is_bar)
+    is_bar[find_active_area(frame.rgb)] ^= True
+    assert is_bar.all()
 
 
 def test_broadcast_changes_its_pixel_shape_and_size(tmp_path: Path) -> None:

@@ -75,7 +75,7 @@ def test_every_style_loss_reduces_gram_error(results_by_loss, network):
 
 def test_nearest_neighbor_loss_matches_local_features_better_than_gram(network):
     ones = torch.ones_like(CONTENT[:, :1])
-    masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones, moving=0 * ones)
+    masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones)
     style_features = network(STYLE, ["relu3_1"])["relu3_1"]
     errors = {}
     for loss in ("nearest", "gram"):
@@ -92,22 +92,10 @@ def test_nearest_neighbor_loss_matches_local_features_better_than_gram(network):
     assert errors["nearest"] < 0.95 * errors["gram"]
 
 
-def test_moving_objects_stay_closer_to_content():
-    stylizer = make_stylizer(STYLE)
-    ones = torch.ones_like(CONTENT[:, :1])
-    recolored = ColorTransfer(STYLE, CONTENT).apply(CONTENT)
-    errors = []
-    for moving in (ones, 0 * ones):
-        masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones, moving=moving)
-        stylized = stylizer.stylize_warm_start(CONTENT, CONTENT, masks, SINGLE_STYLE)
-        errors.append((stylized - recolored).abs().mean())
-    assert errors[0] < 0.9 * errors[1]
-
-
 def test_warm_start_stays_in_style_gamut():
     stylizer = make_stylizer(STYLE.mean(dim=1, keepdim=True).expand(-1, 3, -1, -1))
     ones = torch.ones_like(CONTENT[:, :1])
-    masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones, moving=0 * ones)
+    masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones)
     stylized = stylizer.stylize_warm_start(CONTENT, CONTENT, masks, SINGLE_STYLE)
     assert stylized.std(dim=1).max() < 0.005
 
@@ -192,6 +180,40 @@ def test_color_transfer_does_not_clip_midtones_of_bright_scene():
     shadow, darker, lighter = transfer.apply(frame)[0, 0, 40, [30, 80, 130]]
     assert darker > shadow + 0.05
     assert lighter > darker + 0.02
+
+
+@pytest.mark.parametrize("tone", [(235, 190, 165), (190, 135, 100), (110, 70, 50)], ids=str)
+def test_skin_in_a_bright_room_keeps_its_color_and_shading(tone):
+    frame = torch.linspace(0.8, 0.95, 160).repeat(1, 3, 80, 1)
+    shading = torch.linspace(0.75, 1, 32)
+    frame[..., 24:56, 64:96] = torch.tensor(tone).view(3, 1, 1) / 255 * shading
+    style = to_tensor(read_style(SAMPLES / "styles" / "starry-night.jpg"))
+    result = ColorTransfer(style, frame).apply(frame)
+    shadow, light = result[0, :, 40, [68, 91]].T
+    red, green, blue = light
+    assert min(red, green) > blue > 0.45 * green  # not a saturated olive
+    assert light.mean() > 0.6 * frame[0, :, 40, 91].mean()
+    assert light.mean() > 1.1 * shadow.mean()
+
+
+def test_skin_colored_scenery_takes_the_colors_of_the_style():
+    sand = torch.tensor([0.8, 0.6, 0.45]).view(3, 1, 1) * (0.7 + 0.3 * CONTENT[:, :1])
+    style = to_tensor(read_style(SAMPLES / "styles" / "starry-night.jpg"))
+    red, _, blue = ColorTransfer(style, sand).apply(sand).mean(dim=(0, 2, 3))
+    assert blue > red
+
+
+def test_warm_start_leaves_no_colored_specks_on_a_face():
+    """One coarse step under a face's content weight overshoots next to the renewed region."""
+    face = to_tensor(resize(read_style(SAMPLES / "face.jpg"), (128, 128)))
+    style = to_tensor(read_style(SAMPLES / "styles" / "great-wave.jpg"))
+    stylizer = make_stylizer(style, reference_frame=face)
+    first = stylizer.stylize(face, SINGLE_STYLE)
+    ones = torch.ones_like(face[:, :1])
+    masks = UpdateMasks(update=ones, reinitialize=0 * ones, temporal=ones)
+    change = stylizer.stylize_warm_start(first, face, masks, SINGLE_STYLE) - first
+    chroma_change = change - change.mean(dim=1, keepdim=True)
+    assert chroma_change.abs().max() < 0.08
 
 
 def test_color_transfer_is_finite_for_single_row():

@@ -14,7 +14,7 @@ from vidstyle.nst.inputs import StyleBlend
 from vidstyle.nst.style_targets import StyleBank
 from vidstyle.nst.vgg import VGG
 from vidstyle.ops.convert import to_tensor
-from vidstyle.temporal.analysis import FrameAnalyzer
+from vidstyle.temporal.analysis import FrameAnalyzer, ShotLayout
 from vidstyle.types import Frame
 
 
@@ -29,7 +29,7 @@ def test_flash_is_not_mistaken_for_motion(network: VGG) -> None:
     styles = StyleBank([to_tensor(procedural_image(40, 40))], settings, network)
     analyzer = FrameAnalyzer(
         ImageStylizer(styles, settings, to_tensor(reference_frame)).targets,
-        reference_frame,
+        ShotLayout(np.s_[:, :], reference_frame),
         create_flow_estimator("farneback"),
         lambda frame: StyleBlend((1.0,)),
     )

@@ -4,7 +4,7 @@ import cv2
 import numpy as np
 import pytest
 
-from benchmarks.warping_error import measure
+from benchmarks.metrics import measure
 from tests.scenes import Scene
 from tests.temporal.test_stylizer import (
     PANORAMA,
@@ -81,3 +81,23 @@ def test_16_bit_video_keeps_its_precision_between_keyframes() -> None:
     for result in make_stylizer().video(frames):
         assert result.image.dtype == np.uint16
         assert len(np.unique(result.image)) > 2**12
+
+
+def test_text_is_legible_in_the_frame_in_which_it_changes_at_five_times_the_working_size() -> None:
+    wall = cv2.GaussianBlur(random_blocks(0, (160, 320), 32), (0, 0), 8) // 3 + 40
+    images = [wall.copy() for _ in range(6)]
+    for image, text in zip(images, 2 * ["see you Monday"] + 4 * ["not until Friday"], strict=True):
+        cv2.putText(image, text, (90, 140), cv2.FONT_HERSHEY_SIMPLEX, 0.6, (255, 255, 255))
+    images[4][:2, :2] = 255  # so that the last frames are no repetitions
+    results = list(make_stylizer(run={"working_size": 64}).video(to_frames(images)))
+    stylized = stack_images(results)
+
+    def similarity(image: np.ndarray, other: np.ndarray) -> float:
+        edges = [np.diff(one[124:146, 90:230].mean(axis=2)).ravel() for one in (image, other)]
+        return np.corrcoef(edges)[0, 1]
+
+    for index, image in enumerate(stylized):
+        assert similarity(image, images[index]) > 0.8
+        assert similarity(image, images[5 if index < 2 else 0]) < similarity(*images[1:3]) + 0.2
+    assert results[5].debug_maps.renewed[25:29, 20:44].mean() > 0.8
+    assert (stylized[:, 48:80] == stylized[0, 48:80]).all()

@@ -84,6 +84,12 @@ def test_cut_is_detected_in_dark_video_and_across_blank_frames() -> None:
             assert cuts(video) == [6 + length]
 
 
+def test_shot_ends_where_letterbox_bars_come_or_go() -> None:
+    boxed = [np.pad(image[8:-8], ((8, 8), (0, 0), (0, 0))) for image in PAN]
+    assert cuts(boxed[:4] + PAN[4:8] + boxed[8:12]) == [4, 8]
+    assert cuts([(image * (t / 12)).astype(np.uint8) for t, image in enumerate(boxed[:12])]) == []
+
+
 def test_motion_is_not_a_cut() -> None:
     """Includes fast action, in which consecutive frames are uncorrelated."""
     for times in (1, 2, 5):

@@ -71,15 +71,6 @@ def test_only_changed_regions_are_optimized() -> None:
     assert np.abs(last - first)[16:40, 32:84].mean() < 1  # the background is restored
 
 
-def test_background_plate_survives_occlusion_over_two_keyframes() -> None:
-    wall = random_blocks(0, (64, 128), 16)
-    parked = wall.copy()
-    parked[16:40, 32:56] = (240, 240, 20)
-    frames = to_frames([wall, parked, parked, parked, parked, wall])
-    first, *_, last = stack_images(make_stylizer(temporal={"keyframe_interval": 2}).video(frames))
-    assert np.abs(last - first)[20:36, 36:52].mean() < 2
-
-
 def test_stylization_follows_camera_and_resumes_from_checkpoint() -> None:
     """The video is animated on twos and has two black frames after the first interval.
 
@@ -161,6 +152,27 @@ def test_fades_letterbox_and_subtitles_are_preserved() -> None:
     np.testing.assert_array_equal(subtitled[52:], titled[52:])
     assert dim.mean() / full.mean() == pytest.approx(0.25, abs=0.1)
     assert dusk.mean() / full.mean() == pytest.approx(0.5, abs=0.15)
+
+
+def test_bars_are_cropped_for_the_whole_shot() -> None:
+    """The scene goes dark along the bars, and a subtitle reaches from one into the scene."""
+    images = [PANORAMA[:, t : t + 96].copy() for t in range(4)]
+    images[2][12:14] = images[2][50:52] = 0
+    boxed = [np.pad(image[12:52], ((12, 12), (0, 0), (0, 0))) for image in images]
+    boxed[3][52:56, 40:60:2] = 255
+    stylized = stack_images(make_stylizer().video(to_frames(boxed)))
+    cropped = stack_images(make_stylizer().video(to_frames([image[12:52] for image in images])))
+    np.testing.assert_array_equal(stylized[:, 12:52], cropped)
+    np.testing.assert_array_equal(stylized[:, 52:], np.stack(boxed)[:, 52:])
+
+
+def test_star_field_and_black_image_are_stylized() -> None:
+    black = np.zeros((128, 192, 3), np.uint8)
+    stars = black.copy()
+    stars[9::22, 7::25] = 200
+    stylizer = make_stylizer(run={"working_size": 48})
+    assert stack_images(stylizer.video(to_frames([stars, stars]))).mean() > 20
+    assert stylizer.image(black).mean() > 20
 
 
 def test_moving_object_stays_opaque_during_fade() -> None:

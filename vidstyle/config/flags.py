@@ -38,7 +38,7 @@ def _argparse_options(info: FlagInfo) -> dict[str, Any]:
         return {"action": "append", "metavar": "X,Y"}
     if info.key == "preserve":  # `expand_bare_flags` supplies a missing amount
         return {"metavar": "AMOUNT", "nargs": "?"}
-    if info.key == "workspace":
+    if info.key in ("workspace", "debug"):
         return {"metavar": "DIR"}
     if "tuple" in str(info.annotation):
         return {"action": "extend", "metavar": info.key.upper(), "nargs": "+"}

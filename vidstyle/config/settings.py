@@ -517,6 +517,13 @@ class RunSettings(_Section):
         "is written (default: that of the output)",
         affects_frames=False,
     )
+    debug: NewPath | None = _setting(
+        None,
+        "--debug",
+        "directory for images of each frame's optical flow, warp confidence, renewed region and "
+        "keyframe flag",
+        affects_frames=False,
+    )
 
 
 # Settings -----------------------------------------------------------------------------------------

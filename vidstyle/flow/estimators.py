@@ -84,7 +84,7 @@ def read_flow(directory: Path, current: Frame, reference: Frame) -> Flow:
             f"cannot read {path}: missing, damaged, or not a .flo file; regenerate it"
         ) from None
     known = np.nan_to_num(flow, nan=_OUT_OF_VIEW_PX).clip(-_OUT_OF_VIEW_PX, _OUT_OF_VIEW_PX)
-    return resize_flow(known, current.rgb.shape[:2])
+    return resize_flow(known, size_of(current.rgb), "nearest")  # unknown vectors must not bleed
 
 
 class Raft:

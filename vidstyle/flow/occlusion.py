@@ -1,8 +1,8 @@
 """Warp confidence and occlusion masks.
 
 Frames are compared by a content descriptor, (h, w, C) in [0, 1]: the frame at the working
-resolution, without its fade and after colour transfer. Masks or several styles add one channel
-with the weight of each style.
+resolution, without its fade and after colour transfer. A fourth channel marks skin, which may have
+the colour of the background by then. Masks or several styles add one with the weight of each style.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 import cv2
 import numpy as np
 
-from vidstyle.flow.warp import flow_to_positions, out_of_view_mask, sample, warp_distortion
+from vidstyle.flow.warp import out_of_view_mask, sample, warp_distortion
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import FloatArray, Flow, Mask
@@ -19,9 +19,9 @@ _FLOW_NOISE_PX = 0.05
 _WINDOW_PX = 15
 """Side of the window over which the warp confidence is pooled."""
 
-_COLORS = slice(3)
-_STYLES = slice(3, None)
-_COLOR_TOLERANCE = 14 / 255
+_APPEARANCE = slice(4)
+_STYLES = slice(4, None)
+_COLOR_TOLERANCE = 16 / 255
 """Photometric error at which the warp confidence is 0.5."""
 _MAX_DISTORTION = 0.5
 """A warp with more smears or aliases the strokes. At twice as much, the confidence is 0."""
@@ -51,14 +51,14 @@ def occlusion_mask(backward_flow: Flow, forward_flow: Flow) -> Mask:
 def warp_confidence(descriptor: FloatArray, reference: FloatArray, flow: Flow) -> Mask:
     """Returns how well a warped `reference` matches a content descriptor.
 
-    It is low where the colours differ by more than a change of lighting explains, where the flow
-    distorts the reference or leaves it, and where the reference has another style.
+    It is low where the colours differ by more than lighting explains, where the flow distorts
+    the reference or leaves it, and where the reference has another style.
     """
     warped = sample(reference, flow)
-    colors = descriptor[..., _COLORS]
-    illumination = _estimate_illumination(colors, warped[..., _COLORS])
-    difference = np.abs(gaussian_blur(colors - warped[..., _COLORS] - illumination, 1))
-    error = cv2.transform(difference, np.full((1, 3), 1 / 3))
+    colors, warped_colors = descriptor[..., _APPEARANCE], warped[..., _APPEARANCE]
+    illumination = _estimate_illumination(colors, warped_colors)
+    difference = np.abs(gaussian_blur(colors - warped_colors - illumination, 1))
+    error = cv2.transform(difference, np.full((1, 4), 1 / 3))
     confidence = cv2.blur(1 / (1 + np.square(error / _COLOR_TOLERANCE)), (5, 5))
     confidence *= (2 - gaussian_blur(warp_distortion(flow), 1.5) / _MAX_DISTORTION).clip(0, 1)
     confidence *= 1 - np.square(missing_style_weight(descriptor, warped))
@@ -76,7 +76,7 @@ def confidence_gain(confidence: Mask, other: Mask) -> FloatArray:
 
 
 def _estimate_illumination(image: FloatArray, reference: FloatArray) -> FloatArray:
-    """Returns the smooth additive change from `reference` to `image`, (h, w, 3).
+    """Returns the smooth additive change from `reference` to `image`, (h, w, C).
 
     It is measured where their details correlate, so that a new object does not count as lighting.
     """
@@ -114,16 +114,3 @@ def is_camera_static(image: FloatArray, flow: Flow) -> bool:
     texture = cv2.blur(np.abs(high_pass(image[..., 1], 2)), (5, 5))[::2, ::2]
     speeds = np.linalg.norm(flow[::2, ::2], axis=2)[texture >= np.median(texture)]
     return bool(np.quantile(speeds, 0.25) <= _FLOW_NOISE_PX)
-
-
-def moving_object_mask(image: FloatArray, previous: FloatArray, flow: Flow) -> Mask:
-    """Returns where neither the flow nor the change of (h, w, 3) fits an affine camera motion."""
-    grid = flow_to_positions(np.zeros_like(flow))
-    positions = flow_to_positions(flow)
-    starts, ends = (points[2::8, 2::8].reshape(-1, 2) for points in (grid, positions))
-    camera, _ = cv2.estimateAffine2D(starts, ends, ransacReprojThreshold=0.5)
-    camera_flow = (grid if camera is None else cv2.transform(grid, camera)) - grid
-    speed = np.hypot(*cv2.split(flow - camera_flow))
-    change = cv2.transform(np.abs(image - sample(previous, camera_flow)), np.full((1, 3), 1 / 3))
-    evidence = cv2.blur(change, (5, 5)) / _CODEC_NOISE_LEVEL - 1
-    return np.asarray(np.minimum(speed - 0.5, evidence).clip(0, 1), np.float32)

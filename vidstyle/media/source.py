@@ -155,6 +155,7 @@ class Source:
                 index,
                 self._timeline[index].start,
                 image=np.ascontiguousarray(scaled[..., :3]),
+                is_still=self.info.kind == "image",
                 name=self.names[index],
                 alpha=scaled[..., 3] if scaled.shape[2] == 4 else None,
             )

@@ -10,6 +10,7 @@ import math
 import torch
 from torch.nn import functional
 
+from vidstyle.nst.skin import SkinDetector, limit_skin_colors
 from vidstyle.ops.color import Gamut, apply_color_map, fit_color_map
 from vidstyle.ops.filters import gaussian_blur, guided_blur
 from vidstyle.ops.resize import fit_size, resize, size_of
@@ -39,6 +40,9 @@ class ColorTransfer:
 
     The mapping is fitted once, to the reference frame, so that it is temporally consistent. Images
     are (1, 3, H, W) in [0, 1], of any size.
+
+    Attributes:
+        contrast_gain: the factor on the standard deviation of the reference frame.
     """
 
     def __init__(self, style: torch.Tensor, reference_frame: torch.Tensor) -> None:
@@ -53,9 +57,12 @@ class ColorTransfer:
         shadow_depth = self._mean_luminance - _black_point(self._map_linear(reference_frame))
         style_depth = self._mean_luminance - _black_point(style)
         self._shadow_gain = min(style_depth / max(shadow_depth, 1e-3), 1.0)
+        self._skin = SkinDetector(reference_frame)
+        transferred = self.apply(reference_frame)
         self._style_assignment = SinkhornTransport(
-            _thumbnail_pixels(self.apply(reference_frame)), _thumbnail_pixels(style), _COLOR_SIGMA
+            _thumbnail_pixels(transferred), _thumbnail_pixels(style), _COLOR_SIGMA
         )
+        self.contrast_gain = float((transferred.std() + 0.03) / (reference_frame.std() + 0.03))
 
     def apply(self, image: torch.Tensor, use_palette: bool = True) -> torch.Tensor:
         """Matches mean and covariance, boosts weak detail and moves towards the style's palette.
@@ -67,6 +74,8 @@ class ColorTransfer:
         target = _boost_detail(small)
         if use_palette:
             target = (target + _apply_lut(self._palette, target)) / 2  # the full LUT flattens faces
+        original = _to_analysis_size(image)
+        target = torch.lerp(target, limit_skin_colors(target, original), self._skin(original))
         correction = resize((target - small).to(image), size_of(image))
         return self._clamp(mapped + correction)
 

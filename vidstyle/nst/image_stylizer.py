@@ -20,8 +20,8 @@ from vidstyle.progress import ProgressCallback, ignore_progress, sub_progress, t
 from vidstyle.types import Size
 
 _COARSE_TIME_FRACTION = 0.6
-_MOVING_CONTENT_WEIGHT = 6.0
-"""Lower limit for independently moving objects, which the saliency estimator can miss."""
+_MAX_WARM_REFINE_SCALE = 2
+"""`StepBudget.max_refine_scale` of a later keyframe."""
 
 
 class ImageStylizer:
@@ -73,7 +73,15 @@ class ImageStylizer:
         self._warm_start_budget = StepBudget(later, later, later)
         if has_pyramid and settings.temporal.keyframe_interval > 1:
             # New regions get all refinement steps or none, since a few leave ripples.
-            self._warm_start_budget = StepBudget(later, max(later // 3, 1), refine, 2)
+            self._warm_start_budget = StepBudget(
+                later, max(later // 3, 1), refine, _MAX_WARM_REFINE_SCALE
+            )
+
+    def needs_edges(self, size: Size) -> bool:
+        """Returns whether results of this size are too large for the edge loss to keep text."""
+        settings = self._settings
+        is_large = max(size) > _MAX_WARM_REFINE_SCALE * settings.run.working_size
+        return is_large and settings.method.refine and settings.content.weight > 0
 
     @property
     def mpx_steps(self) -> float:
@@ -137,7 +145,7 @@ class ImageStylizer:
             update_mask=masks.update,
             reinitialize_mask=masks.reinitialize,
             temporal_mask=masks.temporal,
-            saliency=_MOVING_CONTENT_WEIGHT * self._settings.content.weight * masks.moving,
+            saliency=torch.zeros_like(masks.update),
             face_mask=torch.zeros_like(masks.update),
             blend=blend,
         )
@@ -172,11 +180,10 @@ class ImageStylizer:
 
     def _add_saliency(self, frame: torch.Tensor, inputs: StylizationInputs) -> StylizationInputs:
         if not self._settings.method.saliency:
-            return inputs._replace(saliency=torch.zeros_like(inputs.saliency))
+            return inputs
         size = fit_size(size_of(frame), self._settings.run.working_size)
         update_mask = resize(inputs.update_mask, size, "bilinear")
         saliency, face_mask = self._saliency.estimate(frame, update_mask)
-        saliency = torch.maximum(saliency, resize(inputs.saliency, size, "bilinear"))
         return inputs._replace(saliency=saliency, face_mask=face_mask)
 
     def _initialize(self, content: torch.Tensor, size: Size, blend: StyleBlend) -> torch.Tensor:

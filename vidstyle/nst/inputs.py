@@ -14,7 +14,7 @@ from vidstyle.ops.tiling import crop
 from vidstyle.types import Region, Size
 
 _FOREGROUND_SALIENCY = 3.0
-"""Saliency at which `StylizationInputs.background` is 0.5."""
+"""Saliency at which an object has half of its protection from large strokes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,8 +72,6 @@ class UpdateMasks(NamedTuple):
     """Pixels that start from the content image instead of the warped previous frame."""
     temporal: torch.Tensor
     """The occlusion mask that weights the temporal loss: 0 where the warp is not valid."""
-    moving: torch.Tensor
-    """Independently moving objects, which get a higher content weight."""
 
 
 class StylizationInputs(NamedTuple):
@@ -97,8 +95,9 @@ class StylizationInputs(NamedTuple):
 
     @property
     def background(self) -> torch.Tensor:
-        """(1, 1, H, W) in [0, 1]: near 0 on faces and salient objects, near 1 elsewhere."""
-        return 1 / (1 + (self.saliency / _FOREGROUND_SALIENCY) ** 2)
+        """(1, 1, H, W) in [0, 1]: near 0 on faces, 0.5 on salient objects, 1 elsewhere."""
+        salient = 1 - 1 / (1 + (self.saliency / _FOREGROUND_SALIENCY) ** 2)
+        return 1 - salient * (1 + self.face_mask) / 2
 
     def resize(self, size: Size) -> StylizationInputs:
         """Resizes all images and masks."""

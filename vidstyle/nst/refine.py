@@ -69,8 +69,8 @@ class RefinementStage:
     ) -> torch.Tensor:
         """Upsamples `coarse`, (1, 3, h, w), to the content's size, refining it at each size."""
         small = inputs.resize(size_of(coarse))
-        foreground = small.reinitialize_mask * (1 - small.background)
-        image = torch.lerp(coarse, small.content, foreground)  # large strokes distort faces
+        undistorted = torch.lerp(small.warped, small.content, small.reinitialize_mask)
+        image = torch.lerp(undistorted, coarse, small.background)  # large strokes distort faces
         sizes = _upsampling_sizes(size_of(coarse), size_of(inputs.content))
         for size, level_progress in zip(sizes, split_progress(progress, sizes), strict=True):
             level = inputs.resize(size)

@@ -7,6 +7,7 @@ from functools import cached_property
 import torch
 
 from vidstyle.nst.faces import FACE_LAYER, detect_faces
+from vidstyle.nst.skin import SkinDetector
 from vidstyle.nst.vgg import VGG, Features
 from vidstyle.ops.filters import dilate
 from vidstyle.ops.resize import resize, size_of
@@ -14,9 +15,13 @@ from vidstyle.ops.tiling import crop, split_into_tiles
 
 _MAX_SALIENCY = 10.0
 """Also the saliency of faces."""
+_MAX_OBJECT_SALIENCY = 3.0
+"""With more, an object stays a photograph."""
 _CONTEXT_PX = 24
 """Margin around the update mask that is analysed too, since cropped faces are not detected."""
 _FACE_DILATION_PX = 8
+_SKIN_WEIGHT = 0.6
+"""How much skin on an object counts as a face. The template misses small faces, and hands."""
 _PHOTO_MEAN = 0.45
 _PHOTO_STD = 0.25
 """Pixel statistics of a typical photo, to which frames are normalised."""
@@ -35,6 +40,7 @@ class SaliencyEstimator:
         self._network = network
         self._reference_frame = reference_frame
         self._weight = weight
+        self._skin = SkinDetector(reference_frame)
         self._layers = FACE_LAYER, max(network.convolutions)
 
     def estimate(
@@ -58,7 +64,9 @@ class SaliencyEstimator:
             tile_faces = detect_faces(features[FACE_LAYER], self._network)
             crop(faces, tile).copy_(resize(tile_faces, size, "bilinear"))
         faces = dilate(faces, _FACE_DILATION_PX)
-        combined = torch.maximum(objects, _MAX_SALIENCY * faces)
+        skin = dilate(self._skin(resize(frame, size_of(mask))), 2)
+        people = torch.maximum(faces, _SKIN_WEIGHT * skin * objects.clamp(max=1))
+        combined = torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), _MAX_SALIENCY * people)
         return self._weight * combined, min(self._weight, 1.0) * faces
 
     def _normalize_exposure(self, frame: torch.Tensor) -> torch.Tensor:

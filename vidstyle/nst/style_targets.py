@@ -123,6 +123,11 @@ class StyleTargets:
         self._guide_detail = _GUIDE_DETAIL_WEIGHT * min(settings.content.weight, 1.0)
         self._loss = STYLE_LOSSES[settings.style.loss]
 
+    @property
+    def contrast_gain(self) -> float:
+        """The highest `ColorTransfer.contrast_gain`, and at least 1."""
+        return max([1.0, *(transfer.contrast_gain for transfer in self._transfers)])
+
     def transfer_colors(
         self, image: torch.Tensor, blend: StyleBlend, use_palette: bool = True
     ) -> torch.Tensor:

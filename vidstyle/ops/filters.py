@@ -69,12 +69,6 @@ def grow_mask(mask: Mask, radius: int) -> Mask:
     return np.asarray(cv2.dilate(mask, np.ones((2 * radius + 1,) * 2)), np.float32)
 
 
-def remove_thin_regions(mask: Mask, min_width: int) -> Mask:
-    """Opens a mask with a disc of `min_width` pixels."""
-    disc = cv2.getStructuringElement(cv2.MORPH_ELLIPSE, (min_width, min_width))
-    return np.asarray(cv2.morphologyEx(mask, cv2.MORPH_OPEN, disc), np.float32)
-
-
 def add_saturated(
     first: npt.NDArray[Any], second: npt.NDArray[Any], dtype: npt.DTypeLike
 ) -> npt.NDArray[Any]:
@@ -83,7 +77,7 @@ def add_saturated(
 
 
 def blend_images(start: npt.NDArray[Any], end: npt.NDArray[Any], alpha: Mask) -> npt.NDArray[Any]:
-    """Interpolates between two (H, W, 3) of uint8 or float32. Equal pixels stay bit-identical."""
+    """Interpolates between two (H, W, C) of uint8 or float32. Equal pixels stay bit-identical."""
     if start.dtype == np.uint8:
         return cv2.blendLinear(start, end, 1 - alpha, alpha)  # it would darken floats slightly
     return start + alpha[..., None] * (end - start)

@@ -101,13 +101,14 @@ class Job:
         info = self.check_inputs()
         check_no_overlap(self.output, [self.source, *self.styles])
         check_output(self.output, self.settings.encode, overwrite, info)
-        if self.settings.run.workspace is not None:
+        run = self.settings.run
+        for setting, directory in (("run.workspace", run.workspace), ("run.debug", run.debug)):
             try:
-                check_parent_writable(self.workspace_stem)
+                if directory is not None:
+                    check_parent_writable(directory / self.output.name)
             except UsageError:
                 raise UsageError(
-                    f"cannot write to {self.settings.run.workspace}; choose a writable directory",
-                    setting="run.workspace",
+                    f"cannot write to {directory}; choose a writable directory", setting=setting
                 ) from None
 
     def check_inputs(self) -> MediaInfo:

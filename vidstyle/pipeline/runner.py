@@ -24,6 +24,7 @@ from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.pipeline.composite import composite
+from vidstyle.pipeline.debug import write_debug_images
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import tracked_masks_path
 from vidstyle.pipeline.saving import FrameCallback, save_frames
@@ -181,7 +182,7 @@ class JobRunner:
         end: EndKeyframe | None = None,
         shot_frames: Iterable[Frame] | None = None,
     ) -> Iterator[StylizedFrame]:
-        return self.stylizer.video(
+        results = self.stylizer.video(
             frames,
             checkpoint,
             self.schedule,
@@ -190,6 +191,11 @@ class JobRunner:
             end=end,
             shot_frames=shot_frames,
         )
+        debug = self.job.settings.run.debug
+        if debug is None:
+            return results
+        directory = debug / self.job.output.name  # the jobs of a batch share the setting
+        return (write_debug_images(directory, result) for result in results)
 
     def _stylize_segment(
         self,

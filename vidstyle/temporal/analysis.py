@@ -4,46 +4,66 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from fractions import Fraction
+from functools import reduce
 from itertools import islice
 from typing import NamedTuple
 
+import cv2
 import numpy as np
 
 from vidstyle.concurrency import parallel_map
 from vidstyle.flow.estimators import FlowEstimator, farneback
-from vidstyle.flow.occlusion import has_content_changed, is_camera_static, moving_object_mask
+from vidstyle.flow.occlusion import has_content_changed, is_camera_static
 from vidstyle.flow.warp import sample
 from vidstyle.nst.inputs import StyleBlend
+from vidstyle.nst.skin import SkinDetector
 from vidstyle.nst.style_targets import StyleTargets
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.ops.tiling import crop
 from vidstyle.progress import timed
-from vidstyle.temporal.black_regions import fade_brightness
-from vidstyle.types import FloatArray, Flow, Frame, ImageArray, Mask
+from vidstyle.temporal.black_regions import fade_brightness, find_active_area, is_black
+from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
+from vidstyle.types import FloatArray, Flow, Frame, ImageArray, Region
 
 MAX_LOOKAHEAD_FRAMES = 64
 """Frames held in memory to find the end of a fade-in, or the next user keyframe."""
 _MIN_REFERENCE_CONTRAST = 0.9
 """Contrast of the reference frame, relative to the highest. Frames in a fade have less."""
+_SKIN_CONTRAST = 0.4
+"""Value of skin in its channel of the descriptor, on the scale of the colours."""
 _FLASH_THRESHOLD = 0.02
 """Mean illumination change that misleads the flow. Ordinary footage stays below 0.01."""
 
 
+class ShotLayout(NamedTuple):
+    """What is decided once per shot; see `analyze_shot`."""
+
+    active_area: Region
+    """The part of the frames between their letterbox bars. Only that is stylized."""
+    reference_frame: FloatArray
+    """That part of the first clear frame, (h, w, 3) in [0, 1] at the working resolution."""
+
+
 class FrameContent(NamedTuple):
-    """What a frame shows, at the working resolution (h, w)."""
+    """What the active area of a frame shows."""
 
     image: FloatArray
     """(h, w, 3) in [0, 1], without the fade. The flow is estimated on it, since colour transfer
     can hide edges and amplify noise."""
     descriptor: FloatArray
     """The content descriptor; see `flow.occlusion`."""
+    detail: Detail
+    """At the output size, without the fade and with the contrast of the descriptor."""
 
 
 class FrameAnalysis(NamedTuple):
     """A frame and its relation to the previous one."""
 
     frame: Frame
+    active_area: Region
+    """The other fields are cropped to it."""
     blend: StyleBlend
     user_keyframe: ImageArray | None
     content: FrameContent
@@ -55,8 +75,6 @@ class FrameAnalysis(NamedTuple):
     """From this frame into the previous one."""
     forward_flow: Flow
     """From the previous frame into this one."""
-    moving_mask: Mask
-    """Objects that move independently of the camera."""
     is_camera_static: bool = True
 
 
@@ -64,19 +82,19 @@ class FrameAnalyzer:
     """Analyses the frames of one shot, on the CPU.
 
     Args:
-        reference_frame: (h, w, 3) in [0, 1]; see `select_reference_frame`.
         blend_at: returns the style weights of a frame.
     """
 
     def __init__(
         self,
         styles: StyleTargets,
-        reference_frame: FloatArray,
+        layout: ShotLayout,
         estimate_flow: FlowEstimator,
         blend_at: Callable[[Frame], StyleBlend],
     ) -> None:
         self._styles = styles
-        self._reference_frame = reference_frame
+        self._area, self._reference_frame = layout
+        self._skin = SkinDetector(to_tensor(layout.reference_frame))
         self._estimate_flow = estimate_flow
         self._blend_at = blend_at
 
@@ -98,34 +116,53 @@ class FrameAnalyzer:
         """Yields each analysis, still with zero flow, and the content of the frame before."""
         size = size_of(self._reference_frame)
         zero_flow = np.zeros((*size, 2), np.float32)
-        no_motion = zero_flow, zero_flow, np.zeros(size, np.float32)
         for frame in frames:
             user_keyframe = user_keyframes.get(frame.index)
-            image = resize(frame.rgb, size) / np.float32(255)
-            brightness = 1.0
-            if user_keyframe is None:
+            image = resize(frame.rgb[self._area], size) / np.float32(255)
+            if user_keyframe is not None:
+                user_keyframe = user_keyframe[self._area]
+                brightness = 1.0
+            elif is_black(frame):
+                brightness = 0.0
+            else:
                 brightness = fade_brightness(image, self._reference_frame)
-            blend = self._blend_at(frame).transform(lambda masks: resize(masks, size, "bilinear"))
-            content = self._describe((image / (brightness or 1)).clip(0, 1), blend)
-            if previous is not None and user_keyframe is None:
-                differs = has_content_changed(content.descriptor, previous.descriptor)
-                if not (brightness and differs):
-                    content = previous  # lets slow motion accumulate
+            blend = self._blend_at(frame).transform(
+                lambda masks: resize(crop(masks, self._area), size, "bilinear")
+            )
+            content = self._describe(frame, image, brightness or 1, blend)
+            may_repeat = user_keyframe is None
+            if previous and may_repeat and not (brightness and _differ(content, previous)):
+                content = previous  # lets slow motion accumulate
             has_changed = content is not previous
             analysis = FrameAnalysis(
-                frame, blend, user_keyframe, content, brightness, has_changed, *no_motion
+                frame,
+                self._area,
+                blend,
+                user_keyframe,
+                content,
+                brightness,
+                has_changed,
+                zero_flow,
+                zero_flow,
             )
             yield analysis, previous
             previous = content
 
     @timed("colour transfer")
-    def _describe(self, image: FloatArray, blend: StyleBlend) -> FrameContent:
+    def _describe(
+        self, frame: Frame, small: FloatArray, brightness: float, blend: StyleBlend
+    ) -> FrameContent:
+        image = (small / brightness).clip(0, 1)
         tensor = to_tensor(image)
         colors = self._styles.transfer_colors(tensor, blend, use_palette=False)
-        channels = [to_array(colors, np.float32)]
+        channels = [
+            to_array(one, np.float32) for one in (colors, _SKIN_CONTRAST * self._skin(tensor))
+        ]
         if blend.masks is not None or len(blend.weights) > 1:
             channels.append(to_array(blend.weight_maps(tensor).transpose(0, 1), np.float32))
-        return FrameContent(image, np.dstack(channels))
+        gain = self._styles.contrast_gain / brightness
+        detail = extract_detail(frame.rgb[self._area], gain, size_of(image))
+        return FrameContent(image, np.dstack(channels), detail)
 
     @timed("optical flow")
     def _add_flow(self, pair: tuple[FrameAnalysis, FrameContent | None]) -> FrameAnalysis:
@@ -150,29 +187,23 @@ class FrameAnalyzer:
         return analysis._replace(
             backward_flow=backward,
             forward_flow=estimate(images, is_forward=True),
-            moving_mask=moving_object_mask(*images, backward),
             is_camera_static=is_camera_static(images[0], backward),
         )
 
 
-def to_working_size(frame: Frame, max_side: int) -> FloatArray:
-    """Returns a frame at the working resolution, (h, w, 3) in [0, 1]."""
-    return resize(frame.rgb, fit_size(size_of(frame.image), max_side)) / np.float32(255)
-
-
-def select_reference_frame(
-    frames: Iterator[Frame], count: int, max_side: int
-) -> tuple[FloatArray, list[Frame]]:
-    """Finds the first frame with nearly full contrast among the next `count`.
+def analyze_shot(
+    frames: Iterator[Frame], count: int, max_side: int, find_bars: bool
+) -> tuple[ShotLayout, list[Frame]]:
+    """Finds the bars and the first frame with nearly full contrast among the next `count` frames.
 
     If the contrast is still rising then, as in a fade-in, it reads further.
 
     Returns:
-        That frame at the working resolution, and all frames that were read.
+        The layout of the shot, and all frames that were read.
     """
 
     def contrast(frame: Frame) -> float:
-        return float(to_working_size(frame, max_side).std(axis=(0, 1), dtype=np.float64).mean())
+        return float(cv2.meanStdDev(frame.rgb)[1].mean())
 
     candidates = [*islice(frames, count)]
     contrasts = [contrast(frame) for frame in candidates]
@@ -181,7 +212,18 @@ def select_reference_frame(
         candidates += more
         contrasts += [contrast(frame) for frame in more]
     has_full_contrast = np.array(contrasts) >= _MIN_REFERENCE_CONTRAST * max(contrasts)
-    return to_working_size(candidates[has_full_contrast.argmax()], max_side), candidates
+    brightest = reduce(np.maximum, (frame.rgb for frame in candidates))
+    height, width = size_of(brightest)
+    area = find_active_area(brightest) if find_bars else np.s_[0:height, 0:width]
+    reference = candidates[has_full_contrast.argmax()].rgb[area]
+    small = resize(reference, fit_size(size_of(reference), max_side)) / np.float32(255)
+    return ShotLayout(area, small), candidates
+
+
+def _differ(content: FrameContent, other: FrameContent) -> bool:
+    if has_content_changed(content.descriptor, other.descriptor):
+        return True
+    return bool(detail_change_mask(content.detail, other.detail, size_of(content.image)).any())
 
 
 def _to_frame(index: int, image: FloatArray) -> Frame:

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any, NamedTuple
 
+import cv2
 import numpy as np
 import numpy.typing as npt
 import torch
@@ -20,10 +21,11 @@ from vidstyle.flow.warp import compose_flows, log_magnification, sample, warp
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import UpdateMasks
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.filters import grow_mask, remove_thin_regions
-from vidstyle.ops.resize import size_of
+from vidstyle.ops.filters import grow_mask
+from vidstyle.ops.resize import resize, size_of
 from vidstyle.progress import ProgressCallback, timed
 from vidstyle.temporal.analysis import FrameAnalysis
+from vidstyle.temporal.detail import replace_detail, thin_edge_mask
 from vidstyle.temporal.patch_synthesis import patch_mismatch
 from vidstyle.temporal.propagate import Stylization, create_reference, propagate
 from vidstyle.types import FloatArray, Mask
@@ -34,8 +36,6 @@ _MAX_PATCH_MISMATCH = 0.08
 """Sum of `patch_mismatch` over an interval at which it ends."""
 _MIN_INTERVAL_FRAMES = 4
 """Bounds the cost of footage in which nothing matches, such as a dissolve."""
-_MIN_REGION_PX = 11
-"""Thinner disocclusions keep their patches."""
 _TRANSITION_PX = 4
 """Width of the band around new strokes that is optimised under the temporal loss."""
 _MAX_LOG_MAGNIFICATION = 0.14
@@ -49,18 +49,18 @@ class Keyframe(NamedTuple):
     """A stylized keyframe and the state accumulated up to it."""
 
     stylization: Stylization
-    background_plate: Stylization
-    """With a static camera, the last settled content that each pixel showed before it changed."""
-    is_settled: Mask
-    """1 where the content has not changed since the keyframe before."""
     log_magnification: FloatArray
     """(h, w): by how much warping has scaled the strokes since they were created."""
+    confidence: Mask
+    """Of the warp from the keyframe before."""
+    renewed: Mask
+    """Where the strokes are new."""
 
     @classmethod
     def without_history(cls, stylization: Stylization) -> Keyframe:
         """Returns a keyframe that does not depend on an earlier one."""
         zeros = np.zeros(size_of(stylization.descriptor), np.float32)
-        return cls(stylization, stylization, 1 - zeros, zeros)
+        return cls(stylization, zeros, zeros, 1 - zeros)
 
 
 def split_into_intervals(
@@ -128,7 +128,7 @@ class KeyframeStylizer:
     def adopt(self, analysis: FrameAnalysis, image: npt.NDArray[Any]) -> Keyframe:
         """Makes a keyframe of an image, (H, W, 3) uint8 or uint16, that is stylized already."""
         unfaded = to_tensor(image) / (analysis.brightness or 1)
-        return Keyframe.without_history(self._to_stylization(unfaded, analysis))
+        return Keyframe.without_history(self._to_stylization(unfaded, analysis, keep_edges=False))
 
     def stylize_first(self, analysis: FrameAnalysis, progress: ProgressCallback) -> Keyframe:
         """Stylizes a frame by itself."""
@@ -144,10 +144,11 @@ class KeyframeStylizer:
         confidence = warp_confidence(analysis.content.descriptor, before.descriptor, flow)
         disoccluded = disocclusion_mask(confidence)
         temporal = occlusion_mask(flow, analysis.forward_flow) * (1 - disoccluded)
-        warped = warp(before.image, flow, always_lanczos=True)  # errors would accumulate
+        colors = cv2.cvtColor(before.image, cv2.COLOR_RGBA2RGB)
+        warped = warp(colors, flow, always_lanczos=True)  # errors would accumulate
         update = np.ones_like(temporal)
         result = self._warm_start(analysis, warped, update, disoccluded, temporal, progress)
-        return Keyframe.without_history(result)
+        return Keyframe(result, previous.log_magnification, temporal, disoccluded)
 
     def stylize_new_regions(
         self, interval: Sequence[FrameAnalysis], previous: Keyframe, progress: ProgressCallback
@@ -160,9 +161,10 @@ class KeyframeStylizer:
             flow = compose_flows(step.backward_flow, flow)
         is_static = all(step.is_camera_static for step in interval)
         with timed("propagation"):
-            reference = create_reference(analysis, previous.stylization, flow, 1, is_static)
-            plate = previous.background_plate if is_static else None
-            result, confidence = propagate(analysis, [reference], plate, always_lanczos=True)
+            reference = create_reference(
+                analysis, previous.stylization, flow, 1, is_static, always_lanczos=True
+            )
+            result, confidence, _ = propagate(analysis, [reference])
 
         magnification = sample(previous.log_magnification, reference.flow)
         magnification += log_magnification(reference.flow)
@@ -171,21 +173,15 @@ class KeyframeStylizer:
         is_stale = np.abs(magnification) > _MAX_LOG_MAGNIFICATION
         is_stale |= missing_style_weight(descriptor, result.descriptor) > _MAX_MISSING_STYLE_WEIGHT
         confidence = confidence * ~is_stale
-        new = remove_thin_regions(disocclusion_mask(confidence), _MIN_REGION_PX)
+        changed = resize(result.changed_detail(analysis.content), size_of(flow), "nearest")
+        new = np.maximum(disocclusion_mask(confidence), grow_mask(changed // 255, 1))
         if new.any():
             update = grow_mask(new, _TRANSITION_PX)
-            warped = result.apply_to(descriptor)
+            warped = result.render(analysis.content)
             temporal = confidence * (1 - new)
             optimized = self._warm_start(analysis, warped, update, new, temporal, progress)
             result = result.blend(optimized, update)
-
-        keyframe = Keyframe.without_history(result)
-        if not is_static:
-            return keyframe._replace(log_magnification=magnification * (1 - new))
-        unwarped = warp_confidence(descriptor, previous.stylization.descriptor, 0 * flow)
-        changed = grow_mask(disocclusion_mask(unwarped), _TRANSITION_PX)
-        plate = previous.background_plate.blend(previous.stylization, changed * previous.is_settled)
-        return Keyframe(result, plate, 1 - changed, magnification * (1 - new))
+        return Keyframe(result, magnification * (1 - new), confidence, new)
 
     def _warm_start(
         self,
@@ -197,8 +193,7 @@ class KeyframeStylizer:
         progress: ProgressCallback,
     ) -> Stylization:
         device = self._stylizer.device
-        moving = reinitialize * analysis.moving_mask
-        masks = (to_tensor(mask, device) for mask in (update, reinitialize, temporal, moving))
+        masks = (to_tensor(mask, device) for mask in (update, reinitialize, temporal))
         image = self._stylizer.stylize_warm_start(
             to_tensor(warped / np.float32(255), device).clamp(0, 1),
             self._remove_fade(analysis),
@@ -209,10 +204,16 @@ class KeyframeStylizer:
         return self._to_stylization(image, analysis)
 
     def _remove_fade(self, analysis: FrameAnalysis) -> torch.Tensor:
-        image = to_tensor(analysis.frame.image, self._stylizer.device)
+        image = to_tensor(analysis.frame.image[analysis.active_area], self._stylizer.device)
         return (image / analysis.brightness).clamp(0, 1)
 
-    def _to_stylization(self, image: torch.Tensor, analysis: FrameAnalysis) -> Stylization:
+    def _to_stylization(
+        self, image: torch.Tensor, analysis: FrameAnalysis, keep_edges: bool = True
+    ) -> Stylization:
         scale = 1 if self._dtype == np.uint8 else 255  # `to_array` scales integers only
         array = to_array(scale * image.clamp(0, 1), self._dtype)
-        return Stylization(array, analysis.content.descriptor)
+        _, descriptor, detail = analysis.content
+        size = size_of(descriptor)
+        if keep_edges and self._stylizer.needs_edges(size_of(array)):
+            array = replace_detail(array, detail, thin_edge_mask(detail, size), size)
+        return Stylization(np.dstack([array, detail]), descriptor)

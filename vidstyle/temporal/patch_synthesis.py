@@ -19,35 +19,39 @@ from torch.nn import functional
 
 from vidstyle.nst.patches import extract_patches, principal_axes
 from vidstyle.ops.convert import to_tensor
-from vidstyle.ops.filters import add_saturated, blend_images
+from vidstyle.ops.filters import add_saturated, blend_images, gaussian_blur
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.types import FloatArray, Flow, Mask, Region
+from vidstyle.types import FloatArray, Flow, Mask, Region, Size
 
 Positions = npt.NDArray[np.intp]
 """(N, 2) as (row, column)."""
 
-_PATCH_SIZE_PX = 8
-_PATCH_STRIDE_PX = 3
+_PATCH_SIZE_PX = 12
+_PATCH_STRIDE_PX = 5
+_MISMATCH_PATCH_SIZE_PX = 8
 _SEARCH_RADIUS_PX = 32
 """Minimum distance searched around the position that the flow predicts."""
-_CONTENT_GUIDE_WEIGHT = 2.0
+_CONTENT_GUIDE_WEIGHT = 2.5
 """Weight of the content in the patch distance, relative to the stylized image."""
-_ITERATIONS = 2
-"""The second iteration makes neighbouring patches coherent."""
+_MAX_PATCH_USES = 2
+_SHADING_WEIGHT = 0.5
+"""Fraction of a patch's low frequencies that is left out, so that the frame's own shading shows."""
 
 
 class PatchIndex:
     """The patches of a keyframe, for nearest-neighbour search.
 
     Args:
-        image: the stylized keyframe, (H, W, 3) in [0, 255].
+        image: the stylized keyframe, (H, W, 4) in [0, 255].
         descriptor: its content descriptor, (h, w, C).
     """
 
     def __init__(self, image: npt.NDArray[Any], descriptor: FloatArray) -> None:
-        self.small_residual = _small_residual(image, descriptor)
-        self.residual = image - resize(255 * descriptor[..., :3], size_of(image))
-        guide = _build_guide(descriptor, self.small_residual)
+        guide = _build_guide(descriptor, image, descriptor)
+        colors = descriptor[..., :3]
+        small = resize(image, size_of(colors), "area")[..., :3] / np.float32(255)
+        base = colors + _SHADING_WEIGHT * gaussian_blur(small - colors, _PATCH_SIZE_PX / 4)
+        self.residual = image - _upsample_content(base, size_of(image))
         samples = extract_patches(guide, _PATCH_SIZE_PX)[::6, ::6].flatten(2).flatten(0, 1)
         self._mean = samples.mean(dim=0)
         self._axes = principal_axes(samples)
@@ -88,7 +92,7 @@ def synthesize_patches(
     """Returns a copy of a stylized image whose masked region is rebuilt from patches.
 
     Args:
-        image: (H, W, 3) in [0, 255], valid outside the mask.
+        image: (H, W, 4) in [0, 255], valid outside the mask.
         depicted: the content descriptor that `image` depicts, (h, w, C).
         descriptor: that of the current frame.
         mask: (h, w).
@@ -103,21 +107,21 @@ def synthesize_patches(
         for _, flow in sources
     ]
     indexes = [index for index, _ in sources]
-    known = _small_residual(image, depicted) * (1 - mask[..., None])
-    residual = known.copy()
-    for _ in range(_ITERATIONS):
-        patches = extract_patches(_build_guide(descriptor, residual), _PATCH_SIZE_PX)
-        queries = patches[rows, columns].flatten(1)
-        matches = [index.search(queries, at) for index, at in zip(indexes, expected, strict=True)]
-        choices = np.argmin([distances for _, distances in matches], axis=0)
-        positions = np.array([positions for positions, _ in matches])[choices, range(len(centers))]
-        region, voted = _vote([one.small_residual for one in indexes], choices, centers, positions)
-        residual[region] = known[region] + mask[region][..., None] * voted
+    # The warped strokes guide the search too. Without them, flat patches would win.
+    guide = _build_guide(descriptor, image, depicted)
+    queries = extract_patches(guide, _PATCH_SIZE_PX)[rows, columns].flatten(1)
+    matches = [index.search(queries, at) for index, at in zip(indexes, expected, strict=True)]
+    choices = np.argmin([distances for _, distances in matches], axis=0)
+    positions = np.array([positions for positions, _ in matches])[choices, range(len(centers))]
+    # Copies of one patch would form a regular grid, so they become one larger patch.
+    _, groups, counts = np.unique(positions, axis=0, return_inverse=True, return_counts=True)
+    is_repeated = counts[groups.ravel()] > _MAX_PATCH_USES
+    positions[is_repeated] += centers[is_repeated] % (3 * _PATCH_STRIDE_PX) - _PATCH_STRIDE_PX
 
     size = size_of(image)
     scale = np.divide(size, mask.shape)
     region, voted = _vote([one.residual for one in indexes], choices, centers, positions, scale)
-    content = resize(255 * descriptor[..., :3], size)[region]
+    content = _upsample_content(descriptor, size)[region]
     filled = add_saturated(content, voted, image.dtype)
     alpha = resize(mask, size, "bilinear")[region]
     result = image.copy()
@@ -131,7 +135,7 @@ def patch_mismatch(descriptor: FloatArray, keyframe: FloatArray, mask: Mask) -> 
     Returns:
         The RMS distance to the best patch, averaged over the frame. Unmasked pixels count as 0.
     """
-    stride = _PATCH_SIZE_PX // 2
+    stride = _MISMATCH_PATCH_SIZE_PX // 2
 
     def half_size_patches(values: FloatArray) -> torch.Tensor:
         return extract_patches(functional.avg_pool2d(to_tensor(values), 2), stride)
@@ -146,12 +150,17 @@ def patch_mismatch(descriptor: FloatArray, keyframe: FloatArray, mask: Mask) -> 
     return float(distances.sum() / math.sqrt(queries.shape[1]) / is_masked.size)
 
 
-def _small_residual(image: npt.NDArray[Any], descriptor: FloatArray) -> FloatArray:
-    return resize(image, size_of(descriptor), "area") / np.float32(255) - descriptor[..., :3]
+def _upsample_content(descriptor: FloatArray, size: Size) -> FloatArray:
+    """Returns the colours in [0, 255], (H, W, 4). The detail is 0, so patches carry their own."""
+    return resize(np.dstack([255 * descriptor[..., :3], np.zeros_like(descriptor[..., 0])]), size)
 
 
-def _build_guide(descriptor: FloatArray, residual: FloatArray) -> torch.Tensor:
-    stylized = descriptor[..., :3] + residual
+def _build_guide(
+    descriptor: FloatArray, image: npt.NDArray[Any], depicted: FloatArray
+) -> torch.Tensor:
+    """Stacks a descriptor and its stylization by the residual of an image."""
+    small = resize(image, size_of(descriptor), "area") / np.float32(255)
+    stylized = small[..., :3] + (descriptor - depicted)[..., :3]
     return to_tensor(np.dstack([_CONTENT_GUIDE_WEIGHT * descriptor, stylized]))
 
 
@@ -160,7 +169,7 @@ def _vote(
     choices: npt.NDArray[np.intp],
     centers: Positions,
     positions: Positions,
-    scale: npt.NDArray[np.float64] | float = 1,
+    scale: npt.NDArray[np.float64],
 ) -> tuple[Region, FloatArray]:
     """Overlap-adds the patch at each position of the chosen image, placed at its centre.
 
@@ -172,14 +181,14 @@ def _vote(
     height, width = 2 * radius
     ramps = [np.hanning(side + 2)[1:-1].astype(np.float32) ** 3 for side in (height, width)]
     window = np.outer(*ramps)
-    color_window = np.dstack([window] * 3)
+    color_window = np.dstack([window] * 4)
 
     targets = np.rint(centers * scale).astype(int) - radius
     offsets = np.rint((positions - centers) * scale).astype(int)
     origins = (targets + offsets).clip(0, size - 2 * radius)
     corner = targets.min(axis=0)
     extent = targets.max(axis=0) + 2 * radius - corner
-    total = np.zeros((*extent, 3), np.float32)
+    total = np.zeros((*extent, 4), np.float32)
     weight = np.full(extent, 1e-12, np.float32)
     placements = zip(choices, (targets - corner).tolist(), origins.tolist(), strict=True)
     for choice, (y, x), (v, u) in placements:

@@ -21,7 +21,7 @@ import numpy.typing as npt
 import torch
 
 from vidstyle.concurrency import TaskQueue, prefetch, thread_count
-from vidstyle.config.settings import Settings
+from vidstyle.config.settings import FLOW_ESTIMATORS, Settings
 from vidstyle.flow.estimators import FlowEstimator
 from vidstyle.flow.warp import compose_flows
 from vidstyle.nst.image_stylizer import ImageStylizer
@@ -33,13 +33,13 @@ from vidstyle.temporal.analysis import (
     FrameAnalysis,
     FrameAnalyzer,
     FrameContent,
-    select_reference_frame,
-    to_working_size,
+    ShotLayout,
+    analyze_shot,
 )
-from vidstyle.temporal.black_regions import is_black, restore_bars
+from vidstyle.temporal.black_regions import is_black
 from vidstyle.temporal.keyframes import Keyframe, KeyframeStylizer, split_into_intervals
-from vidstyle.temporal.propagate import Stylization, create_reference, propagate, restore_subjects
-from vidstyle.types import FloatArray, Flow, Frame, ImageArray
+from vidstyle.temporal.propagate import Propagation, Stylization, create_reference, propagate
+from vidstyle.types import FloatArray, Flow, Frame, ImageArray, Mask
 
 logger = logging.getLogger(__name__)
 
@@ -48,6 +48,15 @@ Checkpoint = Mapping[str, Any]
 
 _MAX_PENDING_BYTES = 700_000_000
 """Memory for the input and output frames of the intervals that are being propagated."""
+
+
+class DebugMaps(NamedTuple):
+    """How a frame was made. All are at the working resolution, without letterbox bars."""
+
+    backward_flow: Flow
+    confidence: Mask
+    renewed: Mask
+    """Where the strokes are new: optimised in a keyframe, and patches in another frame."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +72,8 @@ class StylizedFrame:
     """Optimisation cost, which is 0 between keyframes; see `nst.objective`."""
     seconds: float = 0.0
     """Wall time since the previous frame was yielded."""
+    debug_maps: DebugMaps | None = None
+    """None for a black or repeated frame."""
 
 
 class EndKeyframe(NamedTuple):
@@ -99,7 +110,9 @@ class ShotStylizer:
         if end is not None and not self._has_content(end.frame):
             end = None  # a black frame has no strokes to blend into
         if checkpoint is not None:
-            yield from self._run(frames, checkpoint["reference_frame"], checkpoint, end)
+            rows, columns = (slice(*bounds) for bounds in checkpoint["active_area"])
+            layout = ShotLayout((rows, columns), checkpoint["reference_frame"])
+            yield from self._run(frames, layout, checkpoint, end)
             return
         for first in frames:
             if self._has_content(first):
@@ -108,16 +121,15 @@ class ShotStylizer:
         else:
             return
         frames = chain([first], frames)
-        limits = self._lookahead, self.settings.run.working_size
+        find_bars = self.settings.flow.estimator in FLOW_ESTIMATORS  # .flo files include the bars
+        options = self._lookahead, self.settings.run.working_size, find_bars
         if shot_frames is None:
-            reference_frame, read_frames = select_reference_frame(frames, *limits)
+            layout, read_frames = analyze_shot(frames, *options)
             frames = chain(iter(read_frames), frames)
             del read_frames  # so that they are freed once they have been used
         else:
-            reference_frame, _ = select_reference_frame(
-                filter(self._has_content, shot_frames), *limits
-            )
-        yield from self._run(frames, reference_frame, None, end)
+            layout, _ = analyze_shot(filter(self._has_content, shot_frames), *options)
+        yield from self._run(frames, layout, None, end)
 
     @property
     def _lookahead(self) -> int:
@@ -125,20 +137,17 @@ class ShotStylizer:
         return max(interval, MAX_LOOKAHEAD_FRAMES) if self.user_keyframes else interval
 
     def _has_content(self, frame: Frame) -> bool:
-        small = to_working_size(frame, self.settings.run.working_size)
-        return frame.index in self.user_keyframes or not is_black(small)
+        return frame.index in self.user_keyframes or not is_black(frame)
 
     def _run(
         self,
         frames: Iterator[Frame],
-        reference_frame: FloatArray,
+        layout: ShotLayout,
         checkpoint: Checkpoint | None,
         end: EndKeyframe | None,
     ) -> Iterator[StylizedFrame]:
-        stylizer = self.create_stylizer(reference_frame)
-        analyzer = FrameAnalyzer(
-            stylizer.targets, reference_frame, self.estimate_flow, self.blend_at
-        )
+        stylizer = self.create_stylizer(layout.reference_frame)
+        analyzer = FrameAnalyzer(stylizer.targets, layout, self.estimate_flow, self.blend_at)
         previous, content = (None, None) if checkpoint is None else _load_checkpoint(checkpoint)
         if end is not None:
             end = end._replace(frame=replace(end.frame))  # a loop has the same frame at its start
@@ -164,13 +173,14 @@ class ShotStylizer:
                     interval[:] = [one._replace(has_changed=one.brightness > 0) for one in interval]
                 if end is not None and is_end:
                     yield from chain.from_iterable(tasks.results())
-                    interval[-1] = last._replace(user_keyframe=end.read_image(), has_changed=True)
+                    image = end.read_image()[layout.active_area]
+                    interval[-1] = last._replace(user_keyframe=image, has_changed=True)
                     keyframe = self._stylize_keyframe(stylizer, interval, previous)
                     yield from _propagate_interval(interval, previous, keyframe)[:-1]
                     return
                 cost_before = stylizer.mpx_steps
                 keyframe = self._stylize_keyframe(stylizer, interval, previous)
-                checkpoint = _create_checkpoint(keyframe, last.content, reference_frame)
+                checkpoint = _create_checkpoint(keyframe, last.content, layout)
                 cost = stylizer.mpx_steps - cost_before
                 tasks.submit(_propagate_interval, interval, previous, keyframe, checkpoint, cost)
                 yield from chain.from_iterable(tasks.results(_max_pending(interval)))
@@ -222,23 +232,26 @@ def _propagate_interval(
 ) -> list[StylizedFrame]:
     """Returns the frames of an interval. The last one gets the `checkpoint` and the `cost`."""
     changed = [analysis for analysis in interval if analysis.has_changed]
-    images = _propagate_frames(changed, start, end)
+    propagations = _propagate_frames(changed, start, end)
     image = None
     results = []
     for analysis in interval:
+        maps = None
         if analysis.has_changed:
-            image = next(images)
+            stylization, confidence, renewed = next(propagations)
+            maps = DebugMaps(analysis.backward_flow, confidence, renewed)
+            image = stylization.render(analysis.content)
         elif image is None:  # it repeats the keyframe before; a shot's first frame never does
-            image = (start or end).stylization.apply_to(analysis.content.descriptor)
-        results.append(StylizedFrame(analysis.frame, _render(analysis, image)))
+            image = (start or end).stylization.render(analysis.content)
+        results.append(StylizedFrame(analysis.frame, _render(analysis, image), debug_maps=maps))
     results[-1] = replace(results[-1], checkpoint=checkpoint, mpx_steps=cost)
     return results
 
 
 def _propagate_frames(
     frames: Sequence[FrameAnalysis], start: Keyframe | None, end: Keyframe
-) -> Iterator[npt.NDArray[Any]]:
-    """Yields the images of the frames after `start`, up to and including `end`."""
+) -> Iterator[Propagation]:
+    """Yields the frames after `start`, up to and including `end`."""
 
     def compose_all(steps: Iterable[Flow]) -> list[Flow]:
         return [*accumulate(steps, lambda rest, step: compose_flows(step, rest))]
@@ -247,7 +260,6 @@ def _propagate_frames(
     flows_to_end = compose_all(analysis.forward_flow for analysis in frames[:0:-1])[::-1]
     is_static = all(analysis.is_camera_static for analysis in frames)
     previous = None if start is None else start.stylization
-    plate = start.background_plate if start is not None and is_static else None
     for index, analysis in enumerate(frames[:-1]):
         position = (index + 1) / len(frames)
         sides = [(end, flows_to_end[index], position)]
@@ -257,43 +269,39 @@ def _propagate_frames(
             create_reference(analysis, keyframe.stylization, flow, weight, is_static)
             for keyframe, flow, weight in sides
         ]
-        previous, confidence = propagate(analysis, keyframes, plate, previous)
-        yield restore_subjects(previous.apply_to(analysis.content.descriptor), analysis, confidence)
-    yield end.stylization.apply_to(frames[-1].content.descriptor)
+        propagation = propagate(analysis, keyframes, previous)
+        previous = propagation.stylization
+        yield propagation
+    yield Propagation(end.stylization, end.confidence, end.renewed)
 
 
 def _render(analysis: FrameAnalysis, unfaded: npt.NDArray[Any]) -> ImageArray:
-    """Applies a frame's fade and letterbox to an image in [0, 255], and converts its bit depth."""
-    frame = analysis.frame
-    if not analysis.brightness:
-        return frame.image
-    if analysis.brightness == 1 and unfaded.dtype == frame.image.dtype:
-        return restore_bars(unfaded.copy(), frame)
-    gain = np.float32(analysis.brightness * np.iinfo(frame.image.dtype).max / 255)
-    return restore_bars((gain * unfaded.clip(0, 255)).round().astype(frame.image.dtype), frame)
+    """Gives an image in [0, 255] the fade, the bars and the bit depth of its frame."""
+    image = analysis.frame.image.copy()
+    if analysis.brightness == 1 and unfaded.dtype == image.dtype:
+        image[analysis.active_area] = unfaded
+    elif analysis.brightness:
+        gain = np.float32(analysis.brightness * np.iinfo(image.dtype).max / 255)
+        image[analysis.active_area] = (gain * unfaded.clip(0, 255)).round()
+    return image
 
 
-def _create_checkpoint(
-    keyframe: Keyframe, content: FrameContent, reference_frame: FloatArray
-) -> Checkpoint:
+def _create_checkpoint(keyframe: Keyframe, content: FrameContent, layout: ShotLayout) -> Checkpoint:
     return {
         "image": keyframe.stylization.image,
         "image_descriptor": keyframe.stylization.descriptor,
-        "plate": keyframe.background_plate.image,
-        "plate_descriptor": keyframe.background_plate.descriptor,
-        "is_settled": keyframe.is_settled,
         "log_magnification": keyframe.log_magnification,
         "content": content.image,
         "content_descriptor": content.descriptor,
-        "reference_frame": reference_frame,
+        "content_detail": content.detail,
+        "active_area": [(lines.start, lines.stop) for lines in layout.active_area],
+        "reference_frame": layout.reference_frame,
     }
 
 
 def _load_checkpoint(arrays: Checkpoint) -> tuple[Keyframe, FrameContent]:
-    keyframe = Keyframe(
-        Stylization(arrays["image"], arrays["image_descriptor"]),
-        Stylization(arrays["plate"], arrays["plate_descriptor"]),
-        arrays["is_settled"],
-        arrays["log_magnification"],
+    keyframe = Keyframe.without_history(Stylization(arrays["image"], arrays["image_descriptor"]))
+    keyframe = keyframe._replace(log_magnification=arrays["log_magnification"])
+    return keyframe, FrameContent(
+        arrays["content"], arrays["content_descriptor"], arrays["content_detail"]
     )
-    return keyframe, FrameContent(arrays["content"], arrays["content_descriptor"])

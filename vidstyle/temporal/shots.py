@@ -17,6 +17,7 @@ import numpy as np
 
 from vidstyle.ops.filters import high_pass
 from vidstyle.ops.resize import resize
+from vidstyle.temporal.black_regions import fills_bars
 from vidstyle.types import FloatArray, Frame, ImageUint8, Shot
 
 _THUMBNAIL_SIZE = (64, 64)
@@ -64,12 +65,18 @@ def split_shots(frames: Iterable[Frame]) -> Iterator[Shot]:
 def _assign_shot_indices(frames: Iterable[Frame]) -> Iterator[tuple[int, Frame]]:
     """Yields every frame with the index of its shot."""
     shot_index = 0
+    previous = None
     previous_correlation = 1.0
     for group, next_group in pairwise(chain(_group_duplicates(frames), [_SENTINEL])):
-        if (
-            group.correlation < _MAX_CUT_CORRELATION
-            and min(previous_correlation, next_group.correlation) > _MIN_CONTINUITY_CORRELATION
-        ):
+        continuity = min(previous_correlation, next_group.correlation)
+        is_cut = (
+            group.correlation < _MAX_CUT_CORRELATION and continuity > _MIN_CONTINUITY_CORRELATION
+        )
+        image = group.frames[0].rgb
+        if previous is not None:  # bars are found once per shot, so it ends if they come or go
+            is_cut = is_cut or fills_bars(image, previous) or fills_bars(previous, image)
+        previous = image
+        if is_cut:
             shot_index += 1
         for frame in group.frames:
             yield shot_index, frame

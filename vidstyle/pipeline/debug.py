@@ -1,0 +1,44 @@
+"""Writes images that show how each frame was made, for `run.debug`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import cv2
+import numpy as np
+
+from vidstyle.media.images import write_image
+from vidstyle.temporal.shot_stylizer import StylizedFrame
+from vidstyle.types import FloatArray, Flow
+
+_FULL_SATURATION_PX = 8
+"""Length of a flow vector that is shown fully saturated."""
+
+
+def write_debug_images(directory: Path, result: StylizedFrame) -> StylizedFrame:
+    """Writes a frame's flow, warp confidence, renewed region and keyframe flag, and returns it.
+
+    Black and repeated frames are copies, and get no images.
+
+    Raises:
+        MediaError: an image cannot be written.
+    """
+    if result.debug_maps is not None:
+        flow, confidence, renewed = result.debug_maps
+        images = {
+            "flow": _flow_to_rgb(flow),
+            "confidence": np.dstack([confidence] * 3),
+            "renewed": np.dstack([renewed] * 3),
+            "keyframe": np.full((*renewed.shape, 3), result.checkpoint is not None),
+        }
+        for kind, image in images.items():
+            path = directory / kind / f"{Path(result.frame.name).stem}.png"
+            write_image(path, (255 * image).round().astype(np.uint8))
+    return result
+
+
+def _flow_to_rgb(flow: Flow) -> FloatArray:
+    """Shows direction as hue and length as saturation (Baker et al. 2011, Middlebury)."""
+    length, degrees = cv2.cartToPolar(flow[..., 0], flow[..., 1], angleInDegrees=True)
+    hsv = np.dstack([degrees, (length / _FULL_SATURATION_PX).clip(0, 1), np.ones_like(length)])
+    return np.asarray(cv2.cvtColor(hsv, cv2.COLOR_HSV2RGB), np.float32)

@@ -1,0 +1,93 @@
+"""Compares frames at the output size, where the working resolution cannot see text or eyes.
+
+The detail of a frame is its high-pass filtered luma, (H, W) uint8: half its amplitude, around 128.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Any
+
+import cv2
+import numpy as np
+import numpy.typing as npt
+
+from vidstyle.ops.filters import add_saturated, blend_images
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.types import ImageUint8, Size
+
+Detail = npt.NDArray[np.uint8]
+
+_CUTOFF_PX = 4
+"""Side of the box filter that separates the detail, at the working resolution."""
+_CHANGE_LEVELS = 5
+"""Difference of the detail up to which nothing has changed. At twice as much, all has."""
+_THIN_EDGE_LEVELS = 15
+"""The same for `thin_edge_mask`. Text exceeds it, and most foliage does not."""
+_STROKE_WEIGHT = 0.5
+"""Contrast that strokes keep on changed detail. With more, old text shows through. With less, a
+moving subject looks like a photograph."""
+
+
+def extract_detail(image: ImageUint8, gain: float, working_size: Size) -> Detail:
+    """Returns the detail of (H, W, 3), multiplied by `gain`."""
+    luma = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
+    base = _low_pass(luma, working_size)
+    return np.asarray(cv2.addWeighted(luma, gain / 2, base, -gain / 2, 128), np.uint8)
+
+
+def detail_change_mask(
+    detail: Detail, other: Detail, working_size: Size, tolerance: float = _CHANGE_LEVELS
+) -> ImageUint8:
+    """Returns where one image has an edge that the other lacks, (H, W) in [0, 255].
+
+    Each pixel is compared with the range of its 3 × 3 neighbours in the other image, which forgives
+    small errors of the flow (Karis 2014, "High Quality Temporal Supersampling").
+    """
+    change = cv2.max(_distance_from_range(detail, other), _distance_from_range(other, detail))
+    side = 2 * math.ceil(len(detail) / working_size[0] / 2) + 1
+    peaks = cv2.dilate(change, np.ones((side, side)))
+    mask = cv2.addWeighted(peaks, 255 / tolerance, peaks, 0, -255)
+    return np.asarray(cv2.blur(mask, (side, side)), np.uint8)
+
+
+def thin_edge_mask(detail: Detail, working_size: Size) -> ImageUint8:
+    """Returns the strong edges that vanish at the working resolution, (H, W) in [0, 255]."""
+    visible = resize(resize(detail, working_size), size_of(detail))
+    mask = detail_change_mask(detail, visible, working_size, _THIN_EDGE_LEVELS)
+    side = 2 * math.ceil(len(detail) / working_size[0]) + 1
+    return np.asarray(cv2.medianBlur(mask, side), np.uint8)  # drops isolated glints
+
+
+def replace_detail(
+    image: npt.NDArray[Any],
+    detail: Detail,
+    mask: ImageUint8,
+    working_size: Size,
+    strokes: npt.NDArray[Any] | None = None,
+) -> npt.NDArray[Any]:
+    """Gives a stylized image, (H, W, 3) in [0, 255], a frame's detail within a mask.
+
+    Args:
+        strokes: (H, W, 4): a stylized image and the detail that it depicts. What that does not
+            explain of its high frequencies is added too.
+    """
+    levels = cv2.merge([detail.astype(np.float32) * 2 - 256] * 3)
+    if strokes is not None:
+        colors = cv2.cvtColor(strokes, cv2.COLOR_RGBA2RGB)
+        depicted = cv2.merge([strokes[..., 3].astype(np.float32) * 2 - 256] * 3)
+        levels += _STROKE_WEIGHT * (colors - depicted - _low_pass(colors, working_size))
+    replaced = add_saturated(_low_pass(image, working_size), levels, image.dtype)
+    return blend_images(image, replaced, mask / np.float32(255))
+
+
+def _distance_from_range(detail: Detail, other: Detail) -> npt.NDArray[Any]:
+    above = cv2.subtract(detail, cv2.dilate(other, np.ones((3, 3))))
+    below = cv2.subtract(cv2.erode(other, np.ones((3, 3))), detail)
+    return cv2.max(above, below)
+
+
+def _low_pass(image: npt.NDArray[Any], working_size: Size) -> npt.NDArray[Any]:
+    """Two box filters approximate a Gaussian, at a cost that does not depend on its size."""
+    side = 2 * round(_CUTOFF_PX / 2 * len(image) / working_size[0]) + 1
+    return cv2.blur(cv2.blur(image, (side, side)), (side, side))
