@@ -35,7 +35,7 @@ class Step:
     fraction: float
     """Completed fraction of this frame, in [0, 1]."""
     image: Callable[[], ImageArray] | None
-    """Returns the current image, which may be smaller than the output. None for a tile."""
+    """Returns the current image. None for a tile."""
     losses: Mapping[str, float] = field(default_factory=dict)
     """The weighted value of each loss term before the step, by name."""
 

@@ -87,6 +87,9 @@ def test_cut_is_detected_in_dark_video_and_across_blank_frames() -> None:
 def test_shot_ends_where_letterbox_bars_come_or_go() -> None:
     boxed = [np.pad(image[8:-8], ((8, 8), (0, 0), (0, 0))) for image in PAN]
     assert cuts(boxed[:4] + PAN[4:8] + boxed[8:12]) == [4, 8]
+    assert cuts([*boxed[:4], PAN[4], *boxed[5:8]]) == [], "a flash"
+    sliding = [np.pad(PAN[t][8 - t : 64 + t], ((8 - t, 8 - t), (0, 0), (0, 0))) for t in range(9)]
+    assert cuts(sliding)
     assert cuts([(image * (t / 12)).astype(np.uint8) for t, image in enumerate(boxed[:12])]) == []
 
 

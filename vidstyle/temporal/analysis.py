@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from fractions import Fraction
-from functools import reduce
 from itertools import islice
 from typing import NamedTuple
 
@@ -212,9 +211,10 @@ def analyze_shot(
         candidates += more
         contrasts += [contrast(frame) for frame in more]
     has_full_contrast = np.array(contrasts) >= _MIN_REFERENCE_CONTRAST * max(contrasts)
-    brightest = reduce(np.maximum, (frame.rgb for frame in candidates))
-    height, width = size_of(brightest)
-    area = find_active_area(brightest) if find_bars else np.s_[0:height, 0:width]
+    height, width = size_of(candidates[0].rgb)
+    area = slice(0, height), slice(0, width)
+    if find_bars:
+        area = find_active_area(frame.rgb for frame in candidates)
     reference = candidates[has_full_contrast.argmax()].rgb[area]
     small = resize(reference, fit_size(size_of(reference), max_side)) / np.float32(255)
     return ShotLayout(area, small), candidates

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 import cv2
 import numpy as np
-import numpy.typing as npt
 
 from vidstyle.ops.resize import resize
-from vidstyle.types import BoolMask, FloatArray, Frame, ImageUint8, Region
+from vidstyle.types import FloatArray, Frame, ImageUint8, Region
 
 _MAX_BLACK_LEVEL = 24
 _MIN_FADE_BRIGHTNESS = 0.05
@@ -16,11 +17,11 @@ _MAX_FADE_BRIGHTNESS = 0.85
 """Relative brightness below which a frame is certainly in a fade."""
 _MIN_UNFADED_BRIGHTNESS = 0.95
 """Relative brightness above which a frame is not in a fade."""
-_MIN_BAR_EDGE_RATIO = 0.6
-"""Non-black fraction of the first lines of the active area, relative to the lines further in. A bar
-ends abruptly, whereas a dark sky brightens gradually."""
-_MIN_LIT_FRACTION = 0.25
-"""Non-black fraction of the first lines of the active area. That of a star field is lower."""
+_MIN_LIT_FRACTION = 0.5
+"""Non-black fraction above which a line shows the scene, rather than a subtitle or stars."""
+_MIN_ACTIVE_PX = 16
+_BLEED_PX = 2
+"""Lines of a bar into which compression can bleed."""
 
 
 def is_black(frame: Frame) -> bool:
@@ -46,25 +47,28 @@ def fade_brightness(frame: FloatArray, reference: FloatArray) -> float:
     return float(np.interp(ratio, ratios, gains))
 
 
-def find_active_area(image: ImageUint8) -> Region:
-    """Returns the part of (H, W, 3) between its letterbox or pillarbox bars."""
-    is_lit = _lit_mask(image)
-    return _active_lines(is_lit.mean(axis=1)), _active_lines(is_lit.mean(axis=0))
+def find_active_area(images: Iterable[ImageUint8]) -> Region:
+    """Returns the part of frames, (H, W, 3), between the bars that most of them have."""
+    rows, columns = (
+        np.quantile(lines, 0.75, axis=0) for lines in zip(*map(_lit_fractions, images), strict=True)
+    )
+    return _active_lines(rows), _active_lines(columns)
 
 
-def fills_bars(image: ImageUint8, letterboxed: ImageUint8) -> bool:
-    """Returns whether an image shows content in most of the bars of another, if that has any."""
-    area = find_active_area(letterboxed)
-    bar_pixels = image[..., 0].size - image[..., 0][area].size
-    if not bar_pixels:
-        return False
-    is_lit = _lit_mask(image)
-    is_lit[area] = False
-    return bool(np.count_nonzero(is_lit) > bar_pixels / 2)
+def fills_bars(image: ImageUint8, area: Region) -> bool:
+    """Returns whether the scene of a frame, (H, W, 3), reaches beyond an active area."""
+    for lit, lines in zip(_lit_fractions(image), area, strict=True):
+        lit[max(lines.start - _BLEED_PX, 0) : lines.stop + _BLEED_PX] = 0
+        if lit.max() > _MIN_LIT_FRACTION:
+            return True
+    return False
 
 
-def _lit_mask(image: ImageUint8) -> BoolMask:
-    return np.asarray(cv2.inRange(image, np.zeros(3), _MAX_BLACK_LEVEL * np.ones(3)) == 0)
+def _lit_fractions(image: ImageUint8) -> tuple[FloatArray, FloatArray]:
+    """Returns the non-black fraction of each row, and of each column."""
+    is_black = cv2.inRange(image, np.zeros(3), _MAX_BLACK_LEVEL * np.ones(3))
+    rows, columns = (cv2.reduce(is_black, axis, cv2.REDUCE_AVG).ravel() for axis in (1, 0))
+    return 1 - rows / np.float32(255), 1 - columns / np.float32(255)
 
 
 def _block_brightness(frame: FloatArray) -> FloatArray:
@@ -72,7 +76,7 @@ def _block_brightness(frame: FloatArray) -> FloatArray:
     return np.asarray(resize(frame, (8, 8), "area").mean(axis=2) + 1e-6)
 
 
-def _active_lines(lit_fractions: npt.NDArray[np.float64]) -> slice:
+def _active_lines(lit_fractions: FloatArray) -> slice:
     """Returns the rows or columns between two bars, given their non-black fractions.
 
     The bars must be equally thick. One of them may contain subtitles.
@@ -80,12 +84,10 @@ def _active_lines(lit_fractions: npt.NDArray[np.float64]) -> slice:
     # Pair each line with its mirror image on the opposite side.
     both_lit = np.minimum(lit_fractions, lit_fractions[::-1])
     either_lit = np.maximum(lit_fractions, lit_fractions[::-1])
-    thickness = int(np.argmax(both_lit > 0))
-    edge = both_lit[thickness : thickness + 3].max()
-    is_sharp = edge > _MIN_BAR_EDGE_RATIO * both_lit[thickness : thickness + 16].max()
-    # Compression can bleed into the last line of a bar, so test the one before it.
-    is_bar = thickness > 1 and either_lit[thickness - 2] < edge / 2
-    leaves_content = len(lit_fractions) - 2 * thickness > thickness / 2
-    if not (is_bar and is_sharp and edge > _MIN_LIT_FRACTION and leaves_content):
+    thickness = int(np.argmax(either_lit > _MIN_LIT_FRACTION))
+    inside = thickness - _BLEED_PX
+    is_thin = len(lit_fractions) < 2 * thickness + _MIN_ACTIVE_PX
+    is_gradual = either_lit[max(inside - 1, 0)] > _MIN_LIT_FRACTION / 2  # as a dark sky is
+    if is_thin or is_gradual or inside <= 0 or both_lit[:inside].any():
         thickness = 0
     return slice(thickness, len(lit_fractions) - thickness)

@@ -27,6 +27,7 @@ from vidstyle.flow.warp import compose_flows
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.ops.convert import to_array
+from vidstyle.ops.resize import resize, size_of
 from vidstyle.progress import Step, timed
 from vidstyle.temporal.analysis import (
     MAX_LOOKAHEAD_FRAMES,
@@ -39,7 +40,7 @@ from vidstyle.temporal.analysis import (
 from vidstyle.temporal.black_regions import is_black
 from vidstyle.temporal.keyframes import Keyframe, KeyframeStylizer, split_into_intervals
 from vidstyle.temporal.propagate import Propagation, Stylization, create_reference, propagate
-from vidstyle.types import FloatArray, Flow, Frame, ImageArray, Mask
+from vidstyle.types import FloatArray, Flow, Frame, ImageArray, Mask, to_uint8
 
 logger = logging.getLogger(__name__)
 
@@ -198,7 +199,7 @@ class ShotStylizer:
 
         def progress(fraction: float, image: torch.Tensor | None) -> None:
             if self.on_step is not None:
-                preview = None if image is None else partial(to_array, image)
+                preview = None if image is None else partial(_render_step, analysis, image)
                 self.on_step(Step(analysis.frame.index, fraction, preview, stylizer.losses))
 
         is_every_frame = self.settings.temporal.keyframe_interval == 1
@@ -284,6 +285,10 @@ def _render(analysis: FrameAnalysis, unfaded: npt.NDArray[Any]) -> ImageArray:
         gain = np.float32(analysis.brightness * np.iinfo(image.dtype).max / 255)
         image[analysis.active_area] = (gain * unfaded.clip(0, 255)).round()
     return image
+
+
+def _render_step(analysis: FrameAnalysis, image: torch.Tensor) -> ImageArray:
+    return to_uint8(_render(analysis, resize(to_array(image), size_of(analysis.content.detail))))
 
 
 def _create_checkpoint(keyframe: Keyframe, content: FrameContent, layout: ShotLayout) -> Checkpoint:

@@ -3,6 +3,7 @@
 There is a cut between two frames if they are uncorrelated while the pairs before and after them
 are correlated. This rejects fast action, in which no pair is correlated, and single outlier
 frames. Frames are high-pass filtered first, so that flashes, fades and lighting have no effect.
+A shot also ends where letterbox bars come or go for good, since they are found once per shot.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import numpy as np
 
 from vidstyle.ops.filters import high_pass
 from vidstyle.ops.resize import resize
-from vidstyle.temporal.black_regions import fills_bars
+from vidstyle.temporal.black_regions import fills_bars, find_active_area
 from vidstyle.types import FloatArray, Frame, ImageUint8, Shot
 
 _THUMBNAIL_SIZE = (64, 64)
@@ -66,15 +67,21 @@ def _assign_shot_indices(frames: Iterable[Frame]) -> Iterator[tuple[int, Frame]]
     """Yields every frame with the index of its shot."""
     shot_index = 0
     previous = None
+    area = None
     previous_correlation = 1.0
     for group, next_group in pairwise(chain(_group_duplicates(frames), [_SENTINEL])):
         continuity = min(previous_correlation, next_group.correlation)
         is_cut = (
             group.correlation < _MAX_CUT_CORRELATION and continuity > _MIN_CONTINUITY_CORRELATION
         )
-        image = group.frames[0].rgb
-        if previous is not None:  # bars are found once per shot, so it ends if they come or go
-            is_cut = is_cut or fills_bars(image, previous) or fills_bars(previous, image)
+        image, following = group.frames[0].rgb, (next_group.frames or group.frames)[0].rgb
+        own_area = find_active_area([image, following])
+        if previous is not None and area is not None:
+            bars_go = fills_bars(image, area) and fills_bars(following, area)
+            bars_come = own_area != area and fills_bars(previous, own_area)
+            is_cut = is_cut or bars_go or bars_come
+        if is_cut or area is None or image[area].shape == image.shape:
+            area = own_area
         previous = image
         if is_cut:
             shot_index += 1
