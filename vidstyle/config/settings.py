@@ -393,6 +393,12 @@ class OptimizeSettings(_Section):
         "optimiser steps per scale for an image or the first frame of a shot",
         ge=1,
     )
+    network_width: Literal["full", "auto", "pruned"] = _setting(
+        "auto",
+        "--network-width",
+        "full, pruned (a quarter of VGG's channels: several times faster, with weaker strokes), or "
+        "auto, which prunes only for the later keyframes of a shot",
+    )
     init: str = _setting(
         "content",
         "--init",

@@ -27,6 +27,8 @@ from vidstyle.types import Size
 _STEP_BLUR_SIGMA_PX = 3.0
 _PATCH_AMOUNT = 0.7
 """Blend weight of patch replacement. A higher one dissolves thin structures."""
+_PRUNED_CHROMA_WEIGHT = 0.3
+"""Fraction of a change of chroma that is kept. The pruned network is nearly blind to some hues."""
 _MIN_PYRAMID_SIDE_PX = 80
 """Lower limit for the longer side of the coarsest level."""
 
@@ -40,13 +42,11 @@ class CoarseStage:
 
     def __init__(
         self,
-        network: VGG,
         styles: StyleTargets,
         settings: Settings,
         minimize: Minimizer,
         reference_frame: torch.Tensor,
     ) -> None:
-        self._network = network
         self._styles = styles
         self._minimize = minimize
         self._reference_frame = reference_frame
@@ -89,57 +89,79 @@ class CoarseStage:
             if size != working_size:  # warm-started pixels have their large strokes already
                 level = level._replace(update_mask=level.reinitialize_mask)
                 steps = budget.pyramid_steps
-            after = self._optimize_level(before, level, steps, level_progress)
+            network = self._styles.select_network(budget, size)
+            after = self._optimize_level(network, before, level, steps, level_progress)
+            if budget.is_pruned(size):
+                change = after - before
+                gray = change.mean(dim=1, keepdim=True)
+                after = before + torch.lerp(gray, change, _PRUNED_CHROMA_WEIGHT)
             is_coarsest = size == pyramid_sizes(size)[0]  # keeps the layout of the content
             if self._method.patches and not is_coarsest:
                 amount = _PATCH_AMOUNT * level.background * level.reinitialize_mask
-                after = self._styles.replace_patches(after, level, amount, patch_size)
+                after = self._styles.replace_patches(
+                    after, level, amount, patch_size, budget.is_pruned(size)
+                )
             image = image + resize(after - before, working_size)  # preserves finer detail
         return image.clamp(0, 1)
 
     def _optimize_level(
-        self, image: torch.Tensor, inputs: StylizationInputs, steps: int, progress: ProgressCallback
+        self,
+        network: VGG,
+        image: torch.Tensor,
+        inputs: StylizationInputs,
+        steps: int,
+        progress: ProgressCallback,
     ) -> torch.Tensor:
         size = size_of(image)
         layers = (*self._styles.layers, *self._content_layers)
-        energies = self._reference_energies(size, inputs.blend)
         tiles = split_into_tiles(inputs.update_mask)
         result = image.clone()
         for index, tile in enumerate(tiles):
             tile_inputs = inputs.crop(tile)
             before = crop(result, tile)
-            losses = self._build_losses(tile_inputs, size, energies)
+            losses = self._build_losses(network, tile_inputs, size)
             tile_progress = sub_progress(progress, index / len(tiles), 1 / len(tiles))
             after = self._minimize(
-                losses, self._weights, layers, before, steps, _STEP_BLUR_SIGMA_PX, tile_progress
+                network,
+                losses,
+                self._weights,
+                layers,
+                before,
+                steps,
+                _STEP_BLUR_SIGMA_PX,
+                tile_progress,
             )
             alpha = tile_inputs.update_mask * feather_weights(tile, size).to(after)
             result[(..., *tile)] = torch.lerp(before, after, alpha)
         return result
 
     def _build_losses(
-        self, inputs: StylizationInputs, size: Size, energies: Features
+        self, network: VGG, inputs: StylizationInputs, size: Size
     ) -> dict[str, Loss | None]:
         """Returns the losses for one tile of an image of `size`."""
         layers = self._styles.layers
+        styles = self._styles.bank.features(network, size, layers)
         ones = torch.ones_like(inputs.update_mask)
 
         def temporal(features: Features) -> torch.Tensor:
             return temporal_loss(features["input"], inputs.warped, inputs.temporal_mask)
 
         return {
-            "nearest": self._styles.build_nearest_neighbor_loss(size, layers, inputs.blend),
-            "style": self._styles.build_style_loss(size, layers, inputs, ones),
-            "content": self._build_content_loss(inputs, energies),
+            "nearest": self._styles.build_nearest_neighbor_loss(styles, layers, inputs.blend),
+            "style": self._styles.build_style_loss(styles, inputs, ones),
+            "content": self._build_content_loss(network, inputs, size),
             "temporal": temporal if inputs.temporal_mask.any() else None,
             "total_variation": lambda features: total_variation(features["input"]),
         }
 
-    def _build_content_loss(self, inputs: StylizationInputs, energies: Features) -> Loss | None:
+    def _build_content_loss(
+        self, network: VGG, inputs: StylizationInputs, size: Size
+    ) -> Loss | None:
         layers = self._content_layers
         if not layers:
             return None
-        targets = self._network(inputs.content, layers)
+        targets = network(inputs.content, layers)
+        energies = self._reference_energies(network, size, inputs.blend)
         weight = inputs.saliency
         if not self._method.saliency:
             weight = torch.full_like(weight, self._content_weight)
@@ -153,17 +175,17 @@ class CoarseStage:
 
         return loss
 
-    def _reference_energies(self, size: Size, blend: StyleBlend) -> Features:
+    def _reference_energies(self, network: VGG, size: Size, blend: StyleBlend) -> Features:
         """Returns the reference frame's mean squared activation per content layer.
 
         Normalising by a tile's own energy would suppress all strokes in a flat tile.
         """
         layers = self._content_layers
-        key = size, blend.weights
+        key = network, size, blend.weights
         if key not in self._energies:
             reference = resize(self._reference_frame, size)
             reference = self._styles.transfer_colors(reference, StyleBlend(blend.weights))
-            features = self._network(reference, layers)
+            features = network(reference, layers)
             self._energies[key] = {name: features[name].square().mean() for name in layers}
         return self._energies[key]
 

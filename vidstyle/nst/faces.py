@@ -36,14 +36,19 @@ def detect_faces(activations: torch.Tensor, network: VGG) -> torch.Tensor:
     return ((similarity - _MIN_SIMILARITY) / (_FULL_SIMILARITY - _MIN_SIMILARITY)).clamp(0, 1)
 
 
+def read_template() -> torch.Tensor:
+    """Returns the photo of a face, (1, 3, H, W) in [0, 1]."""
+    with Image.open(Path(__file__).with_name("face.jpg")) as file:
+        return to_tensor(np.asarray(file.convert("RGB")))
+
+
 @cache
 def _template(network: VGG) -> tuple[torch.Tensor, torch.Tensor, torch.Tensor]:
     """Returns the mean unit activation, (1, C, 1, 1), of the face and of the whole template.
 
     Also returns the median norm of the template's activations.
     """
-    with Image.open(Path(__file__).with_name("face.jpg")) as file:
-        image = to_tensor(np.asarray(file.convert("RGB")), network.device)
+    image = read_template().to(network.device)
     grids = []
     norms = []
     for size in _TEMPLATE_SIZES:

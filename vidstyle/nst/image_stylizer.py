@@ -10,7 +10,13 @@ from vidstyle.config.settings import MethodSettings, Settings
 from vidstyle.errors import SettingName, UsageError
 from vidstyle.nst.coarse import CoarseStage, remove_detail
 from vidstyle.nst.color_transfer import inpaint_colors
-from vidstyle.nst.inputs import StepBudget, StyleBlend, StylizationInputs, UpdateMasks
+from vidstyle.nst.inputs import (
+    MAX_REFINE_SCALE,
+    StepBudget,
+    StyleBlend,
+    StylizationInputs,
+    UpdateMasks,
+)
 from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.refine import RefinementStage
 from vidstyle.nst.saliency import SaliencyEstimator
@@ -20,8 +26,7 @@ from vidstyle.progress import ProgressCallback, ignore_progress, sub_progress, t
 from vidstyle.types import Size
 
 _COARSE_TIME_FRACTION = 0.6
-_MAX_WARM_REFINE_SCALE = 2
-"""`StepBudget.max_refine_scale` of a later keyframe."""
+_PRUNED_SALIENCY_SIDE_PX = 256
 
 
 class ImageStylizer:
@@ -60,27 +65,16 @@ class ImageStylizer:
         self._style_images = styles.images
         self._settings = settings
         self._init_image = init_image
-        self._minimize = Minimizer(network, settings.optimize.optimizer)
+        self._minimize = Minimizer(settings.optimize.optimizer)
         self._saliency = SaliencyEstimator(network, reference_frame, settings.content.weight)
-        self._coarse = CoarseStage(network, self.targets, settings, self._minimize, reference_frame)
+        self._coarse = CoarseStage(self.targets, settings, self._minimize, reference_frame)
         self._refine = RefinementStage(self.targets, settings, self._minimize)
-        first = settings.optimize.first_iterations
-        later = settings.optimize.iterations
-        has_pyramid = settings.method.coarse_to_fine
-        final = max(first // 3, 1) if has_pyramid else first  # the largest level adds least
-        refine = max(first // 2, 1)
-        self._first_budget = StepBudget(first, final, refine)
-        self._warm_start_budget = StepBudget(later, later, later)
-        if has_pyramid and settings.temporal.keyframe_interval > 1:
-            # New regions get all refinement steps or none, since a few leave ripples.
-            self._warm_start_budget = StepBudget(
-                later, max(later // 3, 1), refine, _MAX_WARM_REFINE_SCALE
-            )
+        self._first_budget, self._warm_start_budget = _step_budgets(settings)
 
     def needs_edges(self, size: Size) -> bool:
         """Returns whether results of this size are too large for the edge loss to keep text."""
         settings = self._settings
-        is_large = max(size) > _MAX_WARM_REFINE_SCALE * settings.run.working_size
+        is_large = max(size) > MAX_REFINE_SCALE * settings.run.working_size
         return is_large and settings.method.refine and settings.content.weight > 0
 
     @property
@@ -168,7 +162,7 @@ class ImageStylizer:
         """Runs the coarse stage at the size of `image`, then the refinement stage."""
         has_refinement = self._settings.method.refine
         coarse_fraction = _COARSE_TIME_FRACTION if has_refinement else 1.0
-        inputs = self._add_saliency(frame, inputs)
+        inputs = self._add_saliency(frame, inputs, budget)
         small = inputs.resize(size_of(image))
         image = self._coarse.run(image, small, budget, sub_progress(progress, 0, coarse_fraction))
         if has_refinement:
@@ -178,10 +172,14 @@ class ImageStylizer:
         update_mask = resize(inputs.update_mask, size_of(frame), "bilinear")
         return torch.lerp(image, self.targets.clamp_chroma(image, inputs.blend), update_mask)
 
-    def _add_saliency(self, frame: torch.Tensor, inputs: StylizationInputs) -> StylizationInputs:
+    def _add_saliency(
+        self, frame: torch.Tensor, inputs: StylizationInputs, budget: StepBudget
+    ) -> StylizationInputs:
         if not self._settings.method.saliency:
             return inputs
         size = fit_size(size_of(frame), self._settings.run.working_size)
+        if budget.is_pruned(size):  # saliency needs the full network, so it saves on size
+            size = fit_size(size, _PRUNED_SALIENCY_SIDE_PX)
         update_mask = resize(inputs.update_mask, size, "bilinear")
         saliency, face_mask = self._saliency.estimate(frame, update_mask)
         return inputs._replace(saliency=saliency, face_mask=face_mask)
@@ -199,3 +197,23 @@ class ImageStylizer:
             dominant = blend.weights.index(max(blend.weights))
             return resize(self._style_images[dominant], size)
         return resize(content, size)
+
+
+def _step_budgets(settings: Settings) -> tuple[StepBudget, StepBudget]:
+    """Returns the budgets of a first frame and of a later keyframe."""
+    steps = settings.optimize.first_iterations
+    later_steps = settings.optimize.iterations
+    has_pyramid = settings.method.coarse_to_fine
+    final_steps = max(steps // 3, 1) if has_pyramid else steps  # the largest level adds least
+    first = StepBudget(steps, final_steps, max(steps // 2, 1))
+    later = StepBudget(later_steps, later_steps, later_steps)
+    has_intervals = settings.temporal.keyframe_interval > 1
+    if has_pyramid and has_intervals:
+        # New regions get all refinement steps or none, since a few leave ripples.
+        later = StepBudget(later_steps, max(later_steps // 3, 1), first.refine_steps, 2)
+    width = settings.optimize.network_width
+    if width == "pruned":
+        return first._replace(max_full_width_px=0), later._replace(max_full_width_px=0)
+    if width == "auto" and has_intervals:  # the coarsest level makes the large strokes
+        return first, later._replace(max_full_width_px=settings.run.working_size / 4)
+    return first, later

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -13,6 +14,7 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.tiling import crop
 from vidstyle.types import Region, Size
 
+MAX_REFINE_SCALE = 3
 _FOREGROUND_SALIENCY = 3.0
 """Saliency at which an object has half of its protection from large strokes."""
 
@@ -58,9 +60,15 @@ class StepBudget(NamedTuple):
     """On the last level of the coarse stage."""
     refine_steps: int
     """Per size of the refinement stage."""
-    max_refine_scale: float = 3
+    max_refine_scale: float = MAX_REFINE_SCALE
     """Multiple of the working size above which patches alone add the detail. There, optimiser
     steps would take most of the time and hardly show."""
+    max_full_width_px: float = math.inf
+    """Longer side above which a level gets the pruned network, and a faster patch search."""
+
+    def is_pruned(self, size: Size) -> bool:
+        """Returns whether a level of this size gets the pruned network."""
+        return max(size) > self.max_full_width_px
 
 
 class UpdateMasks(NamedTuple):

@@ -112,15 +112,15 @@ class Minimizer:
         losses: the weighted loss terms before the latest step.
     """
 
-    def __init__(self, network: VGG, optimizer: str) -> None:
+    def __init__(self, optimizer: str) -> None:
         """`optimizer` is one of `OPTIMIZERS`."""
-        self._network = network
         self._optimize = OPTIMIZERS[optimizer]
         self.mpx_steps = 0.0
         self.losses: Mapping[str, float] = {}
 
     def __call__(
         self,
+        network: VGG,
         losses: Mapping[str, Loss | None],
         weights: Mapping[str, float],
         layers: Collection[str],
@@ -136,7 +136,7 @@ class Minimizer:
         terms = {
             name: (weights[name], loss) for name, loss in losses.items() if loss and weights[name]
         }
-        objective = Objective(self._network, layers, terms)
+        objective = Objective(network, layers, terms)
         step_numbers = count(1)
 
         def on_step(image: torch.Tensor) -> None:

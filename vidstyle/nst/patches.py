@@ -48,6 +48,7 @@ def match_patches(
     style: torch.Tensor,
     style_weights: torch.Tensor,
     patch_size: int,
+    is_fast: bool = False,
 ) -> torch.Tensor:
     """Rebuilds an image from style patches. The result is not clamped.
 
@@ -58,14 +59,16 @@ def match_patches(
         style: (1, 3, H', W') in [0, 1], at the scale of the image.
         style_weights: like `mask`, for the style.
         patch_size: even, in pixels.
+        is_fast: place fewer patches, from a quarter of the candidates.
     """
     generator = torch.Generator().manual_seed(0)
     style_patches = extract_patches(style, patch_size)
-    candidates = _sample_patches(style_patches, style_weights, _CANDIDATE_COUNT, generator)
+    candidate_count = _CANDIDATE_COUNT // 4 if is_fast else _CANDIDATE_COUNT
+    candidates = _sample_patches(style_patches, style_weights, candidate_count, generator)
     axes = principal_axes(candidates[:_SAMPLE_COUNT])
     targets = candidates @ axes
     std = float(targets.var(dim=0).sum().sqrt()) + 0.01  # the style may be a flat colour
-    stride = math.ceil(patch_size / 3)
+    stride = patch_size // 2 if is_fast else math.ceil(patch_size / 3)
     height, width = size_of(image)
     grid_mask = resize(mask, (height // stride + 1, width // stride + 1), "bilinear")
     searched = dilate(grid_mask, 2).flatten().nonzero()[:, 0]
@@ -108,14 +111,15 @@ def principal_axes(patches: torch.Tensor) -> torch.Tensor:
 def _blend_patches(patches: torch.Tensor, size: Size, patch_size: int, stride: int) -> torch.Tensor:
     """Overlap-adds patches, (N, D), with a squared Hann window."""
     ramp = torch.hann_window(patch_size + 2, periodic=False)[1:-1].square()
-    window = torch.outer(ramp, ramp).flatten().repeat(3).to(patches)
+    window = torch.outer(ramp, ramp).flatten().to(patches)
 
     def fold(values: torch.Tensor) -> torch.Tensor:
         padding = patch_size // 2
         values = values if values.is_cuda else values.cpu()  # older versions of MPS have no `fold`
         return functional.fold(values.T[None], size, patch_size, padding=padding, stride=stride)
 
-    return (fold(window * patches) / fold(window.expand_as(patches))).to(patches.device)
+    total = fold(window.repeat(3) * patches)
+    return (total / fold(window.expand(len(patches), -1))).to(patches.device)
 
 
 def _low_pass(image: torch.Tensor) -> torch.Tensor:

@@ -17,7 +17,7 @@ from vidstyle.nst.losses import (
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.patches import choose_patch_size
-from vidstyle.nst.style_targets import StyleTargets
+from vidstyle.nst.style_targets import StyleFeatures, StyleTargets
 from vidstyle.nst.vgg import Features, block_of
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.tiling import MAX_TILE_PIXELS, crop, feather_weights, split_into_tiles
@@ -77,10 +77,10 @@ class RefinementStage:
             upsampled = self._upsample(image, level)
             image = torch.lerp(level.warped, upsampled, level.update_mask)
             if self._has_patches:
-                image = self._replace_patches(image, level)
+                image = self._replace_patches(image, level, budget)
             is_large = max(size) > budget.max_refine_scale * self._working_size
             if not (is_large and self._has_patches):
-                image = self._optimize_level(image, level, budget.refine_steps, level_progress)
+                image = self._optimize_level(image, level, budget, level_progress)
             else:
                 level_progress(1, None)
         return image
@@ -99,16 +99,27 @@ class RefinementStage:
         detail = torch.lerp(high_frequencies(inputs.warped), new, inputs.reinitialize_mask)
         return (resize(image, size) + detail).clamp(0, 1)
 
-    def _replace_patches(self, image: torch.Tensor, inputs: StylizationInputs) -> torch.Tensor:
+    def _replace_patches(
+        self, image: torch.Tensor, inputs: StylizationInputs, budget: StepBudget
+    ) -> torch.Tensor:
         foreground = 1 - inputs.background
         amount = 1 - _FOREGROUND_PATCH_DAMPING * (foreground + inputs.face_mask)
-        patch_size = choose_patch_size(size_of(image))
-        return self._styles.replace_patches(image, inputs, amount, patch_size)
+        size = size_of(image)
+        patch_size = choose_patch_size(size)
+        return self._styles.replace_patches(
+            image, inputs, amount, patch_size, budget.is_pruned(size)
+        )
 
     def _optimize_level(
-        self, image: torch.Tensor, inputs: StylizationInputs, steps: int, progress: ProgressCallback
+        self,
+        image: torch.Tensor,
+        inputs: StylizationInputs,
+        budget: StepBudget,
+        progress: ProgressCallback,
     ) -> torch.Tensor:
         size = size_of(image)
+        network = self._styles.select_network(budget, size)
+        styles = self._styles.bank.features(network, size, self._layers)
         tiles = split_into_tiles(inputs.update_mask, MAX_TILE_PIXELS)
         result = image.clone()
         for index, tile in enumerate(tiles):
@@ -119,15 +130,16 @@ class RefinementStage:
             tile_progress = sub_progress(
                 progress, index / len(tiles), 1 / len(tiles), pass_image=len(tiles) == 1
             )
-            losses = self._build_losses(crop(image, tile), tile_inputs, mask, size)
+            losses = self._build_losses(crop(image, tile), tile_inputs, mask, styles)
             if not losses:
                 continue
             after = self._minimize(
+                network,
                 losses,
                 self._weights,
                 self._layers,
                 before,
-                steps,
+                budget.refine_steps,
                 _STEP_BLUR_SIGMA_PX,
                 tile_progress,
             )
@@ -135,10 +147,14 @@ class RefinementStage:
         return result
 
     def _build_losses(
-        self, initial: torch.Tensor, inputs: StylizationInputs, mask: torch.Tensor, size: Size
+        self,
+        initial: torch.Tensor,
+        inputs: StylizationInputs,
+        mask: torch.Tensor,
+        styles: list[StyleFeatures],
     ) -> dict[str, Loss | None]:
-        """Returns the losses for one tile of an image of `size`; none if no style applies."""
-        style = self._styles.build_style_loss(size, self._layers, inputs, mask)
+        """Returns the losses for one tile; none if no style applies."""
+        style = self._styles.build_style_loss(styles, inputs, mask)
         if style is None:
             return {}
         target = _pool(initial)
@@ -152,7 +168,7 @@ class RefinementStage:
         return {
             "temporal": temporal if inputs.temporal_mask.any() else None,
             "style": style,
-            "nearest": self._styles.build_nearest_neighbor_loss(size, self._layers, inputs.blend),
+            "nearest": self._styles.build_nearest_neighbor_loss(styles, self._layers, inputs.blend),
             "structure": structure,
             "edge": lambda features: edge_loss(features["input"], inputs.content),
             "total_variation": lambda features: total_variation(features["input"]),

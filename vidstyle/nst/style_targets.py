@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import cached_property
 from typing import NamedTuple
 
 import torch
@@ -10,14 +11,16 @@ import torch
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.nst.color_transfer import ColorTransfer
-from vidstyle.nst.inputs import StyleBlend, StylizationInputs
+from vidstyle.nst.faces import read_template
+from vidstyle.nst.inputs import StepBudget, StyleBlend, StylizationInputs
 from vidstyle.nst.losses import STYLE_LOSSES, nearest_neighbors, relative_error, sum_losses
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.patches import match_patches
+from vidstyle.nst.prune import prune
 from vidstyle.nst.vgg import VGG, Features, block_of
 from vidstyle.ops.color import Gamut
 from vidstyle.ops.filters import luminance_detail
-from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.tiling import MAX_TILE_PIXELS, crop, feather_weights, split_into_tiles
 from vidstyle.types import Size
 
@@ -25,7 +28,9 @@ _NEAREST_NEIGHBOR_BLOCKS = (3, 4)
 _MAX_STYLE_PIXELS = 1 << 20
 """Bounds memory: the shallow layers need half a kilobyte per pixel."""
 _SAMPLED_POSITIONS = 1 << 12
-"""Approximate number of positions kept of each layer of a style."""
+"""Approximate number of positions kept of each layer of a style; a quarter of it if pruned."""
+_CALIBRATION_SIDE_PX = 192
+"""Longer side of the images to which the network is pruned."""
 _GUIDE_DETAIL_WEIGHT = 0.5
 """Weight of the content's detail in the patch search, so that patches follow its contours."""
 _MIN_STYLE_COVERAGE = 1e-3
@@ -71,10 +76,18 @@ class StyleBank:
         _check_layers(self.layers, network, "style.layers")
         _check_layers(settings.content.layers, network, "content.layers")
         self.gamuts = [Gamut(image, outlier_fraction=0.0) for image in self.images]
+        self._last_layer = max(*self.layers, *settings.content.layers, "relu1_1")
         self._scale = settings.style.scale
         self._statistic = STYLE_LOSSES[settings.style.loss].statistic
         self._scaled: dict[Size, list[ScaledStyle]] = {}
         self._features: dict[object, list[StyleFeatures]] = {}
+
+    @cached_property
+    def pruned_network(self) -> VGG:
+        """The network with the channels that matter for the styles, and for a photo."""
+        images = [*self.images, read_template().to(self.network.device)]
+        small = [resize(one, fit_size(size_of(one), _CALIBRATION_SIDE_PX, 32)) for one in images]
+        return prune(self.network, small, self._last_layer)
 
     def scaled(self, size: Size) -> list[ScaledStyle]:
         """Returns each style, shrunk to the area of `size`, then scaled by `style.scale`."""
@@ -83,19 +96,20 @@ class StyleBank:
             self._scaled[size] = [ScaledStyle(image, Gamut(image)) for image in images]
         return self._scaled[size]
 
-    def features(self, size: Size, layers: tuple[str, ...]) -> list[StyleFeatures]:
+    def features(self, network: VGG, size: Size, layers: tuple[str, ...]) -> list[StyleFeatures]:
         """Returns the features of each style, scaled for an image of `size`."""
-        key = size, layers
+        key = network, size, layers
+        positions = _SAMPLED_POSITIONS // (1 if network is self.network else 4)
         if key not in self._features:
             self._features[key] = [
-                self._extract(style.image, layers) for style in self.scaled(size)
+                self._extract(network(style.image, layers), positions)
+                for style in self.scaled(size)
             ]
         return self._features[key]
 
-    def _extract(self, style: torch.Tensor, layers: tuple[str, ...]) -> StyleFeatures:
-        features = self.network(style, layers)
+    def _extract(self, features: Features, positions: int) -> StyleFeatures:
         statistics = {name: self._statistic(values, None) for name, values in features.items()}
-        return StyleFeatures(_subsample(features), statistics)
+        return StyleFeatures(_subsample(features, positions), statistics)
 
     def _scale_to(self, style: torch.Tensor, size: Size) -> torch.Tensor:
         height, width = size_of(style)
@@ -115,7 +129,7 @@ class StyleTargets:
 
     def __init__(self, bank: StyleBank, settings: Settings, reference_frame: torch.Tensor) -> None:
         self.layers = bank.layers
-        self._bank = bank
+        self.bank = bank
         self._transfers = []
         if settings.method.color_transfer:
             self._transfers = [ColorTransfer(image, reference_frame) for image in bank.images]
@@ -128,6 +142,10 @@ class StyleTargets:
         """The highest `ColorTransfer.contrast_gain`, and at least 1."""
         return max([1.0, *(transfer.contrast_gain for transfer in self._transfers)])
 
+    def select_network(self, budget: StepBudget, size: Size) -> VGG:
+        """Returns the full or the pruned network for a level."""
+        return self.bank.pruned_network if budget.is_pruned(size) else self.bank.network
+
     def transfer_colors(
         self, image: torch.Tensor, blend: StyleBlend, use_palette: bool = True
     ) -> torch.Tensor:
@@ -139,11 +157,16 @@ class StyleTargets:
         """Removes hues that the styles do not have. This is the last step of colour transfer."""
         if not self._transfers:
             return image
-        clamped = [gamut.clamp(image, keep_main_axis=True) for gamut in self._bank.gamuts]
+        clamped = [gamut.clamp(image, keep_main_axis=True) for gamut in self.bank.gamuts]
         return self._blend(image, clamped, blend)
 
     def replace_patches(
-        self, image: torch.Tensor, inputs: StylizationInputs, amount: torch.Tensor, patch_size: int
+        self,
+        image: torch.Tensor,
+        inputs: StylizationInputs,
+        amount: torch.Tensor,
+        patch_size: int,
+        is_fast: bool,
     ) -> torch.Tensor:
         """Rebuilds the reinitialised region of an image from style patches; see `nst.patches`.
 
@@ -151,6 +174,7 @@ class StyleTargets:
             inputs: of the image's size.
             amount: (1, 1, H, W) in [0, 1]: how far each pixel moves towards its patches.
             patch_size: in pixels.
+            is_fast: see `match_patches`.
         """
         size = size_of(image)
         result = image.clone()
@@ -162,27 +186,26 @@ class StyleTargets:
             change = torch.zeros_like(before)
             for index, mask in enumerate(masks[:, None]):
                 if mask.mean() > _MIN_STYLE_COVERAGE:
-                    style = self._bank.scaled(size)[index]
+                    style = self.bank.scaled(size)[index]
                     weights = self._style_weights(index, tile_inputs.content, mask)
-                    matched = match_patches(guide, mask, style.image, weights, patch_size)
+                    matched = match_patches(guide, mask, style.image, weights, patch_size, is_fast)
                     after = style.gamut.clamp(torch.lerp(guide, matched, crop(amount, tile)))
                     change += self._strength * mask * (after - before)
             crop(result, tile).lerp_(before + change, feather_weights(tile, size).to(before))
         return result
 
     def build_style_loss(
-        self, size: Size, layers: tuple[str, ...], inputs: StylizationInputs, mask: torch.Tensor
+        self, styles: Sequence[StyleFeatures], inputs: StylizationInputs, mask: torch.Tensor
     ) -> Loss | None:
         """Returns the loss on the feature statistics of a tile, or None if no style applies.
 
         Args:
-            size: of the whole image. It sets the scale of the styles.
+            styles: from `StyleBank.features`, for the size of the whole image.
             inputs: cropped to the tile.
             mask: (1, 1, h, w): the weight of each pixel in the statistics.
         """
-        if not layers:
+        if not self.layers:
             return None
-        styles = self._bank.features(size, layers)
         regions = []
         for weights, region in inputs.blend.split(mask):
             area = float(region.mean())
@@ -202,7 +225,7 @@ class StyleTargets:
         return loss
 
     def build_nearest_neighbor_loss(
-        self, size: Size, layers: tuple[str, ...], blend: StyleBlend
+        self, styles: Sequence[StyleFeatures], layers: tuple[str, ...], blend: StyleBlend
     ) -> Loss | None:
         """Returns the nearest-neighbour loss, or None if the style loss does not include it.
 
@@ -212,7 +235,6 @@ class StyleTargets:
         matched_layers = matched_layers or sorted(layers)[-1:]
         if not (matched_layers and self._loss.matches_neighbors):
             return None
-        styles = self._bank.features(size, layers)
         targets: dict[str, tuple[torch.Tensor, torch.Tensor]] = {}
 
         def loss(features: Features) -> torch.Tensor:
@@ -301,11 +323,11 @@ def _blend_neighbors(
     return weights.sum(dim=0), (weights * neighbors).sum(dim=0, keepdim=True)
 
 
-def _subsample(features: Features) -> Features:
-    """Keeps about `_SAMPLED_POSITIONS` positions per layer, which suffices for statistics."""
+def _subsample(features: Features, positions: int) -> Features:
+    """Keeps about this many positions per layer, which suffices for statistics."""
     subsampled = {}
     for name, activations in features.items():
         height, width = size_of(activations)
-        stride = max(round((height * width / _SAMPLED_POSITIONS) ** 0.5), 1)
+        stride = max(round((height * width / positions) ** 0.5), 1)
         subsampled[name] = activations[..., ::stride, ::stride].contiguous()
     return subsampled

@@ -15,6 +15,8 @@ Features = dict[str, torch.Tensor]
 Convolutions = dict[str, tuple[torch.Tensor, torch.Tensor]]
 """Layer → weight, (out, in, 3, 3), and bias, (out,), from shallow to deep."""
 
+_VGG19_MULTIPLICATIONS = 361_152
+"""Per pixel, up to relu5_1."""
 _AVERAGE_POOLING_GAIN = 2.0
 """Factor on average pooling: the next layers were trained on maxima, about twice as large."""
 
@@ -34,7 +36,7 @@ class VGG:
             for name, (weight, bias) in convolutions.items()
         }
         per_pixel = [
-            weight.numel() / 4 ** block_of(name) for name, (weight, _) in convolutions.items()
+            weight.numel() / 4 ** (block_of(name) - 1) for name, (weight, _) in convolutions.items()
         ]
         self._multiplications = dict(zip(convolutions, accumulate(per_pixel), strict=True))
 
@@ -50,18 +52,23 @@ class VGG:
         for name, convolution in self.convolutions.items():
             if len(features) == len(layers):
                 break
-            if name == "relu2_1":
-                x = functional.max_pool2d(x, 2)
-            elif name in ("relu3_1", "relu4_1", "relu5_1"):
-                x = _AVERAGE_POOLING_GAIN * functional.avg_pool2d(x, 2)
-            x = convolution(x).relu_()
+            x = convolution(pool_before(name, x)).relu_()
             if name in layers:
                 features[name] = x
         return features
 
     def cost(self, layers: Collection[str]) -> float:
-        """Returns the multiplications up to the deepest layer, relative to relu5_1."""
-        return self._multiplications[max(layers)] / self._multiplications["relu5_1"]
+        """Returns the multiplications up to the deepest layer, relative to VGG-19's relu5_1."""
+        return self._multiplications[max(layers)] / _VGG19_MULTIPLICATIONS
+
+
+def pool_before(layer: str, values: torch.Tensor) -> torch.Tensor:
+    """Applies the pooling that precedes a layer, if there is one."""
+    if layer == "relu2_1":
+        return functional.max_pool2d(values, 2)
+    if layer in ("relu3_1", "relu4_1", "relu5_1"):
+        return _AVERAGE_POOLING_GAIN * functional.avg_pool2d(values, 2)
+    return values
 
 
 def block_of(layer: str) -> int:

@@ -26,7 +26,10 @@ class FrozenConvolution:
         self.bias = bias
         self._transposed = None
         is_wide = weight.shape[1] >= _WINOGRAD_MIN_CHANNELS
-        if weight.device.type == "cpu" and is_wide and _has_winograd():
+        is_cpu = weight.device.type == "cpu"
+        if is_cpu and len(weight) < _WINOGRAD_MIN_CHANNELS:  # twice as fast in this layout
+            self.weight = weight.contiguous(memory_format=torch.channels_last)
+        elif is_cpu and is_wide and _has_winograd():
             self._transposed = weight.flip(2, 3).transpose(0, 1).contiguous()
 
     def __call__(self, image: torch.Tensor) -> torch.Tensor:

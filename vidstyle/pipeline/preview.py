@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -27,6 +28,8 @@ _MAX_THUMBNAIL_SIDE_PX = 320
 _MARGIN_PX = 24
 _CAPTION_HEIGHT_PX = 48
 _COLUMNS = 4
+_PRUNING_SPEEDUP = 3
+"""Of one image."""
 
 
 def preview(
@@ -67,7 +70,9 @@ def preview(
     cells: list[tuple[ImageArray, str]] = []
     for name, job in jobs.items():
         progress.stage(f"stylizing {name}", len(cells) / len(jobs))
-        runner = JobRunner(job, max_side=_MAX_THUMBNAIL_SIDE_PX)
+        runner = JobRunner(
+            replace(job, settings=preview_settings(job.settings)), max_side=_MAX_THUMBNAIL_SIDE_PX
+        )
         cache_key = str(job.settings.frame_values())
         if cache_key not in cache:  # presets that differ only in compositing share one result
             cache[cache_key] = runner.stylize_frame(_preview_index(job.settings, info))
@@ -81,6 +86,14 @@ def preview(
     write_image(sheet, _draw_contact_sheet(inputs + cells))
 
 
+def preview_settings(settings: Settings) -> Settings:
+    """Returns settings with the pruned network, unless they insist on the full one."""
+    if settings.optimize.network_width != "auto":
+        return settings
+    optimize = settings.optimize.model_copy(update={"network_width": "pruned"})
+    return settings.model_copy(update={"optimize": optimize})
+
+
 def _preview_index(settings: Settings, info: MediaInfo) -> int:
     """Returns the index of the frame to preview. Tracked masks are defined on frame 0."""
     if settings.run.start or settings.mask.tracks_objects:
@@ -89,13 +102,15 @@ def _preview_index(settings: Settings, info: MediaInfo) -> int:
 
 
 def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) -> float:
-    """Estimates the run time of a full job as a multiple of that of one downscaled frame.
+    """Estimates the run time of a full job as a multiple of that of its preview.
 
     Assumes a single shot, and a cost that is linear in the side length rather than the area, since
     only the refinement stage runs at full resolution. `info` describes the job's source.
     """
     max_side = settings.run.size or max(info.height, info.width)
     scale = max_side / max(stylized.frame.rgb.shape)
+    if preview_settings(settings) != settings:
+        scale *= _PRUNING_SPEEDUP
     frames = video_cost(info.frames)
     if not settings.temporal.weight:
         frames = info.frames

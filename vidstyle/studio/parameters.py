@@ -16,6 +16,7 @@ from vidstyle.config.settings import (
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import Source
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.preview import preview_settings
 from vidstyle.studio.selection import Selection
 
 
@@ -54,7 +55,8 @@ class Parameters:
         if self.styles and self.frame not in self.user_keyframes:
             parameters = replace(parameters, user_keyframes={})
         output = frame_name(self.frame)
-        return parameters._create_job(output, self.selection.directory / output)
+        job = parameters._create_job(output, self.selection.directory / output)
+        return replace(job, settings=preview_settings(job.settings))
 
     def job(self) -> Job:
         """Returns the job that stylizes the whole input."""

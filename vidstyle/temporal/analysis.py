@@ -13,7 +13,7 @@ import numpy as np
 from vidstyle.concurrency import parallel_map
 from vidstyle.flow.estimators import FlowEstimator, farneback
 from vidstyle.flow.occlusion import has_content_changed, is_camera_static
-from vidstyle.flow.warp import sample
+from vidstyle.flow.warp import invert_flow, sample
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.nst.skin import SkinDetector
 from vidstyle.nst.style_targets import StyleTargets
@@ -82,6 +82,8 @@ class FrameAnalyzer:
 
     Args:
         blend_at: returns the style weights of a frame.
+        exact_forward: estimate the forward flow, as the occlusion mask needs. Otherwise it is the
+            inverse of the backward flow, which is enough for propagation.
     """
 
     def __init__(
@@ -90,12 +92,14 @@ class FrameAnalyzer:
         layout: ShotLayout,
         estimate_flow: FlowEstimator,
         blend_at: Callable[[Frame], StyleBlend],
+        exact_forward: bool = False,
     ) -> None:
         self._styles = styles
         self._area, self._reference_frame = layout
         self._skin = SkinDetector(to_tensor(layout.reference_frame))
         self._estimate_flow = estimate_flow
         self._blend_at = blend_at
+        self._exact_forward = exact_forward
 
     def analyze(
         self,
@@ -183,9 +187,12 @@ class FrameAnalyzer:
         if np.abs(illumination).mean() > _FLASH_THRESHOLD:
             images = high_pass(images[0], 4, offset=0.5), high_pass(images[1], 4, offset=0.5)
             backward = estimate(images)
+        forward = (
+            estimate(images, is_forward=True) if self._exact_forward else invert_flow(backward)
+        )
         return analysis._replace(
             backward_flow=backward,
-            forward_flow=estimate(images, is_forward=True),
+            forward_flow=forward,
             is_camera_static=is_camera_static(images[0], backward),
         )
 

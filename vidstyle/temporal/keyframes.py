@@ -26,14 +26,13 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.progress import ProgressCallback, timed
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.detail import replace_detail, thin_edge_mask
-from vidstyle.temporal.patch_synthesis import patch_mismatch
 from vidstyle.temporal.propagate import Stylization, create_reference, propagate
 from vidstyle.types import FloatArray, Mask
 
 END_BLEND_FRAMES = 12
 """Minimum length of the interval that blends into a given final keyframe."""
-_MAX_PATCH_MISMATCH = 0.08
-"""Sum of `patch_mismatch` over an interval at which it ends."""
+_MAX_DISOCCLUDED_FRAMES = 2.5
+"""Sum of the disoccluded fractions of an interval's frames at which it ends."""
 _MIN_INTERVAL_FRAMES = 4
 """Bounds the cost of footage in which nothing matches, such as a dissolve."""
 _TRANSITION_PX = 4
@@ -99,17 +98,17 @@ def split_into_intervals(
 
 @timed("keyframe selection")
 def _interval_length(frames: Sequence[FrameAnalysis], keyframe: FloatArray) -> int:
-    """Counts frames until the camera has zoomed, or too much matches neither flow nor patches."""
+    """Counts frames until the camera has zoomed, or too much of the keyframe has been lost."""
     flow = np.zeros_like(frames[0].backward_flow)
-    mismatch = 0.0
+    disoccluded = 0.0
     for length, analysis in enumerate(frames[:-1], 1):
         if analysis.has_changed:
             descriptor = analysis.content.descriptor
             flow = compose_flows(analysis.backward_flow, flow)
             mask = disocclusion_mask(warp_confidence(descriptor, keyframe, flow))
-            mismatch += patch_mismatch(descriptor, keyframe, mask)
+            disoccluded += float(mask.mean())
         has_zoomed = abs(np.median(log_magnification(flow))) > 2 * _MAX_LOG_MAGNIFICATION
-        if (has_zoomed or mismatch > _MAX_PATCH_MISMATCH) and length >= _MIN_INTERVAL_FRAMES:
+        if (has_zoomed or disoccluded > _MAX_DISOCCLUDED_FRAMES) and length >= _MIN_INTERVAL_FRAMES:
             return length
     return len(frames)
 
@@ -215,5 +214,7 @@ class KeyframeStylizer:
         _, descriptor, detail = analysis.content
         size = size_of(descriptor)
         if keep_edges and self._stylizer.needs_edges(size_of(array)):
-            array = replace_detail(array, detail, thin_edge_mask(detail, size), size)
+            array = replace_detail(
+                array, np.full_like(detail, 128), detail, thin_edge_mask(detail, size), size
+            )
         return Stylization(np.dstack([array, detail]), descriptor)

@@ -1,35 +1,33 @@
 """Fills disocclusions with the residual of similar patches in the keyframes.
 
 This is guided patch-based synthesis (Hertzmann et al. 2001, "Image Analogies"; Jamriška et al.
-2019, "Stylizing Video by Example"). Patches are matched at the working resolution (h, w), and
-copied at the output size (H, W).
+2019, "Stylizing Video by Example"). Patches are matched at half the working resolution
+(h, w), and copied at the output size (H, W).
 """
 
 from __future__ import annotations
 
-import math
 from collections.abc import Sequence
 from typing import Any
 
-import cv2
 import numpy as np
 import numpy.typing as npt
 import torch
 from torch.nn import functional
 
+from vidstyle.flow.warp import resize_flow
 from vidstyle.nst.patches import extract_patches, principal_axes
 from vidstyle.ops.convert import to_tensor
-from vidstyle.ops.filters import add_saturated, blend_images, gaussian_blur
+from vidstyle.ops.filters import add_saturated, blend_images, gaussian_blur, grow_mask
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import FloatArray, Flow, Mask, Region, Size
 
 Positions = npt.NDArray[np.intp]
 """(N, 2) as (row, column)."""
 
-_PATCH_SIZE_PX = 12
-_PATCH_STRIDE_PX = 5
-_MISMATCH_PATCH_SIZE_PX = 8
-_SEARCH_RADIUS_PX = 32
+_PATCH_SIZE_PX = 6
+_PATCH_STRIDE_PX = 3
+_SEARCH_RADIUS_PX = 16
 """Minimum distance searched around the position that the flow predicts."""
 _CONTENT_GUIDE_WEIGHT = 2.5
 """Weight of the content in the patch distance, relative to the stylized image."""
@@ -50,15 +48,15 @@ class PatchIndex:
         guide = _build_guide(descriptor, image, descriptor)
         colors = descriptor[..., :3]
         small = resize(image, size_of(colors), "area")[..., :3] / np.float32(255)
-        base = colors + _SHADING_WEIGHT * gaussian_blur(small - colors, _PATCH_SIZE_PX / 4)
+        base = colors + _SHADING_WEIGHT * gaussian_blur(small - colors, _PATCH_SIZE_PX / 2)
         self.residual = image - _upsample_content(base, size_of(image))
-        samples = extract_patches(guide, _PATCH_SIZE_PX)[::6, ::6].flatten(2).flatten(0, 1)
+        samples = extract_patches(guide, _PATCH_SIZE_PX)[::3, ::3].flatten(2).flatten(0, 1)
         self._mean = samples.mean(dim=0)
         self._axes = principal_axes(samples)
         kernels = self._axes.T.reshape(-1, guide.shape[1], _PATCH_SIZE_PX, _PATCH_SIZE_PX)
         padded = functional.pad(guide, (_PATCH_SIZE_PX // 2,) * 4, "replicate")
-        codes = functional.conv2d(padded, kernels, -self._mean @ self._axes)[0].permute(1, 2, 0)
-        self._codes = codes.contiguous()
+        codes = functional.conv2d(padded, kernels, -self._mean @ self._axes)
+        self._codes = codes[0].permute(1, 2, 0).contiguous()
         self._half_norms = self._codes.square().sum(dim=2) / 2
 
     def search(self, patches: torch.Tensor, expected: Positions) -> tuple[Positions, FloatArray]:
@@ -98,17 +96,15 @@ def synthesize_patches(
         mask: (h, w).
         sources: each keyframe's patches, and the flow into it.
     """
-    covered = cv2.dilate(mask, np.ones((_PATCH_STRIDE_PX + 2,) * 2))
-    centers = _PATCH_STRIDE_PX * np.argwhere(covered[::_PATCH_STRIDE_PX, ::_PATCH_STRIDE_PX])
-    rows, columns = centers.T
-    last_pixel = np.array(mask.shape) - 1
-    expected = [
-        (centers + flow[rows, columns, ::-1]).clip(0, last_pixel).astype(np.intp)
-        for _, flow in sources
-    ]
-    indexes = [index for index, _ in sources]
     # The warped strokes guide the search too. Without them, flat patches would win.
     guide = _build_guide(descriptor, image, depicted)
+    guide_size = size_of(guide)
+    covered = grow_mask(resize(mask, guide_size, "area"), _PATCH_STRIDE_PX - 1)
+    centers = _PATCH_STRIDE_PX * np.argwhere(covered[::_PATCH_STRIDE_PX, ::_PATCH_STRIDE_PX])
+    rows, columns = centers.T
+    shifts = [resize_flow(flow, guide_size)[rows, columns, ::-1] for _, flow in sources]
+    expected = (centers + shifts).clip(0, np.subtract(guide_size, 1)).astype(np.intp)
+    indexes = [index for index, _ in sources]
     queries = extract_patches(guide, _PATCH_SIZE_PX)[rows, columns].flatten(1)
     matches = [index.search(queries, at) for index, at in zip(indexes, expected, strict=True)]
     choices = np.argmin([distances for _, distances in matches], axis=0)
@@ -119,7 +115,7 @@ def synthesize_patches(
     positions[is_repeated] += centers[is_repeated] % (3 * _PATCH_STRIDE_PX) - _PATCH_STRIDE_PX
 
     size = size_of(image)
-    scale = np.divide(size, mask.shape)
+    scale = np.divide(size, guide_size)
     region, voted = _vote([one.residual for one in indexes], choices, centers, positions, scale)
     content = _upsample_content(descriptor, size)[region]
     filled = add_saturated(content, voted, image.dtype)
@@ -127,27 +123,6 @@ def synthesize_patches(
     result = image.copy()
     result[region] = blend_images(image[region], filled, alpha)
     return result
-
-
-def patch_mismatch(descriptor: FloatArray, keyframe: FloatArray, mask: Mask) -> float:
-    """Measures how much of a frame has no similar patch anywhere in a keyframe.
-
-    Returns:
-        The RMS distance to the best patch, averaged over the frame. Unmasked pixels count as 0.
-    """
-    stride = _MISMATCH_PATCH_SIZE_PX // 2
-
-    def half_size_patches(values: FloatArray) -> torch.Tensor:
-        return extract_patches(functional.avg_pool2d(to_tensor(values), 2), stride)
-
-    patches = half_size_patches(descriptor)[::stride, ::stride]
-    is_masked = resize(mask, (patches.shape[0], patches.shape[1]), "area") > 0.5
-    if not is_masked.any():
-        return 0.0
-    queries = patches[torch.from_numpy(is_masked)].flatten(1)
-    candidates = half_size_patches(keyframe)[::2, ::2].flatten(2).flatten(0, 1)
-    distances = torch.cdist(queries, candidates).numpy().min(axis=1)
-    return float(distances.sum() / math.sqrt(queries.shape[1]) / is_masked.size)
 
 
 def _upsample_content(descriptor: FloatArray, size: Size) -> FloatArray:
@@ -161,7 +136,8 @@ def _build_guide(
     """Stacks a descriptor and its stylization by the residual of an image."""
     small = resize(image, size_of(descriptor), "area") / np.float32(255)
     stylized = small[..., :3] + (descriptor - depicted)[..., :3]
-    return to_tensor(np.dstack([_CONTENT_GUIDE_WEIGHT * descriptor, stylized]))
+    guide = to_tensor(np.dstack([_CONTENT_GUIDE_WEIGHT * descriptor, stylized]))
+    return functional.avg_pool2d(guide, 2)
 
 
 def _vote(

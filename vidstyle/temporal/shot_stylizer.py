@@ -148,7 +148,10 @@ class ShotStylizer:
         end: EndKeyframe | None,
     ) -> Iterator[StylizedFrame]:
         stylizer = self.create_stylizer(layout.reference_frame)
-        analyzer = FrameAnalyzer(stylizer.targets, layout, self.estimate_flow, self.blend_at)
+        is_every_frame = self.settings.temporal.keyframe_interval == 1
+        analyzer = FrameAnalyzer(
+            stylizer.targets, layout, self.estimate_flow, self.blend_at, is_every_frame
+        )
         previous, content = (None, None) if checkpoint is None else _load_checkpoint(checkpoint)
         if end is not None:
             end = end._replace(frame=replace(end.frame))  # a loop has the same frame at its start
