@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from functools import cached_property
-
 import torch
 
 from vidstyle.nst.faces import FACE_LAYER, detect_faces
@@ -12,6 +10,7 @@ from vidstyle.nst.vgg import VGG, Features
 from vidstyle.ops.filters import dilate
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.tiling import crop, split_into_tiles
+from vidstyle.types import Size
 
 _MAX_SALIENCY = 10.0
 """Also the saliency of faces."""
@@ -40,6 +39,7 @@ class SaliencyEstimator:
         self._network = network
         self._reference_frame = reference_frame
         self._weight = weight
+        self._energies: dict[Size, Features] = {}
         self._skin = SkinDetector(reference_frame)
         self._layers = FACE_LAYER, max(network.convolutions)
 
@@ -53,13 +53,14 @@ class SaliencyEstimator:
         if not self._weight:
             return torch.zeros_like(mask), torch.zeros_like(mask)
         image = self._normalize_exposure(resize(frame, size_of(mask)))
+        energies = self._reference_energies(size_of(mask))
         objects = torch.zeros_like(mask)
         faces = torch.zeros_like(mask)
         for tile in split_into_tiles(dilate(mask, _CONTEXT_PX)):
             tile_image = crop(image, tile)
             size = size_of(tile_image)
             features = self._network(tile_image, self._layers)
-            maps = [saliency(features[name], self._energies[name]) for name in self._layers]
+            maps = [saliency(features[name], energies[name]) for name in self._layers]
             crop(objects, tile).copy_(resize(torch.stack(maps).mean(dim=0), size, "bilinear"))
             tile_faces = detect_faces(features[FACE_LAYER], self._network)
             crop(faces, tile).copy_(resize(tile_faces, size, "bilinear"))
@@ -74,11 +75,13 @@ class SaliencyEstimator:
         standardized = (frame - self._reference_frame.mean()) / std
         return (_PHOTO_MEAN + _PHOTO_STD * standardized).clamp(0, 1)
 
-    @cached_property
-    def _energies(self) -> Features:
-        """The reference frame's mean squared activation per layer."""
-        features = self._network(self._normalize_exposure(self._reference_frame), self._layers)
-        return {name: features[name].square().mean() for name in self._layers}
+    def _reference_energies(self, size: Size) -> Features:
+        """Returns the reference frame's mean squared activation per layer."""
+        if size not in self._energies:
+            image = self._normalize_exposure(resize(self._reference_frame, size))
+            features = self._network(image, self._layers)
+            self._energies[size] = {name: one.square().mean() for name, one in features.items()}
+        return self._energies[size]
 
 
 def saliency(activations: torch.Tensor, energy: torch.Tensor) -> torch.Tensor:

@@ -28,8 +28,9 @@ _MAX_THUMBNAIL_SIDE_PX = 320
 _MARGIN_PX = 24
 _CAPTION_HEIGHT_PX = 48
 _COLUMNS = 4
-_PRUNING_SPEEDUP = 3
-"""Of one image."""
+_MAX_PREVIEW_STEPS = 6
+_PREVIEW_SPEEDUP = 4
+"""Of one image, by `preview_settings`."""
 
 
 def preview(
@@ -87,10 +88,12 @@ def preview(
 
 
 def preview_settings(settings: Settings) -> Settings:
-    """Returns settings with the pruned network, unless they insist on the full one."""
+    """Returns settings with the pruned network and few steps, unless they name a width."""
     if settings.optimize.network_width != "auto":
         return settings
-    optimize = settings.optimize.model_copy(update={"network_width": "pruned"})
+    steps = min(settings.optimize.first_iterations, _MAX_PREVIEW_STEPS)
+    changes = {"network_width": "pruned", "first_iterations": steps}
+    optimize = settings.optimize.model_copy(update=changes)
     return settings.model_copy(update={"optimize": optimize})
 
 
@@ -110,7 +113,7 @@ def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) 
     max_side = settings.run.size or max(info.height, info.width)
     scale = max_side / max(stylized.frame.rgb.shape)
     if preview_settings(settings) != settings:
-        scale *= _PRUNING_SPEEDUP
+        scale *= _PREVIEW_SPEEDUP
     frames = video_cost(info.frames)
     if not settings.temporal.weight:
         frames = info.frames

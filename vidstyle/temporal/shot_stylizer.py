@@ -47,7 +47,7 @@ logger = logging.getLogger(__name__)
 Checkpoint = Mapping[str, Any]
 """The arrays needed to resume after a keyframe."""
 
-_MAX_PENDING_BYTES = 700_000_000
+_MAX_PENDING_BYTES = 500_000_000
 """Memory for the input and output frames of the intervals that are being propagated."""
 
 

@@ -1,0 +1,73 @@
+"""Tests for the pruned network."""
+
+import numpy as np
+import pytest
+import torch
+
+from benchmarks.styles import SAMPLES
+from vidstyle.config.settings import Settings
+from vidstyle.media.images import read_style
+from vidstyle.nst.image_stylizer import ImageStylizer
+from vidstyle.nst.inputs import StyleBlend, UpdateMasks
+from vidstyle.nst.prune import prune
+from vidstyle.nst.style_targets import StyleBank
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.resize import resize
+from vidstyle.pipeline.preview import preview_settings
+
+STYLE = to_tensor(resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), (64, 80)))
+PHOTO = to_tensor(resize(read_style(SAMPLES / "photo.jpg"), (48, 72)))
+BLEND = StyleBlend((1.0,))
+
+
+def make_stylizer(network, style, settings):
+    return ImageStylizer(StyleBank([style], settings, network), settings, PHOTO)
+
+
+def test_pruned_channels_follow_those_of_the_full_network(network):
+    pruned = prune(network, [STYLE], "relu3_1")
+    assert pruned.cost(["relu3_1"]) < network.cost(["relu3_1"]) / 12
+    narrow, wide = (one(PHOTO, ["relu3_1"])["relu3_1"][0].flatten(1) for one in (pruned, network))
+    assert len(narrow) == len(wide) // 4
+    correlations = torch.corrcoef(torch.cat([narrow, wide]))[: len(narrow), len(narrow) :]
+    assert correlations.nan_to_num().amax(dim=1).median() > 0.8
+
+
+@pytest.mark.parametrize(
+    "style",
+    [torch.zeros(1, 3, 32, 32), STYLE[..., :2, :1], STYLE[:, :1].repeat(1, 3, 1, 1)],
+    ids=["flat", "tiny", "gray"],
+)
+def test_draft_is_finite_for_any_style(network, style):
+    result = make_stylizer(network, style, Settings.preset("draft")).stylize(PHOTO, BLEND)
+    assert result.isfinite().all()
+
+
+def test_preview_predicts_colors_and_layout_at_a_fraction_of_the_cost(network):
+    stylizers = [
+        make_stylizer(network, STYLE, s) for s in (Settings(), preview_settings(Settings()))
+    ]
+    final, preview = (resize(one.stylize(PHOTO, BLEND), (6, 9)) for one in stylizers)
+    assert (final - preview).abs().mean() < 0.04
+    assert stylizers[1].mpx_steps < stylizers[0].mpx_steps / 10
+
+
+def test_default_prunes_only_later_keyframes(network):
+    ones = torch.ones_like(PHOTO[:, :1])
+    costs = []
+    for width in ("full", "auto"):
+        optimize = {"network_width": width, "first_iterations": 1, "iterations": 1}
+        settings = Settings.from_mapping({"optimize": optimize, "run": {"working_size": 72}})
+        stylizer = make_stylizer(network, STYLE, settings)
+        first = stylizer.stylize(PHOTO, BLEND)
+        first_cost = stylizer.mpx_steps
+        stylizer.stylize_warm_start(first, PHOTO, UpdateMasks(ones, ones, 0 * ones), BLEND)
+        costs.append((first_cost, stylizer.mpx_steps - first_cost))
+    first_ratio, later_ratio = np.divide(costs[1], costs[0])
+    assert first_ratio == 1
+    assert later_ratio < 0.1
+
+
+@pytest.mark.parametrize("preset", ["gatys", "ruder", "reconstruction", "texture", "fine"])
+def test_preset_uses_the_full_network_even_in_a_preview(preset):
+    assert preview_settings(Settings.preset(preset)).optimize.network_width == "full"
