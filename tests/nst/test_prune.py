@@ -52,7 +52,7 @@ def test_preview_predicts_colors_and_layout_at_a_fraction_of_the_cost(network):
     assert stylizers[1].mpx_steps < stylizers[0].mpx_steps / 10
 
 
-def test_default_prunes_only_later_keyframes(network):
+def test_default_prunes_the_working_size_of_later_keyframes_only(network):
     ones = torch.ones_like(PHOTO[:, :1])
     costs = []
     for width in ("full", "auto"):

@@ -397,7 +397,7 @@ class OptimizeSettings(_Section):
         "auto",
         "--network-width",
         "full, pruned (a quarter of VGG's channels: several times faster, with weaker strokes), or "
-        "auto, which prunes only for the later keyframes of a shot",
+        "auto, which prunes previews, and the fine scales of keyframes that follow an interval",
     )
     init: str = _setting(
         "content",

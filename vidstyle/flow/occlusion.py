@@ -21,10 +21,10 @@ _WINDOW_PX = 15
 
 _APPEARANCE = slice(4)
 _STYLES = slice(4, None)
-_COLOR_TOLERANCE = 20 / 255
+_COLOR_TOLERANCE = 16 / 255
 """Photometric error at which the warp confidence is 0.5."""
-_DISTORTION_RAMP = 0.3
-"""The confidence falls to 0 over this range below a distortion of 1, which smears a line."""
+_MAX_DISTORTION = 0.5
+"""A warp with more smears or aliases the strokes. At twice as much, the confidence is 0."""
 _ILLUMINATION_TOLERANCE = 0.05
 """Illumination changes below this RGB difference are ignored."""
 _MAX_UNRELIABLE_FRACTION = 0.15
@@ -60,7 +60,7 @@ def warp_confidence(descriptor: FloatArray, reference: FloatArray, flow: Flow) -
     difference = np.abs(gaussian_blur(colors - warped_colors - illumination, 1))
     error = cv2.transform(difference, np.full((1, 4), 1 / 3))
     confidence = cv2.blur(1 / (1 + np.square(error / _COLOR_TOLERANCE)), (5, 5))
-    confidence *= ((1 - gaussian_blur(warp_distortion(flow), 1.5)) / _DISTORTION_RAMP).clip(0, 1)
+    confidence *= (2 - gaussian_blur(warp_distortion(flow), 1.5) / _MAX_DISTORTION).clip(0, 1)
     confidence *= 1 - np.square(missing_style_weight(descriptor, warped))
     return np.asarray(confidence * ~out_of_view_mask(flow), np.float32)
 

@@ -27,8 +27,6 @@ from vidstyle.types import Size
 _STEP_BLUR_SIGMA_PX = 3.0
 _PATCH_AMOUNT = 0.7
 """Blend weight of patch replacement. A higher one dissolves thin structures."""
-_PRUNED_CHROMA_WEIGHT = 0.3
-"""Fraction of a change of chroma that is kept. The pruned network is nearly blind to some hues."""
 _MIN_PYRAMID_SIDE_PX = 80
 """Lower limit for the longer side of the coarsest level."""
 
@@ -91,15 +89,11 @@ class CoarseStage:
                 steps = budget.pyramid_steps
             network = self._styles.select_network(budget, size)
             after = self._optimize_level(network, before, level, steps, level_progress)
-            if budget.is_pruned(size):
-                change = after - before
-                gray = change.mean(dim=1, keepdim=True)
-                after = before + torch.lerp(gray, change, _PRUNED_CHROMA_WEIGHT)
             is_coarsest = size == pyramid_sizes(size)[0]  # keeps the layout of the content
             if self._method.patches and not is_coarsest:
                 amount = _PATCH_AMOUNT * level.background * level.reinitialize_mask
                 after = self._styles.replace_patches(
-                    after, level, amount, patch_size, budget.is_pruned(size)
+                    after, level, amount, patch_size, budget.is_draft
                 )
             image = image + resize(after - before, working_size)  # preserves finer detail
         return image.clamp(0, 1)

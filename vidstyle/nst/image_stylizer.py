@@ -178,7 +178,7 @@ class ImageStylizer:
         if not self._settings.method.saliency:
             return inputs
         size = fit_size(size_of(frame), self._settings.run.working_size)
-        if budget.is_pruned(size):  # saliency needs the full network, so it saves on size
+        if budget.is_draft:  # saliency needs the full network, so it saves on size
             size = fit_size(size, _PRUNED_SALIENCY_SIDE_PX)
         update_mask = resize(inputs.update_mask, size, "bilinear")
         saliency, face_mask = self._saliency.estimate(frame, update_mask)
@@ -214,6 +214,6 @@ def _step_budgets(settings: Settings) -> tuple[StepBudget, StepBudget]:
     width = settings.optimize.network_width
     if width == "pruned":
         return first._replace(max_full_width_px=0), later._replace(max_full_width_px=0)
-    if width == "auto" and has_intervals:  # the coarsest level makes the large strokes
-        return first, later._replace(max_full_width_px=settings.run.working_size / 4)
+    if width == "auto" and has_intervals:  # the coarse levels make the large strokes
+        return first, later._replace(max_full_width_px=0.6 * settings.run.working_size)
     return first, later

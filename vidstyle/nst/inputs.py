@@ -64,7 +64,12 @@ class StepBudget(NamedTuple):
     """Multiple of the working size above which patches alone add the detail. There, optimiser
     steps would take most of the time and hardly show."""
     max_full_width_px: float = math.inf
-    """Longer side above which a level gets the pruned network, and a faster patch search."""
+    """Longer side above which a level gets the pruned network."""
+
+    @property
+    def is_draft(self) -> bool:
+        """Whether every level is pruned. Patch search and saliency are then coarser too."""
+        return not self.max_full_width_px
 
     def is_pruned(self, size: Size) -> bool:
         """Returns whether a level of this size gets the pruned network."""

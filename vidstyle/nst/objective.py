@@ -14,6 +14,8 @@ Loss = Callable[[Features], torch.Tensor]
 """(activations, with the image itself as "input") → scalar."""
 
 _OUT_OF_RANGE_WEIGHT = 1000.0
+_PRUNED_CHROMA_WEIGHT = 0.1
+"""Factor on the gradient of the chroma. A pruned network misjudges hues, and would leave specks."""
 
 
 class Objective:
@@ -48,7 +50,10 @@ class Objective:
         """
         variable = image.detach().requires_grad_()
         clamped = variable.clamp(0, 1)
-        features = {**self._network(clamped, self._layers), "input": clamped}
+        seen = clamped
+        if self._network.is_pruned:
+            seen = _damp_chroma_gradient(clamped)
+        features = {**self._network(seen, self._layers), "input": clamped}
         terms = {name: weight * term(features) for name, (weight, term) in self._terms.items()}
         terms["out_of_range"] = _OUT_OF_RANGE_WEIGHT * (variable - clamped).square().mean()
         values = torch.stack([*terms.values()])
@@ -64,3 +69,8 @@ class Objective:
         height, width = image.shape[-2:]
         self.mpx_steps += self._cost * height * width / 1e6
         return loss, gradient
+
+
+def _damp_chroma_gradient(image: torch.Tensor) -> torch.Tensor:
+    chroma = image - image.mean(dim=1, keepdim=True)
+    return image - (1 - _PRUNED_CHROMA_WEIGHT) * (chroma - chroma.detach())

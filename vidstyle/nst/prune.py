@@ -46,7 +46,7 @@ def prune(network: VGG, images: Sequence[torch.Tensor], last_layer: str) -> VGG:
             break
         pruned = FrozenConvolution(*convolutions[name])
         narrow = [pruned(values).relu_() for values in narrow]
-    return VGG(convolutions, network.device)
+    return VGG(convolutions, network.device, is_pruned=True)
 
 
 def _sample(activations: Sequence[torch.Tensor]) -> torch.Tensor:

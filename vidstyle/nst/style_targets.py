@@ -17,7 +17,7 @@ from vidstyle.nst.losses import STYLE_LOSSES, nearest_neighbors, relative_error,
 from vidstyle.nst.objective import Loss
 from vidstyle.nst.patches import match_patches
 from vidstyle.nst.prune import prune
-from vidstyle.nst.vgg import VGG, Features, block_of
+from vidstyle.nst.vgg import VGG, Features, block_of, layer_size
 from vidstyle.ops.color import Gamut
 from vidstyle.ops.filters import luminance_detail
 from vidstyle.ops.resize import fit_size, resize, size_of
@@ -211,15 +211,19 @@ class StyleTargets:
             area = float(region.mean())
             if area > _MIN_STYLE_COVERAGE:
                 targets = self._target_statistics(styles, weights, inputs.content, region)
-                regions.append((area, region, targets))
+                masks = {
+                    name: resize(region, layer_size(size_of(region), name), "bilinear")
+                    for name in targets
+                }
+                regions.append((area, masks, targets))
         if not regions:
             return None
         total_area = sum(area for area, _, _ in regions)
 
         def loss(features: Features) -> torch.Tensor:
             return sum_losses(
-                area / total_area * self._distance(features, region, targets)
-                for area, region, targets in regions
+                area / total_area * self._distance(features, masks, targets)
+                for area, masks, targets in regions
             )
 
         return loss
@@ -293,11 +297,11 @@ class StyleTargets:
             return torch.ones_like(mask[..., :1, :1])
         return self._transfers[index].style_weights(content, mask)
 
-    def _distance(self, features: Features, mask: torch.Tensor, targets: Features) -> torch.Tensor:
+    def _distance(self, features: Features, masks: Features, targets: Features) -> torch.Tensor:
         """Sums the distances between the statistics and their targets over the layers."""
         distances = []
         for name, target in targets.items():
-            statistic = self._loss.statistic(features[name], mask)
+            statistic = self._loss.statistic(features[name], masks[name])
             distances.append(self._loss.distance(statistic, target))
         errors = torch.stack(distances)
         if self._loss.weights_by_energy:

@@ -9,6 +9,7 @@ import torch
 from torch.nn import functional
 
 from vidstyle.ops.convolution import FrozenConvolution
+from vidstyle.types import Size
 
 Features = dict[str, torch.Tensor]
 """Layer → activations, (1, C, H, W)."""
@@ -29,7 +30,10 @@ class VGG:
     would look like an edge, and the optimiser would create coloured lines along it.
     """
 
-    def __init__(self, convolutions: Convolutions, device: torch.device) -> None:
+    def __init__(
+        self, convolutions: Convolutions, device: torch.device, is_pruned: bool = False
+    ) -> None:
+        self.is_pruned = is_pruned
         self.device = device
         self.convolutions = {
             name: FrozenConvolution(weight.to(device).contiguous(), bias.to(device))
@@ -74,3 +78,9 @@ def pool_before(layer: str, values: torch.Tensor) -> torch.Tensor:
 def block_of(layer: str) -> int:
     """Returns the block of a layer, 1 to 5. Each block halves the resolution."""
     return int(layer[4])
+
+
+def layer_size(size: Size, layer: str) -> Size:
+    """Returns the size of a layer's activations for an image of `size`."""
+    stride = 2 ** (block_of(layer) - 1)
+    return size[0] // stride, size[1] // stride

@@ -7,8 +7,6 @@ import torch
 _ITERATIONS = 30
 _HARD_ASSIGNMENT_POTENTIAL_WEIGHT = 0.8
 """Below 1, since the full dual potential puts speckles into flat regions."""
-_MAX_COST = 46.0
-"""Keeps the kernel above 1e-20. Denormal numbers are many times slower."""
 _BATCH_SIZE = 128
 """Points per batch of the search. Their scores stay in the CPU's cache."""
 
@@ -28,8 +26,7 @@ class SinkhornTransport:
     def __init__(self, points: torch.Tensor, targets: torch.Tensor, sigma: float) -> None:
         self._targets = targets
         self._sigma = sigma
-        cost = transport_cost(points, targets, sigma)
-        kernel = (cost.amin(dim=1, keepdim=True) - cost).clamp_min_(-_MAX_COST).exp_()
+        kernel = torch.softmax(-transport_cost(points, targets, sigma), dim=1) + 1e-20
         target_scales = torch.ones_like(kernel[0])
         for _ in range(_ITERATIONS):
             point_scales = 1 / (kernel @ target_scales)

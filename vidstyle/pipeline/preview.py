@@ -29,8 +29,8 @@ _MARGIN_PX = 24
 _CAPTION_HEIGHT_PX = 48
 _COLUMNS = 4
 _MAX_PREVIEW_STEPS = 6
-_PREVIEW_SPEEDUP = 4
-"""Of one image, by `preview_settings`."""
+_PRUNING_SPEEDUP = 3
+"""Of one image."""
 
 
 def preview(
@@ -88,8 +88,8 @@ def preview(
 
 
 def preview_settings(settings: Settings) -> Settings:
-    """Returns settings with the pruned network and few steps, unless they name a width."""
-    if settings.optimize.network_width != "auto":
+    """Returns settings with the pruned network and few steps, if that predicts their result."""
+    if settings.optimize.network_width != "auto" or not settings.method.color_transfer:
         return settings
     steps = min(settings.optimize.first_iterations, _MAX_PREVIEW_STEPS)
     changes = {"network_width": "pruned", "first_iterations": steps}
@@ -113,7 +113,7 @@ def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) 
     max_side = settings.run.size or max(info.height, info.width)
     scale = max_side / max(stylized.frame.rgb.shape)
     if preview_settings(settings) != settings:
-        scale *= _PREVIEW_SPEEDUP
+        scale *= _PRUNING_SPEEDUP * max(settings.optimize.first_iterations / _MAX_PREVIEW_STEPS, 1)
     frames = video_cost(info.frames)
     if not settings.temporal.weight:
         frames = info.frames

@@ -82,8 +82,8 @@ class FrameAnalyzer:
 
     Args:
         blend_at: returns the style weights of a frame.
-        exact_forward: estimate the forward flow, as the occlusion mask needs. Otherwise it is the
-            inverse of the backward flow, which is enough for propagation.
+        exact_forward: estimate the forward flow. Inverting the backward flow is faster, but
+            wrong at occlusions.
     """
 
     def __init__(

@@ -22,7 +22,7 @@ _CUTOFF_PX = 4
 """Side of the box filter that separates the detail, at the working resolution."""
 _CHANGE_LEVELS = 5
 """Difference of the detail up to which nothing has changed. At twice as much, all has."""
-_THIN_EDGE_LEVELS = 16
+_THIN_EDGE_LEVELS = 15
 """The same for `thin_edge_mask`. Text exceeds it, and most foliage does not."""
 _STROKE_WEIGHT = 0.5
 """Contrast that strokes keep on changed detail. With more, old text shows through. With less, a
@@ -61,20 +61,28 @@ def thin_edge_mask(detail: Detail, working_size: Size) -> ImageUint8:
 
 def replace_detail(
     image: npt.NDArray[Any],
-    depicted: Detail,
+    strokes: npt.NDArray[Any],
     detail: Detail,
     mask: ImageUint8,
     working_size: Size,
 ) -> npt.NDArray[Any]:
-    """Exchanges the `depicted` detail of a stylized image, (H, W, 3) in [0, 255], within a mask."""
+    """Gives a stylized image, (H, W, 3) in [0, 255], a frame's detail within a mask.
+
+    Args:
+        strokes: (H, W, 4): a stylized image and the detail that it depicts. What that does not
+            explain of its high frequencies is added too.
+    """
     if not mask.any():
         return image
-    base = _low_pass(image, working_size)
-    weakened = cv2.addWeighted(image, _STROKE_WEIGHT, base, 1 - _STROKE_WEIGHT, 0)
+    colors = cv2.cvtColor(strokes, cv2.COLOR_RGBA2RGB)
+    base = _low_pass(colors, working_size)
+    texture = cv2.addWeighted(colors, _STROKE_WEIGHT, base, -_STROKE_WEIGHT, 0, dtype=cv2.CV_16S)
+    depicted = cv2.extractChannel(strokes, 3)
     offset = -256 * (1 - _STROKE_WEIGHT)
-    change = cv2.addWeighted(detail, 2, depicted, -2 * _STROKE_WEIGHT, offset, dtype=cv2.CV_16S)
-    replaced = add_saturated(weakened, cv2.merge([change] * 3), image.dtype)
-    return blend_images(image, replaced, mask / np.float32(255))
+    edges = cv2.addWeighted(detail, 2, depicted, -2 * _STROKE_WEIGHT, offset, dtype=cv2.CV_16S)
+    high = texture + cv2.merge([edges] * 3)
+    replaced = add_saturated(_low_pass(image, working_size), high, image.dtype)
+    return blend_images(image, replaced, mask.astype(np.float32) / 255)
 
 
 def _distance_from_range(detail: Detail, other: Detail) -> npt.NDArray[Any]:

@@ -31,7 +31,7 @@ from vidstyle.types import FloatArray, Mask
 
 END_BLEND_FRAMES = 12
 """Minimum length of the interval that blends into a given final keyframe."""
-_MAX_DISOCCLUDED_FRAMES = 2.5
+_MAX_DISOCCLUDED_FRAMES = 2.2
 """Sum of the disoccluded fractions of an interval's frames at which it ends."""
 _MIN_INTERVAL_FRAMES = 4
 """Bounds the cost of footage in which nothing matches, such as a dissolve."""
@@ -214,7 +214,6 @@ class KeyframeStylizer:
         _, descriptor, detail = analysis.content
         size = size_of(descriptor)
         if keep_edges and self._stylizer.needs_edges(size_of(array)):
-            array = replace_detail(
-                array, np.full_like(detail, 128), detail, thin_edge_mask(detail, size), size
-            )
+            strokes = np.dstack([array, np.full_like(detail, 128)])
+            array = replace_detail(array, strokes, detail, thin_edge_mask(detail, size), size)
         return Stylization(np.dstack([array, detail]), descriptor)

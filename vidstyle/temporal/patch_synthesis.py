@@ -1,8 +1,8 @@
 """Fills disocclusions with the residual of similar patches in the keyframes.
 
 This is guided patch-based synthesis (Hertzmann et al. 2001, "Image Analogies"; Jamriška et al.
-2019, "Stylizing Video by Example"). Patches are matched at half the working resolution
-(h, w), and copied at the output size (H, W).
+2019, "Stylizing Video by Example"). Patches are matched at the working resolution (h, w), and
+copied at the output size (H, W).
 """
 
 from __future__ import annotations
@@ -10,24 +10,24 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+import cv2
 import numpy as np
 import numpy.typing as npt
 import torch
 from torch.nn import functional
 
-from vidstyle.flow.warp import resize_flow
 from vidstyle.nst.patches import extract_patches, principal_axes
 from vidstyle.ops.convert import to_tensor
-from vidstyle.ops.filters import add_saturated, blend_images, gaussian_blur, grow_mask
+from vidstyle.ops.filters import add_saturated, blend_images, gaussian_blur
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import FloatArray, Flow, Mask, Region, Size
 
 Positions = npt.NDArray[np.intp]
 """(N, 2) as (row, column)."""
 
-_PATCH_SIZE_PX = 6
-_PATCH_STRIDE_PX = 3
-_SEARCH_RADIUS_PX = 16
+_PATCH_SIZE_PX = 12
+_PATCH_STRIDE_PX = 5
+_SEARCH_RADIUS_PX = 32
 """Minimum distance searched around the position that the flow predicts."""
 _CONTENT_GUIDE_WEIGHT = 2.5
 """Weight of the content in the patch distance, relative to the stylized image."""
@@ -48,15 +48,15 @@ class PatchIndex:
         guide = _build_guide(descriptor, image, descriptor)
         colors = descriptor[..., :3]
         small = resize(image, size_of(colors), "area")[..., :3] / np.float32(255)
-        base = colors + _SHADING_WEIGHT * gaussian_blur(small - colors, _PATCH_SIZE_PX / 2)
+        base = colors + _SHADING_WEIGHT * gaussian_blur(small - colors, _PATCH_SIZE_PX / 4)
         self.residual = image - _upsample_content(base, size_of(image))
-        samples = extract_patches(guide, _PATCH_SIZE_PX)[::3, ::3].flatten(2).flatten(0, 1)
+        samples = _sparse_patches(guide)[::6, ::6].flatten(2).flatten(0, 1)
         self._mean = samples.mean(dim=0)
         self._axes = principal_axes(samples)
-        kernels = self._axes.T.reshape(-1, guide.shape[1], _PATCH_SIZE_PX, _PATCH_SIZE_PX)
+        kernels = self._axes.T.reshape(-1, guide.shape[1], _PATCH_SIZE_PX // 2, _PATCH_SIZE_PX // 2)
         padded = functional.pad(guide, (_PATCH_SIZE_PX // 2,) * 4, "replicate")
-        codes = functional.conv2d(padded, kernels, -self._mean @ self._axes)
-        self._codes = codes[0].permute(1, 2, 0).contiguous()
+        codes = functional.conv2d(padded, kernels, -self._mean @ self._axes, dilation=2)
+        self._codes = codes[0, :, :-1, :-1].permute(1, 2, 0).contiguous()
         self._half_norms = self._codes.square().sum(dim=2) / 2
 
     def search(self, patches: torch.Tensor, expected: Positions) -> tuple[Positions, FloatArray]:
@@ -96,16 +96,18 @@ def synthesize_patches(
         mask: (h, w).
         sources: each keyframe's patches, and the flow into it.
     """
-    # The warped strokes guide the search too. Without them, flat patches would win.
-    guide = _build_guide(descriptor, image, depicted)
-    guide_size = size_of(guide)
-    covered = grow_mask(resize(mask, guide_size, "area"), _PATCH_STRIDE_PX - 1)
+    covered = cv2.dilate(mask, np.ones((_PATCH_STRIDE_PX + 2,) * 2))
     centers = _PATCH_STRIDE_PX * np.argwhere(covered[::_PATCH_STRIDE_PX, ::_PATCH_STRIDE_PX])
     rows, columns = centers.T
-    shifts = [resize_flow(flow, guide_size)[rows, columns, ::-1] for _, flow in sources]
-    expected = (centers + shifts).clip(0, np.subtract(guide_size, 1)).astype(np.intp)
+    last_pixel = np.array(mask.shape) - 1
+    expected = [
+        (centers + flow[rows, columns, ::-1]).clip(0, last_pixel).astype(np.intp)
+        for _, flow in sources
+    ]
     indexes = [index for index, _ in sources]
-    queries = extract_patches(guide, _PATCH_SIZE_PX)[rows, columns].flatten(1)
+    # The warped strokes guide the search too. Without them, flat patches would win.
+    guide = _build_guide(descriptor, image, depicted)
+    queries = _sparse_patches(guide)[rows, columns].flatten(1)
     matches = [index.search(queries, at) for index, at in zip(indexes, expected, strict=True)]
     choices = np.argmin([distances for _, distances in matches], axis=0)
     positions = np.array([positions for positions, _ in matches])[choices, range(len(centers))]
@@ -115,7 +117,7 @@ def synthesize_patches(
     positions[is_repeated] += centers[is_repeated] % (3 * _PATCH_STRIDE_PX) - _PATCH_STRIDE_PX
 
     size = size_of(image)
-    scale = np.divide(size, guide_size)
+    scale = np.divide(size, mask.shape)
     region, voted = _vote([one.residual for one in indexes], choices, centers, positions, scale)
     content = _upsample_content(descriptor, size)[region]
     filled = add_saturated(content, voted, image.dtype)
@@ -136,8 +138,13 @@ def _build_guide(
     """Stacks a descriptor and its stylization by the residual of an image."""
     small = resize(image, size_of(descriptor), "area") / np.float32(255)
     stylized = small[..., :3] + (descriptor - depicted)[..., :3]
-    guide = to_tensor(np.dstack([_CONTENT_GUIDE_WEIGHT * descriptor, stylized]))
-    return functional.avg_pool2d(guide, 2)
+    guide = np.dstack([_CONTENT_GUIDE_WEIGHT * descriptor, stylized])
+    return to_tensor(cv2.blur(guide, (2, 2), anchor=(0, 0)))
+
+
+def _sparse_patches(guide: torch.Tensor) -> torch.Tensor:
+    """Returns every second pixel of each patch, which is enough to match the blurred guide."""
+    return extract_patches(guide, _PATCH_SIZE_PX)[..., ::2, ::2]
 
 
 def _vote(

@@ -29,7 +29,7 @@ from vidstyle.ops.filters import (
 )
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.temporal.analysis import FrameAnalysis, FrameContent
-from vidstyle.temporal.detail import Detail, detail_change_mask, replace_detail
+from vidstyle.temporal.detail import detail_change_mask, replace_detail
 from vidstyle.temporal.patch_synthesis import PatchIndex, synthesize_patches
 from vidstyle.types import FloatArray, Flow, ImageUint8, Mask
 
@@ -39,8 +39,6 @@ _FALLBACK_CONFIDENCE = 0.9
 """Confidence of the keyframes below which the previous frame starts to contribute."""
 _MIN_FLOW_GAIN = 0.01
 """Gain in confidence without which a static camera's flow counts as spurious."""
-_SHARED_DETAIL = 0.4
-"""Fraction of a change of detail that the change of the descriptor shows too."""
 _CODEC_NOISE_LEVELS = 8
 """Content changes below this many of 255 levels are dropped, so static regions stay constant."""
 
@@ -69,14 +67,10 @@ class Stylization:
         change = alpha[..., None] * (other.descriptor - self.descriptor)
         return Stylization(image, self.descriptor + change)
 
-    @cached_property
-    def detail(self) -> Detail:
-        """The detail that the image depicts."""
-        return np.asarray(cv2.convertScaleAbs(cv2.extractChannel(self.image, 3)), np.uint8)
-
     def changed_detail(self, content: FrameContent) -> ImageUint8:
         """Returns where a frame's detail is not the depicted one, (H, W) in [0, 255]."""
-        return detail_change_mask(content.detail, self.detail, size_of(self.descriptor))
+        depicted = cv2.convertScaleAbs(cv2.extractChannel(self.image, 3))
+        return detail_change_mask(content.detail, depicted, size_of(self.descriptor))
 
     def render(self, content: FrameContent) -> npt.NDArray[Any]:
         """Returns the image, (H, W, 3), corrected where a frame differs from the depicted one."""
@@ -85,11 +79,8 @@ class Stylization:
         change = resize(change, size_of(self.image), "bilinear")
         colors = cv2.cvtColor(self.image, cv2.COLOR_RGBA2RGB)
         image = add_saturated(colors, change, colors.dtype)
-        depicted = cv2.addWeighted(
-            self.detail, 1 - _SHARED_DETAIL, content.detail, _SHARED_DETAIL, 0
-        )
         mask = self.changed_detail(content)
-        return replace_detail(image, depicted, content.detail, mask, size_of(self.descriptor))
+        return replace_detail(image, self.image, content.detail, mask, size_of(self.descriptor))
 
 
 class Reference(NamedTuple):

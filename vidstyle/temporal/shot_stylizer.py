@@ -148,9 +148,10 @@ class ShotStylizer:
         end: EndKeyframe | None,
     ) -> Iterator[StylizedFrame]:
         stylizer = self.create_stylizer(layout.reference_frame)
-        is_every_frame = self.settings.temporal.keyframe_interval == 1
+        is_draft = self.settings.optimize.network_width == "pruned"
+        exact_forward = self.settings.temporal.keyframe_interval == 1 or not is_draft
         analyzer = FrameAnalyzer(
-            stylizer.targets, layout, self.estimate_flow, self.blend_at, is_every_frame
+            stylizer.targets, layout, self.estimate_flow, self.blend_at, exact_forward
         )
         previous, content = (None, None) if checkpoint is None else _load_checkpoint(checkpoint)
         if end is not None:
