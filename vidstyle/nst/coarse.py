@@ -87,8 +87,10 @@ class CoarseStage:
             if size != working_size:  # warm-started pixels have their large strokes already
                 level = level._replace(update_mask=level.reinitialize_mask)
                 steps = budget.pyramid_steps
-            network = self._styles.select_network(budget, size)
-            after = self._optimize_level(network, before, level, steps, level_progress)
+            after = before
+            if steps > 1 or size == sizes[0]:  # a single step is not checked, and leaves specks
+                network = self._styles.select_network(budget, size)
+                after = self._optimize_level(network, before, level, steps, level_progress)
             is_coarsest = size == pyramid_sizes(size)[0]  # keeps the layout of the content
             if self._method.patches and not is_coarsest:
                 amount = _PATCH_AMOUNT * level.background * level.reinitialize_mask

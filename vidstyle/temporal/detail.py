@@ -80,9 +80,9 @@ def replace_detail(
     depicted = cv2.extractChannel(strokes, 3)
     offset = -256 * (1 - _STROKE_WEIGHT)
     edges = cv2.addWeighted(detail, 2, depicted, -2 * _STROKE_WEIGHT, offset, dtype=cv2.CV_16S)
-    high = texture + cv2.merge([edges] * 3)
+    high = cv2.add(texture, cv2.merge([edges] * 3))
     replaced = add_saturated(_low_pass(image, working_size), high, image.dtype)
-    return blend_images(image, replaced, mask.astype(np.float32) / 255)
+    return blend_images(image, replaced, np.divide(mask, 255, dtype=np.float32))
 
 
 def _distance_from_range(detail: Detail, other: Detail) -> npt.NDArray[Any]:

@@ -69,7 +69,7 @@ class Stylization:
 
     def changed_detail(self, content: FrameContent) -> ImageUint8:
         """Returns where a frame's detail is not the depicted one, (H, W) in [0, 255]."""
-        depicted = cv2.convertScaleAbs(cv2.extractChannel(self.image, 3))
+        depicted = np.asarray(cv2.convertScaleAbs(cv2.extractChannel(self.image, 3)), np.uint8)
         return detail_change_mask(content.detail, depicted, size_of(self.descriptor))
 
     def render(self, content: FrameContent) -> npt.NDArray[Any]:
