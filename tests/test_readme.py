@@ -7,29 +7,37 @@ import shutil
 from pathlib import Path
 
 import cv2
+import numpy as np
 import pytest
 
 from tests.clips import make_clip, moving
+from tests.pipeline.helpers import read_stack
 from vidstyle import cli
+from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
 
 ROOT = Path(__file__).parent.parent
 FAST_FLAGS = shlex.split(
-    "--style-layers relu1_1 --content-layers relu1_1 --first-iterations 1 --iterations 1 "
+    "--style-layers relu1_1 --content-layers relu1_1 --first-iterations 3 --iterations 1 "
     "--working-size 32 --size 64 --overwrite"
 )
 HARDWARE_FLAGS = {"--workers", "--device"}
 """Flags that need a cluster or a GPU."""
+MIN_CHANGE_LEVELS = 5
+"""Mean difference from the input, in 8-bit levels, that counts as stylized."""
 
 
 def documented_commands(page):
-    """Yields the arguments of every `vidstyle` command on a page."""
+    """Returns the arguments of every `vidstyle` command on a page, which must have one."""
+    commands = []
     text = (ROOT / page).read_text(encoding="utf-8").replace("\\\n", " ")
     for block in re.findall(r"```bash\n(.*?)```", text, re.DOTALL):
         for line in re.findall(r"^vidstyle .*", block, re.MULTILINE):
             argv = shlex.split(line, comments=True)
             if not HARDWARE_FLAGS & set(argv):
-                yield argv[1:]
+                commands.append(argv[1:])
+    assert commands, f"{page} has no command"
+    return commands
 
 
 def make_inputs(argv):
@@ -60,8 +68,12 @@ def make_input(path, name, argv):
     elif name.endswith("/"):
         write_rgb(path / "0.png", moving(0))
         write_rgb(path / "1.png", moving(1))
+    elif path.suffix == ".mp4" and "--select" in argv:  # needs an object at 60,40
+        make_clip(path, [cv2.circle(moving(i), (56, 38), 8, (255, 0, 0), -1) for i in range(3)])
     elif path.suffix in (".mp4", ".mkv", ".mov"):
         make_clip(path, 27 if "24f" in argv else 3)
+    elif name in ("style.jpg", "second.jpg"):  # unlike the content, so that its effect shows
+        write_rgb(path, 255 * (moving(0) < 128).astype(np.uint8))
     elif path.suffix in (".jpg", ".png"):
         write_rgb(path, moving(0))
 
@@ -71,6 +83,30 @@ def write_rgb(path, image):
     cv2.imwrite(str(path), image[..., ::-1])
 
 
+def check_outputs(argv):
+    """Checks that a command has written the frames that it selects, and has stylized them."""
+    arguments = cli.parse(argv)
+    source = arguments.source
+    if arguments.preview:
+        (sheet,) = read_stack(Path(f"{source.stem}.preview.png"))
+        assert sheet.std() > MIN_CHANGE_LEVELS, argv
+        return
+    run = cli.settings_of(arguments, arguments.preset).run
+    output = Path(arguments.export_keyframes or arguments.output)
+    if arguments.batch:
+        source, output = source / "a.mp4", output / "a.mp4"
+    expected = np.stack([frame.rgb for frame in open_source(source, run).frames()])
+    result = read_stack(output)
+    if arguments.export_keyframes:
+        np.testing.assert_array_equal(result, expected[:1])
+        return
+    assert result.shape == expected.shape, argv
+    assert np.abs(result - expected).mean() > MIN_CHANGE_LEVELS, argv
+    assert result.std(axis=(1, 2)).min() > 0, argv
+    if arguments.loss_log:
+        assert len(Path(arguments.loss_log).read_text(encoding="utf-8").splitlines()) > 1
+
+
 @pytest.mark.parametrize("page", ["README.md", "docs/presets.md", "docs/recipes.md"])
 def test_every_command_on_a_page_runs(page, tmp_path, monkeypatch, sam):
     for number, argv in enumerate(documented_commands(page)):
@@ -78,6 +114,7 @@ def test_every_command_on_a_page_runs(page, tmp_path, monkeypatch, sam):
         monkeypatch.chdir(tmp_path / f"{number}")
         make_inputs(argv)
         assert cli.main([*argv, *FAST_FLAGS]) == 0, argv
+        check_outputs([*argv, *FAST_FLAGS])
 
 
 def test_gallery_commands_pass_validation(tmp_path, monkeypatch):
@@ -105,7 +142,7 @@ def test_python_examples_run(page, outputs, tmp_path, monkeypatch):
     text = (ROOT / page).read_text(encoding="utf-8")
     exec("".join(re.findall(r"```python\n(.*?)```", text, re.DOTALL)), {})
     for name in outputs:
-        assert Path(name).exists()
+        assert read_stack(Path(name)).std() > 0, name
 
 
 def test_options_page_is_up_to_date():
