@@ -39,7 +39,6 @@ def save_original_vgg19(path: Path) -> None:
         weight = quantized[f"{key}_W_table"][quantized[f"{key}_W_q"].int()]  # an 8-bit codebook
         state[f"features.{index}.weight"] = weight.float().contiguous()
         state[f"features.{index}.bias"] = quantized[f"{key}_b"].float()
-    path.parent.mkdir(parents=True)
     save_file(state, path)
 
 
@@ -53,18 +52,21 @@ def configure_hub(patch: pytest.MonkeyPatch, cache: str, offline: bool) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def offline_hub(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, bool]]:
-    """Goes offline, with a temporary cache that has the test weights as the default model.
+    """Goes offline, with a temporary cache that has only the default model, VGG-16.
 
+    That comes from the user's cache, into which it is downloaded once (0.6 GB).
     Yields the user's cache directory and offline mode.
     """
     from huggingface_hub import constants
+    from safetensors.torch import save_file
 
-    from vidstyle.nst.weights import HUB_FILE, HUB_MODELS
+    from vidstyle.nst.weights import HUB_FILE, HUB_MODELS, _read_state, weights_file
 
     cache = tmp_path_factory.mktemp("hub")
-    repository, revision = HUB_MODELS["vgg19"]
-    directory = cache / f"models--{repository.replace('/', '--')}"
-    save_original_vgg19(directory / "snapshots" / revision / HUB_FILE)
+    repository, revision = HUB_MODELS["vgg16"]
+    directory = cache / f"models--{repository.replace('/', '--')}" / "snapshots" / revision
+    directory.mkdir(parents=True)
+    save_file(_read_state(weights_file()), directory / HUB_FILE)
     user_configuration = constants.HF_HUB_CACHE, constants.HF_HUB_OFFLINE
     with pytest.MonkeyPatch.context() as patch:
         configure_hub(patch, str(cache), offline=True)
@@ -74,7 +76,7 @@ def offline_hub(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str,
 
 @pytest.fixture
 def real_hub(offline_hub: tuple[str, bool], monkeypatch: pytest.MonkeyPatch) -> None:
-    """Restores the user's cache and connection. Name a model: the default one is cached."""
+    """Restores the user's cache and connection."""
     configure_hub(monkeypatch, *offline_hub)
 
 
@@ -97,10 +99,18 @@ def sam(offline_hub: tuple[str, bool]) -> Iterator[None]:
 
 @pytest.fixture(scope="session")
 def network() -> VGG:
-    """VGG-19 with the test weights."""
+    """The default network, torchvision's VGG-16."""
     from vidstyle.nst.weights import load_vgg  # keeps torch out of the xdist controller
 
     return load_vgg()
+
+
+@pytest.fixture(scope="session")
+def vgg19_file(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """An 8-bit copy of the original VGG-19 weights."""
+    path = tmp_path_factory.mktemp("weights") / "vgg19.safetensors"
+    save_original_vgg19(path)
+    return path
 
 
 @pytest.fixture(autouse=True)

@@ -1,4 +1,4 @@
-"""Compares the default preset's results, with torchvision's VGG-16, to the images in `golden/`.
+"""Compares the results of the default settings and weights to the images in `golden/`.
 
 To regenerate them after an intended change: `UPDATE_GOLDEN=1 python -m pytest tests/test_golden.py`
 """
@@ -10,7 +10,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from vidstyle import Settings, stylize_image
+from tests.pipeline.helpers import read_stack
+from vidstyle import Settings, stylize, stylize_image
 
 GOLDEN = Path(__file__).parent / "golden"
 MEDIA = Path(__file__).parent.parent / "sample_media"
@@ -19,14 +20,24 @@ MAX_DIFFERENCE = 2.0
 twice the style weight, 2.5 to 7."""
 
 
-@pytest.mark.usefixtures("real_hub")
+def assert_matches_golden(result, name):
+    """Compares each image of (N, H, W, 3). The golden file has them one below the other."""
+    path = GOLDEN / f"{name}.png"
+    if os.environ.get("UPDATE_GOLDEN"):
+        Image.fromarray(np.vstack(result).astype(np.uint8)).save(path)
+    with Image.open(path) as golden:
+        difference = result.astype(np.float32) - np.split(np.asarray(golden), len(result))
+    assert np.abs(difference).mean(axis=(1, 2, 3)).max() < MAX_DIFFERENCE
+
+
 @pytest.mark.parametrize(("content", "style"), [("photo", "starry-night"), ("face", "linocut")])
 def test_result_matches_golden_image(content, style):
-    settings = Settings.from_mapping({"run": {"model": "vgg16", "size": 96, "device": "cpu"}})
+    settings = Settings.from_mapping({"run": {"size": 96, "device": "cpu"}})
     result = stylize_image(MEDIA / f"{content}.jpg", MEDIA / "styles" / f"{style}.jpg", settings)
-    path = GOLDEN / f"{content}_{style}.png"
-    if os.environ.get("UPDATE_GOLDEN"):
-        Image.fromarray(result).save(path)
-    with Image.open(path) as golden:
-        difference = result.astype(np.float32) - np.asarray(golden)
-    assert np.abs(difference).mean() < MAX_DIFFERENCE
+    assert_matches_golden(result[None], f"{content}_{style}")
+
+
+def test_result_matches_golden_video(tmp_path):
+    settings = Settings.from_mapping({"run": {"size": 96, "end": "4f", "device": "cpu"}})
+    stylize(MEDIA / "cockatoo.mp4", MEDIA / "styles" / "auvers.jpg", tmp_path / "out", settings)
+    assert_matches_golden(read_stack(tmp_path / "out"), "cockatoo_auvers")

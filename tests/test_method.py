@@ -68,7 +68,6 @@ def test_keyframe_interval_of_one_optimizes_whole_frame(pans):
     assert change.reshape(6, 8, 8, 8, 3).mean(axis=(1, 3, 4)).min() > 1
 
 
-@pytest.mark.usefixtures("real_hub")
 def test_command_reconstructs_content_from_noise_without_style(tmp_path, monkeypatch):
     """A shallow layer gives back the pixels, a deep one does not."""
     monkeypatch.chdir(tmp_path)
@@ -82,7 +81,7 @@ def test_command_reconstructs_content_from_noise_without_style(tmp_path, monkeyp
     assert errors["relu1_1"] < 5
     assert errors["relu4_2"] > 2 * errors["relu1_1"]
     command = "photo.png -o flags.png --init noise --style-weight 0 --first-iterations 60"
-    assert cli.main(f"{command} --model vgg16".split()) == 0
+    assert cli.main(command.split()) == 0
     error = mean_difference(read_style(tmp_path / "flags.png"), PHOTO)
     assert 0 < error < 0.5 * mean_difference(PHOTO, 128)  # 128 is the mean of the initial noise
 
@@ -100,6 +99,21 @@ def test_style_with_zero_weight_pastes_nothing():
 @pytest.mark.parametrize("preset", ["gatys", "ruder"])
 def test_published_presets_disable_every_addition(preset):
     assert Settings.preset(preset).method == Settings.from_mapping(ALL_OFF).method
+
+
+@pytest.mark.parametrize("keep_black", [True, False])
+def test_black_frames_and_bars_are_stylized_without_keep_black(keep_black):
+    letterboxed = np.pad(PHOTO, ((8, 8), (0, 0), (0, 0)))
+    images = [0 * letterboxed, letterboxed, letterboxed, 0 * letterboxed]
+    frames = [Frame(i, Fraction(i, 24), image) for i, image in enumerate(images)]
+    overrides = {
+        "method": {"keep_black": keep_black},
+        "style": {"layers": ["relu1_1"]},
+        "content": {"layers": ["relu1_1"]},
+    }
+    stylizer = Stylizer(STYLE, Settings.from_mapping(ONE_STEP, overrides))
+    first, lit, _, last = (result.image for result in stylizer.video(frames))
+    assert [not image.any() for image in (first, lit[:4], last)] == 3 * [keep_black]
 
 
 def test_only_content_and_style_terms_remain_without_additions():

@@ -299,7 +299,7 @@ def test_tiles_cover_large_image_without_seams(size):
 
 def test_building_is_more_salient_than_sky(network):
     photo = to_tensor(read_style(SAMPLES / "photo.jpg"))
-    features = network(resize(photo, (160, 240)), ["relu5_4"])["relu5_4"]
+    features = network(resize(photo, (160, 240)), ["relu5_3"])["relu5_3"]
     weights = resize(saliency(features, features.square().mean()), (160, 240))[0, 0]
     pagoda, sky = weights[20:120, 40:120], weights[:60, 150:]
     assert pagoda.mean() > 3 * sky.mean()

@@ -4,6 +4,8 @@ import numpy as np
 import pytest
 import torch
 
+from vidstyle.nst.weights import load_vgg
+
 
 def test_padding_creates_no_edge_response(network):
     """With zero padding, narrow tiles would get coloured lines along their borders."""
@@ -12,6 +14,7 @@ def test_padding_creates_no_edge_response(network):
     np.testing.assert_allclose(features[..., 0, 0], features[..., 4, 4], rtol=1e-3, atol=1e-2)
 
 
-def test_cost_grows_with_depth(network):
+def test_cost_grows_with_depth(vgg19_file):
+    network = load_vgg(vgg19_file)
     assert network.cost(["relu5_1"]) == 1
     assert network.cost(["relu3_1", "relu1_1"]) == pytest.approx(0.31, abs=0.01)

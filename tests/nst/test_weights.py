@@ -14,12 +14,13 @@ import torch
 from safetensors.torch import load_file, save_file
 
 from tests.conftest import configure_hub
-from tests.pipeline.helpers import make_style
-from vidstyle import Settings, stylize_image
+from tests.pipeline.helpers import Interrupted, Recorder, fast_settings, make_style, make_video
+from vidstyle import Settings, stylize, stylize_image
 from vidstyle.errors import UsageError, WeightsError
 from vidstyle.nst import weights
 from vidstyle.nst.weights import load_vgg, weights_file
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.workspace import read_model
 
 MEDIA = Path(__file__).parents[2] / "sample_media"
 IMAGENET = (0.485, 0.456, 0.406), (0.229, 0.224, 0.225)
@@ -31,10 +32,10 @@ CAFFE = (123.68 / 255, 116.779 / 255, 103.939 / 255), (1 / 255,) * 3
     [("torchvision.safetensors", *IMAGENET, (0, 1, 2)), ("original.pth", *CAFFE, (2, 1, 0))],
 )
 def test_torchvision_and_caffe_weights_give_equal_features(
-    name, mean, std, channels, network, tmp_path
+    name, mean, std, channels, vgg19_file, tmp_path
 ):
     """torchvision's weights expect normalised RGB; Caffe's, mean-subtracted BGR in [0, 255]."""
-    state = load_file(weights_file())
+    state, network = load_file(vgg19_file), load_vgg(vgg19_file)
     first = network.convolutions["relu1_1"]
     weight, bias = first.weight, first.bias
     state["features.0.bias"] = bias + weight.sum(dim=(2, 3)) @ torch.tensor(mean)
@@ -57,9 +58,10 @@ def test_invalid_weights_are_rejected(tmp_path):
 
 
 def test_file_must_match_the_named_model(network):
-    assert load_vgg(weights_file(), model="vgg19") is network
-    with pytest.raises(UsageError, match=r"contains VGG-19, but run\.model is vgg16"):
-        load_vgg(weights_file(), model="vgg16")
+    assert load_vgg(weights_file(), model="vgg16") is network
+    assert load_vgg(weights_file(), model="prefer-vgg19") is network
+    with pytest.raises(UsageError, match=r"contains VGG-16, but run\.model is vgg19"):
+        load_vgg(weights_file(), model="vgg19")
 
 
 def test_fingerprint_does_not_depend_on_how_the_weights_are_selected(tmp_path):
@@ -68,17 +70,17 @@ def test_fingerprint_does_not_depend_on_how_the_weights_are_selected(tmp_path):
     def fingerprint(**run):
         return Job.create(style, style, "a.png", Settings.from_mapping({"run": run})).fingerprint
 
-    assert fingerprint() == fingerprint(model="vgg19") == fingerprint(weights=weights_file())
+    assert fingerprint() == fingerprint(model="vgg16") == fingerprint(weights=weights_file())
     assert fingerprint() != fingerprint(weights=style)
 
 
 @pytest.fixture
 def empty_cache(tmp_path, monkeypatch):
-    """Goes online with an empty cache, and forgets the default model."""
+    """Goes online with an empty cache, and forgets the fallback."""
     configure_hub(monkeypatch, str(tmp_path), offline=False)
-    weights._download_default.cache_clear()
+    weights._prefer_vgg19.cache_clear()
     yield
-    weights._download_default.cache_clear()
+    weights._prefer_vgg19.cache_clear()
 
 
 @pytest.fixture
@@ -107,18 +109,46 @@ def system_error(code):
     return OSError(code, os.strerror(code))
 
 
-def test_default_is_vgg19(download_errors, caplog):
-    assert weights_file() == Path("timm/vgg19.tv_in1k")
+def test_default_is_vgg16_and_papers_use_vgg19(download_errors, caplog):
+    assert weights_file(model=Settings().run.model) == Path("timm/vgg16.tv_in1k")
+    for preset in ("gatys", "ruder", "texture", "reconstruction"):
+        assert weights_file(model=Settings.preset(preset).run.model) == Path("timm/vgg19.tv_in1k")
     assert not caplog.records
 
 
-def test_only_the_default_falls_back_and_warns_once(download_errors, caplog):
+def test_only_the_papers_fall_back_and_warn_once(download_errors, caplog):
     download_errors["timm/vgg19.tv_in1k"] = http_error(403)
-    assert weights_file() == weights_file(None, None) == Path("timm/vgg16.tv_in1k")
+    for preset in ("gatys", "ruder"):
+        assert weights_file(model=Settings.preset(preset).run.model) == Path("timm/vgg16.tv_in1k")
     with pytest.raises(WeightsError, match="cannot download VGG-19"):
         weights_file(model="vgg19")
     (warning,) = caplog.messages
     assert "HTTP status 403; using VGG-16" in warning
+
+
+def test_default_does_not_fall_back(download_errors):
+    download_errors["timm/vgg16.tv_in1k"] = http_error(403)
+    with pytest.raises(WeightsError, match="cannot download VGG-16"):
+        weights_file()
+
+
+def test_job_resumes_on_the_fallback_once_vgg19_downloads(vgg19_file, tmp_path, monkeypatch):
+    files = {"vgg16": weights_file(), "vgg19": vgg19_file}
+    monkeypatch.setattr(weights, "_download", files.get)
+    paths = make_video(tmp_path / "in.mkv"), make_style(tmp_path / "style.png"), tmp_path / "out"
+    settings = fast_settings(run={"model": "prefer-vgg19"})
+
+    def run_until_next_frame(available, **options):
+        monkeypatch.setattr(weights, "_prefer_vgg19", lambda: available)
+        progress = Recorder(stop_after=1)
+        with pytest.raises(Interrupted):
+            stylize(*paths, settings, progress=progress, **options)
+        ((_, saved_frames),) = progress.started
+        return saved_frames > 0, read_model(paths[2])
+
+    assert run_until_next_frame("vgg16") == (False, "vgg16")
+    assert run_until_next_frame("vgg19") == (True, "vgg16")
+    assert run_until_next_frame("vgg19", fresh=True) == (False, "vgg19")
 
 
 @pytest.mark.parametrize(
@@ -136,14 +166,14 @@ def test_only_the_default_falls_back_and_warns_once(download_errors, caplog):
 def test_failed_download_names_its_cause_in_one_line(error, cause, download_errors, caplog):
     download_errors["timm/vgg19.tv_in1k"] = download_errors["timm/vgg16.tv_in1k"] = error
     with pytest.raises(WeightsError, match=f"cannot download VGG-19 .*{cause}") as raised:
-        weights_file()
+        weights_file(model="prefer-vgg19")
     assert "\n" not in str(raised.value)
     assert not caplog.records
 
 
 def test_offline_mode_is_named():
-    with pytest.raises(WeightsError, match=r"VGG-16 .* offline mode is on"):
-        weights_file(model="vgg16")
+    with pytest.raises(WeightsError, match=r"VGG-19 .* offline mode is on"):
+        weights_file(model="vgg19")
 
 
 @pytest.mark.usefixtures("empty_cache")
@@ -161,9 +191,9 @@ def test_download_without_a_connection_is_not_retried(monkeypatch):
 @pytest.mark.usefixtures("real_hub")
 def test_vgg16_is_downloaded_and_stylizes():
     """Downloads 0.6 GB into the user's cache, once."""
-    assert len(load_vgg(model="vgg16").convolutions) == 13
+    assert len(load_vgg().convolutions) == 13
     paths = MEDIA / "photo.jpg", MEDIA / "styles" / "starry-night.jpg"
-    run = {"run": {"model": "vgg16", "size": 48}}
+    run = {"run": {"size": 48}}
     stylized = stylize_image(*paths, Settings.preset("draft", run))
     content = stylize_image(*paths, Settings.preset("draft", run, {"style": {"weight": 0}}))
     assert np.abs(stylized.astype(int) - content).mean() > 10

@@ -49,7 +49,7 @@ VggLayer = Literal[
     "relu5_3",
     "relu5_4",
 ]
-"""The name of a VGG-19 activation that a loss can use."""
+"""The name of an activation that a loss can use. VGG-16 lacks those that end in 4."""
 VGG_LAYERS: tuple[str, ...] = typing.get_args(VggLayer)
 """All layer names, from shallow to deep."""
 FLOW_ESTIMATORS = ("farneback", "raft", "none")
@@ -285,6 +285,11 @@ class MethodSettings(_Section):
         "use all layers only at --working-size, then upsample and refine with the shallow ones; "
         "otherwise all layers run at the output size",
     )
+    keep_black: bool = _setting(
+        True,
+        "--keep-black",
+        "keep letterbox bars and black frames black, and let the style fade with the video",
+    )
 
 
 class MaskSettings(_Section):
@@ -492,11 +497,11 @@ class RunSettings(_Section):
         ge=0.001,
         le=1000,
     )
-    model: Literal["vgg19", "vgg16"] | None = _setting(
+    model: Literal["vgg16", "vgg19", "prefer-vgg19"] | None = _setting(
         None,
         "--model",
-        "vgg19 or vgg16, with torchvision's weights from Hugging Face (default: vgg19, or vgg16 "
-        "if only that can be downloaded)",
+        "vgg16 (the default) or vgg19, with torchvision's weights from Hugging Face; "
+        "prefer-vgg19 falls back to vgg16 if only that can be downloaded",
     )
     weights: FilePath | None = _setting(
         None,

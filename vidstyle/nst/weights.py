@@ -48,7 +48,7 @@ def load_vgg(
     """
     path = weights_file(weights, model)
     architecture, network = _load_file(path, torch.device(device))
-    if model not in (None, architecture):
+    if model in HUB_MODELS and model != architecture:
         raise UsageError(
             "%s contains %s, but %s is %s; remove one of the two",
             path,
@@ -63,26 +63,31 @@ def load_vgg(
 def weights_file(weights: Path | None = None, model: str | None = None) -> Path:
     """Returns `weights`, or else the downloaded file of `model`.
 
-    Without either, returns VGG-19, or VGG-16 with a warning if only that can be downloaded.
-
     Raises:
         WeightsError: the download failed.
     """
-    if weights is not None:
-        return weights
-    return _download(model) if model else _download_default()
+    return weights or _download(resolve_model(model))
+
+
+def resolve_model(model: str | None) -> str:
+    """Returns the key of `HUB_MODELS` that a value of `run.model` selects.
+
+    Raises:
+        WeightsError: `model` is prefer-vgg19, and neither network can be downloaded.
+    """
+    return _prefer_vgg19() if model == "prefer-vgg19" else model or "vgg16"
 
 
 # Downloading --------------------------------------------------------------------------------------
 
 
 @cache  # warns once, and keeps the choice even if the connection changes during a job
-def _download_default() -> Path:
+def _prefer_vgg19() -> str:
     try:
-        return _download("vgg19")
+        _download("vgg19")
     except WeightsError as error:
         try:
-            path = _download("vgg16")
+            _download("vgg16")
         except WeightsError:
             raise error from error.__cause__
         logger.warning(
@@ -90,7 +95,8 @@ def _download_default() -> Path:
             describe_failure(error.__cause__),
             SettingName("run.model"),
         )
-        return path
+        return "vgg16"
+    return "vgg19"
 
 
 def _download(model: str) -> Path:

@@ -66,6 +66,7 @@ def stylize_batch(
     if fresh:
         for job in pending:
             job.workspace().clear()
+    pending = [job.with_saved_model() for job in pending]
 
     ready: Iterable[Job] = pending
     if workers is not None:

@@ -141,6 +141,7 @@ def _stylize_segment(job: Job, segment: Segment, working_directory: str, threads
     os.environ["OMP_NUM_THREADS"] = str(threads)  # for `thread_count`
     torch.set_num_threads(threads)
     cv2.setNumThreads(threads)
+    job = job.with_saved_model()  # this machine may be able to download another model
     _cached_runner(job).stylize_segment(segment, job.workspace(), lambda index, file: None)
 
 

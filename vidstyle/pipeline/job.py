@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache, cached_property
 from importlib.util import find_spec
 from pathlib import Path
@@ -19,7 +19,7 @@ from vidstyle.media.images import check_aspect_ratio, read_image_size
 from vidstyle.media.sequences import frame_files
 from vidstyle.media.source import input_kind, open_source
 from vidstyle.pipeline.user_keyframes import check_keyframes
-from vidstyle.pipeline.workspace import Workspace
+from vidstyle.pipeline.workspace import Workspace, read_model
 from vidstyle.tracking import check_installed
 from vidstyle.types import ImageArray, MediaInfo
 
@@ -215,7 +215,19 @@ class Job:
 
     def workspace(self, frames: int = 0) -> Workspace:
         """Returns the job's workspace. Pass the job's number of `frames` in order to enter it."""
-        return Workspace(self.workspace_stem, self.fingerprint, frames)
+        from vidstyle.nst.weights import resolve_model  # loads torch
+
+        run = self.settings.run
+        model = None if run.weights else resolve_model(run.model)
+        return Workspace(self.workspace_stem, self.fingerprint, frames, model)
+
+    def with_saved_model(self) -> Self:
+        """Returns the job with the model on which its workspace began, if it may use either."""
+        run = self.settings.run
+        if run.model != "prefer-vgg19" or run.weights:
+            return self
+        run = run.model_copy(update={"model": read_model(self.workspace_stem) or run.model})
+        return replace(self, settings=self.settings.model_copy(update={"run": run}))
 
 
 def check_workers(workers: int | None) -> None:

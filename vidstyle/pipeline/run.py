@@ -64,6 +64,8 @@ def stylize(
     job = Job.create(source, styles, output, settings)
     job.check(overwrite)
     check_workers(workers)
+    if not fresh:
+        job = job.with_saved_model()
     log = None
     if loss_log is not None:
         if workers is not None:

@@ -1,7 +1,7 @@
 """On-disk storage of stylized frames and checkpoints, from which a job resumes bit-identically.
 
     OUTPUT.vidstyle/
-      job.json            the job's fingerprint and frame count
+      job.json            the job's fingerprint, frame count and model
       00003/              one directory per shot
         0000012.png       a stylized frame, before compositing
         split.json        if the shot is split, the first frames of its segments 1, 2, …
@@ -47,6 +47,15 @@ def workspace_path(output: Path) -> Path:
     return absolute.parent.joinpath(f"{shorten_name(absolute.name)}.vidstyle")
 
 
+def read_model(output: Path) -> str | None:
+    """Returns the model of the workspace of `output`, or None if there is no record of one."""
+    manifest_file = workspace_path(output) / "job.json"
+    if not manifest_file.exists():
+        return None
+    model: str | None = json.loads(manifest_file.read_bytes()).get("model")
+    return model
+
+
 class Workspace:
     """The stylized frames of a job. As a context manager, it holds the job's lock.
 
@@ -54,12 +63,20 @@ class Workspace:
         output: the job's output path.
         fingerprint: see `Job.fingerprint`. Saved frames are reused only if it matches.
         frames: the job's number of frames.
+        model: the name of the job's network, for `read_model`.
     """
 
-    def __init__(self, output: Path, fingerprint: Mapping[str, str], frames: int = 0) -> None:
+    def __init__(
+        self,
+        output: Path,
+        fingerprint: Mapping[str, str],
+        frames: int = 0,
+        model: str | None = None,
+    ) -> None:
         self.directory = workspace_path(output)
         self._fingerprint = dict(fingerprint)
         self._frame_indices = set(range(frames))
+        self._model = model
         self._lock = FileLock(self.directory / "lock", timeout=0)
 
     def __enter__(self) -> Self:
@@ -85,7 +102,7 @@ class Workspace:
 
     def _prepare(self) -> None:
         manifest_file = self.directory / "job.json"
-        manifest = {"frames": len(self._frame_indices), **self._fingerprint}
+        manifest = {"frames": len(self._frame_indices), "model": self._model, **self._fingerprint}
         saved = json.loads(manifest_file.read_bytes()) if manifest_file.exists() else None
         if self.files() and saved is not None:
             self._check_manifest(saved)

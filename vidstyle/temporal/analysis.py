@@ -84,6 +84,7 @@ class FrameAnalyzer:
         blend_at: returns the style weights of a frame.
         exact_forward: estimate the forward flow. Inverting the backward flow is faster, but
             wrong at occlusions.
+        find_fades: detect fades and black frames. Otherwise every `brightness` is 1.
     """
 
     def __init__(
@@ -93,6 +94,7 @@ class FrameAnalyzer:
         estimate_flow: FlowEstimator,
         blend_at: Callable[[Frame], StyleBlend],
         exact_forward: bool = False,
+        find_fades: bool = True,
     ) -> None:
         self._styles = styles
         self._area, self._reference_frame = layout
@@ -100,6 +102,7 @@ class FrameAnalyzer:
         self._estimate_flow = estimate_flow
         self._blend_at = blend_at
         self._exact_forward = exact_forward
+        self._find_fades = find_fades
 
     def analyze(
         self,
@@ -124,6 +127,7 @@ class FrameAnalyzer:
             image = resize(frame.rgb[self._area], size) / np.float32(255)
             if user_keyframe is not None:
                 user_keyframe = user_keyframe[self._area]
+            if user_keyframe is not None or not self._find_fades:
                 brightness = 1.0
             elif is_black(frame):
                 brightness = 0.0

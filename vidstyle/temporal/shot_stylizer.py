@@ -122,7 +122,8 @@ class ShotStylizer:
         else:
             return
         frames = chain([first], frames)
-        find_bars = self.settings.flow.estimator in FLOW_ESTIMATORS  # .flo files include the bars
+        has_flow_files = self.settings.flow.estimator not in FLOW_ESTIMATORS  # they include bars
+        find_bars = self.settings.method.keep_black and not has_flow_files
         options = self._lookahead, self.settings.run.working_size, find_bars
         if shot_frames is None:
             layout, read_frames = analyze_shot(frames, *options)
@@ -138,7 +139,8 @@ class ShotStylizer:
         return max(interval, MAX_LOOKAHEAD_FRAMES) if self.user_keyframes else interval
 
     def _has_content(self, frame: Frame) -> bool:
-        return frame.index in self.user_keyframes or not is_black(frame)
+        stays_black = self.settings.method.keep_black and is_black(frame)
+        return frame.index in self.user_keyframes or not stays_black
 
     def _run(
         self,
@@ -151,7 +153,12 @@ class ShotStylizer:
         is_draft = self.settings.optimize.network_width == "pruned"
         exact_forward = self.settings.temporal.keyframe_interval == 1 or not is_draft
         analyzer = FrameAnalyzer(
-            stylizer.targets, layout, self.estimate_flow, self.blend_at, exact_forward
+            stylizer.targets,
+            layout,
+            self.estimate_flow,
+            self.blend_at,
+            exact_forward,
+            find_fades=self.settings.method.keep_black,
         )
         previous, content = (None, None) if checkpoint is None else _load_checkpoint(checkpoint)
         if end is not None:
