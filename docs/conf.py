@@ -45,6 +45,7 @@ docs/gallery
 docs/presets
 docs/recipes
 docs/api
+docs/building-blocks
 integrations/comfyui/README
 ```
 ```{toctree}

@@ -16,7 +16,7 @@ from torch.utils._pytree import tree_iter, tree_map
 from torch.utils.backend_registration import _setup_privateuseone_for_python_backend
 
 from tests.scenes import Scene, procedural_image
-from vidstyle import Settings, Stylizer
+from vidstyle import Settings, Stylizer, occlusion_mask, warp
 from vidstyle.ops.resize import _MAX_SHRINK_FACTORS, resize
 from vidstyle.types import Frame
 
@@ -190,6 +190,13 @@ def test_resize_and_its_gradient_match_cpu_result(device, mode, size):
     expected = resize(image.requires_grad_(), size, mode)
     assert torch.equal(result.cpu(), expected)
     assert torch.equal(gradient.cpu(), torch.autograd.grad(expected.square().sum(), image)[0])
+
+
+def test_warp_and_occlusion_mask_match_cpu_result(device):
+    flow = 0.1 * torch.rand(2, 2, 8, 8, generator=torch.Generator().manual_seed(0)) + 1
+    for function in (warp, occlusion_mask):
+        result = function(flow.to(device), -flow.to(device))
+        torch.testing.assert_close(result.cpu(), function(flow, -flow))
 
 
 def stylize_image(device, preset, content_size, style_size):

@@ -26,11 +26,17 @@ from vidstyle.errors import (
 )
 
 if TYPE_CHECKING:
+    from vidstyle.flow.occlusion import occlusion_mask
+    from vidstyle.nst.losses import content_loss, gram, gram_loss, temporal_loss, total_variation
+    from vidstyle.nst.vgg import VGG
+    from vidstyle.nst.weights import pretrained_vgg
+    from vidstyle.ops.warp import warp
     from vidstyle.pipeline.batch import stylize_batch
     from vidstyle.pipeline.run import stylize, stylize_image
     from vidstyle.stylizer import Stylizer
 
 __all__ = [
+    "VGG",
     "BatchError",
     "MediaError",
     "OutOfMemoryError",
@@ -42,12 +48,29 @@ __all__ = [
     "WeightsError",
     "WorkspaceError",
     "__version__",
+    "content_loss",
+    "gram",
+    "gram_loss",
+    "occlusion_mask",
+    "pretrained_vgg",
     "stylize",
     "stylize_batch",
     "stylize_image",
+    "temporal_loss",
+    "total_variation",
+    "warp",
 ]
 
 _LAZY_IMPORTS = {
+    "VGG": "vidstyle.nst.vgg",
+    "content_loss": "vidstyle.nst.losses",
+    "gram": "vidstyle.nst.losses",
+    "gram_loss": "vidstyle.nst.losses",
+    "occlusion_mask": "vidstyle.flow.occlusion",
+    "pretrained_vgg": "vidstyle.nst.weights",
+    "temporal_loss": "vidstyle.nst.losses",
+    "total_variation": "vidstyle.nst.losses",
+    "warp": "vidstyle.ops.warp",
     "Stylizer": "vidstyle.stylizer",
     "stylize": "vidstyle.pipeline.run",
     "stylize_batch": "vidstyle.pipeline.batch",

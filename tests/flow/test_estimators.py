@@ -15,7 +15,7 @@ import torch
 from tests.scenes import Scene
 from vidstyle.errors import MediaError
 from vidstyle.flow.estimators import ESTIMATORS, create_flow_estimator
-from vidstyle.flow.warp import out_of_view_mask
+from vidstyle.ops.warp import out_of_view_mask
 from vidstyle.types import Frame
 
 SCENE = Scene(size=(96, 128), pan=(3, -2), zoom=1, turn=0, disc_radius=0)

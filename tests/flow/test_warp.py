@@ -7,7 +7,8 @@ import numpy as np
 import pytest
 
 from tests.scenes import Scene, procedural_image
-from vidstyle.flow.warp import compose_flows, out_of_view_mask, warp
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.warp import compose_flows, out_of_view_mask, warp
 from vidstyle.types import Flow
 
 
@@ -19,7 +20,15 @@ def noise(*shape: int) -> np.ndarray:
     return np.random.default_rng(0).random(shape, np.float32)
 
 
-def test_warp_follows_flow_and_replicates_border() -> None:
+def warp_as_tensor(image: np.ndarray, flow: Flow) -> np.ndarray:
+    return to_array(warp(to_tensor(image), to_tensor(flow)), np.float32).reshape(image.shape)
+
+
+arrays_and_tensors = pytest.mark.parametrize("warp", [warp, warp_as_tensor])
+
+
+@arrays_and_tensors
+def test_warp_follows_flow_and_replicates_border(warp) -> None:
     for shape in ((20, 30), (20, 30, 3), (1, 9, 3), (1, 1, 3)):
         image = noise(*shape)
         height, width = shape[:2]
@@ -41,7 +50,8 @@ def test_pixels_with_zero_flow_are_bit_identical() -> None:
     np.testing.assert_array_equal(warped[is_static], image[is_static])
 
 
-def test_repeated_lanczos_warping_preserves_detail() -> None:
+@arrays_and_tensors
+def test_repeated_lanczos_warping_preserves_detail(warp) -> None:
     """With a keyframe interval of 1, each frame is warped from the one before."""
     texture = procedural_image(120, 160).astype(np.float32) / 255
     image = cv2.GaussianBlur(texture, (0, 0), 0.6)  # band-limit it
@@ -56,10 +66,17 @@ def test_repeated_lanczos_warping_preserves_detail() -> None:
     assert detail_std(warped) == pytest.approx(detail_std(image), rel=0.1)
 
 
-def test_low_resolution_flow_is_scaled_to_image() -> None:
+@arrays_and_tensors
+def test_low_resolution_flow_is_scaled_to_image(warp) -> None:
     image = noise(40, 60, 3)
     warped = warp(image, constant_flow(1, 0, (20, 30)))
     np.testing.assert_allclose(warped[:, :-2], image[:, 2:], atol=1e-6)
+
+
+def test_tensors_and_arrays_are_warped_alike() -> None:
+    image = noise(20, 30, 3)
+    flow = np.round(256 * noise(20, 30, 2) - 128) / 32  # OpenCV rounds to 1/32 pixel
+    np.testing.assert_allclose(warp_as_tensor(image, flow), warp(image, flow), atol=1e-5)
 
 
 def test_composed_flow_matches_direct_flow() -> None:

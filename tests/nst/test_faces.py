@@ -14,10 +14,21 @@ from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
 
+OTHER_FACE = Path(__file__).with_name("hopper.jpg")
+"""Not the template's person, and with glasses and a cap."""
+
 
 def face_confidence(array, network):
     image = resize(to_tensor(np.ascontiguousarray(array)), (256, 256))
     return detect_faces(network(image, [FACE_LAYER])[FACE_LAYER], network)[0, 0]
+
+
+@pytest.mark.parametrize("exposure", [1.0, 0.3])
+def test_detects_another_face_but_not_flag_or_uniform(network, exposure):
+    confidence = face_confidence((exposure * read_style(OTHER_FACE)).astype(np.uint8), network)
+    assert confidence[5:9, 7:10].min() > 0.9
+    assert confidence[:, :3].max() < 0.1
+    assert confidence[13:].max() < 0.1
 
 
 @pytest.mark.parametrize("exposure", [1.0, 0.3])
@@ -53,4 +64,4 @@ def test_pale_sky_is_not_detected_as_face_with_torchvision_weights():
     photo = photo.copy()
     photo[: len(photo) // 2] = 235, 228, 220
     assert face_confidence(photo, network)[:7].max() < 0.1
-    assert face_confidence(read_style(SAMPLES / "face.jpg")[:, ::-1], network).max() > 0.9
+    assert face_confidence(read_style(OTHER_FACE), network)[5:9, 7:10].min() > 0.9

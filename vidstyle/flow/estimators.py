@@ -17,9 +17,9 @@ import numpy.typing as npt
 import torch
 
 from vidstyle.errors import MediaError, UsageError, WeightsError
-from vidstyle.flow.warp import resize_flow
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import size_of
+from vidstyle.ops.warp import resize_flow
 from vidstyle.types import Flow, Frame, ImageUint8
 
 Gray = npt.NDArray[np.uint8]

@@ -9,10 +9,17 @@ from __future__ import annotations
 
 import cv2
 import numpy as np
+import torch
 
-from vidstyle.flow.warp import out_of_view_mask, sample, warp_distortion
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.warp import (
+    out_of_view_mask,
+    sample,
+    sample_tensor,
+    tensor_positions,
+    warp_distortion,
+)
 from vidstyle.types import FloatArray, Flow, Mask
 
 _FLOW_NOISE_PX = 0.05
@@ -32,20 +39,35 @@ _MAX_UNRELIABLE_FRACTION = 0.15
 _CODEC_NOISE_LEVEL = 2.5 / 255
 
 
-def occlusion_mask(backward_flow: Flow, forward_flow: Flow) -> Mask:
+def occlusion_mask(backward_flow: torch.Tensor, forward_flow: torch.Tensor) -> torch.Tensor:
     """Returns 1 where the previous frame can be warped to the current one, and 0 elsewhere.
 
-    A pixel is excluded if it fails the forward-backward consistency check, lies on a motion
-    boundary, or comes from outside the frame (Ruder et al. 2016, arXiv 1604.08610, eq. 5 and 6).
+    With the backward flow b and the forward flow f, warped by b, a pixel is excluded if it is
+    disoccluded, `|b + f|² > 0.01 (|b|² + |f|²) + 0.5`, lies on a motion boundary,
+    `|∇b|² > 0.01 |b|² + 0.002`, or comes from outside the frame (Ruder et al. 2016, arXiv
+    1604.08610, eq. 5 and 6). The mask, (N, 1, H, W), is binary, so it has no gradient.
+
+    Args:
+        backward_flow: (N, 2, H, W), (dx, dy) in pixels, from the current frame into the previous.
+        forward_flow: the same, from the previous frame into the current one.
+
+    Example:
+        >>> flow = torch.ones(1, 2, 2, 3)
+        >>> vidstyle.occlusion_mask(flow, -flow)
+        tensor([[[[1., 1., 0.],
+                  [0., 0., 0.]]]])
     """
-    warped_forward = sample(forward_flow, backward_flow)
-    squared_norm = np.square(backward_flow).sum(axis=2)
-    error = np.square(backward_flow + warped_forward).sum(axis=2)
-    is_disoccluded = error > 0.01 * (squared_norm + np.square(warped_forward).sum(axis=2)) + 0.5
-    gradient = np.square(np.gradient(backward_flow, axis=(0, 1))).sum(axis=(0, 3))
-    is_boundary = gradient > 0.01 * squared_norm + 0.002
-    is_out_of_view = out_of_view_mask(backward_flow)
-    return (~(is_disoccluded | is_boundary | is_out_of_view)).astype(np.float32)
+
+    def square(*fields: torch.Tensor) -> torch.Tensor:
+        return torch.cat(fields, dim=1).square().sum(dim=1, keepdim=True)
+
+    backward, forward = backward_flow, sample_tensor(forward_flow, backward_flow)
+    is_disoccluded = square(backward + forward) > 0.01 * square(backward, forward) + 0.5
+    is_boundary = square(*torch.gradient(backward, dim=(2, 3))) > 0.01 * square(backward) + 0.002
+    height, width = size_of(backward)
+    x, y = tensor_positions(backward)
+    is_out_of_view = (x < -0.5) | (x > width - 0.5) | (y < -0.5) | (y > height - 0.5)
+    return (~(is_disoccluded | is_boundary | is_out_of_view)).to(backward.dtype)
 
 
 def warp_confidence(descriptor: FloatArray, reference: FloatArray, flow: Flow) -> Mask:

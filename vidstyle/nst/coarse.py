@@ -9,7 +9,7 @@ from vidstyle.nst.inputs import StepBudget, StyleBlend, StylizationInputs
 from vidstyle.nst.losses import (
     TEMPORAL_LOSS_SCALE,
     TV_LOSS_SCALE,
-    relative_error,
+    content_loss,
     sum_losses,
     temporal_loss,
     total_variation,
@@ -163,7 +163,7 @@ class CoarseStage:
 
         def loss(features: Features) -> torch.Tensor:
             return sum_losses(
-                relative_error(features[name], targets[name], weights[name], energies[name])
+                content_loss(features[name], targets[name], weights[name], energies[name])
                 for name in layers
             )
 

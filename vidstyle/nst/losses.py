@@ -1,8 +1,8 @@
 """Loss functions, and the statistics of activations that they compare.
 
-Activations are (1, C, H, W). Losses with a target are divided by the target's energy, so that a
-weight means the same for every layer, style and size: 0 is a perfect match, 1 is the error of an
-all-zero input.
+Activations are (1, C, H, W), or (N, C, H, W) where a function says so. Losses with a target are
+divided by the target's energy, so that a weight means the same for every layer, style and size: 0
+is a perfect match, 1 is the error of an all-zero input.
 
 To add a style loss, write a statistic of activations and a distance of two statistics, and add a
 row to `STYLE_LOSSES`, which the tests check. Then add its name to the choices and the text of
@@ -46,19 +46,68 @@ def relative_error(
     weight: torch.Tensor | float = 1.0,
     energy: torch.Tensor | None = None,
 ) -> torch.Tensor:
-    """Weighted mean squared error, divided by `energy` (default: the target's mean square)."""
-    scale = target.square().mean() if energy is None else energy
-    return (weight * (value - target).square()).mean() / scale.clamp_min(_EPSILON)
+    """Weighted mean squared error of (N, ...), over `energy` or each target's mean square."""
+    axes = tuple(range(1, value.ndim))
+    scale = target.square().mean(axes) if energy is None else energy
+    return ((weight * (value - target).square()).mean(axes) / scale.clamp_min(_EPSILON)).mean()
+
+
+def content_loss(
+    activations: torch.Tensor,
+    target: torch.Tensor,
+    weight: torch.Tensor | float = 1.0,
+    energy: torch.Tensor | None = None,
+) -> torch.Tensor:
+    """Content loss of one layer, `mean(weight · (F − P)²) / mean(P²)`, averaged over the batch.
+
+    It is eq. 1 of Gatys et al. 2015 (arXiv 1508.06576), divided by the target's energy.
+
+    Args:
+        activations: F, (N, C, H, W).
+        target: P, the activations of the content image, (N, C, H, W) or (1, C, H, W).
+        weight: a number, or one per position, (N, 1, H, W).
+        energy: a scalar or (N,) to divide by, instead of `mean(P²)`.
+
+    Example:
+        >>> target = torch.ones(2, 8, 4, 4)
+        >>> vidstyle.content_loss(0.5 * target, target)
+        tensor(0.2500)
+    """
+    return relative_error(activations, target, weight, energy)
 
 
 def gram(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.Tensor:
-    """Gram matrix, (C, C): F Fᵀ over the number of positions.
+    """Gram matrices, (N, C, C): `F Fᵀ / (H W)` (Gatys et al. 2015, arXiv 1508.06576, eq. 3).
 
-    With a `mask`, (1, 1, h, w) in [0, 1] of any size, it is the guided Gram matrix, which weights
-    positions by the mask (Gatys et al. 2017, arXiv 1611.07865).
+    Args:
+        activations: F, (N, C, H, W).
+        mask: (N, 1, h, w) in [0, 1], of any size. It weights the positions, which gives the guided
+            Gram matrix (Gatys et al. 2017, arXiv 1611.07865).
+
+    Example:
+        >>> vidstyle.gram(torch.tensor([[[[1.0, 3.0]], [[2.0, 0.0]]]]))
+        tensor([[[5., 1.],
+                 [1., 2.]]])
     """
-    flat = activations.flatten(2)[0]
-    return (flat * _position_weights(activations, mask)) @ flat.T
+    flat = activations.flatten(2)
+    return (flat * _position_weights(activations, mask)) @ flat.mT
+
+
+def gram_loss(matrices: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
+    """Style loss of one layer, `mean((G − A)²) / mean(A²)`, averaged over the batch.
+
+    It is eq. 4 of Gatys et al. 2015 (arXiv 1508.06576), divided by the target's energy.
+
+    Args:
+        matrices: G, (N, C, C), from `gram`.
+        target: A, the Gram matrix of the style, (N, C, C) or (1, C, C).
+
+    Example:
+        >>> style = vidstyle.gram(torch.ones(1, 8, 6, 6))
+        >>> vidstyle.gram_loss(vidstyle.gram(torch.zeros(2, 8, 4, 4)), style)
+        tensor(1.)
+    """
+    return relative_error(matrices, target)
 
 
 def moments(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.Tensor:
@@ -67,7 +116,7 @@ def moments(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torc
     For the `mask`, see `gram`.
     """
     flat = activations.flatten(2)[0]
-    weights = _position_weights(activations, mask)
+    weights = _position_weights(activations, mask)[0, 0]
     mean = (flat * weights).sum(dim=1, keepdim=True)
     centred = flat - mean
     covariance = (centred * weights) @ centred.T
@@ -75,16 +124,14 @@ def moments(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torc
 
 
 def sorted_activations(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.Tensor:
-    """Quantiles of each channel, (C, 1024), which define its histogram.
+    """Quantiles of each channel, (1, C, 1024), which define its histogram.
 
     The `mask` is thresholded at half its maximum.
     """
     flat = activations.flatten(2)[0]
-    weights = _position_weights(activations, mask)
+    weights = _position_weights(activations, mask)[0, 0]
     ordered = flat[:, weights >= 0.5 * weights.max()].sort(dim=1).values
-    return functional.interpolate(
-        ordered[None], _QUANTILE_COUNT, mode="linear", align_corners=True
-    )[0]
+    return functional.interpolate(ordered[None], _QUANTILE_COUNT, mode="linear", align_corners=True)
 
 
 def wasserstein(value: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
@@ -138,20 +185,36 @@ def edge_loss(image: torch.Tensor, content: torch.Tensor) -> torch.Tensor:
     return (target * (detail - target)).square().mean()
 
 
-def temporal_loss(
-    image: torch.Tensor, warped: torch.Tensor, confidence: torch.Tensor
-) -> torch.Tensor:
-    """Mean square distance from the `warped` frame, (1, 3, H, W), weighted by `confidence`.
+def temporal_loss(image: torch.Tensor, warped: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
+    """Temporal loss, `mean(c · (x − ω)²)` (Ruder et al. 2016, arXiv 1604.08610, eq. 7).
 
-    The mean is over all pixels, including disoccluded ones (Ruder et al. 2016, arXiv 1604.08610).
+    The mean is over the batch and all pixels, including disoccluded ones.
+
+    Args:
+        image: x, (N, C, H, W).
+        warped: ω, the previous stylized frame after `warp`, (N, C, H, W).
+        mask: c, (N, 1, H, W) in [0, 1], such as the `occlusion_mask`.
+
+    Example:
+        >>> image = torch.ones(1, 3, 1, 2)
+        >>> vidstyle.temporal_loss(image, 0 * image, torch.tensor([[[[1.0, 0.0]]]]))
+        tensor(0.5000)
     """
-    return (confidence * (image - warped).square()).mean()
+    return (mask * (image - warped).square()).mean()
 
 
 def total_variation(image: torch.Tensor) -> torch.Tensor:
-    """Mean colour distance of neighbouring pixels of (1, 3, H, W).
+    """Total variation, `mean(√(|∂x|² + ε²)) + mean(√(|∂y|² + ε²))`, averaged over the batch.
 
-    It smooths noise and keeps edges (Rudin et al. 1992).
+    ∂x and ∂y are the colour differences of neighbouring pixels, and ε = 0.02 makes the root
+    differentiable. It smooths noise and keeps edges (Rudin, Osher & Fatemi 1992).
+
+    Args:
+        image: (N, C, H, W) in [0, 1].
+
+    Example:
+        >>> vidstyle.total_variation(torch.zeros(2, 3, 4, 4))
+        tensor(0.0400)
     """
     total = torch.zeros((), device=image.device)
     for axis in (2, 3):
@@ -175,9 +238,9 @@ class StyleLoss:
 
 
 STYLE_LOSSES = {
-    "nearest": StyleLoss(gram, relative_error, matches_neighbors=True),
-    "gram": StyleLoss(gram, relative_error),
-    "gatys": StyleLoss(gram, relative_error, weights_by_energy=True),
+    "nearest": StyleLoss(gram, gram_loss, matches_neighbors=True),
+    "gram": StyleLoss(gram, gram_loss),
+    "gatys": StyleLoss(gram, gram_loss, weights_by_energy=True),
     "wasserstein": StyleLoss(moments, wasserstein),
     "histogram": StyleLoss(sorted_activations, relative_error),
 }
@@ -185,11 +248,11 @@ STYLE_LOSSES = {
 
 
 def _position_weights(activations: torch.Tensor, mask: torch.Tensor | None) -> torch.Tensor:
-    """Returns the weight of each position of a layer by a mask, (H·W,). Their sum is 1."""
+    """Returns the weight of each position of a layer by a mask, (N, 1, H·W). Their sum is 1."""
     if mask is None:
         mask = torch.ones_like(activations[:, :1])
-    weights = resize(mask, size_of(activations), "bilinear").flatten()
-    return weights / weights.sum().clamp_min(_EPSILON)
+    weights = resize(mask, size_of(activations), "bilinear").flatten(2)
+    return weights / weights.sum(dim=2, keepdim=True).clamp_min(_EPSILON)
 
 
 def _regularize(covariance: torch.Tensor) -> torch.Tensor:

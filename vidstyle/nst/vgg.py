@@ -8,11 +8,12 @@ from itertools import accumulate
 import torch
 from torch.nn import functional
 
+from vidstyle.errors import UsageError
 from vidstyle.ops.convolution import FrozenConvolution
 from vidstyle.types import Size
 
 Features = dict[str, torch.Tensor]
-"""Layer → activations, (1, C, H, W)."""
+"""Layer → activations, (N, C, H, W)."""
 Convolutions = dict[str, tuple[torch.Tensor, torch.Tensor]]
 """Layer → weight, (out, in, 3, 3), and bias, (out,), from shallow to deep."""
 
@@ -22,33 +23,55 @@ _AVERAGE_POOLING_GAIN = 2.0
 """Factor on average pooling: the next layers were trained on maxima, about twice as large."""
 
 
-class VGG:
-    """The convolutional part of a VGG network.
+class VGG(torch.nn.Module):
+    """The convolutional part of a VGG network (Simonyan & Zisserman 2014, arXiv 1409.1556).
+
+    Create it with `pretrained_vgg`. Each layer computes `relu(W * x + b)`. The weights are frozen,
+    and are not part of the state dict; only the image gets a gradient.
 
     Average pooling gives larger and smoother strokes (Gatys et al. 2015). The first pooling layer
     takes maxima, which keeps fine strokes crisp. Convolutions replicate the border. Zero padding
     would look like an edge, and the optimiser would create coloured lines along it.
+
+    Example:
+        >>> network = vidstyle.pretrained_vgg()
+        >>> network(torch.rand(2, 3, 32, 32), ["relu1_1", "relu3_1"])["relu3_1"].shape
+        torch.Size([2, 256, 8, 8])
     """
 
     def __init__(
         self, convolutions: Convolutions, device: torch.device, is_pruned: bool = False
     ) -> None:
+        super().__init__()
         self.is_pruned = is_pruned
-        self.device = device
         self.convolutions = {
             name: FrozenConvolution(weight.to(device).contiguous(), bias.to(device))
             for name, (weight, bias) in convolutions.items()
         }
+        for name, convolution in self.convolutions.items():
+            self.add_module(name, convolution)
         per_pixel = [
             weight.numel() / 4 ** (block_of(name) - 1) for name, (weight, _) in convolutions.items()
         ]
         self._multiplications = dict(zip(convolutions, accumulate(per_pixel), strict=True))
 
-    def __call__(self, image: torch.Tensor, layers: Collection[str]) -> Features:
-        """Returns the activations of `layers`.
+    @property
+    def device(self) -> torch.device:
+        """The device of the weights."""
+        return self.convolutions["relu1_1"].weight.device
 
-        `image` is (1, 3, H, W) RGB in [0, 1], with sides of at least 16 pixels.
+    def forward(self, image: torch.Tensor, layers: Collection[str]) -> Features:
+        """Returns the activations, (N, C, h, w), of each of the `layers`.
+
+        Args:
+            image: (N, 3, H, W) RGB in [0, 1], not normalised, with sides of at least 16 pixels.
+            layers: names such as "relu4_2": block 4, convolution 2.
+
+        Raises:
+            UsageError: the network lacks one of the layers.
         """
+        if not self.convolutions.keys() >= set(layers):
+            raise UsageError(f"layers must be among {[*self.convolutions]}, but are {layers!r}")
         x = image.contiguous()
         if self.device.type == "cuda":  # on MPS, this layout breaks the backward pass of pooling
             x = x.contiguous(memory_format=torch.channels_last)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import logging
 import os
+from copy import deepcopy
 from functools import cache
 from pathlib import Path
 from urllib.request import getproxies
@@ -159,6 +160,27 @@ def describe_failure(error: BaseException | None) -> str:
 
 
 # Reading ------------------------------------------------------------------------------------------
+
+
+def pretrained_vgg(model: str | None = None, weights: str | Path | None = None) -> VGG:
+    """Returns a new feature extractor on the CPU. Downloads its weights if necessary.
+
+    Args:
+        model: "vgg16" or "vgg19"; by default that of the command.
+        weights: a file with torchvision's keys, to use instead of the download.
+
+    Raises:
+        WeightsError: the weights cannot be downloaded, or are damaged.
+        UsageError: `model` is unknown, or `weights` has another architecture.
+
+    Example:
+        >>> vidstyle.pretrained_vgg().to("cpu").device
+        device(type='cpu')
+    """
+    if model not in (None, *HUB_MODELS):
+        raise UsageError(f"unknown model {model!r}; use {' or '.join(HUB_MODELS)}")
+    network = load_vgg(None if weights is None else Path(weights), model=model)
+    return deepcopy(network)  # `to` works in place, and must not change the cached network
 
 
 @cache

@@ -13,29 +13,36 @@ _WINOGRAD_MIN_PIXELS = 1000
 """For smaller inputs, transforming the weights costs more than it saves."""
 
 
-class FrozenConvolution:
-    """Convolves (1, C, H, W) with replicate padding. Only the input gets a gradient.
+class FrozenConvolution(torch.nn.Module):
+    """Convolves (N, C, H, W) with replicate padding. Only the input gets a gradient.
 
     Args:
         weight: (out, in, 3, 3).
         bias: (out,), on the same device.
     """
 
+    weight: torch.Tensor
+    bias: torch.Tensor
+    _transposed: torch.Tensor | None
+
     def __init__(self, weight: torch.Tensor, bias: torch.Tensor) -> None:
-        self.weight = weight
-        self.bias = bias
-        self._transposed = None
+        super().__init__()
+        transposed = None
         is_wide = weight.shape[1] >= _WINOGRAD_MIN_CHANNELS
         is_cpu = weight.device.type == "cpu"
         if is_cpu and len(weight) < _WINOGRAD_MIN_CHANNELS:  # twice as fast in this layout
-            self.weight = weight.contiguous(memory_format=torch.channels_last)
+            weight = weight.contiguous(memory_format=torch.channels_last)
         elif is_cpu and is_wide and _has_winograd():
-            self._transposed = weight.flip(2, 3).transpose(0, 1).contiguous()
+            transposed = weight.flip(2, 3).transpose(0, 1).contiguous()
+        for name, value in {"weight": weight, "bias": bias, "_transposed": transposed}.items():
+            self.register_buffer(name, value, persistent=False)
 
-    def __call__(self, image: torch.Tensor) -> torch.Tensor:
-        """Returns (1, out, H, W)."""
+    def forward(self, image: torch.Tensor) -> torch.Tensor:
+        """Returns (N, out, H, W)."""
         padded = functional.pad(image, (1, 1, 1, 1), mode="replicate")
-        if self._transposed is None or image[0, 0].numel() < _WINOGRAD_MIN_PIXELS:
+        is_supported = image.device.type == "cpu" and image.dtype == torch.float32
+        is_small = image.shape[2] * image.shape[3] < _WINOGRAD_MIN_PIXELS
+        if self._transposed is None or is_small or not is_supported:
             return functional.conv2d(padded, self.weight, self.bias)
         return _Winograd.apply(padded, self.weight, self.bias, self._transposed)  # type: ignore[no-untyped-call, unused-ignore]
 

@@ -13,7 +13,6 @@ import numpy as np
 from vidstyle.concurrency import parallel_map
 from vidstyle.flow.estimators import FlowEstimator, farneback
 from vidstyle.flow.occlusion import has_content_changed, is_camera_static
-from vidstyle.flow.warp import invert_flow, sample
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.nst.skin import SkinDetector
 from vidstyle.nst.style_targets import StyleTargets
@@ -21,6 +20,7 @@ from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.tiling import crop
+from vidstyle.ops.warp import invert_flow, sample
 from vidstyle.progress import timed
 from vidstyle.temporal.black_regions import fade_brightness, find_active_area, is_black
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any, NamedTuple
 
-import cv2
 import numpy as np
 import numpy.typing as npt
 import torch
@@ -17,12 +16,12 @@ from vidstyle.flow.occlusion import (
     occlusion_mask,
     warp_confidence,
 )
-from vidstyle.flow.warp import compose_flows, log_magnification, sample, warp
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import UpdateMasks
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import grow_mask
 from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.warp import compose_flows, log_magnification, sample, warp
 from vidstyle.progress import ProgressCallback, timed
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.detail import replace_detail, thin_edge_mask
@@ -142,9 +141,10 @@ class KeyframeStylizer:
         before = previous.stylization
         confidence = warp_confidence(analysis.content.descriptor, before.descriptor, flow)
         disoccluded = disocclusion_mask(confidence)
-        temporal = occlusion_mask(flow, analysis.forward_flow) * (1 - disoccluded)
-        colors = cv2.cvtColor(before.image, cv2.COLOR_RGBA2RGB)
-        warped = warp(colors, flow, always_lanczos=True)  # errors would accumulate
+        backward = to_tensor(flow, self._stylizer.device)
+        valid = occlusion_mask(backward, to_tensor(analysis.forward_flow, backward.device))
+        temporal = to_array(valid, np.float32)[..., 0] * (1 - disoccluded)
+        warped = warp(self._to_tensor(before.image[..., :3]), backward)
         update = np.ones_like(temporal)
         result = self._warm_start(analysis, warped, update, disoccluded, temporal, progress)
         return Keyframe(result, previous.log_magnification, temporal, disoccluded)
@@ -176,7 +176,7 @@ class KeyframeStylizer:
         new = np.maximum(disocclusion_mask(confidence), grow_mask(changed // 255, 1))
         if new.any():
             update = grow_mask(new, _TRANSITION_PX)
-            warped = result.render(analysis.content)
+            warped = self._to_tensor(result.render(analysis.content))
             temporal = confidence * (1 - new)
             optimized = self._warm_start(analysis, warped, update, new, temporal, progress)
             result = result.blend(optimized, update)
@@ -185,22 +185,21 @@ class KeyframeStylizer:
     def _warm_start(
         self,
         analysis: FrameAnalysis,
-        warped: npt.NDArray[Any],
+        warped: torch.Tensor,
         update: Mask,
         reinitialize: Mask,
         temporal: Mask,
         progress: ProgressCallback,
     ) -> Stylization:
-        device = self._stylizer.device
-        masks = (to_tensor(mask, device) for mask in (update, reinitialize, temporal))
+        masks = (to_tensor(mask, warped.device) for mask in (update, reinitialize, temporal))
+        content = self._remove_fade(analysis)
         image = self._stylizer.stylize_warm_start(
-            to_tensor(warped / np.float32(255), device).clamp(0, 1),
-            self._remove_fade(analysis),
-            UpdateMasks(*masks),
-            analysis.blend,
-            progress,
+            warped.clamp(0, 1), content, UpdateMasks(*masks), analysis.blend, progress
         )
         return self._to_stylization(image, analysis)
+
+    def _to_tensor(self, image: npt.NDArray[Any]) -> torch.Tensor:
+        return to_tensor(image / np.float32(255), self._stylizer.device)
 
     def _remove_fade(self, analysis: FrameAnalysis) -> torch.Tensor:
         image = to_tensor(analysis.frame.image[analysis.active_area], self._stylizer.device)

@@ -20,7 +20,6 @@ import numpy as np
 import numpy.typing as npt
 
 from vidstyle.flow.occlusion import confidence_gain, disocclusion_mask, warp_confidence
-from vidstyle.flow.warp import sample, warp
 from vidstyle.ops.filters import (
     add_saturated,
     blend_images,
@@ -28,6 +27,7 @@ from vidstyle.ops.filters import (
     soft_threshold,
 )
 from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.warp import sample, warp
 from vidstyle.temporal.analysis import FrameAnalysis, FrameContent
 from vidstyle.temporal.detail import detail_change_mask, replace_detail
 from vidstyle.temporal.patch_synthesis import PatchIndex, synthesize_patches

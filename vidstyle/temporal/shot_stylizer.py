@@ -23,11 +23,11 @@ import torch
 from vidstyle.concurrency import TaskQueue, prefetch, thread_count
 from vidstyle.config.settings import FLOW_ESTIMATORS, Settings
 from vidstyle.flow.estimators import FlowEstimator
-from vidstyle.flow.warp import compose_flows
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.ops.convert import to_array
 from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.warp import compose_flows
 from vidstyle.progress import Step, timed
 from vidstyle.temporal.analysis import (
     MAX_LOOKAHEAD_FRAMES,

@@ -8,9 +8,9 @@ import numpy as np
 import torch
 
 from vidstyle.flow.estimators import farneback
-from vidstyle.flow.warp import sample
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.warp import sample
 from vidstyle.tracking.matting import downscale_for_tracking
 from vidstyle.tracking.model import load_model, preprocess
 from vidstyle.tracking.segment import coarse_size, is_background, to_coarse_mask
