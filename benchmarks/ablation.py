@@ -14,7 +14,7 @@ import numpy as np
 from PIL import Image
 
 from benchmarks.styles import add_caption, stack_rows
-from vidstyle import Settings, stylize_image
+from vidstyle import Settings, Stylizer
 from vidstyle.config.settings import MethodSettings
 
 
@@ -35,7 +35,7 @@ def main() -> None:
         row = []
         for caption, method in variants.items():
             settings = Settings.from_mapping({"run": run, "method": method})
-            row.append(add_caption(stylize_image(content, style, settings), caption))
+            row.append(add_caption(np.asarray(Stylizer(style, settings)(content)), caption))
         rows.append(np.hstack(row))
     Image.fromarray(stack_rows(rows)).save(arguments.output, quality=92)
 

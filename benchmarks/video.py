@@ -23,7 +23,7 @@ from vidstyle.config.settings import RunSettings, Settings
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.source import open_source
 from vidstyle.ops.resize import fit_size, resize
-from vidstyle.stylizer import Stylizer
+from vidstyle.stylizer import VideoStylizer
 from vidstyle.types import Frame
 
 Images = Iterator[np.ndarray]
@@ -116,7 +116,7 @@ def render_strip(
     for index, image in enumerate(islice(images, arguments.frames)):
         small = resize(image, fit_size(image.shape[:2], arguments.size))
         frames.append(Frame(index, Fraction(index, 24), small))
-    stylizer = Stylizer([read_style(style)], Settings.preset(arguments.preset))
+    stylizer = VideoStylizer([read_style(style)], Settings.preset(arguments.preset))
     first, *later = stylizer.video(frames)
     stylized = [first, *later]
 

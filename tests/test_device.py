@@ -16,8 +16,9 @@ from torch.utils._pytree import tree_iter, tree_map
 from torch.utils.backend_registration import _setup_privateuseone_for_python_backend
 
 from tests.scenes import Scene, procedural_image
-from vidstyle import Settings, Stylizer
+from vidstyle import Settings
 from vidstyle.ops.resize import _MAX_SHRINK_FACTORS, resize
+from vidstyle.stylizer import VideoStylizer
 from vidstyle.types import Frame
 
 aten = torch.ops.aten
@@ -165,7 +166,7 @@ def stylize_video(device, loss):
     )
     scene = Scene(size=(64, 96))
     frames = [Frame(t, Fraction(t, 24), scene.frame(t).astype(np.uint16) * 257) for t in range(3)]
-    results = Stylizer(procedural_image(40, 40, seed=3), settings).video(frames)
+    results = VideoStylizer(procedural_image(40, 40, seed=3), settings).video(frames)
     return np.stack([frame.image for frame in results]).astype(int)
 
 
@@ -199,7 +200,7 @@ def stylize_image(device, preset, content_size, style_size):
     )
     style = resize(procedural_image(40, 40, seed=3), style_size)
     content = resize(procedural_image(32, 48, seed=2), content_size)
-    return Stylizer(style, settings).image(content).astype(int)
+    return VideoStylizer(style, settings).image(content).astype(int)
 
 
 def test_gatys_preset_matches_cpu_result(device):

@@ -66,7 +66,7 @@ def test_stylizer_reports_out_of_memory(monkeypatch, target):
     monkeypatch.setattr(target, fill_gpu)
     image = procedural_image(32, 32, seed=1)
     with pytest.raises(vidstyle.OutOfMemoryError):
-        vidstyle.Stylizer(image, fast_settings()).image(image)
+        vidstyle.Stylizer(image, fast_settings())(image)
 
 
 def test_command_and_batch_report_out_of_memory(tmp_path, monkeypatch, capsys):

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from vidstyle import Settings, stylize_image
+from vidstyle import Settings, Stylizer
 
 GOLDEN = Path(__file__).parent / "golden"
 MEDIA = Path(__file__).parent.parent / "sample_media"
@@ -23,7 +23,8 @@ twice the style weight, 2.5 to 7."""
 @pytest.mark.parametrize(("content", "style"), [("photo", "starry-night"), ("face", "linocut")])
 def test_result_matches_golden_image(content, style):
     settings = Settings.from_mapping({"run": {"model": "vgg16", "size": 96, "device": "cpu"}})
-    result = stylize_image(MEDIA / f"{content}.jpg", MEDIA / "styles" / f"{style}.jpg", settings)
+    stylizer = Stylizer(MEDIA / "styles" / f"{style}.jpg", settings)
+    result = np.asarray(stylizer(MEDIA / f"{content}.jpg"))
     path = GOLDEN / f"{content}_{style}.png"
     if os.environ.get("UPDATE_GOLDEN"):
         Image.fromarray(result).save(path)

@@ -11,11 +11,12 @@ from torch.nn import functional
 
 from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES
-from vidstyle import Settings, Stylizer, cli
+from vidstyle import Settings, cli
 from vidstyle.config.settings import MethodSettings
 from vidstyle.media.images import read_style
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
+from vidstyle.stylizer import VideoStylizer
 from vidstyle.types import Frame
 
 SIZE = 32, 48
@@ -33,7 +34,7 @@ def mean_difference(image, other):
 def record_losses(settings, init_image=None):
     """Stylizes the photo, and returns the loss terms of every step."""
     steps = []
-    Stylizer(STYLE, settings, steps.append, init_image).image(PHOTO)
+    VideoStylizer(STYLE, settings, steps.append, init_image).image(PHOTO)
     return [step.losses for step in steps]
 
 
@@ -48,7 +49,7 @@ def pans(request):
             "optimize": {"first_iterations": 6, "iterations": 5},
             "temporal": {"weight": weight, "keyframe_interval": 1},
         }
-        stylizer = Stylizer(STYLE, Settings.preset(request.param, overrides))
+        stylizer = VideoStylizer(STYLE, Settings.preset(request.param, overrides))
         videos.append([result.image for result in stylizer.video(frames)])
     return frames, videos
 
@@ -91,8 +92,8 @@ def test_style_with_zero_weight_pastes_nothing():
     """After one step, the result is still the initial noise, whatever the content."""
     overrides = {"style": {"weight": 0}, "optimize": {"init": "noise"}}
     settings = Settings.from_mapping(ONE_STEP, overrides)
-    face, photo = (Stylizer(STYLE, settings).image(image) for image in (FACE, PHOTO))
-    np.testing.assert_array_equal(face, Stylizer([], settings).image(FACE))
+    face, photo = (VideoStylizer(STYLE, settings).image(image) for image in (FACE, PHOTO))
+    np.testing.assert_array_equal(face, VideoStylizer([], settings).image(FACE))
     difference = np.abs(face.astype(float) - photo)
     assert difference.reshape(4, 8, 6, 8, 3).mean(axis=(1, 3, 4)).max() < 15
 
@@ -166,7 +167,7 @@ def test_gray_photo_in_gray_style_stays_gray(style_name):
         np.asarray(Image.open(path).convert("L").resize((96, 64)).convert("RGB"))
         for path in (SAMPLES / "photo.jpg", SAMPLES / "styles" / f"{style_name}.jpg")
     )
-    stylized = Stylizer(style, Settings()).image(photo)
+    stylized = VideoStylizer(style, Settings()).image(photo)
     chroma = np.ptp(stylized, axis=2)
     assert chroma.mean() <= 2
     assert chroma.max() <= 8
@@ -179,8 +180,8 @@ def test_stylizer_works_with_gradients_disabled(context):
     frames = [Frame(i, Fraction(i, 24), np.roll(PHOTO, 4 * i, axis=1)) for i in range(2)]
     images = []
     with context():
-        for result in Stylizer(STYLE, settings).video(frames):
+        for result in VideoStylizer(STYLE, settings).video(frames):
             assert not torch.is_grad_enabled()  # the caller's mode is restored between frames
             images.append(result.image)
-    expected = [result.image for result in Stylizer(STYLE, settings).video(frames)]
+    expected = [result.image for result in VideoStylizer(STYLE, settings).video(frames)]
     np.testing.assert_array_equal(images, expected)

@@ -3,7 +3,7 @@
 Example:
     import vidstyle
 
-    image = vidstyle.stylize_image("photo.jpg", "style.jpg")
+    image = vidstyle.Stylizer("style.jpg", preset="draft")("photo.jpg")
     vidstyle.stylize("clip.mp4", "style.jpg", "stylized.mp4", progress=vidstyle.ProgressBar())
 """
 
@@ -27,8 +27,8 @@ from vidstyle.errors import (
 
 if TYPE_CHECKING:
     from vidstyle.pipeline.batch import stylize_batch
-    from vidstyle.pipeline.run import stylize, stylize_image
-    from vidstyle.stylizer import Stylizer
+    from vidstyle.pipeline.in_memory import Stylizer
+    from vidstyle.pipeline.run import stylize
 
 __all__ = [
     "BatchError",
@@ -44,14 +44,12 @@ __all__ = [
     "__version__",
     "stylize",
     "stylize_batch",
-    "stylize_image",
 ]
 
 _LAZY_IMPORTS = {
-    "Stylizer": "vidstyle.stylizer",
+    "Stylizer": "vidstyle.pipeline.in_memory",
     "stylize": "vidstyle.pipeline.run",
     "stylize_batch": "vidstyle.pipeline.batch",
-    "stylize_image": "vidstyle.pipeline.run",
 }
 """Names that are imported on first use, because FFmpeg and torch take seconds to load."""
 

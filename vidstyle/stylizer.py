@@ -1,4 +1,4 @@
-"""The array API: stylizes images and frame sequences in memory."""
+"""Stylizes the frames of one shot, for jobs on files and for `vidstyle.Stylizer`."""
 
 from __future__ import annotations
 
@@ -9,9 +9,7 @@ from dataclasses import replace
 from fractions import Fraction
 from functools import cached_property
 from itertools import chain
-from typing import Any
 
-import numpy as np
 import torch
 
 from vidstyle.config.settings import Settings
@@ -28,18 +26,17 @@ from vidstyle.temporal.shot_stylizer import Checkpoint, EndKeyframe, ShotStylize
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import FloatArray, Frame, ImageArray
 
-__all__ = ["Checkpoint", "EndKeyframe", "StylizedFrame", "Stylizer"]
-
 logger = logging.getLogger(__name__)
 
 _MIN_FRAME_SIDE_PX = 4
 """The layers of the refinement stage halve the size twice."""
 
 
-class Stylizer:
+class VideoStylizer:
     """Stylizes images and videos. It holds no per-shot state, so it can serve several at once.
 
-    Images are (H, W, 3) RGB arrays of uint8 or uint16.
+    Images are (H, W, 3) RGB arrays of uint8 or uint16. Resizing and compositing are left to
+    the caller.
 
     Args:
         styles: one or more style images. With none, only user keyframes and `optimize.init`
@@ -84,13 +81,12 @@ class Stylizer:
             estimate_flow: default: the estimator of `settings.flow`.
             user_keyframes: frame index → hand-painted image of the frame's size. It is
                 propagated in both directions.
-            end: the keyframe that the last frames blend into. With `temporal.loop` and no
-                `checkpoint`, the default is the first frame.
+            end: the keyframe that the last frames blend into, such as the first of a loop.
             shot_frames: if `frames` begin in the middle of a shot, the shot's frames from its
                 start. They determine the colour transfer.
 
         Raises:
-            UsageError: an array has the wrong shape or type, or the device is not available.
+            UsageError: a frame is too small, or the device is not available.
             WeightsError: the model cannot be loaded.
             OutOfMemoryError: the GPU or the main memory is full.
         """
@@ -112,8 +108,6 @@ class Stylizer:
         results: Iterator[StylizedFrame]
         if not settings.temporal.weight:  # every frame is a shot of its own
             results = chain.from_iterable(stylizer.stylize(iter([frame])) for frame in frames)
-        elif settings.temporal.loop and end is None and checkpoint is None:
-            results = _stylize_loop(stylizer, frames)
         else:
             results = stylizer.stylize(frames, checkpoint, end, shot_frames)
 
@@ -127,7 +121,7 @@ class Stylizer:
     @translate_memory_errors()
     def _style_bank(self) -> StyleBank:
         """Loaded on first use, since a job without a style needs no network."""
-        styles = [to_tensor(_validate_image(style)) for style in self._styles]
+        styles = [to_tensor(style) for style in self._styles]
         run = self._settings.run
         device = resolve_device(run.device)
         logger.info("device: %s", device)
@@ -138,7 +132,7 @@ class Stylizer:
         reference = to_tensor(reference_frame, bank.network.device)
         init_image = None
         if self._init_image is not None:
-            init_image = to_tensor(_validate_image(self._init_image))
+            init_image = to_tensor(self._init_image)
         return ImageStylizer(bank, self._settings, reference, init_image)
 
     def _uniform_blend(self, _: Frame) -> StyleBlend:
@@ -146,30 +140,8 @@ class Stylizer:
         return StyleBlend((1 / count,) * len(self._styles))
 
 
-def _stylize_loop(stylizer: ShotStylizer, frames: Iterator[Frame]) -> Iterator[StylizedFrame]:
-    """Stylizes a shot whose last frames blend into its first."""
-    first = next(frames, None)
-    if first is None:
-        return
-    end = EndKeyframe(first, lambda: opening.image)
-    results = stylizer.stylize(chain([first], frames), end=end)
-    opening: StylizedFrame = next(results)
-    yield opening
-    yield from results
-
-
-def _validate_image(image: ImageArray) -> ImageArray:
-    array: Any = np.asarray(image)
-    if array.shape[2:] != (3,) or array.dtype not in (np.uint8, np.uint16):
-        raise UsageError(
-            f"expected an image array (H, W, 3) of uint8 or uint16, got {array.shape} of "
-            f"{array.dtype}; to read a file, use numpy.asarray(PIL.Image.open(file))"
-        )
-    return array
-
-
 def _validate_frame(frame: Frame) -> Frame:
-    height, width = _validate_image(frame.image).shape[:2]
+    height, width = frame.image.shape[:2]
     if min(height, width) < _MIN_FRAME_SIDE_PX:
         raise UsageError(f"an image of {width}×{height} pixels is too small to stylize")
     return frame

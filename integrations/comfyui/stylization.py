@@ -146,10 +146,9 @@ def stylize(
         job.check_inputs()  # fail before `fingerprint` downloads the weights
         fingerprint = repr((job.fingerprint, settings))
         output = root / hashlib.sha256(fingerprint.encode()).hexdigest()[:16] / output_name
-        overrides["run"]["device"] = device
-        settings = vidstyle.Settings.preset(preset, overrides)
+        progress = NodeProgress(on_progress)
         vidstyle.stylize(
-            source, styles, output, settings, overwrite=True, progress=NodeProgress(on_progress)
+            source, styles, output, settings, device=device, overwrite=True, progress=progress
         )
     except VidstyleError as error:
         message = error.describe(INPUT_LABELS)

@@ -6,7 +6,6 @@ import torch
 from PIL import Image, ImageDraw, ImageFont
 
 from benchmarks.styles import SAMPLES, contrast_over_style
-from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError
@@ -23,6 +22,7 @@ from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.ops.tiling import feather_weights, split_into_tiles
+from vidstyle.stylizer import VideoStylizer
 
 
 def smooth_noise(seed, size=(32, 48), cell_size=8):
@@ -128,7 +128,7 @@ def test_style_order_does_not_matter():
 def test_linocut_contrast_is_reproduced():
     photo = resize(read_style(SAMPLES / "photo.jpg"), (96, 144))
     linocut = read_style(SAMPLES / "styles" / "linocut.jpg")
-    stylized = Stylizer(linocut, Settings.preset("draft")).image(photo)
+    stylized = VideoStylizer(linocut, Settings.preset("draft")).image(photo)
     assert contrast_over_style(stylized, linocut).min() > 0.7
 
 
@@ -319,7 +319,7 @@ def test_subtitle_stays_legible():
     )
     titled = np.array(photo)
     linocut = read_style(SAMPLES / "styles" / "linocut.jpg")
-    stylized = Stylizer([linocut], Settings()).image(titled)
+    stylized = VideoStylizer([linocut], Settings()).image(titled)
     line = np.s_[82:98, 20:130]
     edges = [np.diff(image[line].mean(axis=2)).ravel() for image in (stylized, titled)]
     assert np.corrcoef(edges)[0, 1] > 0.8

@@ -15,7 +15,7 @@ from safetensors.torch import load_file, save_file
 
 from tests.conftest import configure_hub
 from tests.pipeline.helpers import make_style
-from vidstyle import Settings, stylize_image
+from vidstyle import Settings, Stylizer
 from vidstyle.errors import UsageError, WeightsError
 from vidstyle.nst import weights
 from vidstyle.nst.weights import load_vgg, weights_file
@@ -162,8 +162,8 @@ def test_download_without_a_connection_is_not_retried(monkeypatch):
 def test_vgg16_is_downloaded_and_stylizes():
     """Downloads 0.6 GB into the user's cache, once."""
     assert len(load_vgg(model="vgg16").convolutions) == 13
-    paths = MEDIA / "photo.jpg", MEDIA / "styles" / "starry-night.jpg"
-    run = {"run": {"model": "vgg16", "size": 48}}
-    stylized = stylize_image(*paths, Settings.preset("draft", run))
-    content = stylize_image(*paths, Settings.preset("draft", run, {"style": {"weight": 0}}))
+    photo, style = MEDIA / "photo.jpg", MEDIA / "styles" / "starry-night.jpg"
+    keywords = {"preset": "draft", "model": "vgg16", "size": 48}
+    stylized = np.asarray(Stylizer(style, **keywords)(photo))
+    content = np.asarray(Stylizer(style, **keywords, style_weight=0)(photo))
     assert np.abs(stylized.astype(int) - content).mean() > 10

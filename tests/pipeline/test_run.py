@@ -28,7 +28,8 @@ from tests.pipeline.helpers import (
 )
 from tests.scenes import procedural_image
 from vidstyle.errors import UsageError
-from vidstyle.pipeline.run import stylize, stylize_image
+from vidstyle.pipeline.in_memory import Stylizer
+from vidstyle.pipeline.run import stylize
 
 
 @pytest.fixture(scope="module")
@@ -203,7 +204,7 @@ def test_timestamps_and_audio_are_preserved(style: Path, tmp_path: Path) -> None
     assert read_packets(tmp_path / "out.mp4", "audio") == read_packets(clip, "audio")
 
 
-def test_image_file_matches_stylize_image_and_leaves_no_reference_cycle(
+def test_image_file_matches_stylizer_and_leaves_no_reference_cycle(
     style: Path, tmp_path: Path
 ) -> None:
     photo = write_png(tmp_path / "photo.png", procedural_image(32, 48, seed=2))
@@ -216,5 +217,5 @@ def test_image_file_matches_stylize_image_and_leaves_no_reference_cycle(
         assert reference() is None
     finally:
         gc.enable()
-    stylized = stylize_image(photo, style, fast_settings())
+    stylized = Stylizer(style, fast_settings())(photo)
     np.testing.assert_array_equal(stylized, read_stack(tmp_path / "stylized.png")[0])

@@ -18,10 +18,11 @@ from tests.temporal.test_stylizer import (
     panning,
     random_blocks,
     stack_images,
+    stylize_loop,
     to_frames,
 )
-from vidstyle.stylizer import EndKeyframe
 from vidstyle.temporal.keyframes import END_BLEND_FRAMES
+from vidstyle.temporal.shot_stylizer import EndKeyframe
 from vidstyle.types import Frame
 
 BLACK = np.zeros((*SIZE, 3), np.uint8)
@@ -129,8 +130,8 @@ def test_short_loop_keeps_its_black_frames_and_user_keyframes(pattern: str, inte
     painted = {
         index: 255 - frames[index].image for index, kind in enumerate(pattern) if kind == "u"
     }
-    stylizer = make_stylizer(temporal={"loop": True, "keyframe_interval": interval})
-    images = stack_images(stylizer.video(frames, user_keyframes=painted))
+    stylizer = make_stylizer(temporal={"keyframe_interval": interval})
+    images = stack_images(stylize_loop(stylizer, frames, user_keyframes=painted))
     assert [image.any() for image in images] == [kind != "." for kind in pattern]
     for index, image in painted.items():
         np.testing.assert_array_equal(images[index], image)

@@ -90,7 +90,7 @@ def test_schedule_cross_fades_between_styles(
 
 def test_mask_is_resized_and_last_style_fills_the_background(left_mask: str) -> None:
     schedule = make_schedule(2, mask={"paths": [left_mask]})
-    assert schedule.covers_frame
+    assert schedule.composite_masks(frame(0)) is None
     for t in (3, 0):
         masks = masks_at(schedule, frame(t))
         assert masks.shape == (2, *SIZE)
@@ -122,7 +122,7 @@ def test_opaque_mask_uses_its_color_channels(tmp_path: Path) -> None:
 
 def test_background_is_unstylized_with_one_mask_per_style(left_mask: str) -> None:
     schedule = make_schedule(1, mask={"paths": [left_mask]})
-    assert not schedule.covers_frame
+    assert schedule.composite_masks(frame(0)) is not None
     assert masks_at(schedule, frame(0)).mean() == pytest.approx(0.5, abs=0.01)
     schedule = make_schedule(2, mask={"paths": [left_mask, left_mask]})
     # Overlapping masks are normalised.

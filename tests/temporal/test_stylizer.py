@@ -1,4 +1,4 @@
-"""Tests for video stylization with `Stylizer`."""
+"""Tests for video stylization with `VideoStylizer`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.progress import Step
-from vidstyle.stylizer import StylizedFrame, Stylizer
+from vidstyle.stylizer import VideoStylizer
+from vidstyle.temporal.shot_stylizer import EndKeyframe, StylizedFrame
 from vidstyle.types import Frame, ImageArray
 
 SIZE = 64, 96
@@ -45,11 +46,11 @@ def panning(count: int, speed: int = 2) -> list[Frame]:
     return to_frames([PANORAMA[:, speed * index : speed * index + 96] for index in range(count)])
 
 
-def make_stylizer(*styles: ImageArray, **sections: dict[str, Any]) -> Stylizer:
+def make_stylizer(*styles: ImageArray, **sections: dict[str, Any]) -> VideoStylizer:
     """Returns a fast stylizer: few steps and shallow layers."""
     few_steps = {"optimize": {"first_iterations": 3, "iterations": 2}}
     shallow = {"style": {"layers": ["relu1_1", "relu2_1"]}, "content": {"layers": ["relu2_1"]}}
-    return Stylizer(styles or [STYLE], Settings.from_mapping(few_steps, shallow, sections))
+    return VideoStylizer(styles or [STYLE], Settings.from_mapping(few_steps, shallow, sections))
 
 
 def stack_images(results: Iterable[StylizedFrame]) -> Any:
@@ -236,11 +237,21 @@ def test_static_video_follows_style_schedule() -> None:
     assert last.mean() < first.mean() - 10
 
 
+def stylize_loop(
+    stylizer: VideoStylizer, frames: list[Frame], **options: Any
+) -> list[StylizedFrame]:
+    """Stylizes a shot that blends into its first frame, as a job with `temporal.loop` does."""
+    end = EndKeyframe(frames[0], lambda: first.image)
+    results = stylizer.video(frames, end=end, **options)
+    first: StylizedFrame = next(results)
+    return [first, *results]
+
+
 def test_loop_ends_like_its_first_frame() -> None:
     """The keyframe interval would otherwise make the last frame a keyframe."""
     frames = to_frames([PANORAMA[:, left : left + 96] for left in (0, 24, 0)])
-    looping = make_stylizer(temporal={"loop": True, "keyframe_interval": 2})
-    first, _, last = stack_images(looping.video(frames))
+    stylizer = make_stylizer(temporal={"keyframe_interval": 2})
+    first, _, last = stack_images(stylize_loop(stylizer, frames))
     assert np.abs(last - first).mean() < 2
 
 
@@ -286,7 +297,7 @@ def test_image_keeps_16_bits_and_reports_every_step() -> None:
     steps: list[Step] = []
     settings = Settings.from_mapping({"optimize": {"first_iterations": 3}})
     image = PANORAMA[:, :96].astype(np.uint16) * 257
-    stylized = Stylizer(STYLE, settings, steps.append).image(image)
+    stylized = VideoStylizer(STYLE, settings, steps.append).image(image)
     assert stylized.dtype == np.uint16
     assert stylized.shape == image.shape
     fractions = [step.fraction for step in steps]
@@ -297,11 +308,9 @@ def test_image_keeps_16_bits_and_reports_every_step() -> None:
     assert preview().dtype == np.uint8
 
 
-def test_invalid_arrays_raise() -> None:
+def test_tiny_image_raises() -> None:
     with pytest.raises(UsageError, match="an image of 96×3 pixels is too small to stylize"):
         make_stylizer().image(PANORAMA[:3, :96])
-    with pytest.raises(UsageError, match=r"\(H, W, 3\) of uint8 or uint16"):
-        make_stylizer().image(PANORAMA / 255)
 
 
 def test_keyframe_preserves_strokes_next_to_disocclusion() -> None:

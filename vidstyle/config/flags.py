@@ -1,17 +1,20 @@
-"""Conversion between settings and command-line flags."""
+"""Conversion between settings, command-line flags and the keywords that are named like them."""
 
 from __future__ import annotations
 
 import argparse
+import difflib
+import inspect
 import shlex
 import subprocess
 import sys
-from collections.abc import Container, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 from vidstyle.config.settings import FlagInfo, Settings, flag_table
+from vidstyle.errors import UsageError
 
 
 def add_setting_flags(
@@ -72,6 +75,47 @@ def flag_values(arguments: argparse.Namespace) -> dict[str, dict[str, Any]]:
         if value is not None:
             values.setdefault(info.section, {})[info.key] = value
     return values
+
+
+def resolve_settings(
+    function: Callable[..., object],
+    settings: Settings | None,
+    preset: str | Path | None,
+    keywords: Mapping[str, Any],
+) -> Settings:
+    """Returns `settings`, a preset or the defaults, overridden by keywords such as `style_scale`.
+
+    Args:
+        function: received the keywords. Its own parameters can be suggested for a misspelt one.
+
+    Raises:
+        UsageError: a keyword or value is invalid, or there are both `settings` and a `preset`.
+    """
+    if not isinstance(settings, Settings | None):
+        raise UsageError(f"expected Settings, got {settings!r}; name a preset with preset=")
+    if settings is not None and preset is not None:
+        raise UsageError("cannot be combined with settings; use only one of them", setting="preset")
+    settings = settings or (Settings() if preset is None else Settings.preset(str(preset)))
+    if not keywords:
+        return settings
+    infos = {info.keyword: info for info in flag_table()}
+    values = {section: dict(fields) for section, fields in settings}
+    for keyword, value in keywords.items():
+        if keyword not in infos:
+            known = [*infos, *inspect.signature(function).parameters]
+            closest = difflib.get_close_matches(keyword, known, n=1, cutoff=0.0)[0]
+            raise UsageError(f"unknown keyword {keyword}; did you mean {closest}?")
+        info = infos[keyword]
+        if "tuple" in str(info.annotation) and isinstance(value, str | Path):
+            value = [value]  # like a flag with one value
+        values[info.section][info.key] = _paths_to_strings(value)
+    return Settings.from_mapping(values)
+
+
+def _paths_to_strings(value: object) -> object:
+    if isinstance(value, list | tuple):
+        return [_paths_to_strings(item) for item in value]
+    return str(value) if isinstance(value, Path) else value
 
 
 def format_command(source: Path, styles: Sequence[Path], output: Path, settings: Settings) -> str:

@@ -410,6 +410,11 @@ class OptimizeSettings(_Section):
         "weight of the total variation loss: 0 leaves grain in flat regions, 3 smooths them",
     )
 
+    @property
+    def init_image(self) -> Path | None:
+        """The image that initialises the optimisation, if `init` is a path."""
+        return None if self.init in ("content", "noise", "style") else Path(self.init)
+
 
 class ColorSettings(_Section):
     """Colour adjustments applied after stylization."""
@@ -669,6 +674,11 @@ class FlagInfo:
     def name(self) -> str:
         """The dotted name used in Python and in error messages, such as `style.scale`."""
         return f"{self.section}.{self.key}"
+
+    @property
+    def keyword(self) -> str:
+        """The flag as a keyword argument, such as `style_scale`."""
+        return self.flag.removeprefix("--").replace("-", "_")
 
     def value_in(self, settings: Settings) -> Any:
         """Returns this setting's value."""

@@ -206,12 +206,14 @@ def stack_alpha(frame: Frame) -> ImageArray:
 def read_style(path: Path) -> ImageUint8:
     """Reads a style image as (H, W, 3) uint8 sRGB at its original resolution.
 
-    Transparent borders are cropped, and the rest is composited over white.
-
     Raises:
         MediaError: the file is not an image or is corrupt.
     """
-    image = read_image(path)
+    return to_style(read_image(path))
+
+
+def to_style(image: ImageArray) -> ImageUint8:
+    """Crops the transparent borders of (H, W, 3 or 4), and composites the rest over white."""
     if image.shape[2] == 4 and image[..., 3].any():
         visible = (image[..., 3] > 0).astype(np.uint8)
         left, top, width, height = cv2.boundingRect(visible)

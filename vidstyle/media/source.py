@@ -39,7 +39,7 @@ VIDEO_SUFFIXES = frozenset(
     | {".mxf", ".wmv", ".flv", ".ogv", ".3gp"}
 )
 """Lower-case suffixes by which videos are recognised in a directory."""
-_DEFAULT_FPS = 24.0
+DEFAULT_FPS = 24.0
 """Frame rate of image sequences."""
 
 
@@ -127,7 +127,7 @@ class Source:
             number = reader.first_number + timeline[0].number
         height, width, channels = next(reader.read([0])).shape
         self._aspect_ratio = Fraction(width, height)
-        height, width = _scale_size((height, width), run.size or max(width, height))
+        height, width = scale_size((height, width), run.size or max(width, height))
         self.info = MediaInfo(
             path,
             kind,
@@ -150,7 +150,7 @@ class Source:
         timeline = self._timeline[first:]
         images = self._reader.read([entry.number for entry in timeline])
         for index, image in enumerate(images, first):
-            scaled = self._fit(_fill_transparent_pixels(image))
+            scaled = self._fit(fill_transparent_pixels(image))
             yield Frame(
                 index,
                 self._timeline[index].start,
@@ -178,7 +178,7 @@ class Source:
     def downscale(self, max_side: int) -> Source:
         """Returns a copy whose frames are scaled down so that no side exceeds `max_side` pixels."""
         size = self.info.height, self.info.width
-        height, width = _scale_size(size, min(max_side, max(size)))
+        height, width = scale_size(size, min(max_side, max(size)))
         smaller = copy(self)
         smaller.info = replace(self.info, width=width, height=height)
         return smaller
@@ -217,7 +217,7 @@ class ImageSequenceReader:
             )
         self.paths = list(files.values())
         self.first_number = min(files)
-        self.rate = exact_rate(run.fps or _DEFAULT_FPS)
+        self.rate = exact_rate(run.fps or DEFAULT_FPS)
         self.times = [number / self.rate for number in range(len(self.paths) + 1)]
         sizes = {read_image_size(file): file.name for file in self.paths}
         if len(sizes) > 1:
@@ -264,14 +264,14 @@ class AnimationReader:
                 yield drop_opaque_alpha(to_srgb_array(image))
 
 
-def _scale_size(size: Size, max_side: int) -> Size:
+def scale_size(size: Size, max_side: int) -> Size:
     """Scales a size up or down so that its longer side is `max_side` pixels."""
     height, width = size
     scale = Fraction(max_side, max(size))
     return round(height * scale), round(width * scale)
 
 
-def _fill_transparent_pixels(image: ImageArray) -> ImageArray:
+def fill_transparent_pixels(image: ImageArray) -> ImageArray:
     """Fills fully transparent pixels with the mean colour of the visible ones.
 
     Their hidden colours would otherwise bias the colour transfer.

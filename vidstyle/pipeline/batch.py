@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings
 from vidstyle.errors import BatchError, MediaError, SettingName, UsageError, VidstyleError
 from vidstyle.media.encode import output_kind, output_path
@@ -27,11 +28,13 @@ def stylize_batch(
     output_directory: PathLike,
     settings: Settings | None = None,
     *,
+    preset: PathLike | None = None,
     overwrite: bool = False,
     fresh: bool = False,
+    keep_workspace: bool = False,
     progress: Progress | None = None,
     workers: int | None = None,
-    **options: Any,
+    **keywords: Any,
 ) -> list[Path]:
     """Stylizes every video, image and directory of frames in a directory.
 
@@ -45,6 +48,7 @@ def stylize_batch(
         UsageError: there are no inputs, two have the same output, or the settings are invalid.
         BatchError: some jobs failed and their errors were logged. The others were completed.
     """
+    settings = resolve_settings(stylize_batch, settings, preset, keywords)
     output_directory = output_path(output_directory)
     progress = progress or Progress()
     jobs = [
@@ -84,7 +88,7 @@ def stylize_batch(
                 settings,
                 overwrite=overwrite or is_interrupted,
                 progress=progress,
-                **options,
+                keep_workspace=keep_workspace,
             )
             outputs.append(output)
         except Exception as error:  # a corrupt file must not stop the batch

@@ -21,7 +21,7 @@ from vidstyle.media.source import input_kind, open_source
 from vidstyle.pipeline.user_keyframes import check_keyframes
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.tracking import check_installed
-from vidstyle.types import ImageArray, MediaInfo
+from vidstyle.types import ImageArray, MediaInfo, Size
 
 PathLike = str | Path
 
@@ -75,12 +75,6 @@ class Job:
         return cls(Path(source), tuple(style_paths), output_path(output), settings)
 
     @property
-    def init_image(self) -> Path | None:
-        """The image that initialises the optimisation, if `optimize.init` is a path."""
-        init = self.settings.optimize.init
-        return None if init in ("content", "noise", "style") else Path(init)
-
-    @property
     def workspace_stem(self) -> Path:
         """The path that the workspace is named after: the output, or one in `run.workspace`."""
         directory = self.settings.run.workspace
@@ -116,24 +110,17 @@ class Job:
         source = open_source(self.source, self.settings.run)
         self.check_styles()
         check_keyframes(self.settings.style.keyframes, source)
+        size = source.info.height, source.info.width
         for mask in self.settings.mask.paths:
-            self._check_mask(Path(mask), source.info)
+            check_mask(Path(mask), size, self.settings.mask.invert)
         if self.settings.mask.select:
             self._check_points()
         return source.info
 
     def check_styles(self) -> None:
         """Validates the style images and their settings, which all jobs of a batch share."""
-        image_paths = list(self.styles)
-        if (init := self.init_image) is not None:
-            if not (init.is_file() and input_kind(init) == "image"):
-                problem = "not an image" if init.exists() else "no such file or directory"
-                raise UsageError(
-                    f"{init}: {problem}; choose content, noise, style or the path of an image",
-                    setting="optimize.init",
-                )
-            image_paths.append(init)
-        for path in image_paths:
+        check_init_image(self.settings)
+        for path in self.styles:
             if input_kind(path) != "image":
                 raise UsageError(
                     f"{path}: a style must be an image; pass the input first, then the styles"
@@ -163,24 +150,6 @@ class Job:
                     setting="mask.select",
                 )
 
-    def _check_mask(self, path: Path, source_info: MediaInfo) -> None:
-        """Raises UsageError if a mask has the wrong aspect ratio or is empty in every frame."""
-        mask = open_source(path, RunSettings())
-        size = mask.info.height, mask.info.width
-        frame_size = source_info.height, source_info.width
-        check_aspect_ratio(str(path), size, frame_size, setting="mask.paths")
-        background = 255 if self.settings.mask.invert else 0
-        for frame in mask.frames():
-            values: ImageArray = frame.rgb
-            if frame.alpha is not None and frame.alpha.min() < 255:  # the alpha channel is the mask
-                values = frame.alpha
-            if (values != background).any():
-                return
-        color = "white" if self.settings.mask.invert else "black or transparent"
-        raise UsageError(
-            f"{path} is entirely {color}; mark the region to stylize", setting="mask.paths"
-        )
-
     @cached_property
     def fingerprint(self) -> dict[str, str]:
         """The file hashes and setting values that determine the stylized frames, by name.
@@ -199,7 +168,7 @@ class Job:
             "style.keyframes": settings.style.keyframes,
             "mask.paths": settings.mask.paths,
             "flow.estimator": [] if flow in FLOW_ESTIMATORS else sorted(Path(flow).glob("*.flo")),
-            "optimize.init": [self.init_image] if self.init_image else [],
+            "optimize.init": filter(None, [settings.optimize.init_image]),
         }
         for name, paths in files.items():
             values[name] += " " + _hash_files(map(Path, paths))
@@ -216,6 +185,38 @@ class Job:
     def workspace(self, frames: int = 0) -> Workspace:
         """Returns the job's workspace. Pass the job's number of `frames` in order to enter it."""
         return Workspace(self.workspace_stem, self.fingerprint, frames)
+
+
+def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
+    """Raises UsageError if a mask has the wrong aspect ratio or is empty in every frame."""
+    mask = open_source(path, RunSettings())
+    size = mask.info.height, mask.info.width
+    check_aspect_ratio(str(path), size, frame_size, setting="mask.paths")
+    background = 255 if invert else 0
+    for frame in mask.frames():
+        values: ImageArray = frame.rgb
+        if frame.alpha is not None and frame.alpha.min() < 255:  # the alpha channel is the mask
+            values = frame.alpha
+        if (values != background).any():
+            return
+    color = "white" if invert else "black or transparent"
+    raise UsageError(
+        f"{path} is entirely {color}; mark the region to stylize", setting="mask.paths"
+    )
+
+
+def check_init_image(settings: Settings) -> None:
+    """Raises UsageError if `optimize.init` is a path, but not that of an image."""
+    path = settings.optimize.init_image
+    if path is None:
+        return
+    if not (path.is_file() and input_kind(path) == "image"):
+        problem = "not an image" if path.exists() else "no such file or directory"
+        raise UsageError(
+            f"{path}: {problem}; choose content, noise, style or the path of an image",
+            setting="optimize.init",
+        )
+    read_image_size(path)  # raises if the file is not an image, despite its suffix
 
 
 def check_workers(workers: int | None) -> None:

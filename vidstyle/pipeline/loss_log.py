@@ -39,7 +39,7 @@ class LossLog:
         settings = job.settings
         if path.resolve() == job.output.resolve():
             raise UsageError(f"{path} is also the output; choose another name", setting="loss_log")
-        inputs = [job.source, *job.styles, job.init_image, settings.run.weights]
+        inputs = [job.source, *job.styles, settings.optimize.init_image, settings.run.weights]
         for source in filter(None, [*inputs, *settings.style.keyframes, *settings.mask.paths]):
             check_no_overlap(path, frame_files(Path(source)).values())
         check_parent_writable(path)

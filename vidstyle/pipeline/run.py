@@ -1,17 +1,18 @@
-"""Entry points that run a job: validate, stylize into the workspace, composite and encode."""
+"""The entry point that runs a job: validate, stylize into the workspace, composite and encode."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import closing
 from pathlib import Path
+from typing import Any
 
+from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings
 from vidstyle.errors import SettingName, UsageError, translate_memory_errors
 from vidstyle.pipeline.job import Job, PathLike, check_workers
 from vidstyle.pipeline.loss_log import LossLog
 from vidstyle.progress import Progress, Step, record_stage_times
-from vidstyle.types import ImageArray
 
 # torch takes seconds to load, so modules that need it are imported after validation.
 
@@ -23,12 +24,14 @@ def stylize(
     output: PathLike,
     settings: Settings | None = None,
     *,
+    preset: PathLike | None = None,
     overwrite: bool = False,
     fresh: bool = False,
     keep_workspace: bool = False,
     progress: Progress | None = None,
     workers: int | None = None,
     loss_log: PathLike | None = None,
+    **keywords: Any,
 ) -> Path:
     """Stylizes a video, an image or an image sequence, and writes the result.
 
@@ -41,7 +44,8 @@ def stylize(
         styles: one or more style images. May be empty with `style.schedule` or `style.keyframes`,
             or to synthesise a texture from `source` with a content weight of 0.
         output: its suffix selects the format. A trailing slash selects a directory of frames.
-        settings: None selects the defaults.
+        settings: a whole configuration, instead of `preset`.
+        preset: the name of a preset, or the path of a settings file.
         overwrite: replace an existing output.
         fresh: delete the workspace of an earlier run instead of resuming.
         keep_workspace: do not delete the workspace when the job has finished.
@@ -50,6 +54,7 @@ def stylize(
             Ray.
         loss_log: a CSV file for the weighted loss terms of every optimiser step. A resumed job
             appends to it. Cannot be combined with `workers`.
+        **keywords: settings, named like the flags: `style_scale=2` for `--style-scale 2`.
 
     Returns:
         The path of the output.
@@ -61,7 +66,7 @@ def stylize(
         OutOfMemoryError: the GPU or the main memory is full. Completed frames are kept.
         WeightsError: the model weights cannot be loaded.
     """
-    job = Job.create(source, styles, output, settings)
+    job = Job.create(source, styles, output, resolve_settings(stylize, settings, preset, keywords))
     job.check(overwrite)
     check_workers(workers)
     log = None
@@ -106,27 +111,3 @@ def stylize(
             if not keep_workspace:
                 workspace.remove()
     return job.output
-
-
-@translate_memory_errors()
-def stylize_image(
-    source: PathLike, styles: PathLike | Sequence[PathLike], settings: Settings | None = None
-) -> ImageArray:
-    """Stylizes an image file and returns the result, (H, W, 3) RGB as uint8 or uint16.
-
-    For the arguments, see `stylize`.
-
-    Raises:
-        UsageError: `source` has more than one frame, or a setting is invalid.
-        MediaError: an image cannot be read.
-        WeightsError: the model weights cannot be loaded.
-    """
-    job = Job.create(source, styles, "image.png", settings)  # the output is never written
-    if job.check_inputs().frames > 1:
-        raise UsageError(f"{source}: not a single image; use stylize for videos")
-
-    from vidstyle.pipeline.runner import JobRunner
-
-    runner = JobRunner(job)
-    stylized = runner.stylize_frame()
-    return runner.composite_frame(stylized.image, stylized.frame)

@@ -32,7 +32,7 @@ from vidstyle.pipeline.segments import Segment, frame_range, load_segments
 from vidstyle.pipeline.user_keyframes import read_keyframes
 from vidstyle.pipeline.workspace import Workspace, read_stylized_frame
 from vidstyle.progress import Progress, Step, timed, timed_iterator
-from vidstyle.stylizer import Stylizer
+from vidstyle.stylizer import VideoStylizer
 from vidstyle.temporal.shot_stylizer import Checkpoint, EndKeyframe, StylizedFrame
 from vidstyle.temporal.shots import split_shots
 from vidstyle.temporal.style_schedule import StyleSchedule
@@ -97,7 +97,7 @@ class JobRunner:
         if not self._styles:
             self._styles = list(self._user_keyframes.values())
         if settings.style.recolor:
-            self._styles = _recolor_styles(self._styles, self.source)
+            self._styles = recolor_styles(self._styles, self.source.frames())
 
     @cached_property
     def schedule(self) -> StyleSchedule:
@@ -107,13 +107,11 @@ class JobRunner:
         return StyleSchedule(self.job.settings, len(self._styles), self.source.info, tracked_masks)
 
     @cached_property
-    def stylizer(self) -> Stylizer:
+    def stylizer(self) -> VideoStylizer:
         """Created on first access, since encoding a complete workspace does not need it."""
-        init_image = None if self.job.init_image is None else read_style(self.job.init_image)
-        # `Stylizer` would close each shot. `_end_keyframe` closes the video instead.
-        temporal = self.job.settings.temporal.model_copy(update={"loop": False})
-        settings = self.job.settings.model_copy(update={"temporal": temporal})
-        return Stylizer(self._styles, settings, self._on_step, init_image)
+        init_path = self.job.settings.optimize.init_image
+        init_image = None if init_path is None else read_style(init_path)
+        return VideoStylizer(self._styles, self.job.settings, self._on_step, init_image)
 
     def stylize_frame(self, index: int = 0) -> StylizedFrame:
         """Stylizes one frame independently of its neighbours."""
@@ -131,7 +129,7 @@ class JobRunner:
         """
         settings = self.job.settings
         image = resize(stylized, size_of(frame.rgb))
-        masks = self._composite_masks(frame)
+        masks = self.schedule.composite_masks(frame)
         return composite(image, frame, masks, color or settings.color, settings.mask.blend)
 
     def stylize_shot(self, shot: Shot, workspace: Workspace, on_frame: FrameCallback) -> None:
@@ -239,9 +237,6 @@ class JobRunner:
             return False
         return 0 in shot or len([*split_shots(self.source.frames_at([last, 0]))]) == 1
 
-    def _composite_masks(self, frame: Frame) -> torch.Tensor | None:
-        return None if self.schedule.covers_frame else self.schedule.at(frame).masks
-
     def _composite_frames(self, files: Mapping[int, Path], progress: Progress) -> Iterator[Frame]:
         """Yields the output frames, given the files of the stylized frames by index."""
         settings = self.job.settings
@@ -253,15 +248,15 @@ class JobRunner:
             return replace(frame, image=image)
 
         # The schedule is stateful, so the masks are read on this thread.
-        items = ((frame, self._composite_masks(frame)) for frame in self.source.frames())
+        items = ((frame, self.schedule.composite_masks(frame)) for frame in self.source.frames())
         for frame in parallel_map(read_and_composite, items):
             progress.stage("encoding", frame.index / self.source.info.frames)
             yield frame
 
 
-def _recolor_styles(styles: list[ImageArray], source: Source) -> list[ImageArray]:
+def recolor_styles(styles: list[ImageArray], frames: Iterable[Frame]) -> list[ImageArray]:
     """Transfers the colours of the first non-blank frame, if any, to the style images."""
-    for frame in source.frames():
+    for frame in frames:
         if frame.rgb.std() > _MAX_BLANK_STD:
             reference = to_tensor(frame.rgb)
             return [to_array(match_colors(to_tensor(style), reference)) for style in styles]

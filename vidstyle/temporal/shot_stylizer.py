@@ -107,7 +107,7 @@ class ShotStylizer:
         end: EndKeyframe | None = None,
         shot_frames: Iterable[Frame] | None = None,
     ) -> Iterator[StylizedFrame]:
-        """Stylizes the frames of one shot; see `Stylizer.video`."""
+        """Stylizes the frames of one shot; see `VideoStylizer.video`."""
         if end is not None and not self._has_content(end.frame):
             end = None  # a black frame has no strokes to blend into
         if checkpoint is not None:

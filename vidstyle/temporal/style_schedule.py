@@ -68,10 +68,9 @@ class StyleSchedule:
             self._readers = [MaskSequence(path, settings.run, info).at for path in paths]
         self._has_background_style = settings.mask.count < num_styles
 
-    @property
-    def covers_frame(self) -> bool:
-        """Whether the styles cover every pixel. Otherwise, unmasked regions stay unstylized."""
-        return not self._readers or self._has_background_style
+    def composite_masks(self, frame: Frame) -> torch.Tensor | None:
+        """Returns the masks outside which a frame stays unstylized. None if the styles cover it."""
+        return None if self._has_background_style else self.at(frame).masks
 
     def at(self, frame: Frame) -> StyleBlend:
         """Returns the style weights of a frame and, if there are any, its masks.

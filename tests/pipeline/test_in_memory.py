@@ -1,0 +1,215 @@
+"""Tests for the public `Stylizer`, and for keywords that are named like the flags."""
+
+import itertools
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+from PIL import Image
+
+from tests.pipeline.helpers import read_stack
+from tests.scenes import procedural_image
+from vidstyle import Settings, Stylizer, UsageError, cli, stylize, stylize_batch
+from vidstyle.config.settings import flag_table
+from vidstyle.temporal.shots import split_shots
+
+STYLE, OTHER_STYLE = (procedural_image(32, 32, seed=seed) for seed in (3, 4))
+SCENES = [procedural_image(40, 64, seed=seed) for seed in (1, 2)]
+FRAMES = [scene[:, shift : shift + 48] for scene in SCENES for shift in range(3)]
+PHOTO = FRAMES[0]
+FAST = {
+    "style_layers": "relu1_1",
+    "content_layers": "relu1_1",
+    "first_iterations": 2,
+    "iterations": 1,
+    "working_size": 32,
+}
+
+
+@pytest.fixture(autouse=True)
+def loaded_models(network, tmp_path, monkeypatch):
+    """Writes the input files, and records the requests for a network instead of loading it."""
+    monkeypatch.chdir(tmp_path)
+    Path("frames").mkdir()
+    mask = np.zeros_like(PHOTO)
+    mask[8:32, 8:32] = 255
+    images = {"style": STYLE, "other": OTHER_STYLE, "photo": PHOTO, "mask": mask}
+    for name, image in (images | {f"frames/{i}": one for i, one in enumerate(FRAMES)}).items():
+        Image.fromarray(image).save(f"{name}.png")
+    requests = []
+    monkeypatch.setattr("vidstyle.stylizer.load_vgg", lambda *a: requests.append(a) or network)
+    return requests
+
+
+def test_image_and_video_with_a_cut_match_the_command(monkeypatch):
+    keywords = FAST | {"size": 40, "strength": 0.8, "mask": "mask.png", "init": "other.png"}
+    flags = [f"--{key.replace('_', '-')}={value}" for key, value in keywords.items()]
+    for source, output in (("photo.png", "out.png"), ("frames", "out/")):
+        argv = [source, "style.png", "-o", output, "--preset", "draft", "--recolor-style", *flags]
+        assert cli.main(argv) == 0
+    stylizer = Stylizer("style.png", preset="draft", recolor_style=True, **keywords)
+    np.testing.assert_array_equal(stylizer(PHOTO), read_stack(Path("out.png"))[0])
+    shots = []
+    monkeypatch.setattr(
+        "vidstyle.pipeline.in_memory.split_shots",
+        lambda frames: (shots.append(shot.first) or shot for shot in split_shots(frames)),
+    )
+    np.testing.assert_array_equal(list(stylizer.video(iter(FRAMES))), read_stack(Path("out")))
+    assert shots == [0, 3]
+
+
+def test_result_has_the_kind_of_the_input():
+    tensor = torch.tensor(PHOTO).permute(2, 0, 1)
+    stylizer = Stylizer(torch.tensor(STYLE).permute(2, 0, 1) / 255, **FAST)
+    expected = Stylizer("style.png", **FAST)(PHOTO)
+    for image in ("photo.png", Path("photo.png"), Image.fromarray(PHOTO)):
+        assert stylizer(image) == Image.fromarray(expected)
+    for image, scale in ((PHOTO.astype(np.uint16) * 257, 1 / 257), (PHOTO / 255, 255)):
+        result = stylizer(image)
+        assert result.dtype == image.dtype
+        assert np.abs(result * scale - expected).mean() < 1
+    floats = (tensor / 255).requires_grad_()
+    for image, scale in ((torch.stack([tensor] * 2), 1), (floats, 255), (floats[None].half(), 255)):
+        with torch.inference_mode():
+            result = stylizer(image)
+        assert (result.shape, result.dtype) == (image.shape, image.dtype)
+        assert np.abs(result.float().movedim(-3, -1).numpy() * scale - expected).mean() < 2
+    rgba = np.dstack([PHOTO, PHOTO[..., 0]])
+    np.testing.assert_array_equal(stylizer(rgba)[..., 3], rgba[..., 3])
+
+
+def test_video_is_lazy():
+    stylizer = Stylizer(STYLE, **FAST, keyframe_interval=2)
+    results = stylizer.video(itertools.cycle(FRAMES))
+    assert next(results).shape == PHOTO.shape
+    results.close()
+    assert list(stylizer.video([])) == []
+
+
+@pytest.mark.parametrize(
+    ("frames", "message"),
+    [
+        ("clip.mp4", "for a video file"),
+        (["frames"], "not a single image"),
+        ([None], "got NoneType"),
+        ([PHOTO[..., 0]], r"\(H, W, 3 or 4\)"),
+        ([torch.tensor(PHOTO)], r"\(C, H, W\)"),
+        ([PHOTO.astype(np.int32)], "got int32"),
+        ([PHOTO.astype(float)], r"in \[0, 1\]"),
+        ([PHOTO * np.nan], r"in \[0, 1\]"),
+        ([Image.new("I;16", (8, 8))], "mode I;16"),
+        ([PHOTO, STYLE], "frame 1 is 32×32"),
+    ],
+)
+def test_invalid_frames_are_refused(frames, message):
+    with pytest.raises(UsageError, match=message):
+        list(Stylizer(STYLE, **FAST).video(frames))
+
+
+MASKED = {"mask": "mask.png"}
+APPLIED = {
+    "style_weight": 3,
+    "style_loss": "gram",
+    "style_layers": "relu2_1",
+    "style_scale": 0.5,
+    "style_blend": (1, 3),
+    "recolor_style": True,
+    "content_weight": 5,
+    "content_layers": "relu1_2",
+    "color_transfer": False,
+    "saliency": False,
+    "patches": False,
+    "coarse_to_fine": False,
+    "refine": False,
+    "mask": Path("mask.png"),
+    "mask_invert": True,
+    "mask_feather": 4,
+    "mask_blend": "poisson",
+    "temporal_weight": 0,
+    "keyframe_interval": 1,
+    "flow": "none",
+    "optimizer": "adam",
+    "iterations": 3,
+    "first_iterations": 8,
+    "network_width": "pruned",
+    "init": Path("other.png"),
+    "tv_weight": 9,
+    "preserve_color": 1,
+    "strength": 0.5,
+    "size": 32,
+    "working_size": 40,
+    "model": "vgg19",
+    "weights": "style.png",
+    "seed": 1,
+}
+REFUSED = {
+    "style_schedule": "0s: style.png",
+    "style_fade": 2,
+    "keyframes": "photo.png",
+    "select": "1,1",
+    "mask_track": True,
+    "loop": True,
+    "codec": "ffv1",
+    "crf": 1,
+    "pix_fmt": "yuv444p",
+    "start": 1,
+    "end": 1,
+    "fps": 1,
+    "workspace": "work",
+    "debug": "debug",
+    "device": "cuda:99",
+}
+PREREQUISITES = {
+    "mask_invert": MASKED,
+    "mask_feather": MASKED,
+    "mask_blend": MASKED,
+    "content_layers": {"first_iterations": 8},
+    "seed": {"init": "noise"},
+    "iterations": {"keyframe_interval": 1},
+    "coarse_to_fine": {"size": 128, "working_size": 128},
+}
+"""Settings without which another has no effect."""
+
+
+@pytest.mark.parametrize("info", flag_table(), ids=lambda info: info.keyword)
+def test_every_setting_is_applied_or_refused(info, loaded_models):
+    name = info.keyword
+    if name in REFUSED:
+        with pytest.raises(UsageError) as error:
+            Stylizer(STYLE, **{name: REFUSED[name]})
+        assert error.value.setting == info.name
+        return
+
+    def run(keywords):
+        styles = [STYLE, OTHER_STYLE] if name == "style_blend" else STYLE
+        frames = FRAMES[:2] if info.section in ("temporal", "flow", "optimize") else FRAMES[:1]
+        results = Stylizer(styles, **keywords).video(frames)
+        return [frame.tobytes() for frame in results], loaded_models.pop()
+
+    keywords = FAST | PREREQUISITES.get(name, {})
+    assert run(keywords | {name: APPLIED[name]}) != run(keywords)
+
+
+def test_keywords_override_settings_in_stylize_and_stylize_batch():
+    settings = Settings.from_mapping({"style": {"weight": 0}, "run": {"size": 32, "end": "1f"}})
+    assert read_stack(stylize("frames", [], "out/", settings, size=24)).shape == (1, 20, 24, 3)
+    outputs = stylize_batch("frames", [], "batch", preset="draft", style_weight=0, size=24)
+    assert read_stack(outputs[0]).shape == (1, 20, 24, 3)
+
+
+@pytest.mark.parametrize(
+    ("keywords", "message"),
+    [
+        ({"stylescale": 2}, "did you mean style_scale"),
+        ({"prest": "draft"}, "did you mean preset"),
+        ({"preset": "draft", "settings": Settings()}, "cannot be combined"),
+        ({"settings": "draft"}, "preset="),
+    ],
+)
+def test_invalid_keywords_are_refused(keywords, message):
+    with pytest.raises(UsageError, match=message):
+        Stylizer(STYLE, **keywords)
+    for function in (stylize, stylize_batch):
+        with pytest.raises(UsageError, match=message):
+            function("frames", "style.png", "out/", **keywords)
