@@ -180,12 +180,12 @@ class Stylizer:
                 )
             on_restorer(restore)
             size = scale_size(size, self._settings.run.size or max(size))
-            pixels = resize(fill_transparent_pixels(pixels), size)
+            scaled = resize(fill_transparent_pixels(pixels), size)
             yield Frame(
                 index,
                 index / Fraction(DEFAULT_FPS),
-                np.ascontiguousarray(pixels[..., :3]),
-                alpha=pixels[..., 3] if pixels.shape[2] == 4 else None,
+                np.ascontiguousarray(scaled[..., :3]),
+                alpha=scaled[..., 3] if scaled.shape[2] == 4 else None,
                 is_still=is_still,
             )
 
