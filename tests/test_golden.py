@@ -11,7 +11,7 @@ import pytest
 from PIL import Image
 
 from tests.pipeline.helpers import read_stack
-from vidstyle import Settings, stylize, stylize_image
+from vidstyle import Settings, Stylizer, stylize
 
 GOLDEN = Path(__file__).parent / "golden"
 MEDIA = Path(__file__).parent.parent / "sample_media"
@@ -33,7 +33,8 @@ def assert_matches_golden(result, name):
 @pytest.mark.parametrize(("content", "style"), [("photo", "starry-night"), ("face", "linocut")])
 def test_result_matches_golden_image(content, style):
     settings = Settings.from_mapping({"run": {"size": 96, "device": "cpu"}})
-    result = stylize_image(MEDIA / f"{content}.jpg", MEDIA / "styles" / f"{style}.jpg", settings)
+    stylizer = Stylizer(MEDIA / "styles" / f"{style}.jpg", settings)
+    result = np.asarray(stylizer(MEDIA / f"{content}.jpg"))
     assert_matches_golden(result[None], f"{content}_{style}")
 
 

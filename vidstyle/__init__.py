@@ -3,7 +3,7 @@
 Example:
     import vidstyle
 
-    image = vidstyle.stylize_image("photo.jpg", "style.jpg")
+    image = vidstyle.Stylizer("style.jpg", preset="draft")("photo.jpg")
     vidstyle.stylize("clip.mp4", "style.jpg", "stylized.mp4", progress=vidstyle.ProgressBar())
 """
 
@@ -32,8 +32,8 @@ if TYPE_CHECKING:
     from vidstyle.nst.weights import pretrained_vgg
     from vidstyle.ops.warp import warp
     from vidstyle.pipeline.batch import stylize_batch
-    from vidstyle.pipeline.run import stylize, stylize_image
-    from vidstyle.stylizer import Stylizer
+    from vidstyle.pipeline.in_memory import Stylizer
+    from vidstyle.pipeline.run import stylize
 
 __all__ = [
     "VGG",
@@ -55,7 +55,6 @@ __all__ = [
     "pretrained_vgg",
     "stylize",
     "stylize_batch",
-    "stylize_image",
     "temporal_loss",
     "total_variation",
     "warp",
@@ -71,10 +70,9 @@ _LAZY_IMPORTS = {
     "temporal_loss": "vidstyle.nst.losses",
     "total_variation": "vidstyle.nst.losses",
     "warp": "vidstyle.ops.warp",
-    "Stylizer": "vidstyle.stylizer",
+    "Stylizer": "vidstyle.pipeline.in_memory",
     "stylize": "vidstyle.pipeline.run",
     "stylize_batch": "vidstyle.pipeline.batch",
-    "stylize_image": "vidstyle.pipeline.run",
 }
 """Names that are imported on first use, because FFmpeg and torch take seconds to load."""
 
