@@ -112,7 +112,7 @@ def test_black_frames_and_bars_are_stylized_without_keep_black(keep_black):
         "style": {"layers": ["relu1_1"]},
         "content": {"layers": ["relu1_1"]},
     }
-    stylizer = Stylizer(STYLE, Settings.from_mapping(ONE_STEP, overrides))
+    stylizer = VideoStylizer(STYLE, Settings.from_mapping(ONE_STEP, overrides))
     first, lit, _, last = (result.image for result in stylizer.video(frames))
     assert [not image.any() for image in (first, lit[:4], last)] == 3 * [keep_black]
 

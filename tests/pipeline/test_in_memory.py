@@ -122,6 +122,7 @@ APPLIED = {
     "patches": False,
     "coarse_to_fine": False,
     "refine": False,
+    "keep_black": False,
     "mask": Path("mask.png"),
     "mask_invert": True,
     "mask_feather": 4,
