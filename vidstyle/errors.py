@@ -56,6 +56,8 @@ class VidstyleError(Exception):
     """
 
     exit_code = 1
+    labels: Mapping[str, str] = {}
+    """What `str` shows in place of the Python names of settings."""
 
     def __init__(self, message: str, *arguments: object, setting: str | None = None) -> None:
         super().__init__(message, *arguments)
@@ -70,7 +72,7 @@ class VidstyleError(Exception):
         return f"{labels.get(self.setting, self.setting)}: {message}"
 
     def __str__(self) -> str:
-        return self.describe({})
+        return self.describe(self.labels)
 
 
 class UsageError(VidstyleError):

@@ -206,6 +206,8 @@ def test_keywords_override_settings_in_stylize_and_stylize_batch():
         ({"prest": "draft"}, "did you mean preset"),
         ({"preset": "draft", "settings": Settings()}, "cannot be combined"),
         ({"settings": "draft"}, "preset="),
+        ({"style_scale": -1}, "^style_scale: must be greater than 0"),
+        ({"style_blend": (1, 2)}, "^style_blend: got 2 weights"),
     ],
 )
 def test_invalid_keywords_are_refused(keywords, message):
@@ -214,3 +216,8 @@ def test_invalid_keywords_are_refused(keywords, message):
     for function in (stylize, stylize_batch):
         with pytest.raises(UsageError, match=message):
             function("frames", "style.png", "out/", **keywords)
+
+
+def test_error_during_stylization_names_the_keyword():
+    with pytest.raises(UsageError, match=r"^style_layers: VGG-16 has no relu4_4"):
+        Stylizer(STYLE, style_layers="relu4_4")(PHOTO)

@@ -8,13 +8,18 @@ import inspect
 import shlex
 import subprocess
 import sys
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import wraps
 from itertools import pairwise
 from pathlib import Path
-from typing import Any
+from typing import Any, ParamSpec, TypeVar
 
 from vidstyle.config.settings import FlagInfo, Settings, flag_table
-from vidstyle.errors import UsageError
+from vidstyle.errors import UsageError, VidstyleError
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
 
 
 def add_setting_flags(
@@ -116,6 +121,29 @@ def _paths_to_strings(value: object) -> object:
     if isinstance(value, list | tuple):
         return [_paths_to_strings(item) for item in value]
     return str(value) if isinstance(value, Path) else value
+
+
+@contextmanager
+def label_errors(keywords: Container[str]) -> Iterator[None]:
+    """Makes errors name settings as keywords, such as `style_scale`, if the caller used any."""
+    try:
+        yield
+    except VidstyleError as error:
+        labels = {info.name: info.keyword for info in flag_table()}
+        if any(keyword in keywords for keyword in labels.values()):
+            error.labels = labels
+        raise
+
+
+def with_labeled_errors(function: Callable[_P, _T]) -> Callable[_P, _T]:
+    """Applies `label_errors` to each call of a function."""
+
+    @wraps(function)
+    def wrapper(*arguments: _P.args, **keywords: _P.kwargs) -> _T:
+        with label_errors(keywords):
+            return function(*arguments, **keywords)
+
+    return wrapper
 
 
 def format_command(source: Path, styles: Sequence[Path], output: Path, settings: Settings) -> str:

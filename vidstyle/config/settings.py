@@ -677,7 +677,7 @@ class FlagInfo:
 
     @property
     def name(self) -> str:
-        """The dotted name used in Python and in error messages, such as `style.scale`."""
+        """The dotted name used in `Settings` and in its errors, such as `style.scale`."""
         return f"{self.section}.{self.key}"
 
     @property

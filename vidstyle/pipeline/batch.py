@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from vidstyle.config.flags import resolve_settings
+from vidstyle.config.flags import resolve_settings, with_labeled_errors
 from vidstyle.config.settings import Settings
 from vidstyle.errors import BatchError, MediaError, SettingName, UsageError, VidstyleError
 from vidstyle.media.encode import output_kind, output_path
@@ -22,6 +22,7 @@ from vidstyle.progress import Progress
 logger = logging.getLogger(__name__)
 
 
+@with_labeled_errors
 def stylize_batch(
     directory: PathLike,
     styles: PathLike | Sequence[PathLike],

@@ -15,7 +15,7 @@ import numpy.typing as npt
 import torch
 from PIL import Image, ImageOps
 
-from vidstyle.config.flags import resolve_settings
+from vidstyle.config.flags import label_errors, resolve_settings, with_labeled_errors
 from vidstyle.config.settings import Settings, flag_table
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, translate_memory_errors
@@ -73,6 +73,7 @@ class Stylizer:
         MediaError: a file cannot be read.
     """
 
+    @with_labeled_errors
     def __init__(
         self,
         style: ImageLike | Sequence[ImageLike],
@@ -82,6 +83,7 @@ class Stylizer:
         **keywords: Any,
     ) -> None:
         self._settings = settings = resolve_settings(Stylizer, settings, preset, keywords)
+        self._keywords = keywords
         for info in flag_table():
             if info.name in _FILE_SETTINGS and info.value_in(settings) != info.default:
                 raise UsageError("applies only to files; use vidstyle.stylize", setting=info.name)
@@ -140,7 +142,7 @@ class Stylizer:
     def _stylize(self, images: Iterable[ImageLike], is_still: bool) -> Generator[Any]:
         settings = self._settings
         restorers: deque[Callable[[ImageArray], Any]] = deque()
-        with translate_memory_errors():
+        with label_errors(self._keywords), translate_memory_errors():
             frames: Iterable[Frame] = self._read_frames(images, is_still, restorers.append)
             first = next(iter(frames), None)
             if first is None:
