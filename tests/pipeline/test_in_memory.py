@@ -62,7 +62,7 @@ def test_image_and_video_with_a_cut_match_the_command(monkeypatch):
 def test_result_has_the_kind_of_the_input():
     tensor = torch.tensor(PHOTO).permute(2, 0, 1)
     stylizer = Stylizer(torch.tensor(STYLE).permute(2, 0, 1) / 255, **FAST)
-    expected = Stylizer("style.png", **FAST)(PHOTO)
+    expected = Stylizer("style.png", device=torch.device("cpu"), **FAST)(PHOTO)
     for image in ("photo.png", Path("photo.png"), Image.fromarray(PHOTO)):
         assert stylizer(image) == Image.fromarray(expected)
     for image, scale in ((PHOTO.astype(np.uint16) * 257, 1 / 257), (PHOTO / 255, 255)):
@@ -208,6 +208,8 @@ def test_keywords_override_settings_in_stylize_and_stylize_batch():
         ({"settings": "draft"}, "preset="),
         ({"style_scale": -1}, "^style_scale: must be greater than 0"),
         ({"style_blend": (1, 2)}, "^style_blend: got 2 weights"),
+        ({"size": (32, 32)}, "^size: must be an integer"),
+        ({"init": PHOTO}, "^init: must be a string, not ndarray$"),
     ],
 )
 def test_invalid_keywords_are_refused(keywords, message):

@@ -113,14 +113,15 @@ def resolve_settings(
         info = infos[keyword]
         if "tuple" in str(info.annotation) and isinstance(value, str | Path):
             value = [value]  # like a flag with one value
-        values[info.section][info.key] = _paths_to_strings(value)
+        values[info.section][info.key] = _to_plain_value(value)
     return Settings.from_mapping(values)
 
 
-def _paths_to_strings(value: object) -> object:
+def _to_plain_value(value: object) -> object:
     if isinstance(value, list | tuple):
-        return [_paths_to_strings(item) for item in value]
-    return str(value) if isinstance(value, Path) else value
+        return [_to_plain_value(item) for item in value]
+    is_device = type(value).__name__ == "device"  # importing torch would take seconds
+    return str(value) if is_device or isinstance(value, Path) else value
 
 
 @contextmanager

@@ -637,6 +637,8 @@ _REQUIREMENTS = {
     "literal_error": "{expected}",
     "int_parsing": "an integer",
     "int_from_float": "an integer",
+    "int_type": "an integer",
+    "string_type": "a string",
     "float_parsing": "a number",
     "finite_number": "a finite number",
     "bool_parsing": "true or false",
@@ -659,7 +661,9 @@ def _to_usage_error(error: ValidationError) -> UsageError:
     if first["type"] == "value_error":
         return UsageError(str(context["error"]), setting=name)
     requirement = _REQUIREMENTS.get(first["type"], "of another type").format(**context)
-    return UsageError(f"must be {requirement}, not {first['input']!r}", setting=name)
+    value = first["input"]
+    given = type(value).__name__ if "\n" in repr(value) else repr(value)  # such as an array
+    return UsageError(f"must be {requirement}, not {given}", setting=name)
 
 
 @dataclass(frozen=True, slots=True)
