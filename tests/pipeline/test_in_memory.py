@@ -223,3 +223,12 @@ def test_invalid_keywords_are_refused(keywords, message):
 def test_error_during_stylization_names_the_keyword():
     with pytest.raises(UsageError, match=r"^style_layers: VGG-16 has no relu4_4"):
         Stylizer(STYLE, style_layers="relu4_4")(PHOTO)
+
+
+def test_autocast_of_the_caller_does_not_change_the_result():
+    stylizer = Stylizer(STYLE, **FAST)
+    with torch.autocast("cpu"):
+        result = stylizer(PHOTO)
+        for _ in stylizer.video(FRAMES[:2]):
+            assert torch.is_autocast_enabled("cpu")
+    np.testing.assert_array_equal(result, stylizer(PHOTO))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Sequence
+from contextlib import closing
 from dataclasses import replace
 from fractions import Fraction
 from itertools import chain, tee
@@ -97,8 +98,8 @@ class Stylizer:
         check_init_image(settings)
         init_path = settings.optimize.init_image
         self._init_image = None if init_path is None else read_style(init_path)
-        device = resolve_device(settings.run.device)
-        self._estimate_flow = create_flow_estimator(settings.flow.estimator, str(device))
+        self._device = resolve_device(settings.run.device)
+        self._estimate_flow = create_flow_estimator(settings.flow.estimator, str(self._device))
         self._stylizer = VideoStylizer(self._styles, settings, init_image=self._init_image)
 
     @overload
@@ -116,7 +117,7 @@ class Stylizer:
         """
         if isinstance(image, torch.Tensor) and image.ndim == 4 and len(image) > 1:
             return torch.stack([self(one) for one in image])
-        (result,) = self._stylize([image], is_still=True)
+        (result,) = self._without_autocast(self._stylize([image], is_still=True))
         return result
 
     @overload
@@ -137,7 +138,17 @@ class Stylizer:
                 f"expected an iterable of frames, got {type(frames).__name__}; "
                 "for a video file, use vidstyle.stylize"
             )
-        return self._stylize(frames, is_still=False)
+        return self._without_autocast(self._stylize(frames, is_still=False))
+
+    def _without_autocast(self, results: Generator[Any]) -> Generator[Any]:
+        """The optimiser needs float32. Between results, the caller's autocast applies again."""
+        with closing(results):
+            while True:
+                with torch.autocast(self._device.type, enabled=False):
+                    result = next(results, None)
+                if result is None:
+                    return
+                yield result
 
     def _stylize(self, images: Iterable[ImageLike], is_still: bool) -> Generator[Any]:
         settings = self._settings
