@@ -95,3 +95,11 @@ def test_documented_loop_moves_the_strokes_with_the_scene(tmp_path, monkeypatch)
     stylization = np.abs(first - scene[:, :-2]).mean()
     assert stylization > 8
     assert np.abs(second[:, :-2] - first[:, 2:]).mean() < 0.7 * stylization
+
+
+@pytest.mark.parametrize("dtype", [torch.float16, torch.bfloat16])
+def test_half_precision_keeps_positions_and_their_count(dtype):
+    stripes = (torch.arange(3000) % 2).to(dtype).view(1, 1, 1, -1)
+    warped = vidstyle.warp(stripes, stripes.new_zeros(1, 2, 1, 3000))
+    torch.testing.assert_close(warped, stripes, atol=0.01, rtol=0)
+    assert vidstyle.gram(stripes.new_ones(1, 1, 256, 256)).item() == pytest.approx(1)

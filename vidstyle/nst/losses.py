@@ -80,7 +80,7 @@ def gram(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.T
     """Gram matrices, (N, C, C): `F Fᵀ / (H W)` (Gatys et al. 2015, arXiv 1508.06576, eq. 3).
 
     Args:
-        activations: F, (N, C, H, W).
+        activations: F, (N, C, H, W). Those of 16 bits are converted to float32.
         mask: (N, 1, h, w) in [0, 1], of any size. It weights the positions, which gives the guided
             Gram matrix (Gatys et al. 2017, arXiv 1611.07865).
 
@@ -89,6 +89,8 @@ def gram(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.T
         tensor([[[5., 1.],
                  [1., 2.]]])
     """
+    # In float16, the number of positions overflows from 256×256 on.
+    activations = activations.to(torch.promote_types(activations.dtype, torch.float32))
     flat = activations.flatten(2)
     return (flat * _position_weights(activations, mask)) @ flat.mT
 
@@ -251,7 +253,7 @@ def _position_weights(activations: torch.Tensor, mask: torch.Tensor | None) -> t
     """Returns the weight of each position of a layer by a mask, (N, 1, H·W). Their sum is 1."""
     if mask is None:
         mask = torch.ones_like(activations[:, :1])
-    weights = resize(mask, size_of(activations), "bilinear").flatten(2)
+    weights = resize(mask.to(activations.dtype), size_of(activations), "bilinear").flatten(2)
     return weights / weights.sum(dim=2, keepdim=True).clamp_min(_EPSILON)
 
 
