@@ -61,7 +61,7 @@ def test_image_and_video_with_a_cut_match_the_command(monkeypatch):
 
 def test_result_has_the_kind_of_the_input():
     tensor = torch.tensor(PHOTO).permute(2, 0, 1)
-    stylizer = Stylizer(torch.tensor(STYLE).permute(2, 0, 1) / 255, **FAST)
+    stylizer = Stylizer(torch.tensor(STYLE).permute(2, 0, 1) / 255, device="cpu", **FAST)
     expected = Stylizer("style.png", device=torch.device("cpu"), **FAST)(PHOTO)
     for image in ("photo.png", Path("photo.png"), Image.fromarray(PHOTO)):
         assert stylizer(image) == Image.fromarray(expected)
