@@ -113,6 +113,14 @@ def vgg19_file(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return path
 
 
+@pytest.fixture(scope="session")
+def vgg19(vgg19_file: Path) -> VGG:
+    """For the tests whose thresholds hold for the original VGG-19 only."""
+    from vidstyle.nst.weights import load_vgg
+
+    return load_vgg(vgg19_file)
+
+
 @pytest.fixture(autouse=True)
 def restore_logger() -> Iterator[None]:
     """Undoes the command's logging set-up, whose `--quiet` would hide warnings from other tests."""

@@ -39,7 +39,7 @@ def record_losses(settings, init_image=None):
 
 
 @pytest.fixture(scope="module", params=["balanced", "ruder"])
-def pans(request):
+def pans(request, vgg19_file):
     """A pan by one pixel per frame, and its stylizations with increasing temporal weights."""
     panorama = resize(read_style(SAMPLES / "photo.jpg"), (48, 72), "area")
     frames = [Frame(i, Fraction(i, 24), panorama[:, i : i + 64].copy()) for i in range(3)]
@@ -48,6 +48,7 @@ def pans(request):
         overrides = {
             "optimize": {"first_iterations": 6, "iterations": 5},
             "temporal": {"weight": weight, "keyframe_interval": 1},
+            "run": {"weights": vgg19_file if request.param == "ruder" else None},
         }
         stylizer = VideoStylizer(STYLE, Settings.preset(request.param, overrides))
         videos.append([result.image for result in stylizer.video(frames)])

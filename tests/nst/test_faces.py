@@ -39,13 +39,14 @@ def test_detects_face_but_not_helmet(network, exposure):
     assert confidence[9:].mean() < 0.02
 
 
-def test_animal_face_detection_is_contrast_invariant(network):
+def test_animal_face_detection_is_contrast_invariant(vgg19):
+    """VGG-16 does not find this face."""
     rabbit = read_style(Path(__file__).with_name("rabbit.jpg"))
     sunny = resize(to_tensor(rabbit), (288, 512)).clamp(0, 1)
     masks = []
     foggy = 0.7 + 0.25 * sunny
     for image in (sunny, foggy):
-        estimator = SaliencyEstimator(network, image, 1.0)
+        estimator = SaliencyEstimator(vgg19, image, 1.0)
         _, faces = estimator.estimate(image, torch.ones_like(image[:, :1]))
         masks.append(faces[0, 0])
     assert masks[0][130:170, 150:185].max() > 0.8

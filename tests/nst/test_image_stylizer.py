@@ -38,9 +38,10 @@ OTHER_STYLE = smooth_noise(2, (48, 64), cell_size=16)
 SINGLE_STYLE = StyleBlend((1.0,))
 
 
-def make_stylizer(*styles, reference_frame=CONTENT, **sections):
+def make_stylizer(*styles, reference_frame=CONTENT, network=None, **sections):
     settings = Settings.from_mapping({"optimize": {"first_iterations": 4}}, sections)
-    return ImageStylizer(StyleBank(styles, settings, load_vgg()), settings, reference_frame)
+    bank = StyleBank(styles, settings, network or load_vgg())
+    return ImageStylizer(bank, settings, reference_frame)
 
 
 def content_error(network, image, other, layer):
@@ -54,40 +55,41 @@ def style_error(network, image, style):
 
 
 @pytest.fixture(scope="module")
-def results_by_loss():
+def results_by_loss(vgg19):
     """The content image, stylized with each style loss."""
     return {
-        loss: make_stylizer(STYLE, style={"loss": loss}, content={"weight": 0.1}).stylize(
-            CONTENT, SINGLE_STYLE
-        )
+        loss: make_stylizer(
+            STYLE, network=vgg19, style={"loss": loss}, content={"weight": 0.1}
+        ).stylize(CONTENT, SINGLE_STYLE)
         for loss in STYLE_LOSSES
     }
 
 
-def test_every_style_loss_reduces_gram_error(results_by_loss, network):
-    before = style_error(network, CONTENT, STYLE)
+def test_every_style_loss_reduces_gram_error(results_by_loss, vgg19):
+    before = style_error(vgg19, CONTENT, STYLE)
     for loss, stylized in results_by_loss.items():
         assert stylized.shape == CONTENT.shape
         assert stylized.min() >= 0
         assert stylized.max() <= 1
-        assert style_error(network, stylized, STYLE) < 0.95 * before, loss
+        assert style_error(vgg19, stylized, STYLE) < 0.95 * before, loss
 
 
-def test_nearest_neighbor_loss_matches_local_features_better_than_gram(network):
+def test_nearest_neighbor_loss_matches_local_features_better_than_gram(vgg19):
     ones = torch.ones_like(CONTENT[:, :1])
     masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones)
-    style_features = network(STYLE, ["relu3_1"])["relu3_1"]
+    style_features = vgg19(STYLE, ["relu3_1"])["relu3_1"]
     errors = {}
     for loss in ("nearest", "gram"):
         stylizer = make_stylizer(
             STYLE,
+            network=vgg19,
             style={"loss": loss},
             content={"weight": 0.1},
             method={"patches": False},
-            optimize={"iterations": 12},  # 4 steps at the last scale
+            optimize={"iterations": 12, "network_width": "full"},  # 4 steps at the last scale
         )
         stylized = stylizer.stylize_warm_start(CONTENT, CONTENT, masks, SINGLE_STYLE)
-        features = network(stylized, ["relu3_1"])["relu3_1"]
+        features = vgg19(stylized, ["relu3_1"])["relu3_1"]
         errors[loss] = float(relative_error(features, nearest_neighbors(features, style_features)))
     assert errors["nearest"] < 0.95 * errors["gram"]
 
@@ -100,10 +102,12 @@ def test_warm_start_stays_in_style_gamut():
     assert stylized.std(dim=1).max() < 0.005
 
 
-def test_high_content_weight_preserves_content(results_by_loss, network):
-    faithful = make_stylizer(STYLE, content={"weight": 10}).stylize(CONTENT, SINGLE_STYLE)
-    error = content_error(network, faithful, CONTENT, "relu4_2")
-    assert error < content_error(network, results_by_loss["nearest"], CONTENT, "relu4_2")
+def test_high_content_weight_preserves_content(results_by_loss, vgg19):
+    faithful = make_stylizer(STYLE, network=vgg19, content={"weight": 10}).stylize(
+        CONTENT, SINGLE_STYLE
+    )
+    error = content_error(vgg19, faithful, CONTENT, "relu4_2")
+    assert error < content_error(vgg19, results_by_loss["nearest"], CONTENT, "relu4_2")
 
 
 def test_weights_and_masks_select_styles(network):

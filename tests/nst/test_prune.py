@@ -27,7 +27,7 @@ def make_stylizer(network, style, settings):
 def test_pruned_channels_follow_those_of_the_full_network(network):
     pruned = prune(network, [STYLE], "relu3_1")
     assert pruned.cost(["relu3_1"]) < network.cost(["relu3_1"]) / 12
-    narrow, wide = (one(PHOTO, ["relu3_1"])["relu3_1"][0].flatten(1) for one in (pruned, network))
+    narrow, wide = (one(STYLE, ["relu3_1"])["relu3_1"][0].flatten(1) for one in (pruned, network))
     assert len(narrow) == len(wide) // 4
     correlations = torch.corrcoef(torch.cat([narrow, wide]))[: len(narrow), len(narrow) :]
     assert correlations.nan_to_num().amax(dim=1).median() > 0.8

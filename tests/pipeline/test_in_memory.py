@@ -185,6 +185,8 @@ def test_every_setting_is_applied_or_refused(info, loaded_models):
     def run(keywords):
         styles = [STYLE, OTHER_STYLE] if name == "style_blend" else STYLE
         frames = FRAMES[:2] if info.section in ("temporal", "flow", "optimize") else FRAMES[:1]
+        if name == "keep_black":
+            frames = [0 * FRAMES[0]]
         results = Stylizer(styles, **keywords).video(frames)
         return [frame.tobytes() for frame in results], loaded_models.pop()
 

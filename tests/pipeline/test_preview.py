@@ -57,14 +57,14 @@ def test_preview_refines_rough_mask_to_be_tracked(tmp_path, sam):
 
 
 def test_estimated_cost_is_close_to_actual_cost(tmp_path):
-    """Uses a pan, since a static camera costs less."""
+    """Uses a pan, since a static camera costs less. Steps stand for time only at full width."""
     style = make_style(tmp_path / "style.png")
     panorama = np.random.default_rng(0).integers(0, 256, (24, 40, 3), dtype=np.uint8)
     panorama = panorama.repeat(4, axis=0).repeat(4, axis=1)
     images = [np.ascontiguousarray(panorama[:, left : left + 128]) for left in (0, 4, 8, 12)]
     clip = make_clip(tmp_path / "clip.mp4", images)
     settings = Settings.from_mapping(
-        {"run": {"working_size": 64}, "optimize": {"first_iterations": 4}}
+        {"run": {"working_size": 64}, "optimize": {"first_iterations": 4, "network_width": "full"}}
     )
     source = open_source(clip, settings.run)
     frame = next(source.frames())

@@ -54,7 +54,7 @@ def test_temporal_weight_holds_a_later_keyframe_to_the_previous_strokes() -> Non
     """Only the band next to the revealed strip is optimised under the temporal loss."""
     errors = []
     for weight in (0.01, 1):
-        stylizer = make_stylizer(temporal={"weight": weight})
+        stylizer = make_stylizer(temporal={"weight": weight}, optimize={"first_iterations": 10})
         first, *_, keyframe = stack_images(stylizer.video(panning(4, speed=4)))
         errors.append(np.abs(keyframe[:, :84] - first[:, 12:]).mean())
     assert errors[1] < 0.95 * errors[0]

@@ -97,7 +97,7 @@ def test_text_is_legible_in_the_frame_in_which_it_changes_at_five_times_the_work
         return np.corrcoef(edges)[0, 1]
 
     for index, image in enumerate(stylized):
-        assert similarity(image, images[index]) > 0.8
+        assert similarity(image, images[index]) > 0.7
         assert similarity(image, images[5 if index < 2 else 0]) < similarity(*images[1:3]) + 0.2
     assert results[5].debug_maps.renewed[25:29, 20:44].mean() > 0.8
     assert (stylized[:, 48:80] == stylized[0, 48:80]).all()

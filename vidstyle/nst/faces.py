@@ -1,7 +1,7 @@
 """Detects faces by matching deep VGG activations against one template.
 
 The template, `face.jpg`, is a crop of NASA's portrait of Eileen Collins, which has no known
-copyright restrictions. Animal faces are detected with lower confidence.
+copyright restrictions. Animal faces are detected with lower confidence, or not at all.
 """
 
 from __future__ import annotations
