@@ -152,6 +152,7 @@ REFUSED = {
     "mask_track": True,
     "loop": True,
     "codec": "ffv1",
+    "codec_profile": "hq",
     "crf": 1,
     "pix_fmt": "yuv444p",
     "start": 1,

@@ -452,6 +452,12 @@ class EncodeSettings(_Section):
         "any video encoder available in PyAV (default: depends on the output's extension)",
         affects_frames=False,
     )
+    codec_profile: str | None = _setting(
+        None,
+        "--codec-profile",
+        "the encoder's profile, such as hq or 4444 for ProRes, dnxhr_hqx for dnxhd, or main10",
+        affects_frames=False,
+    )
     crf: float | None = _setting(
         None,
         "--crf",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from fractions import Fraction
@@ -19,7 +20,15 @@ from av.video.frame import VideoFrame
 from av.video.stream import VideoStream
 
 from vidstyle.errors import MediaError
-from vidstyle.media.color import HLG, PQ, to_rgb, to_srgb
+from vidstyle.media.color import (
+    HLG,
+    PQ,
+    UNSUPPORTED_PRIMARIES,
+    UNSUPPORTED_TRANSFERS,
+    to_rgb,
+    to_srgb,
+)
+from vidstyle.media.diagnostics import capture_ffmpeg_log
 from vidstyle.media.timeline import exact_rate, snap_to_frame_rate
 from vidstyle.ops.resize import resize
 from vidstyle.types import ImageArray
@@ -63,6 +72,7 @@ class VideoDecoder:
         with open_video(path) as (container, stream):
             context = stream.codec_context  # some decoders drop these tags from the frames
             self._color_tags = context.color_primaries, context.color_trc
+            self._crop = _read_crop(container, stream)
             self.rate = exact_rate(float(stream.guessed_rate or 25))
             self._container_times, self._is_counted = _read_timestamps(
                 container, stream, 1 / self.rate
@@ -102,8 +112,12 @@ class VideoDecoder:
         """Returns a frame as a player shows it."""
         with _translate_errors(self._path):
             image = to_srgb(to_rgb(frame), *self._color_tags)
+        left, right, top, bottom = self._crop
+        if left + right < frame.width and top + bottom < frame.height:  # as FFmpeg does
+            image = image[top : frame.height - bottom, left : frame.width - right]
         if abs(sample_aspect_ratio - 1) > 0.01:  # ignore rounding, such as 1281:1280
-            image = resize(image, (frame.height, max(round(frame.width * sample_aspect_ratio), 1)))
+            height, width = image.shape[:2]
+            image = resize(image, (height, max(round(width * sample_aspect_ratio), 1)))
         return _apply_display_matrix(image, frame)
 
     def _decode_from(self, first: int) -> Iterator[_DecodedFrame]:
@@ -113,21 +127,65 @@ class VideoDecoder:
             if first and not _is_mpeg(container) and not self._is_counted:
                 container.seek(max(int((self._container_times[first] - 1) * av.time_base), 0))
             frames = _deinterlace(_decode_valid_frames(container, stream))
-            for number, (frame, sample_aspect_ratio) in enumerate(frames):
-                if self._is_counted:
-                    frame.time_base = 1 / self.rate
-                    frame.pts = number + int(self._container_times[0] * self.rate)
-                yield frame, sample_aspect_ratio
+            if not self._is_counted:
+                yield from frames
+                return
+            for (frame, ratio), time in zip(frames, self._container_times, strict=False):
+                frame.time_base, frame.pts = Fraction(1, time.denominator), time.numerator
+                yield frame, ratio
 
 
 def lost_in_decoding(container: InputContainer, stream: VideoStream) -> list[str]:
     """Names what a video stream has, but the images of `VideoDecoder` do not."""
-    is_hdr = stream.codec_context.color_trc in (PQ, HLG)
-    lost = ["HDR (tone-mapped to SDR)"] if is_hdr else []
+    primaries, transfer = stream.codec_context.color_primaries, stream.codec_context.color_trc
+    lost = ["HDR (tone-mapped to SDR)"] if transfer in (PQ, HLG) else []
+    if primaries in UNSUPPORTED_PRIMARIES or transfer in UNSUPPORTED_TRANSFERS:
+        lost.append("the colour space (read as BT.709)")
     with _translate_errors(_path_of(container)):
-        for frame, _ in islice(_deinterlace(_decode_valid_frames(container, stream)), 1):
+        first = list(islice(_decode_valid_frames(container, stream), 1))
+        if any(_has_icc_profile(frame) for frame, _ in first):
+            lost.append("the ICC profile (not applied)")
+        for frame, _ in _deinterlace(iter(first)):
             lost += [name for key, name in _SIDE_DATA_NAMES.items() if key in frame.side_data]
+            if 1 < frame.rotation % 90 < 89:
+                lost.append(f"the rotation by {frame.rotation}° (rounded to a right angle)")
     return lost
+
+
+def _has_icc_profile(frame: VideoFrame) -> bool:
+    """Asks a filter, because `side_data` would crash: see `_deinterlace`."""
+    graph = Graph()
+    graph.link_nodes(
+        graph.add_buffer(
+            width=frame.width, height=frame.height, format=frame.format, time_base=frame.time_base
+        ),
+        graph.add("sidedata", "mode=select:type=ICC_PROFILE"),
+        graph.add("buffersink"),
+    ).configure()
+    graph.vpush(frame)
+    try:
+        graph.vpull()
+    except av.BlockingIOError:
+        return False
+    return True
+
+
+def describe_streams(container: InputContainer) -> list[str]:
+    """Returns FFmpeg's description of each stream that it has found so far, by index.
+
+    PyAV offers no other access to a stream's side data, or to streams that follow the header.
+    """
+    with capture_ffmpeg_log(av.logging.INFO):
+        _, *parts = re.split(r"(?m)^ +Stream #0:(\d+)", container.dumps_format())
+    descriptions = dict(zip(map(int, parts[::2]), parts[1::2], strict=True))
+    return [descriptions.get(index, "") for index in range(len(descriptions))]
+
+
+def _read_crop(container: InputContainer, stream: VideoStream) -> tuple[int, ...]:
+    """Returns the pixels that the container crops at the left, right, top and bottom."""
+    side_data = describe_streams(container)[stream.index].partition("\n    Side data:\n")[2]
+    match = re.search(r"(?i)frame cropping: (\d+)/(\d+)/(\d+)/(\d+)", side_data)
+    return tuple(map(int, match.groups())) if match else (0, 0, 0, 0)
 
 
 def _frame_time(frame: VideoFrame) -> Fraction:
@@ -157,18 +215,26 @@ def _read_timestamps(
     """
     name = _path_of(container)
     durations: dict[Fraction, Fraction] = {}
-    count, untimed, end = 0, 0, Fraction(0)
+    decode_times = []
+    untimed, end = 0, Fraction(0)
     for packet in demux_packets(container, list(container.streams)):
         start = (packet.pts or 0) * packet.time_base
         duration = max(packet.duration or 0, 0) * packet.time_base or default_duration
         end = max(end, start + duration)
         if packet.stream is stream and not packet.is_discard:
             durations[start] = duration
-            count += 1
+            decode_times.append(decode_time(packet))
             untimed += packet.pts is None
+    count = len(decode_times)
     if not count:
         raise MediaError(f"{name}: the video has no frames")
-    if container.format.name == "avi" or untimed > 1:
+    if container.format.name == "avi":
+        # AVI has a slot for each frame, in decoding order. An empty one holds the frame before.
+        delay = max(-decode_times[0], 0)
+        starts = [Fraction(0), *(time + delay for time in decode_times[1:])]
+        last_slot_end = min(stream.frames * (stream.time_base or 0), end)  # unless truncated
+        return [*starts, max(starts[-1] + default_duration, last_slot_end)], True
+    if untimed > 1:
         first = round(min(filter(None, durations), default=0) / default_duration)
         first *= _is_mpeg(container)  # other containers begin at 0
         return [(first + number) * default_duration for number in range(count + 1)], True

@@ -1,4 +1,4 @@
-"""Collects what image libraries print about a damaged file."""
+"""Collects what image libraries and FFmpeg print about a file."""
 
 from __future__ import annotations
 
@@ -12,10 +12,27 @@ from contextlib import ExitStack, contextmanager, redirect_stdout
 from pathlib import Path
 from tempfile import TemporaryFile
 
+import av.logging
+
 logger = logging.getLogger(__name__)
 
 _PRINTING_SUFFIXES = (".exr", ".tif", ".tiff")
 """OpenEXR and libtiff print their errors, and offer Python no way to prevent it."""
+_FFMPEG_LOG_LOCK = threading.Lock()
+
+
+@contextmanager
+def capture_ffmpeg_log(level: int) -> Iterator[list[tuple[int, str, str]]]:
+    """Turns on FFmpeg's log, which is global. Yields its entries: (level, origin, message)."""
+    with _FFMPEG_LOG_LOCK, av.logging.Capture(local=False) as entries:
+        previous_level, skips_repeats = av.logging.get_level(), av.logging.get_skip_repeated()
+        av.logging.set_level(level)
+        av.logging.set_skip_repeated(False)
+        try:
+            yield entries
+        finally:
+            av.logging.set_level(previous_level)
+            av.logging.set_skip_repeated(skips_repeats)
 
 
 @contextmanager

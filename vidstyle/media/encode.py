@@ -9,11 +9,13 @@ import logging
 import os
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from fractions import Fraction
 from pathlib import Path
 from typing import Any
 
 import av
+import numpy as np
 from av.codec.context import Flags
 from av.container import OutputContainer
 from av.video.format import VideoFormat
@@ -23,6 +25,7 @@ from vidstyle.config.settings import EncodeSettings
 from vidstyle.errors import SettingName, UsageError
 from vidstyle.media.color import BT709, from_rgb, has_alpha
 from vidstyle.media.decode import lost_in_decoding, open_video
+from vidstyle.media.diagnostics import capture_ffmpeg_log
 from vidstyle.media.images import (
     ANIMATED_SUFFIXES,
     READABLE_SUFFIXES,
@@ -33,7 +36,7 @@ from vidstyle.media.images import (
     write_image_output,
 )
 from vidstyle.media.sequences import check_sequence_output, is_sequence, write_sequence
-from vidstyle.media.tracks import lost_tracks, mux_with_tracks
+from vidstyle.media.tracks import lost_in_time, lost_tracks, mux_with_tracks
 from vidstyle.types import Frame, MediaInfo, MediaKind
 
 logger = logging.getLogger(__name__)
@@ -53,10 +56,23 @@ _ENCODER_OPTIONS: dict[str, dict[str, str]] = {
     "libx265": {"crf": "23", "x265-params": "log-level=error"},
     "libvpx-vp9": {"crf": "38", "b": "0", "deadline": "good", "cpu-used": "2", "row-mt": "1"},
     "libsvtav1": {"crf": "35", "preset": "6"},
+    "dnxhd": {"profile": "dnxhr_hq"},  # DNxHD proper allows only a few sizes and bit rates
 }
-_DEFAULT_PIX_FMTS = {"prores_ks": "yuv422p10le", "ffv1": "bgr0", "libx264rgb": "rgb24"}
-"""Encoders that are not listed use yuv420p."""
-_ALPHA_PIX_FMTS = {"prores_ks": "yuva444p10le", "libvpx-vp9": "yuva420p", "ffv1": "bgra"}
+_PIX_FMTS = {
+    **dict.fromkeys(("prores", "prores_aw", "prores_ks"), ("yuv422p10le", "yuva444p10le")),
+    "cfhd": ("yuv422p10le", "gbrap12le"),
+    "ffv1": ("bgr0", "bgra"),
+    "libvpx-vp9": ("yuv420p", "yuva420p"),
+    "libx264rgb": ("rgb24",),
+    "png": ("rgb24", "rgba"),
+    "qtrle": ("rgb24", "argb"),
+    # Profiles, which take precedence.
+    **dict.fromkeys(("proxy", "lt", "standard", "hq", "dnxhr_hqx"), ("yuv422p10le",)),
+    **dict.fromkeys(("4444", "4444xq"), ("yuv444p10le", "yuva444p10le")),
+    "dnxhr_444": ("yuv444p10le",),
+    "main10": ("yuv420p10le",),
+}
+"""The pixel format, then that for alpha, if any. Otherwise yuv420p, or the encoder's first."""
 
 
 def output_path(name: str | Path) -> Path:
@@ -142,7 +158,7 @@ def _warn_about_losses(path: Path, info: MediaInfo) -> None:
         }
         best = min(counts, key=counts.__getitem__)
         advice = f"; {best} keeps more" if counts[best] < len(lost) else ""
-        lost = lost_in_decoding(source, video) + lost
+        lost = lost_in_decoding(source, video) + lost_in_time(info) + lost
     if lost:
         logger.warning(
             "%s will lack these parts of %s: %s%s", path, info.path, ", ".join(lost), advice
@@ -204,7 +220,8 @@ def write_frames(
 
 
 def _check_video(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
-    """Writes everything but the frames to the null device, so that problems show up early."""
+    """Writes a frame and the other tracks to the null device, so that problems show up early."""
+    _try_encoder(path, encode, info)
     with av.open(f"file:{os.devnull}", "w", format=_container_format(path)) as trial:
         stream = _add_video_stream(trial, path, encode, info)
         if info.has_alpha and not has_alpha(stream.format):
@@ -213,6 +230,9 @@ def _check_video(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
                 " use .webm or .mov to keep transparency",
                 path,
             )
+        context = stream.codec_context
+        if "crf" in context.options:  # the options that the encoder has not taken
+            logger.warning("%s: %s ignores %s", path, context.name, SettingName("encode.crf"))
         if not _has_container(info):
             return
         try:
@@ -223,6 +243,28 @@ def _check_video(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
                 f"cannot copy the tracks of {info.path} to {path}: {error.strerror};"
                 " choose another format"
             ) from None
+
+
+def _try_encoder(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
+    """Encodes and muxes a black frame. Raises UsageError, with FFmpeg's reason, if that fails."""
+    info = replace(info, frames=1, duration=1 / info.rate)
+    frame = Frame(0, info.start, np.zeros((info.height, info.width, 3), np.uint8), "")
+    try:
+        with (
+            capture_ffmpeg_log(av.logging.ERROR) as log,
+            av.open(f"file:{os.devnull}", "w", format=_container_format(path)) as trial,
+        ):
+            stream = _add_video_stream(trial, path, encode, info)
+            trial.mux(list(_encode_frames([frame], stream, info)))
+    except (av.FFmpegError, ValueError) as error:
+        reason = " ".join(word for *_, message in log[:2] for word in message.split())
+        settings = "encode.codec", "encode.codec_profile", "encode.pix_fmt", "encode.crf"
+        raise UsageError(
+            "cannot encode %s: %s; change %s, %s, %s, %s or %s",
+            path,
+            reason.rstrip(".") or str(error),
+            *map(SettingName, (*settings, "run.size")),
+        ) from None
 
 
 def _write_video(
@@ -251,54 +293,52 @@ def _container_format(path: Path) -> str:
 def _add_video_stream(
     output: OutputContainer, path: Path, encode: EncodeSettings, info: MediaInfo
 ) -> VideoStream:
-    """Adds the video stream and opens its encoder.
-
-    Raises:
-        UsageError: the encoder rejects the settings.
-    """
+    """Adds the video stream and opens its encoder. Raises ValueError or FFmpegError."""
+    name = encode.codec or _CONTAINERS[path.suffix.lower()][1]
     try:
-        codec = av.Codec(encode.codec or _CONTAINERS[path.suffix.lower()][1], "w").name
-        if av.Codec(codec, "w").type != "video":
-            raise ValueError(f"{codec} is not a video codec")
-        options = dict(_ENCODER_OPTIONS.get(codec, {}))
-        if encode.crf is not None:
-            options["crf"] = f"{encode.crf:g}"
-        pix_fmt = encode.pix_fmt or _DEFAULT_PIX_FMTS.get(codec, "yuv420p")
-        if info.has_alpha and encode.pix_fmt is None:
-            pix_fmt = _ALPHA_PIX_FMTS.get(codec, pix_fmt)
-        stream: Any = output.add_stream(codec, rate=info.rate, options=options)
-        context = stream.codec_context
-        context.width = info.width
-        context.height = info.height
-        if codec.startswith("libx26"):  # few players support odd dimensions
-            context.width -= info.width % 2
-            context.height -= info.height % 2
-        context.pix_fmt = pix_fmt
-        # A clock of at least 90 kHz on which the frame duration is an integer.
-        ticks_per_second = info.rate.numerator * (90_000 // info.rate.numerator + 1)
-        context.time_base = stream.time_base = Fraction(1, ticks_per_second)
-        is_rgb = VideoFormat(pix_fmt).is_rgb
-        context.colorspace = 0 if is_rgb else BT709
-        context.color_range = 2 if is_rgb else 1
-        context.color_primaries = context.color_trc = BT709
-        if codec == "libx265":
-            context.codec_tag = "hvc1"  # required by Apple's players
-        if abs(info.frames - info.duration * info.rate) > 1:
-            # Variable frame rate: MP4 sums durations in decoding order, which B-frames permute.
-            context.max_b_frames = 0
-        context.thread_type = "AUTO"
-        context.flags |= Flags.frame_duration
-        # When run as root, SVT-AV1 permanently gives the opening thread real-time priority. On the
-        # main thread, stylization would then starve all other processes.
-        with ThreadPoolExecutor(1) as executor:
-            executor.submit(context.open).result()
-    except (av.FFmpegError, ValueError) as error:
-        raise UsageError(
-            "cannot encode %s: %s; change %s, %s, %s or %s",
-            path,
-            str(error),
-            *map(SettingName, ("encode.codec", "encode.pix_fmt", "encode.crf", "run.size")),
-        ) from None
+        encoder = av.Codec(name, "w")
+    except ValueError:
+        raise ValueError(f"PyAV's FFmpeg has no encoder named {name}") from None
+    codec = encoder.name
+    if encoder.type != "video":
+        raise ValueError(f"{codec} is not a video codec")
+    options = dict(_ENCODER_OPTIONS.get(codec, {}))
+    if encode.crf is not None:
+        options["crf"] = f"{encode.crf:g}"
+    if encode.codec_profile is not None:
+        options["profile"] = encode.codec_profile
+    listed = [pixel_format.name for pixel_format in encoder.video_formats or ()]
+    fallback = ["yuv420p"] if "yuv420p" in listed or not listed else listed[:1]
+    pix_fmts = _PIX_FMTS.get(options.get("profile", "")) or _PIX_FMTS.get(codec, fallback)
+    pix_fmt = encode.pix_fmt or pix_fmts[-1 if info.has_alpha else 0]
+    stream: Any = output.add_stream(codec, rate=info.rate, options=options)
+    context = stream.codec_context
+    context.width = info.width
+    context.height = info.height
+    if codec.startswith("libx26"):  # few players support odd dimensions
+        context.width -= info.width % 2
+        context.height -= info.height % 2
+    context.pix_fmt = pix_fmt
+    # A clock of at least 90 kHz on which the frame duration is an integer.
+    ticks_per_second = info.rate.numerator * (90_000 // info.rate.numerator + 1)
+    context.time_base = stream.time_base = Fraction(1, ticks_per_second)
+    is_rgb = VideoFormat(pix_fmt).is_rgb
+    context.colorspace = 0 if is_rgb else BT709
+    context.color_range = 2 if is_rgb else 1
+    context.color_primaries = context.color_trc = BT709
+    if codec == "libx265":
+        context.codec_tag = "hvc1"  # required by Apple's players
+    if abs(info.frames - info.duration * info.rate) > 1:
+        # Variable frame rate: MP4 sums durations in decoding order, which B-frames permute.
+        context.max_b_frames = 0
+    if info.frames < 3:  # x265 would leave the decoding timestamps uninitialised
+        context.max_b_frames = 0
+    context.thread_type = "AUTO"
+    context.flags |= Flags.frame_duration
+    # When run as root, SVT-AV1 permanently gives the opening thread real-time priority. On the
+    # main thread, stylization would then starve all other processes.
+    with ThreadPoolExecutor(1) as executor:
+        executor.submit(context.open).result()
     return stream
 
 

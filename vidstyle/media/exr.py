@@ -23,6 +23,14 @@ def read_exr_size(path: Path) -> Size:
     return height, width
 
 
+def read_exr_display(path: Path) -> tuple[float, bool]:
+    """Returns the pixel aspect ratio, and whether the primaries are those of sRGB."""
+    header = _open_exr(path, header_only=True).header()
+    srgb = 0.64, 0.33, 0.3, 0.6, 0.15, 0.06, 0.3127, 0.329
+    is_srgb = np.allclose(header.get("chromaticities", srgb), srgb, atol=0.01)
+    return header.get("pixelAspectRatio", 1), is_srgb
+
+
 def read_exr(path: Path) -> npt.NDArray[np.uint16]:
     """Reads an image as (H, W, 3) sRGB, or (H, W, 4) with straight alpha.
 

@@ -2,14 +2,26 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Iterable
+from itertools import pairwise
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from vidstyle.errors import MediaError, SettingName, UsageError
-from vidstyle.media.images import READABLE_SUFFIXES, WRITABLE_SUFFIXES, stack_alpha, write_image
+from vidstyle.media.diagnostics import collect_diagnostics
+from vidstyle.media.exr import read_exr_display
+from vidstyle.media.images import (
+    READABLE_SUFFIXES,
+    WRITABLE_SUFFIXES,
+    open_image,
+    stack_alpha,
+    write_image,
+)
 from vidstyle.types import Frame, MediaInfo
+
+logger = logging.getLogger(__name__)
 
 
 def list_images(directory: Path) -> list[Path]:
@@ -56,6 +68,40 @@ def frame_files(path: Path) -> dict[int, Path]:
     if missing:
         raise UsageError(f"{path}: frames are missing: {', '.join(map(str, missing))}; add them")
     return files
+
+
+def warn_about_gaps(files: list[Path]) -> None:
+    """Warns if files whose names differ only in their last number are not evenly numbered."""
+    matches = [re.fullmatch("(.*?)([0-9]+)([^0-9]*)", file.stem) for file in files]
+    numbers = [int(match[2]) for match in matches if match]
+    if len(numbers) < len(files) or len({match.group(1, 3) for match in matches if match}) > 1:
+        return
+    steps = [following - number for number, following in pairwise(numbers)]
+    if len(set(steps)) > 1:
+        logger.warning(
+            "frames are missing after %s, so the later ones come early; add them",
+            files[steps.index(max(steps))],
+        )
+
+
+def warn_about_header(file: Path) -> None:
+    """Warns if an image declares a pixel aspect ratio or colours that `read_image` ignores."""
+    with collect_diagnostics(file):
+        if file.suffix.lower() == ".exr":
+            ratio, is_supported = read_exr_display(file)
+        else:
+            with open_image(file) as image:
+                tags = image.info
+                x, y = tags.get("aspect") or tags.get("jfif_density") or tags.get("dpi") or (1, 1)
+                ratio = float(y / x) if x and y else 1
+            has_profile = "icc_profile" in tags or "srgb" in tags
+            is_supported = has_profile or abs(tags.get("gamma", 0.45) - 0.45) < 0.05
+    if abs(ratio - 1) > 0.01:
+        logger.warning(
+            "%s: ignoring the pixel aspect ratio of %.3g; export it with square pixels", file, ratio
+        )
+    if not is_supported:
+        logger.warning("%s: ignoring its gamma or primaries; export it as sRGB", file)
 
 
 def _numbered_files(path: Path) -> dict[int, Path]:

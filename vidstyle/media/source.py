@@ -27,7 +27,13 @@ from vidstyle.media.images import (
     read_image_size,
     to_srgb_array,
 )
-from vidstyle.media.sequences import frame_files, frame_name, is_sequence
+from vidstyle.media.sequences import (
+    frame_files,
+    frame_name,
+    is_sequence,
+    warn_about_gaps,
+    warn_about_header,
+)
 from vidstyle.media.timeline import build_timeline, exact_rate
 from vidstyle.ops.resize import resize
 from vidstyle.types import Frame, ImageArray, MediaInfo, MediaKind, Size
@@ -230,6 +236,8 @@ class ImageSequenceReader:
                 second,
                 SettingName("stylize_batch"),
             )
+        warn_about_gaps(self.paths)
+        warn_about_header(self.paths[0])
 
     def read(self, numbers: Iterable[int]) -> Iterator[ImageArray]:
         """Yields the images with these zero-based numbers, as `read_image` returns them."""

@@ -22,7 +22,7 @@ import av
 from av.container import InputContainer, OutputContainer
 from av.stream import Discard, Disposition, Stream
 
-from vidstyle.media.decode import decode_time, demux_packets, open_video
+from vidstyle.media.decode import decode_time, demux_packets, describe_streams, open_video
 from vidstyle.media.timeline import exact_rate
 from vidstyle.types import MediaInfo
 
@@ -39,6 +39,8 @@ _LAYOUTS = {1: "mono", 2: "stereo", 6: "5.1", 8: "7.1"}
 """The channel layouts of transcoded audio. Other numbers of channels are mixed down to stereo."""
 _AUDIO_PRIMING_SECONDS = Fraction(1, 20)
 """Pre-roll that an audio decoder may need before the first frame."""
+_MAX_AUDIO_OVERHANG_SECONDS = 0.5
+"""Recordings often have this much audio before their first frame or after their last."""
 _LOCATION_TAG = re.compile("location", re.IGNORECASE)
 """Removed for privacy: phones record GPS coordinates."""
 _ENCODING_TAG = re.compile(
@@ -90,6 +92,33 @@ def lost_tracks(
     if container and any(map(_LOCATION_TAG.search, source.metadata)):
         lost.append("the location (for privacy)")
     return [name if n == 1 else f"{n} × {name}" for name, n in Counter(lost).items()]
+
+
+def lost_in_time(info: MediaInfo) -> list[str]:
+    """Names the streams that begin mid-file, and the audio that no frame accompanies."""
+    starts: dict[str, Fraction] = {}
+    ends: dict[str, Fraction] = {}
+    with open_video(info.path) as (source, video):
+        for packet in demux_packets(source, [video, *source.streams.audio]):
+            if packet.pts is not None and not packet.is_discard:
+                kind, time = packet.stream.type, packet.pts * packet.time_base
+                end = time + (packet.duration or 0) * packet.time_base
+                starts[kind] = min(starts.get(kind, time), time)
+                ends[kind] = max(ends.get(kind, end), end)
+        late = re.findall(
+            r"(?m)^\S*: (Audio|Video|Subtitle): (\w+)",
+            "\n".join(describe_streams(source)[len(source.streams) :]),
+        )
+    lost = [f"{kind.lower()} that begins mid-file ({codec})" for kind, codec in late]
+    if len(starts) == 2:
+        # What lies beyond a range that the user has selected is no loss.
+        end, step = info.start + info.duration, 1 / info.rate
+        before = (info.start - starts["audio"]) * (info.start < starts["video"] + step)
+        after = (ends["audio"] - end) * (end > ends["video"] - step)
+        for seconds, position in ((before, "before the first"), (after, "after the last")):
+            if seconds > _MAX_AUDIO_OVERHANG_SECONDS:
+                lost.append(f"{float(seconds):.1f} s of audio {position} frame")
+    return lost
 
 
 def _describe(stream: Stream) -> str:

@@ -43,6 +43,7 @@ _FILE_SETTINGS = (
     "mask.track",
     "temporal.loop",
     "encode.codec",
+    "encode.codec_profile",
     "encode.crf",
     "encode.pix_fmt",
     "run.start",

@@ -1,0 +1,156 @@
+"""What a header says is applied or named in a warning, and encoders work or are refused."""
+
+from __future__ import annotations
+
+import io
+import struct
+from fractions import Fraction
+
+import av
+import numpy as np
+import OpenEXR
+import pytest
+from PIL import Image, ImageCms
+
+from tests.clips import make_clip, moving, read_frames, read_times
+from tests.media.helpers import convert
+from vidstyle.config.settings import EncodeSettings, RunSettings
+from vidstyle.errors import UsageError
+from vidstyle.media.encode import check_output, write_frames
+from vidstyle.media.source import open_source
+
+
+def check(path, **run):
+    info = open_source(path, RunSettings(**run)).info
+    check_output(path.with_name("out.mkv"), EncodeSettings(), False, info)
+
+
+@pytest.mark.parametrize("codec", ["mpeg4", "libx264"])
+def test_dropped_frames_of_an_avi_hold_the_one_before(tmp_path, codec):
+    pts = [0, 1, 2, 13, 14, 15]
+    path = make_clip(tmp_path / "a.avi", 6, pts=pts, codec=codec, options={"bf": "0"})
+    assert [time * 25 for time in read_times(convert(path, tmp_path / "a.mp4"))] == pts
+    held, following, *_ = open_source(path, RunSettings(start="0.2")).frames()
+    everything = list(open_source(path, RunSettings()).frames())
+    assert np.array_equal(held.image, everything[2].image)
+    assert np.array_equal(following.image, everything[3].image)
+
+
+@pytest.mark.parametrize("start", [None, "2f"])
+def test_crop_of_the_container_is_applied(tmp_path, start):
+    path = make_clip(tmp_path / "a.mov", 4, aspect=Fraction(1))
+    whole = next(open_source(path, RunSettings(start=start)).frames()).image
+    data = bytearray(path.read_bytes())
+    clap = struct.pack(">I4s8i", 40, b"clap", 56, 1, 32, 1, 2, 1, -4, 1)
+    position = data.rindex(b"pasp") - 4
+    for name in (b"moov", b"trak", b"mdia", b"minf", b"stbl", b"stsd", b"avc1"):
+        box = data.rindex(name, 0, position) - 4
+        struct.pack_into(">I", data, box, struct.unpack_from(">I", data, box)[0] + len(clap))
+    path.write_bytes(data[:position] + clap + data[position:])
+    cropped = next(open_source(path, RunSettings(start=start)).frames()).image
+    assert np.array_equal(cropped, whole[4:36, 6:62])
+
+
+@pytest.mark.parametrize(
+    ("contents", "lost"),
+    [
+        ({"rotation": 30}, "the rotation by"),
+        ({"transfer": 9}, "the colour space"),
+        ({"audio": "aac", "seconds": 1.16}, "1.0 s of audio after the last frame"),
+        ({"audio": "aac", "pts": [25, 26, 27, 28]}, "1.0 s of audio before the first frame"),
+    ],
+)
+def test_what_is_not_applied_is_named(tmp_path, caplog, contents, lost):
+    check(make_clip(tmp_path / "a.mp4", 4, **contents))
+    assert lost in caplog.text
+
+
+def test_audio_outside_the_selected_range_is_no_loss(tmp_path, caplog):
+    check(make_clip(tmp_path / "a.mp4", 50, audio="aac"), start="0.9", end="1.1")
+    assert not caplog.text
+
+
+def test_icc_profile_of_a_video_is_named(tmp_path, caplog):
+    png = io.BytesIO()
+    profile = ImageCms.ImageCmsProfile(ImageCms.createProfile("sRGB")).tobytes()
+    Image.fromarray(moving(0)).save(png, "PNG", icc_profile=profile)
+    with av.open(str(tmp_path / "a.mov"), "w") as container:
+        stream = container.add_stream("png", 25, width=64, height=48, pix_fmt="rgb24")
+        packet = av.Packet(png.getvalue())
+        packet.stream, packet.pts, packet.time_base = stream, 0, Fraction(1, 25)
+        packet.duration = 1
+        container.mux(packet)
+    check(tmp_path / "a.mov")
+    assert "the ICC profile (not applied)" in caplog.text
+
+
+def test_stream_that_begins_mid_file_is_named(tmp_path, caplog):
+    first = make_clip(tmp_path / "1.ts", 250, size=(16, 16))
+    second = make_clip(tmp_path / "2.ts", 25, size=(16, 16), audio="aac")
+    padding = b"\x47\x1f\xff\x10".ljust(188) * 2000  # FFmpeg also probes the end of a file
+    parts = first.read_bytes(), second.read_bytes(), padding, first.read_bytes()
+    (tmp_path / "a.ts").write_bytes(b"".join(parts))
+    check(tmp_path / "a.ts")
+    assert "audio that begins mid-file (aac" in caplog.text
+
+
+def test_gaps_and_pixel_aspect_of_a_directory_are_named(tmp_path, caplog):
+    for number in (1, 2, 5):
+        Image.fromarray(moving(0)).save(tmp_path / f"v2_{number}.png", dpi=(72, 144))
+    open_source(tmp_path, RunSettings())
+    assert f"missing after {tmp_path / 'v2_2.png'}" in caplog.text
+    assert "pixel aspect ratio of 2" in caplog.text
+
+
+def test_primaries_of_an_exr_are_named(tmp_path, caplog):
+    header = {"chromaticities": (0.713, 0.293, 0.165, 0.83, 0.128, 0.044, 0.32168, 0.33767)}
+    OpenEXR.File(header, {"RGB": np.ones((32, 32, 3), np.float16)}).write(str(tmp_path / "a.exr"))
+    open_source(tmp_path / "a.exr", RunSettings())
+    assert "primaries" in caplog.text
+
+
+@pytest.fixture
+def source(tmp_path):
+    Image.fromarray(moving(0, 256, 128)).save(tmp_path / "a.png")
+    return open_source(tmp_path / "a.png", RunSettings())
+
+
+@pytest.mark.parametrize(
+    ("codec", "profile", "expected"),
+    [
+        (None, "lt", "LT"),
+        (None, "4444xq", "XQ"),
+        ("dnxhd", None, "DNXHR HQ"),
+        ("dnxhd", "dnxhr_hqx", "DNXHR HQX"),
+        ("dnxhd", "dnxhr_444", "DNXHR 444"),
+        ("libx265", "main10", "Main 10"),
+        ("cfhd", None, None),
+        ("qtrle", None, None),
+    ],
+)
+def test_codecs_of_editors(tmp_path, source, codec, profile, expected):
+    path, encode = tmp_path / "a.mov", EncodeSettings(codec=codec, codec_profile=profile)
+    check_output(path, encode, False, source.info)
+    write_frames(path, source.frames(), source.info, encode)
+    assert np.abs(read_frames(path)[0].astype(int) - moving(0, 256, 128)).mean() < 3
+    with av.open(str(path)) as container:
+        assert container.streams.video[0].profile == expected
+
+
+@pytest.mark.parametrize(
+    ("settings", "reason"),
+    [
+        ({"codec": "nothing"}, "no encoder named nothing"),
+        ({"codec": "dnxhd", "pix_fmt": "yuv422p10le"}, "incompatible with DNxHR"),
+        ({"codec": "libvpx-vp9"}, "only supported in MP4"),  # the muxer's refusal
+    ],
+)
+def test_refusal_gives_the_reason(tmp_path, source, settings, reason):
+    for _ in range(2):  # PyAV would omit a repeated message
+        with pytest.raises(UsageError, match=reason):
+            check_output(tmp_path / "a.mov", EncodeSettings(**settings), False, source.info)
+
+
+def test_ignored_crf_is_named(tmp_path, source, caplog):
+    check_output(tmp_path / "a.mov", EncodeSettings(crf=12), False, source.info)
+    assert "prores_ks ignores" in caplog.text
