@@ -176,7 +176,8 @@ def describe_streams(container: InputContainer) -> list[str]:
     PyAV offers no other access to a stream's side data, or to streams that follow the header.
     """
     with capture_ffmpeg_log(av.logging.INFO):
-        _, *parts = re.split(r"(?m)^ +Stream #0:(\d+)", container.dumps_format())
+        text = container.dumps_format()  # type: ignore[attr-defined]
+    _, *parts = re.split(r"(?m)^ +Stream #0:(\d+)", text)
     descriptions = dict(zip(map(int, parts[::2]), parts[1::2], strict=True))
     return [descriptions.get(index, "") for index in range(len(descriptions))]
 
@@ -215,7 +216,7 @@ def _read_timestamps(
     """
     name = _path_of(container)
     durations: dict[Fraction, Fraction] = {}
-    decode_times = []
+    decode_times: list[Fraction] = []
     untimed, end = 0, Fraction(0)
     for packet in demux_packets(container, list(container.streams)):
         start = (packet.pts or 0) * packet.time_base
@@ -230,9 +231,9 @@ def _read_timestamps(
         raise MediaError(f"{name}: the video has no frames")
     if container.format.name == "avi":
         # AVI has a slot for each frame, in decoding order. An empty one holds the frame before.
-        delay = max(-decode_times[0], 0)
+        delay = max(-decode_times[0], Fraction(0))
         starts = [Fraction(0), *(time + delay for time in decode_times[1:])]
-        last_slot_end = min(stream.frames * (stream.time_base or 0), end)  # unless truncated
+        last_slot_end = min(stream.frames * (stream.time_base or Fraction(0)), end)
         return [*starts, max(starts[-1] + default_duration, last_slot_end)], True
     if untimed > 1:
         first = round(min(filter(None, durations), default=0) / default_duration)

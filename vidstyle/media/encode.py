@@ -58,7 +58,7 @@ _ENCODER_OPTIONS: dict[str, dict[str, str]] = {
     "libsvtav1": {"crf": "35", "preset": "6"},
     "dnxhd": {"profile": "dnxhr_hq"},  # DNxHD proper allows only a few sizes and bit rates
 }
-_PIX_FMTS = {
+_PIX_FMTS: dict[str, tuple[str, ...]] = {
     **dict.fromkeys(("prores", "prores_aw", "prores_ks"), ("yuv422p10le", "yuva444p10le")),
     "cfhd": ("yuv422p10le", "gbrap12le"),
     "ffv1": ("bgr0", "bgra"),
@@ -260,7 +260,7 @@ def _try_encoder(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
         reason = " ".join(word for *_, message in log[:2] for word in message.split())
         settings = "encode.codec", "encode.codec_profile", "encode.pix_fmt", "encode.crf"
         raise UsageError(
-            "cannot encode %s: %s; change %s, %s, %s, %s or %s",
+            "cannot encode %s: %s; change %s, %s, %s, %s, %s or the extension",
             path,
             reason.rstrip(".") or str(error),
             *map(SettingName, (*settings, "run.size")),
@@ -308,8 +308,8 @@ def _add_video_stream(
     if encode.codec_profile is not None:
         options["profile"] = encode.codec_profile
     listed = [pixel_format.name for pixel_format in encoder.video_formats or ()]
-    fallback = ["yuv420p"] if "yuv420p" in listed or not listed else listed[:1]
-    pix_fmts = _PIX_FMTS.get(options.get("profile", "")) or _PIX_FMTS.get(codec, fallback)
+    fallback = "yuv420p" if "yuv420p" in listed or not listed else listed[0]
+    pix_fmts = _PIX_FMTS.get(options.get("profile", "")) or _PIX_FMTS.get(codec) or (fallback,)
     pix_fmt = encode.pix_fmt or pix_fmts[-1 if info.has_alpha else 0]
     stream: Any = output.add_stream(codec, rate=info.rate, options=options)
     context = stream.codec_context
