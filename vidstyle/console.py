@@ -155,7 +155,7 @@ class ProgressBar(Progress):
             self._bar = None
 
     def _show_stylization(self, position: float) -> None:
-        """Shows the number of the current frame and the remaining time.
+        """Shows how many frames are done, and the remaining time.
 
         `position` counts frames. Keyframes run ahead of the saved frames, so it can go back.
         """
@@ -163,8 +163,7 @@ class ProgressBar(Progress):
         if self._total_frames == 1:
             text = f"stylizing {self._source_name}"
         else:
-            number = min(int(self._position) + 1, self._total_frames)
-            text = f"{self._source_name}: frame {number} of {self._total_frames}"
+            text = f"{self._source_name}: {int(self._position)} of {self._total_frames} frames"
         done_cost = video_cost(self._position)
         total_cost = video_cost(self._total_frames)
         cost_of_this_run = done_cost - self._resumed_cost

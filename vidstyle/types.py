@@ -68,6 +68,8 @@ class Frame:
     """Opacity, (H, W). None if the frame is opaque."""
     is_still: bool = False
     """Whether this is a single image rather than a frame of a video."""
+    section: int = 0
+    """How many of `run.cuts` precede the frame. Frames of different sections share no shot."""
 
     @cached_property
     def rgb(self) -> ImageUint8:
@@ -92,8 +94,10 @@ class MediaInfo:
     start: Fraction = Fraction(0)
     """Presentation time of the first frame in seconds."""
     has_alpha: bool = False
-    number: int = 1
-    """Number of the first frame: that in its file name (`shot.%04d.png`), or counted from 1."""
+    number: int = 0
+    """Number of the first frame, as users see it: its position in the whole input, from 0."""
+    file_offset: int = 0
+    """What the file names of a numbered sequence (`shot.1001.png`) add to the frame numbers."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -84,7 +84,7 @@ def test_video_round_trip_through_image_sequence(tmp_path: Path) -> None:
     assert [frame.time * 10 for frame in video] == [0, 1, 2]
     assert all(matches_frame(frame.rgb, frame.index) for frame in video)
     convert(clip, tmp_path / "u.%02d.png")
-    assert {"u.01.png", "u.02.png", "u.03.png"} <= {*list_names(tmp_path)}
+    assert {"u.00.png", "u.01.png", "u.02.png"} <= {*list_names(tmp_path)}
 
 
 def test_only_frames_with_the_same_names_are_replaced(tmp_path: Path) -> None:

@@ -143,6 +143,7 @@ APPLIED = {
     "model": "vgg19",
     "weights": "style.png",
     "seed": 1,
+    "cuts": "1f",
 }
 REFUSED = {
     "style_schedule": "0s: style.png",
@@ -184,7 +185,8 @@ def test_every_setting_is_applied_or_refused(info, loaded_models):
 
     def run(keywords):
         styles = [STYLE, OTHER_STYLE] if name == "style_blend" else STYLE
-        frames = FRAMES[:2] if info.section in ("temporal", "flow", "optimize") else FRAMES[:1]
+        needs_video = info.section in ("temporal", "flow", "optimize") or name == "cuts"
+        frames = FRAMES[:2] if needs_video else FRAMES[:1]
         if name == "keep_black":
             frames = [0 * FRAMES[0]]
         results = Stylizer(styles, **keywords).video(frames)

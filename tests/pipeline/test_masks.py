@@ -47,13 +47,17 @@ def track(video: Path, **sections: dict[str, Any]) -> np.ndarray:
     return read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
 
 
-def test_mask_tracks_moving_object_and_restarts_in_each_shot(tmp_path: Path) -> None:
+def test_mask_tracks_moving_object_and_restarts_in_each_shot(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     video = make_video(tmp_path, (SCENE, range(0, 15, 3)), (SECOND_SCENE, range(4)))
     masks = track(video, mask=mask_settings(tmp_path / "mask.png", SCENE.on_disc(0)))
     assert iou(masks[3], SCENE.on_disc(9)) > 0.9  # a frame that the model skips
     assert iou(masks[4], SCENE.on_disc(12)) > 0.9
     assert iou(masks[5], SECOND_SCENE.on_disc(0)) > 0.9
     assert iou(masks[8], SECOND_SCENE.on_disc(3)) > 0.9
+    (message,) = caplog.messages
+    assert "mask.png was applied anew after a cut, at frame 5," in message
 
 
 def test_each_shot_starts_from_its_own_frame_of_a_mask_video(tmp_path: Path) -> None:
@@ -74,7 +78,7 @@ def test_point_in_input_pixels_selects_object_up_to_the_cut(
     assert iou(masks[2], SCENE.on_disc(2)) > 0.85
     assert not masks[3:].any()
     (message,) = caplog.messages
-    assert message.startswith("mask.select: the object of 38,54 is absent from frames 4-6;")
+    assert message.startswith("mask.select: the object of 38,54 is absent from frames 3-5;")
 
 
 def test_warning_names_frames_from_which_object_is_absent(

@@ -10,8 +10,11 @@ import cv2
 import numpy as np
 import pytest
 
-from tests.clips import read_frames
+from tests.clips import make_clip, read_frames
 from tests.scenes import Scene, procedural_image
+from vidstyle.config.settings import RunSettings
+from vidstyle.errors import UsageError
+from vidstyle.media.source import open_source
 from vidstyle.temporal.shots import split_shots
 from vidstyle.types import Frame
 
@@ -105,7 +108,22 @@ def test_motion_is_not_a_cut() -> None:
         top, left = random.integers(0, (288, 512))
         action.append(cv2.blur(street[top : top + 72, left : left + 128], (5, 1)))
     assert cuts(action) == []
-    assert cuts(PAN[:6] + action + PAN[:6]) == []
+    assert cuts(PAN[:6] + action + PAN[:6]) == [6, 56]
+
+
+def test_single_outlier_frame_is_not_a_cut() -> None:
+    assert cuts(PAN[:6] + OTHER[:1] + PAN[7:12]) == []
+
+
+def test_named_cuts_add_to_detected_ones_in_either_direction(tmp_path: Path) -> None:
+    clip = make_clip(tmp_path / "clip.mkv", PAN[:8] + OTHER[:4], codec="ffv1", pix_fmt="bgr0")
+    source = open_source(clip, RunSettings(start="2f", cuts=["8f", "1f", "5f"]))
+    frames = list(source.frames())
+    shots = [(shot.index, source.names[shot.first]) for shot in split_shots(frames)]
+    assert shots == [(0, "frame_000002.png"), (1, "frame_000005.png"), (2, "frame_000008.png")]
+    assert [source.info.number + shot.first for shot in split_shots(frames[::-1])] == [11, 7, 4]
+    with pytest.raises(UsageError, match="12f is after the last frame, which is 11f"):
+        open_source(clip, RunSettings(cuts=["12f"]))
 
 
 def test_flashes_fades_and_subtitles_are_not_cuts() -> None:

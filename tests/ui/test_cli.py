@@ -225,7 +225,7 @@ def test_verbose_logs_device_model_shots_and_stage_times(files, capsys):
     )
     assert "info: device: cpu" in result.stderr
     assert "info: model: VGG-16" in result.stderr
-    assert "info: clip.mp4: shot 1 starts at frame 1" in result.stderr
+    assert "info: clip.mp4: shot 1 starts at frame 0" in result.stderr
     stages = re.findall(r"info: time for (.+): \d+\.\d s", result.stderr)
     assert {"decoding", "optical flow", "optimisation", "encoding"} <= set(stages)
     assert cli.main(command) == 0

@@ -53,7 +53,7 @@ def test_remaining_time_is_extrapolated_from_the_first_frame(capsys, clock):
     clock.now = 30.0
     bar.step(Step(0, 0.5, None))  # 60 s for this frame, and a fraction of that for each later one
     remaining = console.format_duration(30 + 100 * 60 * console._LATER_FRAME_COST)
-    assert f"frame 1 of 101, about {remaining} left" in capsys.readouterr().err
+    assert f"0 of 101 frames, about {remaining} left" in capsys.readouterr().err
 
 
 def test_bar_advances_while_a_keyframe_is_optimized_and_never_goes_back(capsys):
@@ -63,7 +63,7 @@ def test_bar_advances_while_a_keyframe_is_optimized_and_never_goes_back(capsys):
     bar.step(Step(20, 0.5, None))
     bar.frame(0, Path("0.png"))  # saving lags behind
     bar.close()
-    assert re.findall(r"frame (\d+) of", capsys.readouterr().err)[-1] == "12"
+    assert re.findall(r"(\d+) of 101 frames", capsys.readouterr().err)[-1] == "11"
 
 
 def test_remaining_time_of_a_resumed_job_ignores_earlier_frames(capsys, clock):
@@ -73,7 +73,7 @@ def test_remaining_time_of_a_resumed_job_ignores_earlier_frames(capsys, clock):
     clock.now = 20.0
     for index in range(60, 70):
         bar.frame(index, Path(f"{index}.png"))
-    assert "frame 71 of 100, about 60 s left" in capsys.readouterr().err
+    assert "70 of 100 frames, about 60 s left" in capsys.readouterr().err
 
 
 def test_single_image_shows_progress_and_remaining_time(capsys, clock):

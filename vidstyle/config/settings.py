@@ -488,12 +488,18 @@ class RunSettings(_Section):
     start: Timestamp | None = _setting(
         None,
         "--start",
-        "start time: seconds, [HH:]MM:SS.mmm, or a frame count such as 48f",
+        "start time: seconds, [HH:]MM:SS.mmm, or a frame such as 48f; the first frame is 0f",
     )
     end: Timestamp | None = _setting(
         None,
         "--end",
         "end time (exclusive), in the same formats",
+    )
+    cuts: tuple[Timestamp, ...] = _setting(
+        (),
+        "--cuts",
+        "cuts to add to those that are detected: the first frame of each new shot, in the formats "
+        "of --start",
     )
     fps: float | None = _setting(
         None,

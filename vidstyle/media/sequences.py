@@ -38,14 +38,14 @@ def is_sequence(path: Path) -> bool:
 def frame_files(path: Path) -> dict[int, Path]:
     """Maps frame numbers to the files of an image, a directory or a numbered sequence.
 
-    A sequence uses the numbers in its file names. Other inputs are numbered from 1.
+    A sequence uses the numbers in its file names. Other inputs are numbered from 0.
 
     Raises:
         UsageError: a sequence is empty or has gaps.
     """
     if not is_sequence(path):
         paths = list_images(path) if path.is_dir() else [path]
-        return dict(enumerate(paths, start=1))
+        return dict(enumerate(paths))
     files = _numbered_files(path)
     if not files:
         raise UsageError(
@@ -100,7 +100,7 @@ def frame_name(number: int) -> str:
 def write_sequence(path: Path, frames: Iterable[Frame], info: MediaInfo) -> None:
     """Writes frames to a directory or a numbered sequence.
 
-    A sequence starts at `info.number`. The files are moved into the directory only after all of
+    A sequence keeps the input's numbers. The files are moved into the directory only after all of
     them have been written. Existing files with other names are kept.
 
     Raises:
@@ -111,7 +111,7 @@ def write_sequence(path: Path, frames: Iterable[Frame], info: MediaInfo) -> None
     try:
         directory.mkdir(parents=True, exist_ok=True)
         with TemporaryDirectory(prefix=".vidstyle-", dir=directory) as temporary:
-            for number, frame in enumerate(frames, start=info.number):
+            for number, frame in enumerate(frames, start=info.file_offset + info.number):
                 name = path.name % number if is_numbered else frame.name
                 file = Path(temporary, name)
                 if file.suffix.lower() not in WRITABLE_SUFFIXES:

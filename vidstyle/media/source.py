@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from copy import copy
 from dataclasses import replace
@@ -28,7 +29,7 @@ from vidstyle.media.images import (
     to_srgb_array,
 )
 from vidstyle.media.sequences import frame_files, frame_name, is_sequence
-from vidstyle.media.timeline import build_timeline, exact_rate
+from vidstyle.media.timeline import build_timeline, cut_times, exact_rate
 from vidstyle.ops.resize import resize
 from vidstyle.types import Frame, ImageArray, MediaInfo, MediaKind, Size
 
@@ -120,11 +121,14 @@ class Source:
                 length,
             )
         self._timeline = timeline
-        self.names = [frame_name(index) for index in range(len(timeline))]
-        number = 1
+        cuts = cut_times(reader.times, run)
+        self._sections = [bisect_right(cuts, reader.times[entry.number]) for entry in timeline]
+        number = timeline[0].number
+        self.names = [frame_name(number + index) for index in range(len(timeline))]
+        file_offset = 0
         if isinstance(reader, ImageSequenceReader):
             self.names = [reader.paths[entry.number].name for entry in timeline]
-            number = reader.first_number + timeline[0].number
+            file_offset = reader.first_number
         height, width, channels = next(reader.read([0])).shape
         self._aspect_ratio = Fraction(width, height)
         height, width = scale_size((height, width), run.size or max(width, height))
@@ -139,6 +143,7 @@ class Source:
             start=timeline[0].start,
             has_alpha=channels == 4,
             number=number,
+            file_offset=file_offset,
         )
 
     def frames(self, first: int = 0) -> Iterator[Frame]:
@@ -157,6 +162,7 @@ class Source:
                 image=np.ascontiguousarray(scaled[..., :3]),
                 is_still=self.info.kind == "image",
                 name=self.names[index],
+                section=self._sections[index],
                 alpha=scaled[..., 3] if scaled.shape[2] == 4 else None,
             )
 

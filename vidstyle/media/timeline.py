@@ -13,6 +13,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from vidstyle.config.settings import Position, RunSettings
+from vidstyle.errors import UsageError
 
 _TIMESTAMP_TOLERANCE_SECONDS = Fraction(1, 1000)
 """Many containers and phones round timestamps to milliseconds."""
@@ -46,6 +47,18 @@ def build_timeline(
     if run.fps is not None and entries:
         return _resample(entries, 1 / exact_rate(run.fps))
     return entries
+
+
+def cut_times(times: Sequence[Fraction], run: RunSettings) -> list[Fraction]:
+    """Returns `run.cuts` in seconds, ascending. Raises UsageError if no frame follows one."""
+    for cut in run.cuts:
+        if _to_seconds(cut, times) > times[-2]:
+            raise UsageError(
+                f"{cut} is after the last frame, which is {len(times) - 2}f, "
+                f"at {float(times[-2]):.2f} s; give seconds, or a frame such as 48f",
+                setting="run.cuts",
+            )
+    return sorted(_to_seconds(cut, times) for cut in run.cuts)
 
 
 def _to_seconds(position: Position, times: Sequence[Fraction]) -> Fraction:

@@ -88,6 +88,8 @@ class Stylizer:
         for info in flag_table():
             if info.name in _FILE_SETTINGS and info.value_in(settings) != info.default:
                 raise UsageError("applies only to files; use vidstyle.stylize", setting=info.name)
+        if any(cut.frames is None for cut in settings.run.cuts):
+            raise UsageError("frames in memory have no times; use '48f'", setting="run.cuts")
         for path in settings.mask.paths:
             _check_is_image(Path(path))
         styles: Any = style if isinstance(style, list | tuple) else [style]
@@ -200,6 +202,7 @@ class Stylizer:
                 np.ascontiguousarray(scaled[..., :3]),
                 alpha=scaled[..., 3] if scaled.shape[2] == 4 else None,
                 is_still=is_still,
+                section=sum(index >= (cut.frames or 0) for cut in self._settings.run.cuts),
             )
 
     def _create_schedule(self, first: Frame) -> StyleSchedule:

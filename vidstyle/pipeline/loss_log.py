@@ -8,6 +8,7 @@ from pathlib import Path
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.encode import check_file, check_no_overlap, check_parent_writable
 from vidstyle.media.sequences import frame_files
+from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Step
@@ -46,6 +47,7 @@ class LossLog:
         if path.is_dir():
             raise UsageError(f"{path} is a directory; give a file name", setting="loss_log")
         self._path = path
+        self._first_number = open_source(job.source, settings.run).info.number
         self._steps: Counter[int] = Counter()
         saved_frames = Workspace(job.workspace_stem, {}).files()
         self._append = resume and bool(saved_frames) and _is_loss_log(path)
@@ -63,7 +65,7 @@ class LossLog:
         self._steps[step.frame] += 1
         terms = [f"{step.losses[name]:.7g}" if name in step.losses else "" for name in LOSS_TERMS]
         total = f"{sum(step.losses.values()):.7g}"
-        row = [str(step.frame), str(self._steps[step.frame]), *terms, total]
+        row = [str(self._first_number + step.frame), str(self._steps[step.frame]), *terms, total]
         self._write(",".join(row) + "\n", "a")
 
     def _write(self, text: str, mode: str) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 import numpy as np
 import torch
 
+from vidstyle.config.settings import RunSettings
 from vidstyle.device import resolve_device
 from vidstyle.errors import SettingName, UsageError
 from vidstyle.media.images import read_image, write_image
@@ -67,7 +68,9 @@ def track_masks(job: Job, progress: Progress) -> None:
                 shutil.copytree(directory / str(names.index(name)), masks.path, dirs_exist_ok=True)
                 continue
             progress.stage("tracking masks")
+            shot_starts = []
             for shot in split_shots(source.frames()):
+                shot_starts.append(source.info.number + shot.first)
                 for index in _track_shot(shot.frames, select, masks, device):
                     progress.stage("tracking masks", index / source.info.frames)
             if len(masks.absent) == source.info.frames:
@@ -76,6 +79,14 @@ def track_masks(job: Job, progress: Progress) -> None:
                 raise UsageError(
                     f"{name} {problem} in its first frame; mark the object to track",
                     setting="mask.select" if settings.mask.select else "mask.paths",
+                )
+            if shot_starts[1:] and settings.mask.paths and _is_single_mask(Path(name)):
+                logger.warning(
+                    "%s: %s was applied anew after a cut, at %s, and may select something else "
+                    "there; check it, or give a mask video, or select the object in the studio",
+                    SettingName(setting),
+                    name,
+                    format_frames(shot_starts[1:]),
                 )
             if masks.absent:
                 logger.warning(
@@ -86,6 +97,10 @@ def track_masks(job: Job, progress: Progress) -> None:
                     format_frames(source.info.number + index for index in masks.absent),
                     SettingName("run.start"),
                 )
+
+
+def _is_single_mask(path: Path) -> bool:
+    return open_source(path, RunSettings()).info.frames == 1
 
 
 def _track_shot(

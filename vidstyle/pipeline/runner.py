@@ -235,7 +235,9 @@ class JobRunner:
         last = self.source.info.frames - 1
         if not (self.job.settings.temporal.loop and last in shot):
             return False
-        return 0 in shot or len([*split_shots(self.source.frames_at([last, 0]))]) == 1
+        # The cuts that are named lie inside the video, not between its ends.
+        ends = (replace(frame, section=0) for frame in self.source.frames_at([last, 0]))
+        return 0 in shot or len([*split_shots(ends)]) == 1
 
     def _composite_frames(self, files: Mapping[int, Path], progress: Progress) -> Iterator[Frame]:
         """Yields the output frames, given the files of the stylized frames by index."""

@@ -206,7 +206,7 @@ class ShotStylizer:
         if previous is not None and not changed:
             return previous
         analysis = changed[-1]  # later frames repeat it
-        logger.debug("keyframe at frame %d", analysis.frame.index + 1)
+        logger.debug("keyframe at %s", analysis.frame.name or analysis.frame.index)
 
         def progress(fraction: float, image: torch.Tensor | None) -> None:
             if self.on_step is not None:

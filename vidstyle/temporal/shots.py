@@ -1,8 +1,8 @@
 """Shot boundary detection.
 
-There is a cut between two frames if they are uncorrelated while the pairs before and after them
-are correlated. This rejects fast action, in which no pair is correlated, and single outlier
-frames. Frames are high-pass filtered first, so that flashes, fades and lighting have no effect.
+There is a cut between two frames if they are uncorrelated, and much less correlated than the pairs
+before and after them. This rejects fast action, in which no pair is correlated, but not its ends.
+Frames are high-pass filtered first, so that flashes, fades and lighting have no effect.
 A shot also ends where letterbox bars come or go for good, since they are found once per shot.
 """
 
@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from itertools import chain, groupby, pairwise
-from operator import itemgetter
+from statistics import fmean
 
 import cv2
 import numpy as np
@@ -27,8 +27,8 @@ _SEARCH_RADIUS_PX = 8
 _HIGH_PASS_SIGMA_PX = 2
 _MAX_CUT_CORRELATION = 0.25
 """In twelve test clips, frames of different shots reach at most 0.18."""
-_MIN_CONTINUITY_CORRELATION = 0.35
-"""In the same clips, consecutive frames of one shot reach at least 0.44."""
+_MIN_CORRELATION_RATIO = 2.5
+"""Mean correlation of the neighbouring pairs over that at a cut. See docs/performance.md."""
 _MAX_BLANK_STD = 1.0
 """Standard deviation, in 8-bit levels, below which a frame is blank, as in a fade through black."""
 _MAX_DUPLICATE_DIFFERENCE = 0.5
@@ -37,57 +37,63 @@ _MAX_DUPLICATES = 7
 """Animation on twos to eights and frame rate conversion produce duplicate frames."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class _FrameGroup:
     """A distinct frame and the duplicate or blank frames that follow it."""
 
     frames: list[Frame]
     thumbnail: FloatArray
-    correlation: float
-    """Correlation with the previous group."""
-
-
-_SENTINEL = _FrameGroup([], np.zeros(_THUMBNAIL_SIZE, np.float32), 1.0)
-"""Follows the last group, so that a cut just before the end is detected."""
+    correlation: float | None
+    """Correlation with the previous group, if there is one."""
 
 
 def split_shots(frames: Iterable[Frame]) -> Iterator[Shot]:
-    """Splits a video at its cuts. Dissolves are not detected.
+    """Splits a video at its cuts, and where `Frame.section` changes. Dissolves are not detected.
 
     Frames are read lazily, with a lookahead of up to 16. Advancing to the next shot discards the
     unread frames of the current one.
     """
-    for index, members in groupby(_assign_shot_indices(frames), key=itemgetter(0)):
+    shots = groupby(_assign_shot_indices(frames), key=lambda pair: (pair[0], pair[1].section))
+    for index, (_, members) in enumerate(shots):
         shot = (frame for _, frame in members)
         first = next(shot)
         yield Shot(index, first.index, chain([first], shot))
 
 
 def _assign_shot_indices(frames: Iterable[Frame]) -> Iterator[tuple[int, Frame]]:
-    """Yields every frame with the index of its shot."""
+    """Yields every frame with the number of cuts that were detected before it."""
     shot_index = 0
     previous = None
     area = None
-    previous_correlation = 1.0
-    for group, next_group in pairwise(chain(_group_duplicates(frames), [_SENTINEL])):
-        continuity = min(previous_correlation, next_group.correlation)
-        is_cut = (
-            group.correlation < _MAX_CUT_CORRELATION and continuity > _MIN_CONTINUITY_CORRELATION
-        )
-        image, following = group.frames[0].rgb, (next_group.frames or group.frames)[0].rgb
+    for group, next_group in pairwise(chain(_group_duplicates(frames), [None])):
+        assert group is not None
+        is_cut = previous is not None and _is_cut(previous, group, next_group)
+        image, following = group.frames[0].rgb, (next_group or group).frames[0].rgb
         own_area = find_active_area([image, following])
         if previous is not None and area is not None:
             bars_go = fills_bars(image, area) and fills_bars(following, area)
-            bars_come = own_area != area and fills_bars(previous, own_area)
+            bars_come = own_area != area and fills_bars(previous.frames[0].rgb, own_area)
             is_cut = is_cut or bars_go or bars_come
         if is_cut or area is None or image[area].shape == image.shape:
             area = own_area
-        previous = image
+        previous = group
         if is_cut:
             shot_index += 1
         for frame in group.frames:
             yield shot_index, frame
-        previous_correlation = group.correlation
+
+
+def _is_cut(previous: _FrameGroup, group: _FrameGroup, following: _FrameGroup | None) -> bool:
+    """Returns whether `group` starts a shot. If it is an outlier, `following` skips over it."""
+    if group.correlation is None or group.correlation >= _MAX_CUT_CORRELATION:
+        return False
+    if following is not None:
+        across = _correlation(previous.thumbnail, following.thumbnail)
+        if across > max(_MAX_CUT_CORRELATION, following.correlation or 0):
+            following.correlation = across
+            return False
+    around = [one.correlation for one in (previous, following) if one and one.correlation]
+    return fmean(around or [1]) > _MIN_CORRELATION_RATIO * group.correlation
 
 
 def _group_duplicates(frames: Iterable[Frame]) -> Iterator[_FrameGroup]:
@@ -95,7 +101,7 @@ def _group_duplicates(frames: Iterable[Frame]) -> Iterator[_FrameGroup]:
     for frame in frames:
         thumbnail = _thumbnail(frame.rgb)
         if group is None:
-            group = _FrameGroup([frame], thumbnail, 1.0)
+            group = _FrameGroup([frame], thumbnail, None)
             continue
         if thumbnail.std() < _MAX_BLANK_STD:
             thumbnail = group.thumbnail  # compare across blank frames
