@@ -44,6 +44,13 @@ def test_log_has_every_step_and_every_term():
     assert any(row["temporal"] for row in rows)
 
 
+def test_log_and_files_number_frames_like_start():
+    settings = fast_settings(run={"start": "2f", "end": "3f"})
+    stylize("clip.mkv", "style.png", "out/", settings, loss_log="a.csv")
+    assert {row["frame"] for row in read_rows("a.csv")} == {"2"}
+    assert [file.name for file in Path("out").iterdir()] == ["frame_000002.png"]
+
+
 def test_resumed_job_appends():
     job = "clip.mkv", "style.png", "a.mkv", fast_settings()
     with pytest.raises(Interrupted):
