@@ -1,10 +1,21 @@
-"""Entry point of `python -m vidstyle`."""
+"""Entry point of `vidstyle` and `python -m vidstyle`."""
 
 from __future__ import annotations
 
+import signal
 import sys
 
-from vidstyle.cli import main
+
+def main() -> int:
+    """Runs the command. Ctrl-C causes no traceback while Python imports it or shuts down."""
+    if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
+        signal.signal(signal.SIGINT, signal.SIG_DFL)
+    from vidstyle import cli
+
+    exit_code = cli.main()
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    return exit_code
+
 
 if __name__ == "__main__":
     sys.exit(main())

@@ -54,8 +54,7 @@ _SHORT_HELP_FLAGS = (
 )
 _PREVIEW_PRESETS = ("balanced", "bold", "broad-strokes", "mosaic", "own-colors")
 """The presets that `--preview` compares, unless `--preset` lists others."""
-_LOG_FILE_INTERVAL_SECONDS = 30
-"""Time between redraws of the progress bar when stderr is not a terminal."""
+_INTERRUPTED_MESSAGE = "Interrupted. To resume, run the same command without --fresh."
 
 
 def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
@@ -137,20 +136,35 @@ class _Terminated(KeyboardInterrupt):
 
 
 @contextmanager
-def _interrupt_on_sigterm() -> Iterator[None]:
-    """Makes SIGTERM act like Ctrl-C. Without a handler, process 1 of a container ignores it."""
+def _interrupt_on_signals() -> Iterator[None]:
+    """Makes the first Ctrl-C or SIGTERM unwind the job, and the second end the process at once.
 
-    def interrupt(*_: object) -> None:
-        raise _Terminated
+    A second exception would break the cleanup, whereas a workspace survives a kill. Without a
+    handler, process 1 of a container ignores SIGTERM.
+    """
+    is_interrupted = False
 
-    previous = signal.signal(signal.SIGTERM, interrupt)
+    def interrupt(number: int, _: object) -> None:
+        nonlocal is_interrupted
+        if is_interrupted:
+            line = ("\n" if os.isatty(2) else "") + _INTERRUPTED_MESSAGE + "\n"
+            os.write(2, line.encode())  # `sys.stderr` is not reentrant
+            os._exit(128 + number)
+        is_interrupted = True
+        raise _Terminated if number == signal.SIGTERM else KeyboardInterrupt
+
+    numbers = [signal.SIGTERM]
+    if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:  # as in a script's background job
+        numbers.append(signal.SIGINT)
+    previous = {number: signal.signal(number, interrupt) for number in numbers}
     try:
         yield
     finally:
-        signal.signal(signal.SIGTERM, previous)
+        for number, handler in previous.items():
+            signal.signal(number, handler)
 
 
-@_interrupt_on_sigterm()
+@_interrupt_on_signals()
 def main(argv: Sequence[str] | None = None) -> int:
     """Runs the command.
 
@@ -172,11 +186,13 @@ def main(argv: Sequence[str] | None = None) -> int:
             progress = Progress()
         else:
             log_to_terminal(logging.INFO if arguments.verbose else logging.WARNING)
-            progress = ProgressBar(min_interval=0 if os.isatty(2) else _LOG_FILE_INTERVAL_SECONDS)
+            progress = ProgressBar()
         with closing(progress):
             summary = _dispatch(arguments, progress)
     except KeyboardInterrupt as interrupt:
-        print_message("Interrupted. To resume, run the same command without --fresh.")
+        if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
+            signal.signal(signal.SIGINT, lambda *_: None)  # or the line could appear twice
+        print_message(_INTERRUPTED_MESSAGE)
         return 128 + (signal.SIGTERM if isinstance(interrupt, _Terminated) else signal.SIGINT)
     except VidstyleError as error:
         print_message(f"error: {error.describe(flag_labels())}")
@@ -226,6 +242,7 @@ def _dispatch(arguments: argparse.Namespace, progress: Progress) -> str:
 def _run_studio(argv: Sequence[str]) -> None:
     """Serves the studio until Ctrl-C is pressed. `argv` follows the word `studio`."""
     from vidstyle.media.images import read_image_size
+    from vidstyle.media.sequences import check_not_stream
     from vidstyle.media.source import open_source
 
     parser = argparse.ArgumentParser(
@@ -234,8 +251,14 @@ def _run_studio(argv: Sequence[str]) -> None:
     parser.add_argument("source", metavar="INPUT", type=Path, nargs="?", help="video or image")
     parser.add_argument("styles", metavar="STYLE", type=Path, nargs="*", help="extra style image")
     parser.add_argument("--device", default="auto", help="auto, cpu, cuda, cuda:1, or mps")
+    parser.add_argument(
+        "--host",
+        metavar="ADDRESS",
+        help="accept other machines at this address, such as 0.0.0.0, with a generated password",
+    )
     arguments = parser.parse_args(argv)
     for path in filter(None, [arguments.source, *arguments.styles]):
+        check_not_stream(path)
         if not path.is_file():
             raise UsageError(f"{path}: no such file; check the path")
     # Reject unreadable files before Gradio and torch are loaded.
@@ -255,7 +278,7 @@ def _run_studio(argv: Sequence[str]) -> None:
     resolve_device(arguments.device)  # fail before the browser opens
     # Exit at once, as the studio does on Ctrl-C: an exception would wait for its running job.
     signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
-    studio.main(arguments.source, arguments.styles, arguments.device)
+    studio.main(arguments.source, arguments.styles, arguments.device, arguments.host)
 
 
 def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress: Progress) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 import sys
 import time
 from pathlib import Path
@@ -19,6 +20,8 @@ _LATER_FRAME_COST = 0.025
 _MIN_COST_FOR_ESTIMATE = 0.2
 """Work after which the remaining time is estimated, in the same unit. Before that, the elapsed
 time is mostly model loading."""
+_LINE_INTERVAL_SECONDS = 30
+"""Time between two lines of progress where a bar cannot be drawn."""
 
 
 def format_duration(seconds: float) -> str:
@@ -81,19 +84,23 @@ def log_to_terminal(level: int = logging.WARNING) -> None:
     logger.setLevel(level)
 
 
+def _can_redraw() -> bool:
+    """Returns whether stderr is a terminal or the output of a notebook cell."""
+    return sys.stderr.isatty() or type(sys.stderr).__module__.startswith("ipykernel")
+
+
 class ProgressBar(Progress):
     """Shows a job's progress and its estimated remaining time, in a terminal or a notebook.
 
     Example: `vidstyle.stylize(..., progress=vidstyle.ProgressBar())`.
 
-    Args:
-        min_interval: minimum seconds between two redraws. Raise it when writing to a log file.
+    If stderr is redirected, it prints a plain line every 30 seconds instead.
     """
 
-    def __init__(self, min_interval: float = 0) -> None:
+    def __init__(self) -> None:
         self.stylized_fraction = 0.0
         """Completed fraction of the stylization, in [0, 1]. Other stages do not change it."""
-        self._min_interval = min_interval
+        self._last_line_time = -math.inf
         self._bar: tqdm[Any] | None = None
         self._source_name = ""
         self._total_frames = 1
@@ -134,6 +141,11 @@ class ProgressBar(Progress):
 
     def stage(self, name: str, fraction: float = 0.0) -> None:
         """Redraws the bar. Every update goes through this method, those of stylization too."""
+        if not _can_redraw():
+            if time.monotonic() - self._last_line_time >= _LINE_INTERVAL_SECONDS:
+                self._last_line_time = time.monotonic()
+                print_message(f"{fraction:4.0%} {name}")
+            return
         if self._bar is None:
             self._bar = tqdm(
                 desc=name,
@@ -142,7 +154,7 @@ class ProgressBar(Progress):
                 dynamic_ncols=True,
                 file=sys.stderr,
                 bar_format="{percentage:3.0f}% {bar} {desc}",
-                mininterval=self._min_interval,
+                mininterval=0,
                 miniters=0,
             )
         self._bar.set_description_str(name, refresh=False)

@@ -13,10 +13,10 @@ from typing import Any
 import cv2
 import numpy as np
 import torch
-from PIL import Image
 
 import vidstyle
 from vidstyle.errors import UsageError, VidstyleError
+from vidstyle.media.images import open_image
 from vidstyle.ops.convert import to_tensor
 from vidstyle.pipeline.job import Job
 from vidstyle.progress import ProgressCallback, Step
@@ -77,8 +77,9 @@ class NodeProgress(vidstyle.ProgressBar):
     def frame(self, index: int, file: Path) -> None:
         """Forwards the completed frame."""
         super().frame(index, file)
-        with Image.open(file) as image:
-            self._callback(self.stylized_fraction, to_tensor(np.asarray(image.convert("RGB"))))
+        with open_image(file) as image:
+            pixels = np.asarray(image.convert("RGB"))
+        self._callback(self.stylized_fraction, to_tensor(pixels))
 
 
 def stylize(

@@ -41,13 +41,18 @@ def test_log_shows_flags_for_setting_names_but_leaves_paths_unchanged(capsys):
 
 
 @pytest.fixture
+def terminal(monkeypatch):
+    monkeypatch.setattr(console, "_can_redraw", lambda: True)
+
+
+@pytest.fixture
 def clock(monkeypatch):
     clock = SimpleNamespace(now=0.0)
     monkeypatch.setattr(console.time, "monotonic", lambda: clock.now)
     return clock
 
 
-def test_remaining_time_is_extrapolated_from_the_first_frame(capsys, clock):
+def test_remaining_time_is_extrapolated_from_the_first_frame(terminal, capsys, clock):
     bar = console.ProgressBar()
     bar.start(Path("clip.mp4"), 101, 0)
     clock.now = 30.0
@@ -56,7 +61,7 @@ def test_remaining_time_is_extrapolated_from_the_first_frame(capsys, clock):
     assert f"frame 1 of 101, about {remaining} left" in capsys.readouterr().err
 
 
-def test_bar_advances_while_a_keyframe_is_optimized_and_never_goes_back(capsys):
+def test_bar_advances_while_a_keyframe_is_optimized_and_never_goes_back(terminal, capsys):
     bar = console.ProgressBar()
     bar.start(Path("clip.mp4"), 101, 0)
     bar.step(Step(0, 1.0, None))
@@ -66,7 +71,7 @@ def test_bar_advances_while_a_keyframe_is_optimized_and_never_goes_back(capsys):
     assert re.findall(r"frame (\d+) of", capsys.readouterr().err)[-1] == "12"
 
 
-def test_remaining_time_of_a_resumed_job_ignores_earlier_frames(capsys, clock):
+def test_remaining_time_of_a_resumed_job_ignores_earlier_frames(terminal, capsys, clock):
     bar = console.ProgressBar()
     bar.start(Path("clip.mp4"), 100, 60)
     assert "Resuming: 60 of 100 frames are already stylized." in capsys.readouterr().err
@@ -76,7 +81,7 @@ def test_remaining_time_of_a_resumed_job_ignores_earlier_frames(capsys, clock):
     assert "frame 71 of 100, about 60 s left" in capsys.readouterr().err
 
 
-def test_single_image_shows_progress_and_remaining_time(capsys, clock):
+def test_single_image_shows_progress_and_remaining_time(terminal, capsys, clock):
     bar = console.ProgressBar()
     bar.start(Path("photo.jpg"), 1, 0)
     clock.now = 10.0
@@ -84,3 +89,12 @@ def test_single_image_shows_progress_and_remaining_time(capsys, clock):
     output = capsys.readouterr().err
     assert "50%" in output
     assert "stylizing photo.jpg, about 10 s left" in output
+
+
+def test_redirected_progress_is_plain_lines_at_intervals(capsys, clock):
+    bar = console.ProgressBar()
+    for clock.now in (0, 10, 30, 40):
+        bar.stage("encoding", clock.now / 100)
+    console.print_message("warning: late")
+    bar.close()
+    assert capsys.readouterr().err == "  0% encoding\n 30% encoding\nwarning: late\n"

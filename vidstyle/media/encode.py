@@ -32,7 +32,12 @@ from vidstyle.media.images import (
     stack_alpha,
     write_image_output,
 )
-from vidstyle.media.sequences import check_sequence_output, is_sequence, write_sequence
+from vidstyle.media.sequences import (
+    check_not_stream,
+    check_sequence_output,
+    is_sequence,
+    write_sequence,
+)
 from vidstyle.media.tracks import lost_tracks, mux_with_tracks
 from vidstyle.types import Frame, MediaInfo, MediaKind
 
@@ -69,6 +74,7 @@ def output_path(name: str | Path) -> Path:
         UsageError: the directory cannot be created.
     """
     path = Path(name)
+    check_not_stream(path)
     if path.suffix and str(name).endswith(("/", os.sep)):
         try:
             path.mkdir(parents=True, exist_ok=True)
@@ -87,6 +93,7 @@ def output_kind(path: Path) -> MediaKind:
     Raises:
         UsageError: the suffix is not supported.
     """
+    check_not_stream(path)
     suffix = path.suffix.lower()
     if not suffix or path.is_dir() or (suffix in WRITABLE_SUFFIXES and is_sequence(path)):
         return "frames"
@@ -151,6 +158,7 @@ def _warn_about_losses(path: Path, info: MediaInfo) -> None:
 
 def check_parent_writable(path: Path) -> None:
     """Raises UsageError unless the nearest existing ancestor of `path` is a writable directory."""
+    check_not_stream(path)
     directory = next(parent for parent in path.parents or [Path()] if parent.exists())
     if not (directory.is_dir() and os.access(directory, os.W_OK)):
         raise UsageError(

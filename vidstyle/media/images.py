@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import hashlib
 import io
+import math
 import os
+import threading
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from fractions import Fraction
@@ -22,6 +24,7 @@ from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.color import to_rgb
 from vidstyle.media.diagnostics import collect_diagnostics
 from vidstyle.media.exr import read_exr, read_exr_size, write_exr
+from vidstyle.ops.resize import resize
 from vidstyle.types import Frame, ImageArray, ImageUint8, MediaInfo, Size, to_uint8, to_uint16
 
 with suppress(ImportError):  # optional dependency
@@ -49,7 +52,15 @@ WRITABLE_SUFFIXES = (
 """Lower-case suffixes of the supported output image formats."""
 ANIMATED_SUFFIXES = (".gif", ".webp", ".apng")
 """Suffixes of the output image formats that hold several frames."""
+MAX_STYLE_PIXELS = 1 << 21
+"""Area to which a larger style is reduced: twice what the network sees of it at most."""
+MAX_INIT_PIXELS = 1 << 24
+"""The same for an initial image, whose detail can reach the output."""
 
+_MAX_SCAN_PIXELS = 10**9
+"""Replaces Pillow's limit for images that are reduced while they are read."""
+_PIXEL_LIMIT_LOCK = threading.RLock()
+_16_BIT_DEMUXERS = "image2,apng,png_pipe,tiff_pipe,ppm_pipe,pgm_pipe,bmp_pipe,j2k_pipe"
 _OPAQUE_SUFFIXES = (".jpg", ".jpeg", ".bmp")
 _16_BIT_SUFFIXES = (".png", ".tif", ".tiff")
 _POSSIBLY_ANIMATED_SUFFIXES = frozenset({*ANIMATED_SUFFIXES, ".png", ".avif"})
@@ -60,19 +71,50 @@ _MAX_ASPECT_RATIO_ERROR = 0.03
 # Reading --------------------------------------------------------------------------------------
 
 
+def _allowed_formats() -> list[str]:
+    """Returns Pillow's names of the supported formats. Others can run programs, as EPS does."""
+    names = Image.registered_extensions()
+    formats = {names[suffix] for suffix in READABLE_SUFFIXES & names.keys()}
+    return sorted(formats, key=lambda name: name == "TGA")  # last, since it has no signature
+
+
+def check_format(image: Image.Image) -> None:
+    """Raises MediaError if a caller's image has yet to be decoded from an unsupported format."""
+    is_decoded = not getattr(image, "tile", None)
+    if not is_decoded and image.format not in (*_allowed_formats(), "MPO"):  # MPO is a JPEG
+        raise MediaError(
+            f"{image.format} images are not supported; if you trust the file, call its load() first"
+        )
+
+
+@contextmanager
+def _allow_scans() -> Iterator[None]:
+    """Raises Pillow's limit on the image size. It is global, so the host program gets it back."""
+    with _PIXEL_LIMIT_LOCK:
+        previous = Image.MAX_IMAGE_PIXELS
+        Image.MAX_IMAGE_PIXELS = _MAX_SCAN_PIXELS // 2  # Pillow refuses twice this value
+        try:
+            yield
+        finally:
+            Image.MAX_IMAGE_PIXELS = previous
+
+
 @contextmanager
 def open_image(path: Path) -> Iterator[Image.Image]:
-    """Opens an image lazily with Pillow.
+    """Opens an image lazily with Pillow, if its content is in a supported format.
 
     Raises:
         MediaError: the file is not an image or is corrupt, even if decoding fails only inside the
             `with` block.
     """
     try:
-        with Image.open(path) as image:
+        with Image.open(path, formats=_allowed_formats()) as image:
             yield image
     except MemoryError:
         raise
+    except Image.DecompressionBombError:
+        limit = 2 * (Image.MAX_IMAGE_PIXELS or 0) / 1e6
+        raise MediaError(f"{path} has more than {limit:.0f} megapixels; scale it down") from None
     except Exception as error:  # damaged files raise errors of many kinds
         raise MediaError(
             f"cannot read {path} as an image: {error}; convert it to PNG or JPEG"
@@ -84,7 +126,7 @@ def is_animated(path: Path) -> bool:
     """Returns whether an image has several frames. Raises MediaError if it is corrupt."""
     if path.suffix.lower() not in _POSSIBLY_ANIMATED_SUFFIXES:
         return False
-    with collect_diagnostics(path), open_image(path) as image:
+    with collect_diagnostics(path), _allow_scans(), open_image(path) as image:
         return bool(getattr(image, "is_animated", False))
 
 
@@ -97,7 +139,7 @@ def read_image_size(path: Path) -> Size:
     with collect_diagnostics(path):
         if path.suffix.lower() == ".exr":
             return read_exr_size(path)
-        with open_image(path) as image:
+        with _allow_scans(), open_image(path) as image:
             return image.height, image.width
 
 
@@ -165,7 +207,8 @@ def _convert_profile(image: Image.Image, profile: bytes | None) -> Image.Image:
 
 def _read_16_bit(path: Path, image: Image.Image) -> ImageArray:
     """Reads (H, W, 3 or 4) uint16 with FFmpeg, because Pillow would truncate it to 8 bits."""
-    with av.open(f"file:{path}") as container:
+    options = {"protocol_whitelist": "file", "format_whitelist": _16_BIT_DEMUXERS}
+    with av.open(f"file:{path}", options=options) as container:
         pixels = to_rgb(next(container.decode(video=0)))
     profile = image.info.get("icc_profile")
     if profile:  # Pillow converts only 8 bits, so add the quantisation residual back afterwards
@@ -203,22 +246,60 @@ def stack_alpha(frame: Frame) -> ImageArray:
     return np.dstack([frame.image, alpha])
 
 
-def read_style(path: Path) -> ImageUint8:
-    """Reads a style image as (H, W, 3) uint8 sRGB at its original resolution.
+def read_style(path: Path, max_pixels: int = MAX_STYLE_PIXELS) -> ImageUint8:
+    """Reads a style image as (H, W, 3) uint8 sRGB, reduced to at most about `max_pixels`.
 
     Raises:
-        MediaError: the file is not an image or is corrupt.
+        MediaError: the file is not an image, is corrupt, or has more than a gigapixel.
     """
-    return to_style(read_image(path))
+    height, width = read_image_size(path)
+    factor = math.isqrt(height * width // max_pixels)
+    if factor < 2 or path.suffix.lower() == ".exr":
+        return to_style(read_image(path), max_pixels)
+    with collect_diagnostics(path), _allow_scans(), open_image(path) as image:
+        image.draft(None, (math.ceil(width / factor), math.ceil(height / factor)))  # JPEG only
+        pixels = to_srgb_array(_reduce(image, max_pixels))
+        pixels = _apply_orientation(pixels, image.getexif().get(Tag.Orientation, 1))
+    return to_style(drop_opaque_alpha(pixels), max_pixels)
 
 
-def to_style(image: ImageArray) -> ImageUint8:
-    """Crops the transparent borders of (H, W, 3 or 4), and composites the rest over white."""
+def _reduce(image: Image.Image, min_pixels: int) -> Image.Image:
+    """Shrinks an image by a whole factor, in strips, so that no copy has the full size."""
+    image.load()  # can rotate a TIFF
+    width, height = image.size
+    factor = max(math.isqrt(width * height // min_pixels), 1)
+    is_16_bit_grey = image.mode.startswith("I")
+    mode = "L" if is_16_bit_grey else image.mode
+    if image.has_transparency_data:
+        mode = "RGBA"
+    elif mode not in ("L", "CMYK"):  # these have their own colour profiles
+        mode = "RGB"
+    reduced = Image.new(mode, (math.ceil(width / factor), math.ceil(height / factor)))
+    reduced.info["icc_profile"] = image.info.get("icc_profile")
+    rows = 64 * factor
+    for top in range(0, height, rows):
+        strip = image.crop((0, top, width, min(top + rows, height)))
+        if is_16_bit_grey:  # Pillow would clip it
+            strip = Image.fromarray(to_uint8(np.asarray(strip, np.uint16)))
+        reduced.paste(strip.convert(mode).reduce(factor), (0, top // factor))
+    return reduced
+
+
+def to_style(image: ImageArray, max_pixels: int = MAX_STYLE_PIXELS) -> ImageUint8:
+    """Converts (H, W, 3 or 4) to (H, W, 3) uint8 of at most about `max_pixels`.
+
+    Transparent borders are cropped, and the rest is composited over white.
+    """
     if image.shape[2] == 4 and image[..., 3].any():
         visible = (image[..., 3] > 0).astype(np.uint8)
         left, top, width, height = cv2.boundingRect(visible)
         image = image[top : top + height, left : left + width]
-    return to_uint8(flatten_alpha(image))
+    image = flatten_alpha(image)
+    height, width = image.shape[:2]
+    scale = math.sqrt(max_pixels / (height * width))
+    if scale < 1:
+        image = resize(image, (math.ceil(height * scale), math.ceil(width * scale)), "area")
+    return to_uint8(image)
 
 
 def check_aspect_ratio(name: str, size: Size, frame_size: Size, setting: str | None = None) -> None:

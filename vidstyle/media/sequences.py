@@ -11,6 +11,17 @@ from vidstyle.errors import MediaError, SettingName, UsageError
 from vidstyle.media.images import READABLE_SUFFIXES, WRITABLE_SUFFIXES, stack_alpha, write_image
 from vidstyle.types import Frame, MediaInfo
 
+_STREAM_NAME = re.compile(r"(-|pipe:\d*|/dev/std(in|out|err))(/|$)|[a-zA-Z][a-zA-Z0-9+]+:/")
+"""`Path` has reduced the two slashes of a URL to one."""
+
+
+def check_not_stream(path: Path) -> None:
+    """Raises UsageError for `-`, a URL, a pipe or a device. A job needs to seek and to resume."""
+    is_special = path.exists() and not (path.is_file() or path.is_dir())
+    if is_special or _STREAM_NAME.match(path.as_posix()):
+        name = re.sub(r"^(\w\w+:)/", r"\1//", path.as_posix())
+        raise UsageError(f"{name}: pipes, devices and URLs are not supported; use a file on disk")
+
 
 def list_images(directory: Path) -> list[Path]:
     """Lists the images in a directory in natural order: `frame2` before `Frame10`."""
@@ -43,6 +54,7 @@ def frame_files(path: Path) -> dict[int, Path]:
     Raises:
         UsageError: a sequence is empty or has gaps.
     """
+    check_not_stream(path)
     if not is_sequence(path):
         paths = list_images(path) if path.is_dir() else [path]
         return dict(enumerate(paths, start=1))
@@ -77,6 +89,7 @@ def check_sequence_output(path: Path, overwrite: bool) -> None:
     Raises:
         UsageError: `path` is a file, or it already contains files and `overwrite` is false.
     """
+    check_not_stream(path)
     if path.is_file():
         raise UsageError(f"{path} is a file; choose a directory for the frames")
     if is_sequence(path):

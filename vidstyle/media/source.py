@@ -27,7 +27,7 @@ from vidstyle.media.images import (
     read_image_size,
     to_srgb_array,
 )
-from vidstyle.media.sequences import frame_files, frame_name, is_sequence
+from vidstyle.media.sequences import check_not_stream, frame_files, frame_name, is_sequence
 from vidstyle.media.timeline import build_timeline, exact_rate
 from vidstyle.ops.resize import resize
 from vidstyle.types import Frame, ImageArray, MediaInfo, MediaKind, Size
@@ -50,8 +50,9 @@ def input_kind(path: Path) -> MediaKind:
     "video", as is any file without an image suffix.
 
     Raises:
-        UsageError: `path` does not exist.
+        UsageError: `path` does not exist, or is a pipe or a URL.
     """
+    check_not_stream(path)
     if path.is_dir() or is_sequence(path):
         return "frames"
     if not path.is_file():

@@ -38,7 +38,7 @@ def detect_faces(activations: torch.Tensor, network: VGG) -> torch.Tensor:
 
 def read_template() -> torch.Tensor:
     """Returns the photo of a face, (1, 3, H, W) in [0, 1]."""
-    with Image.open(Path(__file__).with_name("face.jpg")) as file:
+    with Image.open(Path(__file__).with_name("face.jpg"), formats=["JPEG"]) as file:
         return to_tensor(np.asarray(file.convert("RGB")))
 
 

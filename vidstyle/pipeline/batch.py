@@ -13,7 +13,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.errors import BatchError, MediaError, SettingName, UsageError, VidstyleError
 from vidstyle.media.encode import output_kind, output_path
 from vidstyle.media.images import READABLE_SUFFIXES, is_animated
-from vidstyle.media.sequences import list_images
+from vidstyle.media.sequences import check_not_stream, list_images
 from vidstyle.media.source import VIDEO_SUFFIXES, open_source
 from vidstyle.pipeline.job import Job, PathLike, check_workers
 from vidstyle.pipeline.run import stylize
@@ -131,6 +131,7 @@ def _list_inputs(directory: Path, output_directory: Path) -> list[Path]:
     Raises:
         UsageError: there are none, or the output is not a separate directory.
     """
+    check_not_stream(directory)
     if not directory.is_dir():
         raise UsageError(f"{directory}: not a directory; a batch needs a directory of inputs")
     if (

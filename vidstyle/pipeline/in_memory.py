@@ -21,7 +21,15 @@ from vidstyle.config.settings import Settings, flag_table
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.flow.estimators import create_flow_estimator
-from vidstyle.media.images import read_image, read_style, stack_alpha, to_srgb_array, to_style
+from vidstyle.media.images import (
+    MAX_INIT_PIXELS,
+    check_format,
+    read_image,
+    read_style,
+    stack_alpha,
+    to_srgb_array,
+    to_style,
+)
 from vidstyle.media.source import DEFAULT_FPS, fill_transparent_pixels, input_kind, scale_size
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.pipeline.composite import composite
@@ -94,10 +102,10 @@ class Stylizer:
         if not styles:
             raise UsageError("no style image given; pass at least one")
         settings.style_weights(len(styles))  # raises if the weights or masks do not match
-        self._styles: list[ImageArray] = [to_style(_to_pixels(one)[0]) for one in styles]
+        self._styles: list[ImageArray] = [_load_style(one) for one in styles]
         check_init_image(settings)
         init_path = settings.optimize.init_image
-        self._init_image = None if init_path is None else read_style(init_path)
+        self._init_image = None if init_path is None else read_style(init_path, MAX_INIT_PIXELS)
         self._device = resolve_device(settings.run.device)
         self._estimate_flow = create_flow_estimator(settings.flow.estimator, str(self._device))
         self._stylizer = VideoStylizer(self._styles, settings, init_image=self._init_image)
@@ -217,12 +225,20 @@ def _check_is_image(path: Path) -> None:
         raise UsageError(f"{path}: not a single image; for videos, use vidstyle.stylize")
 
 
+def _load_style(style: ImageLike) -> ImageArray:
+    if isinstance(style, str | Path):
+        _check_is_image(Path(style))
+        return read_style(Path(style))
+    return to_style(_to_pixels(style)[0])
+
+
 def _to_pixels(image: ImageLike) -> tuple[ImageArray, Callable[[ImageArray], Any]]:
     """Returns an image as (H, W, 3 or 4) uint8 or uint16, and the inverse conversion."""
     if isinstance(image, str | Path):
         _check_is_image(Path(image))
         return read_image(Path(image)), lambda result: Image.fromarray(to_uint8(result))
     if isinstance(image, Image.Image):
+        check_format(image)
         if image.mode.startswith(("I", "F")):  # Pillow would clip these to 8 bits
             raise UsageError(f"cannot read Pillow's mode {image.mode}; pass a path or an array")
         return to_srgb_array(ImageOps.exif_transpose(image)), Image.fromarray

@@ -16,7 +16,7 @@ from vidstyle.config.settings import FLOW_ESTIMATORS, RunSettings, Settings, sch
 from vidstyle.errors import SettingName, UsageError
 from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_path
 from vidstyle.media.images import check_aspect_ratio, read_image_size
-from vidstyle.media.sequences import frame_files
+from vidstyle.media.sequences import check_not_stream, frame_files
 from vidstyle.media.source import input_kind, open_source
 from vidstyle.pipeline.user_keyframes import check_keyframes
 from vidstyle.pipeline.workspace import Workspace, read_model
@@ -222,6 +222,7 @@ def check_init_image(settings: Settings) -> None:
     path = settings.optimize.init_image
     if path is None:
         return
+    check_not_stream(path)
     if not (path.is_file() and input_kind(path) == "image"):
         problem = "not an image" if path.exists() else "no such file or directory"
         raise UsageError(

@@ -18,7 +18,7 @@ from vidstyle.device import resolve_device
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.flow.estimators import create_flow_estimator
 from vidstyle.media.encode import write_frames
-from vidstyle.media.images import read_image, read_style
+from vidstyle.media.images import MAX_INIT_PIXELS, read_image, read_style
 from vidstyle.media.source import Source, open_source
 from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_array, to_tensor
@@ -110,7 +110,7 @@ class JobRunner:
     def stylizer(self) -> VideoStylizer:
         """Created on first access, since encoding a complete workspace does not need it."""
         init_path = self.job.settings.optimize.init_image
-        init_image = None if init_path is None else read_style(init_path)
+        init_image = None if init_path is None else read_style(init_path, MAX_INIT_PIXELS)
         return VideoStylizer(self._styles, self.job.settings, self._on_step, init_image)
 
     def stylize_frame(self, index: int = 0) -> StylizedFrame:

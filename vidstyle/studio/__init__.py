@@ -10,16 +10,20 @@ All state lives on the server, so a tab can be closed and reopened while a job r
 from __future__ import annotations
 
 import os
+import secrets
 import shutil
 import signal
 import threading
 import time
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
+import gradio as gr
 from gradio.processing_utils import save_file_to_cache
 
 from vidstyle.console import print_message
+from vidstyle.errors import UsageError
 from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
 from vidstyle.studio.state import Studio
 
@@ -27,13 +31,14 @@ _RETENTION_SECONDS = 7 * 24 * 3600
 """How long uploads and their outputs stay in the cache."""
 
 
-def main(source: Path | None, styles: Sequence[Path], device: str) -> None:
+def main(source: Path | None, styles: Sequence[Path], device: str, host: str | None = None) -> None:
     """Serves the studio until the process is terminated.
 
     Args:
         source: a video or image to open at startup.
         styles: style images to offer before the bundled ones.
         device: the value of `run.device`.
+        host: see `launch`.
     """
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # exit at once; completed frames are on disk
     cache = Path.home() / ".cache" / "vidstyle" / "studio"
@@ -43,12 +48,36 @@ def main(source: Path | None, styles: Sequence[Path], device: str) -> None:
     studio = Studio([*styles, *bundled_styles()], device)
     if source is not None:
         studio.open(save_file_to_cache(source, str(cache)))
-    _, url, _ = build_page(studio).launch(inbrowser=True, **LAUNCH_OPTIONS)
+    launch(build_page(studio), host)
+    threading.Event().wait()
+
+
+def launch(page: gr.Blocks, host: str | None) -> None:
+    """Starts the server, and prints how to reach it.
+
+    Args:
+        host: the address to listen on, with a generated password. None accepts only local
+            connections, without a password.
+
+    Raises:
+        UsageError: the server cannot listen on the address.
+    """
+    options: dict[str, Any] = {**LAUNCH_OPTIONS, "inbrowser": not host}
+    login = ""
+    if host:
+        password = secrets.token_urlsafe(12)
+        options |= {"server_name": host, "auth": ("vidstyle", password)}
+        login = f"Log in as vidstyle with the password {password} (it changes at every start). "
+    try:
+        _, url, _ = page.launch(**options)
+    except OSError as error:
+        raise UsageError(
+            f"cannot listen on {options['server_name']}; check --host and the port: {error}"
+        ) from None
     print_message(
-        f"The studio is running at {url} (press Ctrl-C to quit). "
+        f"The studio is running at {url} (press Ctrl-C to quit). {login}"
         "Results are deleted after a week, so download those you want to keep."
     )
-    threading.Event().wait()
 
 
 def delete_expired_uploads(cache: Path) -> None:

@@ -15,7 +15,11 @@ from vidstyle.studio.state import Studio, format_error
 from vidstyle.studio.view import render
 
 LAUNCH_OPTIONS = {
+    "server_name": "127.0.0.1",
     "share": False,
+    "ssr_mode": False,
+    "mcp_server": False,
+    "max_file_size": "2gb",
     "quiet": True,
     "prevent_thread_lock": True,
     "footer_links": [],
@@ -29,7 +33,7 @@ LAUNCH_OPTIONS = {
         font_mono=["ui-monospace", "monospace"],
     ),
 }
-"""Arguments of `Blocks.launch`: no public link, and no resources from the internet."""
+"""Arguments of `Blocks.launch`: local only, whatever Gradio's environment variables say."""
 
 _EVENTS = ("click", "input", "release", "select", "upload")
 """Gradio events that a component can handle with an `on_<event>` property."""

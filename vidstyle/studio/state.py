@@ -45,7 +45,7 @@ class Studio:
 
     def __init__(self, styles: Sequence[Path], device: str = "auto") -> None:
         self.available_styles = tuple(str(style) for style in styles)
-        placeholder = open_source(styles[0], RunSettings())
+        placeholder = open_source(styles[-1], RunSettings())  # the first may be a huge scan
         selection = Selection(placeholder)
         self.preview = FramePreview(
             Parameters(placeholder, selection, {}, self.available_styles[:1], device=device)
