@@ -14,7 +14,7 @@ from PIL import EpsImagePlugin, Image
 import vidstyle
 from tests.clips import moving
 from vidstyle import cli
-from vidstyle.errors import MediaError
+from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.images import read_image, read_style, to_style, write_image
 
 
@@ -121,3 +121,5 @@ def test_studio_is_local_or_has_a_password(capsys):
     assert options["server_name"] == "0.0.0.0"
     assert options["max_file_size"]
     assert f"password {options['auth'][1]} " in capsys.readouterr().err
+    with pytest.raises(UsageError, match="--host: cannot listen"):
+        studio.launch(page, "192.0.2.1")

@@ -13,6 +13,7 @@ import os
 import secrets
 import shutil
 import signal
+import socket
 import threading
 import time
 from collections.abc import Sequence
@@ -56,7 +57,7 @@ def launch(page: gr.Blocks, host: str | None) -> None:
     """Starts the server, and prints how to reach it.
 
     Args:
-        host: the address to listen on, with a generated password. None accepts only local
+        host: the IPv4 address to listen on, with a generated password. None accepts only local
             connections, without a password.
 
     Raises:
@@ -65,15 +66,16 @@ def launch(page: gr.Blocks, host: str | None) -> None:
     options: dict[str, Any] = {**LAUNCH_OPTIONS, "inbrowser": not host}
     login = ""
     if host:
+        try:
+            socket.create_server((host, 0)).close()  # Gradio would retry on a hundred ports
+        except OSError as error:
+            raise UsageError(
+                f"--host: cannot listen on {host}: {error}; use 0.0.0.0 or this machine's address"
+            ) from None
         password = secrets.token_urlsafe(12)
         options |= {"server_name": host, "auth": ("vidstyle", password)}
         login = f"Log in as vidstyle with the password {password} (it changes at every start). "
-    try:
-        _, url, _ = page.launch(**options)
-    except OSError as error:
-        raise UsageError(
-            f"cannot listen on {options['server_name']}; check --host and the port: {error}"
-        ) from None
+    _, url, _ = page.launch(**options)
     print_message(
         f"The studio is running at {url} (press Ctrl-C to quit). {login}"
         "Results are deleted after a week, so download those you want to keep."
