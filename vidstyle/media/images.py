@@ -258,7 +258,7 @@ def read_style(path: Path, max_pixels: int = MAX_STYLE_PIXELS) -> ImageUint8:
         return to_style(read_image(path), max_pixels)
     with collect_diagnostics(path), _allow_scans(), open_image(path) as image:
         image.draft(None, (math.ceil(width / factor), math.ceil(height / factor)))  # JPEG only
-        pixels = to_srgb_array(_reduce(image, max_pixels))
+        pixels: ImageArray = to_srgb_array(_reduce(image, max_pixels))
         pixels = _apply_orientation(pixels, image.getexif().get(Tag.Orientation, 1))
     return to_style(drop_opaque_alpha(pixels), max_pixels)
 
