@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import logging
-import os
-import signal
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -21,49 +20,76 @@ from tests.pipeline.helpers import (
     write_png,
 )
 from tests.scenes import procedural_image
-from vidstyle.errors import BatchError
+from vidstyle.errors import BatchError, WorkspaceError
 from vidstyle.pipeline.batch import stylize_batch
+from vidstyle.pipeline.cluster import task_resources
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.run import stylize
-from vidstyle.progress import Progress
+from vidstyle.pipeline.workspace import Workspace
 
 
-class WorkerKiller(Progress):
-    """Kills a worker after the first frame."""
+class NodeKiller(Recorder):
+    """Kills a node after the first frame, and checks that the workspace is locked."""
 
-    def __init__(self) -> None:
+    def __init__(self, cluster: Any) -> None:
+        super().__init__()
+        self._cluster = cluster
         self.has_killed = False
 
     def frame(self, index: int, file: Path) -> None:
-        for worker in worker_pids()[: not self.has_killed]:
-            os.kill(worker, signal.SIGKILL)
-        self.has_killed = True
-
-
-def worker_pids() -> list[int]:
-    """Returns the process IDs of the busy workers started by this test. Linux only."""
-    pids = []
-    for path in Path("/proc").glob("[0-9]*/stat"):
-        name, _, rest = path.read_text().partition("(")[2].rpartition(")")
-        if name.startswith("ray::_stylize") and _is_child_process(int(rest.split()[1])):
-            pids.append(int(path.parent.name))
-    return pids
-
-
-def _is_child_process(pid: int) -> bool:
-    status = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2]
-    return int(status.split()[1]) == os.getpid()
+        if not self.has_killed:
+            self.has_killed = True
+            self._cluster.remove_node(next(iter(self._cluster.worker_nodes)), allow_graceful=False)
+            with pytest.raises(WorkspaceError, match="in use"):
+                Workspace(file.parents[1].with_suffix(""), {}).clear()
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[None]:
+def cluster() -> Iterator[Any]:
+    """Two nodes of one CPU each."""
     ray = pytest.importorskip("ray")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("RAY_worker_niceness", "0")  # niced workers starve on a busy machine
-        with ray.init(
-            num_cpus=2, include_dashboard=False, log_to_driver=False, logging_level=logging.ERROR
-        ):
-            yield
+        patch.setenv("RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER", "1")
+        patch.setenv("RAY_health_check_period_ms", "500")  # notice a dead node soon
+        nodes = pytest.importorskip("ray.cluster_utils").Cluster()
+        try:
+            for _ in range(2):
+                nodes.add_node(num_cpus=1, include_dashboard=False)
+            with ray.init(nodes.address, log_to_driver=False, logging_level=logging.ERROR):
+                yield nodes
+        finally:
+            nodes.shutdown()
+
+
+@pytest.mark.parametrize(
+    ("nodes", "workers", "device", "expected"),
+    [
+        ([(8, 0)], 3, "auto", (2.666, 0)),
+        ([(4, 0), (4, 0), (4, 0)], 2, "auto", (4, 0)),
+        ([(4, 0), (4, 0)], 3, "auto", (2, 0)),
+        ([(0, 0), (16, 0), (2, 0)], 2, "cuda", (8, 0)),
+        ([(8, 2)], 2, "cpu", (4, 0)),
+        ([(6, 2)], 3, "auto", (2, 0.5)),
+        ([(64, 0), (32, 1), (4, 1)], 2, "cuda", (4, 1)),
+    ],
+)
+def test_tasks_fit_on_the_nodes(
+    nodes: list[tuple[int, int]], workers: int, device: str, expected: tuple[float, float]
+) -> None:
+    resources = task_resources(
+        [{"CPU": cpus, "GPU": gpus} for cpus, gpus in nodes], workers, device
+    )
+    assert (resources["CPU"], resources["GPU"]) == expected
+
+
+@pytest.mark.usefixtures("cluster")
+def test_failed_submission_is_raised(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("vidstyle.pipeline.cluster.plan_segments", lambda *_: 1 / 0)
+    style = make_style(tmp_path / "style.png")
+    with pytest.raises(ZeroDivisionError):
+        stylize(style, style, tmp_path / "out.png", fast_settings(), workers=2)
+    assert list(tmp_path.iterdir()) == [style]
 
 
 @pytest.mark.usefixtures("cluster")
@@ -78,8 +104,9 @@ def test_workers_share_one_long_take(tmp_path: Path, caplog: pytest.LogCaptureFi
     assert "a worker failed" not in caplog.text
 
 
-@pytest.mark.usefixtures("cluster")
-def test_parallel_batch_survives_killed_worker_and_corrupt_input(tmp_path: Path) -> None:
+def test_parallel_batch_survives_killed_node_and_corrupt_input(
+    cluster: Any, tmp_path: Path
+) -> None:
     """The frames are identical to those of a sequential run, since no shot is split."""
     style = make_style(tmp_path / "style.png")
     inputs = tmp_path / "in"
@@ -89,10 +116,11 @@ def test_parallel_batch_survives_killed_worker_and_corrupt_input(tmp_path: Path)
     write_png(inputs / "photo.png", procedural_image(32, 48, seed=1))
     (inputs / "broken.mp4").write_bytes(b"not a video")
 
+    killer = NodeKiller(cluster)
     with pytest.raises(BatchError, match="1 of 3 failed"):
-        stylize_batch(
-            inputs, style, tmp_path / "out", fast_settings(), progress=WorkerKiller(), workers=2
-        )
+        stylize_batch(inputs, style, tmp_path / "out", fast_settings(), progress=killer, workers=2)
+    assert killer.has_killed
+    assert killer.steps == []  # the other node took over
     stylize(inputs / "frames", style, tmp_path / "sequential", fast_settings())
     assert sorted(path.name for path in (tmp_path / "out").iterdir()) == ["frames", "photo.png"]
     assert read_files(tmp_path / "out" / "frames") == read_files(tmp_path / "sequential")

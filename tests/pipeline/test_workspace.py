@@ -137,7 +137,9 @@ def test_full_disk_error_explains_how_to_resume(
     with Workspace(output, FINGERPRINT) as workspace:
         shot = workspace.shot(0)
         monkeypatch.setattr("vidstyle.pipeline.workspace._write_png", write)
-        with pytest.raises(WorkspaceError, match=r"No space left on device.* to resume"):
+        with pytest.raises(
+            WorkspaceError, match=r"No space left on device.* resume.*run.workspace"
+        ):
             shot.save_frame(0, random_image(0))
 
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Generator, Iterable, Sequence
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -72,28 +72,32 @@ def stylize_batch(
             job.workspace().clear()
     pending = [job.with_saved_model() for job in pending]
 
-    ready: Iterable[Job] = pending
-    if workers is not None:
+    ready: Generator[tuple[Job, Exception | None], None, None] = ((job, None) for job in pending)
+    if workers is not None and pending:
         from vidstyle.pipeline.cluster import stylize_on_ray  # loads torch
 
         ready = stylize_on_ray(pending, workers, progress)
     outputs = []
-    for job in ready:
-        try:
-            # A job that was killed while it wrote its frames still has its workspace.
-            is_interrupted = job.output.is_dir() and job.workspace().directory.exists()
-            output = stylize(
-                job.source,
-                styles,
-                job.output,
-                settings,
-                overwrite=overwrite or is_interrupted,
-                progress=progress,
-                keep_workspace=keep_workspace,
-            )
-            outputs.append(output)
-        except Exception as error:  # a corrupt file must not stop the batch
-            logger.error("%s: %s", job.source.name, error)
+    with closing(ready):
+        for job, submission_error in ready:
+            try:
+                if submission_error is not None:
+                    raise submission_error
+                # A job that was killed while it wrote its frames still has its workspace.
+                is_interrupted = job.output.is_dir() and job.workspace().directory.exists()
+                output = stylize(
+                    job.source,
+                    styles,
+                    job.output,
+                    settings,
+                    overwrite=overwrite or is_interrupted,
+                    fresh=fresh and workers is None,  # or it would delete the workers' frames
+                    progress=progress,
+                    keep_workspace=keep_workspace,
+                )
+                outputs.append(output)
+            except Exception as error:  # a corrupt file must not stop the batch
+                logger.error("%s: %s", job.source.name, error)
     if len(outputs) < len(pending):
         raise BatchError(
             f"{len(pending) - len(outputs)} of {len(pending)} failed, the others were completed; "

@@ -7,10 +7,12 @@ workspace, so no images pass through Ray. If a worker dies, another resumes from
 from __future__ import annotations
 
 import logging
+import math
 import os
 import signal
-from collections.abc import Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from collections import deque
+from collections.abc import Generator, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any
@@ -30,6 +32,12 @@ from vidstyle.progress import Progress
 
 logger = logging.getLogger(__name__)
 
+Resources = Mapping[str, float]
+"""Amounts of "CPU" and "GPU", which a node has or a task reserves."""
+
+_MAX_LOCKED_JOBS = 128
+"""Each lock is an open file, and macOS allows a process 256."""
+
 
 @dataclass(slots=True)
 class _Submission:
@@ -38,60 +46,123 @@ class _Submission:
     job: Job
     frame_count: int = 0
     tasks: list[Any] = field(default_factory=list)
-    """One `ray.ObjectRef` per segment."""
+    """One `ray.ObjectRef` per segment that has not ended."""
+    error: Exception | None = None
+    """Why the job could not be submitted, in whole or in part."""
+    lock: ExitStack = field(default_factory=ExitStack)
+    """Closing it cancels the tasks, then unlocks the workspace."""
 
 
-def stylize_on_ray(jobs: Iterable[Job], workers: int, progress: Progress) -> Iterator[Job]:
-    """Stylizes jobs into their workspaces, and yields each job once its tasks have ended.
+def stylize_on_ray(
+    jobs: Sequence[Job], workers: int, progress: Progress
+) -> Generator[tuple[Job, Exception | None], None, None]:
+    """Stylizes jobs on the same device into their workspaces, which are locked meanwhile.
 
-    A failed task leaves frames missing. `stylize` then computes them or raises the error.
+    Yields each job once its tasks have ended, with the error that prevented its submission, if any.
+    A failed task is logged and leaves frames missing, for `stylize` to compute. Closing the
+    generator cancels the remaining tasks.
 
     Uses the cluster at `RAY_ADDRESS`, else the one that this machine belongs to, else starts Ray
     for the duration of the call.
 
     Raises:
-        UsageError: the cluster does not respond.
+        UsageError: the cluster does not respond, or has no CPUs.
     """
-    with _connect_ray() as ray:
-        resources = ray.cluster_resources()
-        # Round down: Ray rounds up, which would leave one worker without resources.
-        cpus = int(1000 * resources["CPU"] / workers) / 1000
-        remote_function = ray.remote(_stylize_segment).options(
-            num_cpus=cpus,
-            num_gpus=min(1, resources.get("GPU", 0) / workers),
-            scheduling_strategy="SPREAD",
-            max_retries=20,
-        )
-        submissions = [_Submission(job, _count_frames(job)) for job in jobs]
+    with _connect_ray() as ray, ExitStack() as locks:
+        resources = task_resources(_live_nodes(ray), workers, jobs[0].settings.run.device)
+        submissions = [_count_frames(job) for job in jobs]
         frames_per_worker = sum(submission.frame_count for submission in submissions) / workers
-        for submission in submissions:
-            _submit(submission, remote_function, max(int(cpus), 1), frames_per_worker)
-        for submission in submissions:
-            if submission.tasks:
-                _wait(submission, ray, progress)
-            yield submission.job
+        unsubmitted = deque(submissions)
+        for number, submission in enumerate(submissions):
+            while unsubmitted and len(jobs) - len(unsubmitted) - number < _MAX_LOCKED_JOBS:
+                locks.enter_context(unsubmitted[0].lock)
+                _submit(unsubmitted.popleft(), ray, resources, frames_per_worker)
+            with submission.lock:
+                if submission.tasks:
+                    _wait(submission, ray, resources, progress)
+            yield submission.job, submission.error
 
 
-def _count_frames(job: Job) -> int:
-    """Returns the job's number of frames, or 0 if its inputs are invalid."""
-    with suppress(Exception):  # a corrupt input must not stop the others; `stylize` reports it
-        return job.check_inputs().frames
-    return 0
+def task_resources(nodes: Sequence[Resources], workers: int, device: str) -> Resources:
+    """Returns the largest reservation with which `workers` tasks fit on the nodes at once.
+
+    A task cannot span nodes or GPUs. If the nodes have room for more such tasks, Ray runs more.
+
+    Raises:
+        UsageError: no node has a CPU.
+    """
+    nodes = [node for node in nodes if node.get("CPU")]
+    if not nodes:
+        raise UsageError("the Ray cluster has no CPUs; add a node, or check RAY_ADDRESS")
+    gpu_count = sum(node.get("GPU", 0) for node in nodes)
+    if gpu_count and device.startswith(("auto", "cuda")):
+        tasks_per_gpu = math.ceil(workers / gpu_count)
+        gpus = 1 / tasks_per_gpu
+        capacities = [int(node.get("GPU", 0) * tasks_per_gpu) for node in nodes]
+    else:
+        gpus = 0
+        capacities = [workers] * len(nodes)
+    # Each task in turn goes to the node on which it gets the most CPUs.
+    shares = [
+        node["CPU"] / count
+        for node, capacity in zip(nodes, capacities, strict=True)
+        for count in range(1, capacity + 1)
+    ]
+    cpus = sorted(shares)[-workers]
+    # Round down: Ray rounds up, which would leave one worker without resources.
+    return {"CPU": int(1000 * cpus) / 1000, "GPU": int(1000 * gpus) / 1000}
+
+
+def _live_nodes(ray: Any) -> list[Resources]:
+    return [node["Resources"] for node in ray.nodes() if node["Alive"]]
+
+
+def _fits(resources: Resources, node: Resources) -> bool:
+    return all(node.get(name, 0) >= amount for name, amount in resources.items())
+
+
+def _count_frames(job: Job) -> _Submission:
+    """Returns a submission with the job's number of frames, or with the error in its inputs."""
+    try:
+        return _Submission(job, job.check_inputs().frames)
+    except Exception as error:  # a corrupt input must not stop the others
+        return _Submission(job, error=error)
 
 
 def _submit(
-    submission: _Submission, remote_function: Any, threads: int, frames_per_worker: float
+    submission: _Submission, ray: Any, resources: Resources, frames_per_worker: float
 ) -> None:
-    """Submits one task per segment, as soon as the end of its shot is detected."""
+    """Locks the workspace, and submits each segment as soon as the end of its shot is detected."""
     job = submission.job
-    if not submission.frame_count:
+    if submission.error is not None:
         return
-    with suppress(Exception), job.workspace(submission.frame_count) as workspace:  # as above
-        if not workspace.is_complete:
-            source = open_source(job.source, job.settings.run)
-            track_masks(job, Progress())
-            for segment in plan_segments(job, source, workspace, frames_per_worker):
-                submission.tasks.append(remote_function.remote(job, segment, os.getcwd(), threads))
+    remote_function = ray.remote(_stylize_segment).options(
+        num_cpus=resources["CPU"],
+        num_gpus=resources["GPU"],
+        scheduling_strategy="SPREAD",
+        max_retries=20,
+    )
+    threads = max(int(resources["CPU"]), 1)
+
+    def cancel() -> None:
+        for task in submission.tasks:
+            ray.cancel(task, force=True)
+
+    try:
+        with ExitStack() as lock:
+            workspace = lock.enter_context(job.workspace(submission.frame_count))
+            lock.callback(cancel)
+            if not workspace.is_complete:
+                source = open_source(job.source, job.settings.run)
+                workspace.check_disk_space(source.info)
+                track_masks(job, Progress())
+                for segment in plan_segments(job, source, workspace, frames_per_worker):
+                    task = remote_function.remote(job, segment, os.getcwd(), threads)
+                    submission.tasks.append(task)
+            submission.lock.push(lock.pop_all())
+    except Exception as error:  # as above
+        submission.tasks.clear()
+        submission.error = error
 
 
 def plan_segments(
@@ -114,15 +185,20 @@ def plan_segments(
         yield from reversed(load_segments(workspace, shot.index, frames))
 
 
-def _wait(submission: _Submission, ray: Any, progress: Progress) -> None:
+def _wait(submission: _Submission, ray: Any, resources: Resources, progress: Progress) -> None:
     """Reports frames as they appear in the workspace, until all tasks of the job have ended."""
     job = submission.job
     workspace = job.workspace()
     reported = set(workspace.files())
     progress.start(job.source, submission.frame_count, len(reported))
-    pending = submission.tasks
-    while pending:
-        finished, pending = ray.wait(pending, timeout=0.5)
+    while submission.tasks:
+        if not any(_fits(resources, node) for node in _live_nodes(ray)):  # Ray would wait for ever
+            logger.warning(
+                "%s: no remaining node is large enough for a worker; continuing on this machine",
+                job.source.name,
+            )
+            return
+        finished, submission.tasks = ray.wait(submission.tasks, timeout=0.5)
         files = workspace.files()
         for index in sorted(files.keys() - reported):
             progress.frame(index, files[index])

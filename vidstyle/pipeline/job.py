@@ -19,7 +19,7 @@ from vidstyle.media.images import check_aspect_ratio, read_image_size
 from vidstyle.media.sequences import frame_files
 from vidstyle.media.source import input_kind, open_source
 from vidstyle.pipeline.user_keyframes import check_keyframes
-from vidstyle.pipeline.workspace import Workspace, read_model
+from vidstyle.pipeline.workspace import Workspace, list_kept, read_model
 from vidstyle.tracking import check_installed
 from vidstyle.types import ImageArray, MediaInfo, Size
 
@@ -40,6 +40,8 @@ class Job:
     styles: tuple[Path, ...]
     output: Path
     settings: Settings
+    kept_stem: Path | None = None
+    """The `workspace_stem` of another output whose frames this job encodes."""
 
     @classmethod
     def create(
@@ -77,6 +79,8 @@ class Job:
     @property
     def workspace_stem(self) -> Path:
         """The path that the workspace is named after: the output, or one in `run.workspace`."""
+        if self.kept_stem is not None:
+            return self.kept_stem
         directory = self.settings.run.workspace
         if directory is None:
             return self.output
@@ -197,6 +201,20 @@ class Job:
             return self
         run = run.model_copy(update={"model": read_model(self.workspace_stem) or run.model})
         return replace(self, settings=self.settings.model_copy(update={"run": run}))
+
+    def with_kept_workspace(self) -> Self:
+        """Returns the job on a workspace that was kept beside its own and has all its frames.
+
+        The fingerprint decides, not the name. A job that has frames of its own is unchanged.
+        """
+        stems = list_kept(self.workspace_stem)
+        if not stems or self.workspace().files():
+            return self
+        frames = self.check_inputs().frames
+        for stem in stems:
+            if Workspace(stem, self.fingerprint, frames).is_reusable:
+                return replace(self, kept_stem=stem)
+        return self
 
 
 def check_mask(path: Path, frame_size: Size, invert: bool) -> None:

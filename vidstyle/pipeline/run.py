@@ -48,7 +48,8 @@ def stylize(
         preset: the name of a preset, or the path of a settings file.
         overwrite: replace an existing output.
         fresh: delete the workspace of an earlier run instead of resuming.
-        keep_workspace: do not delete the workspace when the job has finished.
+        keep_workspace: keep the workspace when the job has finished. A later job with the same
+            frames and an output in the same directory then only composites and encodes them.
         progress: receives progress events and intermediate images.
         workers: the number of shots, or segments of long shots, to stylize in parallel. Requires
             Ray.
@@ -90,16 +91,19 @@ def stylize(
         from vidstyle.pipeline.masks import track_masks
         from vidstyle.pipeline.runner import JobRunner, decode_shots
 
+        if not fresh:
+            job = job.with_kept_workspace()
         runner = JobRunner(job, on_step)
         info = runner.source.info
         workspace = job.workspace(info.frames)
         if fresh:
             workspace.clear()
-        if workers is not None:
+        if workers is not None and not workspace.is_complete:
             from vidstyle.pipeline.cluster import stylize_on_ray
 
-            for _ in stylize_on_ray([job], workers, progress):
-                pass  # the workers write to the workspace
+            [(_, error)] = stylize_on_ray([job], workers, progress)
+            if error is not None:
+                raise error
         with workspace:
             if log is not None:
                 log.start()
@@ -110,6 +114,8 @@ def stylize(
                 for shot in decode_shots(runner.source):
                     runner.stylize_shot(shot, workspace, progress.frame)
             runner.encode(workspace, progress)
-            if not keep_workspace:
+            if keep_workspace:
+                workspace.mark_kept()
+            elif job.kept_stem is None:  # another output's workspace is not this job's to delete
                 workspace.remove()
     return job.output

@@ -2,6 +2,7 @@
 
     OUTPUT.vidstyle/
       job.json            the job's fingerprint, frame count and model
+      kept                marks a finished job, whose frames other outputs may encode
       00003/              one directory per shot
         0000012.png       a stylized frame, before compositing
         split.json        if the shot is split, the first frames of its segments 1, 2, …
@@ -54,6 +55,12 @@ def read_model(output: Path) -> str | None:
         return None
     model: str | None = json.loads(manifest_file.read_bytes()).get("model")
     return model
+
+
+def list_kept(output: Path) -> list[Path]:
+    """Returns the outputs of the kept workspaces in the directory of `output`."""
+    markers = output.absolute().parent.glob("*.vidstyle/kept")
+    return sorted(marker.parent.with_suffix("") for marker in markers)
 
 
 class Workspace:
@@ -144,6 +151,21 @@ class Workspace:
         """Whether every frame of the job has been saved."""
         return self.files().keys() >= self._frame_indices
 
+    @property
+    def is_reusable(self) -> bool:
+        """Whether it has exactly the frames that this job would compute."""
+        try:
+            saved = json.loads((self.directory / "job.json").read_bytes())
+        except FileNotFoundError:  # it is being deleted
+            return False
+        expected = {"frames": len(self._frame_indices), **self._fingerprint}
+        return expected.items() <= saved.items() and self.is_complete
+
+    def mark_kept(self) -> None:
+        """Offers the frames to other outputs; see `list_kept`."""
+        with _translate_write_errors(self.directory):
+            (self.directory / "kept").touch()
+
     def _has_extra_frames(self) -> bool:
         """Returns whether the workspace is complete and also has frames past this job's end."""
         return self.files().keys() > self._frame_indices
@@ -179,10 +201,12 @@ class Workspace:
         free_bytes = shutil.disk_usage(self.directory).free
         if required_bytes > free_bytes:
             logger.warning(
-                "%s: needs about %.1f GB of temporary disk space, but only %.1f GB are free",
+                "%s: needs about %.1f GB of temporary disk space, but only %.1f GB are free; "
+                "free some, or choose another disk with %s",
                 self.directory,
                 required_bytes / 1e9,
                 free_bytes / 1e9,
+                SettingName("run.workspace"),
             )
 
 
@@ -280,6 +304,9 @@ def _translate_write_errors(path: Path) -> Iterator[None]:
         cause = error.__cause__ or error
         reason = getattr(cause, "strerror", cause)
         raise WorkspaceError(
-            f"cannot write to {path}: {reason}; saved frames are kept, "
-            "so fix the problem and run the same command again to resume"
+            "cannot write to %s: %s; saved frames are kept, so fix the problem and run the same "
+            "command again to resume, or start over on another disk with %s",
+            path,
+            str(reason),
+            SettingName("run.workspace"),
         ) from None
