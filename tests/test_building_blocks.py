@@ -95,3 +95,16 @@ def test_documented_loop_moves_the_strokes_with_the_scene(tmp_path, monkeypatch)
     stylization = np.abs(first - scene[:, :-2]).mean()
     assert stylization > 8
     assert np.abs(second[:, :-2] - first[:, 2:]).mean() < 0.7 * stylization
+
+
+@pytest.mark.parametrize("dtype", [torch.float16, torch.bfloat16])
+def test_half_precision_keeps_positions_and_their_count(dtype):
+    stripes = (torch.arange(3000) % 2).to(dtype).view(1, 1, 1, -1)
+    warped = vidstyle.warp(stripes, stripes.new_zeros(1, 2, 1, 3000))
+    torch.testing.assert_close(warped, stripes, atol=0.01, rtol=0)
+    assert vidstyle.gram(stripes.new_ones(1, 1, 256, 256)).item() == pytest.approx(1)
+
+
+def test_warp_refuses_the_layout_of_grid_sample():
+    with pytest.raises(vidstyle.UsageError, match=r"flow \(N, 2, h, w\)"):
+        vidstyle.warp(torch.zeros(1, 3, 4, 4), torch.zeros(1, 4, 4, 2))

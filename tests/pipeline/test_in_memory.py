@@ -61,8 +61,8 @@ def test_image_and_video_with_a_cut_match_the_command(monkeypatch):
 
 def test_result_has_the_kind_of_the_input():
     tensor = torch.tensor(PHOTO).permute(2, 0, 1)
-    stylizer = Stylizer(torch.tensor(STYLE).permute(2, 0, 1) / 255, **FAST)
-    expected = Stylizer("style.png", **FAST)(PHOTO)
+    stylizer = Stylizer(torch.tensor(STYLE).permute(2, 0, 1) / 255, device="cpu", **FAST)
+    expected = Stylizer("style.png", device=torch.device("cpu"), **FAST)(PHOTO)
     for image in ("photo.png", Path("photo.png"), Image.fromarray(PHOTO)):
         assert stylizer(image) == Image.fromarray(expected)
     for image, scale in ((PHOTO.astype(np.uint16) * 257, 1 / 257), (PHOTO / 255, 255)):
@@ -185,6 +185,8 @@ def test_every_setting_is_applied_or_refused(info, loaded_models):
     def run(keywords):
         styles = [STYLE, OTHER_STYLE] if name == "style_blend" else STYLE
         frames = FRAMES[:2] if info.section in ("temporal", "flow", "optimize") else FRAMES[:1]
+        if name == "keep_black":
+            frames = [0 * FRAMES[0]]
         results = Stylizer(styles, **keywords).video(frames)
         return [frame.tobytes() for frame in results], loaded_models.pop()
 
@@ -206,6 +208,10 @@ def test_keywords_override_settings_in_stylize_and_stylize_batch():
         ({"prest": "draft"}, "did you mean preset"),
         ({"preset": "draft", "settings": Settings()}, "cannot be combined"),
         ({"settings": "draft"}, "preset="),
+        ({"style_scale": -1}, "^style_scale: must be greater than 0"),
+        ({"style_blend": (1, 2)}, "^style_blend: got 2 weights"),
+        ({"size": (32, 32)}, "^size: must be an integer"),
+        ({"init": PHOTO}, "^init: must be a string, not ndarray$"),
     ],
 )
 def test_invalid_keywords_are_refused(keywords, message):
@@ -214,3 +220,17 @@ def test_invalid_keywords_are_refused(keywords, message):
     for function in (stylize, stylize_batch):
         with pytest.raises(UsageError, match=message):
             function("frames", "style.png", "out/", **keywords)
+
+
+def test_error_during_stylization_names_the_keyword():
+    with pytest.raises(UsageError, match=r"^style_layers: VGG-16 has no relu4_4"):
+        Stylizer(STYLE, style_layers="relu4_4")(PHOTO)
+
+
+def test_autocast_of_the_caller_does_not_change_the_result():
+    stylizer = Stylizer(STYLE, **FAST)
+    with torch.autocast("cpu"):
+        result = stylizer(PHOTO)
+        for _ in stylizer.video(FRAMES[:2]):
+            assert torch.is_autocast_enabled("cpu")
+    np.testing.assert_array_equal(result, stylizer(PHOTO))
