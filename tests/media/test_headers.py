@@ -10,7 +10,7 @@ import av
 import numpy as np
 import OpenEXR
 import pytest
-from PIL import Image, ImageCms
+from PIL import Image, ImageCms, PngImagePlugin
 
 from tests.clips import make_clip, moving, read_frames, read_times
 from tests.media.helpers import convert
@@ -100,6 +100,26 @@ def test_gaps_and_pixel_aspect_of_a_directory_are_named(tmp_path, caplog):
     open_source(tmp_path, RunSettings())
     assert f"missing after {tmp_path / 'v2_2.png'}" in caplog.text
     assert "pixel aspect ratio of 2" in caplog.text
+
+
+def test_ordinary_headers_cause_no_warning(tmp_path, caplog):
+    image, exif, chunks = Image.fromarray(moving(0)), Image.Exif(), PngImagePlugin.PngInfo()
+    exif.update({0x011A: 72.0, 0x011B: 72.0, 0x0128: 2})  # a camera's resolution
+    image.save(tmp_path / "camera.jpg", exif=exif)
+    image.save(tmp_path / "scan.tif", dpi=(300, 300))
+    chunks.add(b"gAMA", struct.pack(">I", 50994))  # as FFmpeg writes for BT.709
+    image.save(tmp_path / "frame.png", pnginfo=chunks)
+    for path in tmp_path.iterdir():
+        open_source(path, RunSettings())
+    assert not caplog.text
+
+
+@pytest.mark.parametrize("fps", [None, 25])
+def test_variable_rate_is_named_for_image_files(tmp_path, caplog, fps):
+    path = make_clip(tmp_path / "a.mkv", 6, pts=[0, 1, 2, 13, 14, 15])
+    info = open_source(path, RunSettings(fps=fps)).info
+    check_output(tmp_path / "frames", EncodeSettings(), False, info)
+    assert ("variable frame rate" in caplog.text) == (fps is None)
 
 
 def test_primaries_of_an_exr_are_named(tmp_path, caplog):

@@ -170,7 +170,7 @@ def _has_icc_profile(frame: VideoFrame) -> bool:
     return True
 
 
-def describe_streams(container: InputContainer) -> list[str]:
+def describe_streams(container: InputContainer) -> dict[int, str]:
     """Returns FFmpeg's description of each stream that it has found so far, by index.
 
     PyAV offers no other access to a stream's side data, or to streams that follow the header.
@@ -178,13 +178,12 @@ def describe_streams(container: InputContainer) -> list[str]:
     with capture_ffmpeg_log(av.logging.INFO):
         text = container.dumps_format()  # type: ignore[attr-defined]
     _, *parts = re.split(r"(?m)^ +Stream #0:(\d+)", text)
-    descriptions = dict(zip(map(int, parts[::2]), parts[1::2], strict=True))
-    return [descriptions.get(index, "") for index in range(len(descriptions))]
+    return dict(zip(map(int, parts[::2]), parts[1::2], strict=True))
 
 
 def _read_crop(container: InputContainer, stream: VideoStream) -> tuple[int, ...]:
     """Returns the pixels that the container crops at the left, right, top and bottom."""
-    side_data = describe_streams(container)[stream.index].partition("\n    Side data:\n")[2]
+    side_data = describe_streams(container).get(stream.index, "").partition("\n    Side data:\n")[2]
     match = re.search(r"(?i)frame cropping: (\d+)/(\d+)/(\d+)/(\d+)", side_data)
     return tuple(map(int, match.groups())) if match else (0, 0, 0, 0)
 

@@ -136,6 +136,13 @@ def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: Medi
     check_parent_writable(path)
     if kind == "frames":
         check_sequence_output(path, overwrite)
+        if _has_variable_rate(info):
+            logger.warning(
+                "%s: images cannot keep the variable frame rate of %s; to stay in sync, set %s",
+                path,
+                info.path,
+                SettingName("run.fps"),
+            )
     else:
         check_file(path, overwrite)
     if kind == "video":
@@ -152,6 +159,10 @@ def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: Medi
 def _has_container(info: MediaInfo) -> bool:
     """Returns whether a source can have audio and other tracks, unlike images and animations."""
     return info.kind == "video" and info.path.suffix.lower() not in READABLE_SUFFIXES
+
+
+def _has_variable_rate(info: MediaInfo) -> bool:
+    return abs(info.frames - info.duration * info.rate) > 1
 
 
 def _warn_about_losses(path: Path, info: MediaInfo) -> None:
@@ -336,10 +347,9 @@ def _add_video_stream(
     context.color_primaries = context.color_trc = BT709
     if codec == "libx265":
         context.codec_tag = "hvc1"  # required by Apple's players
-    if abs(info.frames - info.duration * info.rate) > 1:
-        # Variable frame rate: MP4 sums durations in decoding order, which B-frames permute.
-        context.max_b_frames = 0
-    if info.frames < 3:  # x265 would leave the decoding timestamps uninitialised
+    # MP4 sums durations in decoding order, which B-frames permute. With few frames, x265 would
+    # leave the decoding timestamps uninitialised.
+    if _has_variable_rate(info) or info.frames < 3:
         context.max_b_frames = 0
     context.thread_type = "AUTO"
     context.flags |= Flags.frame_duration

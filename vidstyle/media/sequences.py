@@ -65,7 +65,6 @@ def frame_files(path: Path) -> dict[int, Path]:
     Raises:
         UsageError: a sequence is empty or has gaps.
     """
-    check_not_stream(path)
     if not is_sequence(path):
         paths = list_images(path) if path.is_dir() else [path]
         return dict(enumerate(paths))
@@ -104,9 +103,10 @@ def warn_about_header(file: Path) -> None:
             with open_image(file) as image:
                 tags = image.info
                 x, y = tags.get("aspect") or tags.get("jfif_density") or tags.get("dpi") or (1, 1)
-                ratio = float(y / x) if x and y else 1
+                ratio = float(y) / float(x) if x and y else 1
             has_profile = "icc_profile" in tags or "srgb" in tags
-            is_supported = has_profile or abs(tags.get("gamma", 0.45) - 0.45) < 0.05
+            # sRGB declares 0.45, and frames that FFmpeg extracts from a BT.709 video 0.51.
+            is_supported = has_profile or 0.4 < tags.get("gamma", 0.45) < 0.52
     if abs(ratio - 1) > 0.01:
         logger.warning(
             "%s: ignoring the pixel aspect ratio of %.3g; export it with square pixels", file, ratio

@@ -105,10 +105,8 @@ def lost_in_time(info: MediaInfo) -> list[str]:
                 end = time + (packet.duration or 0) * packet.time_base
                 starts[kind] = min(starts.get(kind, time), time)
                 ends[kind] = max(ends.get(kind, end), end)
-        late = re.findall(
-            r"(?m)^\S*: (Audio|Video|Subtitle): (\w+)",
-            "\n".join(describe_streams(source)[len(source.streams) :]),
-        )
+        texts = [text for i, text in describe_streams(source).items() if i >= len(source.streams)]
+    late = re.findall(r"(?m)^\S*: (Audio|Video|Subtitle): (\w+)", "\n".join(texts))
     lost = [f"{kind.lower()} that begins mid-file ({codec})" for kind, codec in late]
     if len(starts) == 2:
         # What lies beyond a range that the user has selected is no loss.
