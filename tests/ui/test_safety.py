@@ -1,5 +1,6 @@
 """Hostile and huge images, streams in place of files, signals, and the studio's address."""
 
+import errno
 import os
 import signal
 import subprocess
@@ -109,6 +110,15 @@ def test_second_interrupt_does_not_break_the_cleanup():
     assert result.returncode == 128 + signal.SIGINT
     (line,) = result.stderr.splitlines()
     assert line.startswith("Interrupted")
+
+
+def test_full_disk_during_tracking_names_the_workspace_flag(monkeypatch, capsys):
+    pytest.importorskip("transformers")
+    full = Mock(side_effect=OSError(errno.ENOSPC, "No space left on device"))
+    monkeypatch.setattr("vidstyle.pipeline.masks.MaskDirectory.write", full)
+    monkeypatch.setattr("vidstyle.pipeline.masks.object_selectors", lambda *_: [Mock()])
+    assert cli.main(["a.png", "a.png", "-o", "o.png", "--mask", "a.png", "--mask-track"]) == 1
+    assert "another disk with --workspace" in capsys.readouterr().err
 
 
 def test_studio_is_local_or_has_a_password(capsys):

@@ -18,7 +18,7 @@ from vidstyle.media.images import read_image, write_image
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import Source, open_source
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.workspace import MASKS_DIRECTORY, workspace_path
+from vidstyle.pipeline.workspace import MASKS_DIRECTORY, translate_write_errors, workspace_path
 from vidstyle.progress import Progress, timed
 from vidstyle.temporal.shots import split_shots
 from vidstyle.temporal.style_schedule import object_selectors
@@ -47,6 +47,7 @@ def track_masks(job: Job, progress: Progress) -> None:
     Raises:
         UsageError: no object is selected in any shot.
         WeightsError: SAM 2 cannot be loaded.
+        WorkspaceError: a mask cannot be written.
     """
     settings = job.settings
     directory = tracked_masks_path(job)
@@ -80,7 +81,8 @@ def track_masks(job: Job, progress: Progress) -> None:
                     f"{name} {problem} in its first frame; mark the object to track",
                     setting="mask.select" if settings.mask.select else "mask.paths",
                 )
-            if shot_starts[1:] and settings.mask.paths and _is_single_mask(Path(name)):
+            is_reapplied = shot_starts[1:] and settings.mask.paths
+            if is_reapplied and open_source(Path(name), RunSettings()).info.frames == 1:
                 logger.warning(
                     "%s: %s was applied anew after a cut, at %s, and may select something else "
                     "there; check it, or give a mask video, or select the object in the studio",
@@ -97,10 +99,6 @@ def track_masks(job: Job, progress: Progress) -> None:
                     format_frames(source.info.number + index for index in masks.absent),
                     SettingName("run.start"),
                 )
-
-
-def _is_single_mask(path: Path) -> bool:
-    return open_source(path, RunSettings()).info.frames == 1
 
 
 def _track_shot(
@@ -127,11 +125,12 @@ def _track_shot(
         return
     if prompt is None:
         prompt = frame, select(frame)
-        masks.write(*prompt)
+        tracked: Iterator[tuple[Frame, BoolMask]] = chain([prompt], track(*prompt, frames, device))
     else:
-        frames = chain([frame], frames)
-    for frame, mask in track(*prompt, frames, device):
-        masks.write(frame, mask)
+        tracked = track(*prompt, chain([frame], frames), device)
+    for frame, mask in tracked:
+        with translate_write_errors(masks.path):
+            masks.write(frame, mask)
         yield frame.index
 
 

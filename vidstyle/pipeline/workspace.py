@@ -93,7 +93,7 @@ class Workspace:
             WorkspaceError: it is locked by another process, or cannot be written.
             UsageError: it contains frames with a different fingerprint.
         """
-        with _translate_write_errors(self.directory):
+        with translate_write_errors(self.directory):
             self.directory.mkdir(parents=True, exist_ok=True)
             with self._lock:
                 self._prepare()
@@ -163,7 +163,7 @@ class Workspace:
 
     def mark_kept(self) -> None:
         """Offers the frames to other outputs; see `list_kept`."""
-        with _translate_write_errors(self.directory):
+        with translate_write_errors(self.directory):
             (self.directory / "kept").touch()
 
     def _has_extra_frames(self) -> bool:
@@ -173,7 +173,7 @@ class Workspace:
     def clear(self) -> None:
         """Deletes the workspace of an earlier run. Raises WorkspaceError if it is locked."""
         if self.directory.exists():
-            with _translate_write_errors(self.directory):
+            with translate_write_errors(self.directory):
                 self._lock.acquire()
                 self._delete()
 
@@ -230,7 +230,7 @@ class ShotWorkspace:
 
     def save_split(self, starts: list[int]) -> None:
         """Records the result of `load_split`. Raises WorkspaceError if it cannot be written."""
-        with _translate_write_errors(self.directory), atomic_write(self._split_file) as temporary:
+        with translate_write_errors(self.directory), atomic_write(self._split_file) as temporary:
             temporary.write_text(json.dumps(starts), "utf-8")
 
     def saved_indices(self) -> set[int]:
@@ -252,19 +252,19 @@ class ShotWorkspace:
     def save_frame(self, index: int, image: ImageArray) -> None:
         """Saves a stylized frame. Raises WorkspaceError if the disk is full or not writable."""
         path = self.file(index)
-        with _translate_write_errors(path):
+        with translate_write_errors(path):
             _write_png(path, image)
 
     def save_checkpoint(self, index: int, checkpoint: Checkpoint) -> None:
         """Saves the checkpoint of a frame, after `save_frame` for it and all earlier ones."""
         path = self._checkpoint_file
         arrays: dict[str, Any] = {**checkpoint, "after_frame": index}
-        with _translate_write_errors(path), atomic_write(path) as temporary:
+        with translate_write_errors(path), atomic_write(path) as temporary:
             np.savez(temporary, **arrays)
 
     def mark_complete(self) -> None:
         """Records that all frames of the segment are saved, and deletes its checkpoint."""
-        with _translate_write_errors(self.directory):
+        with translate_write_errors(self.directory):
             self._complete_file.touch()
             self._checkpoint_file.unlink(missing_ok=True)
 
@@ -292,7 +292,7 @@ def read_stylized_frame(file: Path) -> ImageArray:
 
 
 @contextmanager
-def _translate_write_errors(path: Path) -> Iterator[None]:
+def translate_write_errors(path: Path) -> Iterator[None]:
     """Re-raises lock timeouts and write errors as WorkspaceError."""
     try:
         yield
