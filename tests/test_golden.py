@@ -4,41 +4,33 @@ To regenerate them after an intended change: `UPDATE_GOLDEN=1 python -m pytest t
 """
 
 import os
-from pathlib import Path
+import re
+import sys
 
-import numpy as np
 import pytest
 from PIL import Image
 
-from tests.pipeline.helpers import read_stack
-from vidstyle import Settings, Stylizer, stylize
-
-GOLDEN = Path(__file__).parent / "golden"
-MEDIA = Path(__file__).parent.parent / "sample_media"
-MAX_DIFFERENCE = 2.0
-"""Mean, in 8-bit levels. Other instruction sets give up to 0.7;
-twice the style weight, 2.5 to 7."""
+from benchmarks import report
 
 
-def assert_matches_golden(result, name):
-    """Compares each image of (N, H, W, 3). The golden file has them one below the other."""
-    path = GOLDEN / f"{name}.png"
+@pytest.mark.parametrize("name", report.GOLDEN_CASES)
+def test_result_matches_golden_file(name):
+    result = report.stylize_golden_case(name, "cpu")
     if os.environ.get("UPDATE_GOLDEN"):
-        Image.fromarray(np.vstack(result).astype(np.uint8)).save(path)
-    with Image.open(path) as golden:
-        difference = result.astype(np.float32) - np.split(np.asarray(golden), len(result))
-    assert np.abs(difference).mean(axis=(1, 2, 3)).max() < MAX_DIFFERENCE
+        Image.fromarray(result).save(report.GOLDEN_DIRECTORY / f"{name}.png")
+    assert report.golden_difference(name, result) < report.MAX_CPU_DIFFERENCE
 
 
-@pytest.mark.parametrize(("content", "style"), [("photo", "starry-night"), ("face", "linocut")])
-def test_result_matches_golden_image(content, style):
-    settings = Settings.from_mapping({"run": {"size": 96, "device": "cpu"}})
-    stylizer = Stylizer(MEDIA / "styles" / f"{style}.jpg", settings)
-    result = np.asarray(stylizer(MEDIA / f"{content}.jpg"))
-    assert_matches_golden(result[None], f"{content}_{style}")
+def test_report_prints_its_table_and_fails_on_a_wrong_result(monkeypatch, capsys):
+    def invert(name, device):
+        return 255 - report.read_image(report.GOLDEN_DIRECTORY / f"{name}.png")
 
-
-def test_result_matches_golden_video(tmp_path):
-    settings = Settings.from_mapping({"run": {"size": 96, "end": "4f", "device": "cpu"}})
-    stylize(MEDIA / "cockatoo.mp4", MEDIA / "styles" / "auvers.jpg", tmp_path / "out", settings)
-    assert_matches_golden(read_stack(tmp_path / "out"), "cockatoo_auvers")
+    monkeypatch.setattr(report, "stylize_golden_case", invert)
+    flags = "--presets draft --size 32 --end 2f --first-iterations 1"
+    monkeypatch.setattr(sys, "argv", ["report", *flags.split()])
+    assert report.main() == 1
+    output = capsys.readouterr().out
+    assert output.count("FAILED") == len(report.GOLDEN_CASES)
+    assert "2 frames of 32×18" in output
+    for row in ("start-up and first frame", "optimisation"):
+        assert float(re.search(rf"\| {row} \(s\) \| (\S+) \|", output)[1]) > 0

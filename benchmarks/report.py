@@ -1,0 +1,161 @@
+"""Checks vidstyle on this machine, and prints its speed as Markdown, to paste into a report.
+
+    python -m benchmarks.report [--clip CLIP --style STYLE] [--presets balanced draft] [FLAGS ...]
+
+It compares small results with those in `tests/golden/`, then stylizes a clip with each preset, in a
+process of its own. Other flags, such as `--device cuda` or `--size 640`, are passed on. Start-up
+counts towards the first frame, and encoding towards the later ones. Stages overlap, so their times
+can exceed the total. The exit code is 1 if a result differs.
+"""
+
+from __future__ import annotations
+
+import argparse
+import io
+import multiprocessing
+import os
+import platform
+import re
+import statistics
+import sys
+import tempfile
+import time
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import redirect_stderr, redirect_stdout
+from pathlib import Path
+
+import numpy as np
+
+from vidstyle import VidstyleError, cli
+from vidstyle.concurrency import thread_count
+from vidstyle.config.settings import RunSettings
+from vidstyle.console import flag_labels
+from vidstyle.media.images import read_image
+from vidstyle.media.source import open_source
+
+ROOT = Path(__file__).parent.parent
+SAMPLES = ROOT / "sample_media"
+GOLDEN_DIRECTORY = ROOT / "tests" / "golden"
+GOLDEN_CASES = {
+    "photo_starry-night": ("photo.jpg", "starry-night.jpg", {}),
+    "face_linocut": ("face.jpg", "linocut.jpg", {}),
+    "cockatoo_auvers": ("cockatoo.mp4", "auvers.jpg", {"end": "4f"}),
+}
+"""Name of a golden file → its input, style and settings."""
+MAX_CPU_DIFFERENCE = 2.0
+"""Mean, in 8-bit levels. Other instruction sets give up to 0.7; twice the style weight 2.5 to 7."""
+MAX_GPU_DIFFERENCE = 12.0
+"""A guess: GPUs round more, which moves strokes. An unstylized input differs by 30 or more."""
+
+
+def stylize_golden_case(name: str, device: str) -> np.ndarray:
+    """Returns the frames of a case one below the other, as the golden file has them."""
+    from vidstyle import stylize
+
+    source, style, keywords = GOLDEN_CASES[name]
+    with tempfile.TemporaryDirectory() as directory:
+        paths = SAMPLES / source, SAMPLES / "styles" / style, f"{directory}/frames/"
+        output = stylize(*paths, size=96, device=device, **keywords)
+        return np.vstack([frame.rgb for frame in open_source(output, RunSettings()).frames()])
+
+
+def golden_difference(name: str, result: np.ndarray) -> float:
+    """Returns the mean absolute difference from the golden file, in the worst frame."""
+    difference = np.abs(result.astype(np.float32) - read_image(GOLDEN_DIRECTORY / f"{name}.png"))
+    frames = int(GOLDEN_CASES[name][2].get("end", "1f").removesuffix("f"))
+    return float(difference.reshape(frames, -1).mean(axis=1).max())
+
+
+def run_command(argv: list[str]) -> dict[str, float]:
+    """Runs vidstyle in this process. Returns its time by stage and its peak memory."""
+    with redirect_stderr(io.StringIO()) as log, redirect_stdout(log):
+        if cli.main([*argv, "--verbose"]):
+            raise SystemExit(log.getvalue())
+    import torch
+
+    figures = {"CPU time (s)": time.process_time()}
+    for stage, seconds in re.findall(r"time for (.+?): ([\d.]+) s", log.getvalue()):
+        figures[f"{stage} (s)"] = float(seconds)
+    if sys.platform != "win32":
+        import resource
+
+        peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+        figures["peak memory (GB)"] = peak / (1e9 if sys.platform == "darwin" else 1e9 / 1024)
+    if torch.cuda.is_initialized():
+        peaks = map(torch.cuda.max_memory_allocated, range(torch.cuda.device_count()))
+        figures["peak GPU memory (GB)"] = max(peaks) / 1e9
+    return figures
+
+
+def measure_run(argv: list[str]) -> dict[str, float]:
+    """Stylizes a clip in a new process, and returns its figures by name."""
+    with tempfile.TemporaryDirectory() as directory:
+        argv = [*argv, "-o", f"{directory}/out.mp4", "--keep-workspace"]
+        start = time.time()  # the clock of modification times
+        with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
+            figures = process.submit(run_command, argv).result()
+            seconds = time.time() - start
+        frames = [file.stat().st_mtime for file in Path(directory).glob("*/0*/*.png")]
+    first = min(frames) - start
+    later = (seconds - first) / max(len(frames) - 1, 1)
+    return {"start-up and first frame (s)": first, "later frame (s)": later, **figures}
+
+
+def describe_machine(device: str) -> str:
+    import torch
+
+    processor = platform.processor() or platform.machine()
+    if os.path.exists("/proc/cpuinfo"):
+        names = re.findall(r"model name\s*: (.+)", Path("/proc/cpuinfo").read_text())
+        processor = names[0] if names else processor
+    gpu = f" ({torch.cuda.get_device_name(device)})" if device.startswith("cuda") else ""
+    return f"{cli.describe_versions()}; {processor}, {thread_count()} cores; device {device}{gpu}"
+
+
+def print_table(columns: dict[str, list[dict[str, float]]]) -> None:
+    """Prints the median of each figure over the runs of each preset."""
+    print(f"| | {' | '.join(columns)} |\n|---|{'---|' * len(columns)}")
+    for name in dict.fromkeys(name for runs in columns.values() for name in runs[0]):
+        medians = [statistics.median(run.get(name, 0) for run in runs) for runs in columns.values()]
+        print(f"| {name} | {' | '.join(f'{median:.2f}' for median in medians)} |")
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter, allow_abbrev=False
+    )
+    parser.add_argument("--clip", type=Path, default=SAMPLES / "clip.mp4")
+    parser.add_argument("--style", type=Path, default=SAMPLES / "styles" / "great-wave.jpg")
+    parser.add_argument("--presets", nargs="+", default=["balanced", "draft"])
+    parser.add_argument("--runs", type=int, default=1, help="report the median of this many")
+    arguments, flags = parser.parse_known_args()
+    argv = [str(arguments.clip), str(arguments.style), *flags]
+    run = cli.settings_of(cli.parse(argv)).run
+    info = open_source(arguments.clip, run).info
+    cli.configure_runtime()
+    from vidstyle.device import resolve_device
+
+    device = str(resolve_device(run.device))
+    print(describe_machine(device), end="\n\n", flush=True)
+    tolerance = MAX_CPU_DIFFERENCE if device == "cpu" else MAX_GPU_DIFFERENCE
+    differences = []
+    for name in GOLDEN_CASES:
+        differences.append(golden_difference(name, stylize_golden_case(name, device)))
+        verdict = "ok" if differences[-1] < tolerance else "FAILED"
+        print(f"- {name}: {verdict}, off by {differences[-1]:.1f} of {tolerance:g} levels")
+
+    clip = f"{arguments.clip.name}, {info.frames} frames of {info.width}×{info.height}"
+    print(f"\n{' '.join([clip, *flags])}; median of {arguments.runs} run(s)\n", flush=True)
+    columns = {
+        preset: [measure_run([*argv, "--preset", preset]) for _ in range(arguments.runs)]
+        for preset in arguments.presets
+    }
+    print_table(columns)
+    return int(not max(differences) < tolerance)
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except VidstyleError as error:
+        sys.exit(f"error: {error.describe(flag_labels())}")
