@@ -49,7 +49,7 @@ def read_frames(path: Path) -> list[Image.Image]:
 
 def make_tile(image: Image.Image, size: tuple[int, int], label: str) -> Image.Image:
     """Fits an image to (width, height), and writes a label in its corner."""
-    tile = ImageOps.fit(image, size, Image.Resampling.LANCZOS)
+    tile = ImageOps.fit(image, size, Image.Resampling.LANCZOS, centering=(0.5, 0.1))
     draw = ImageDraw.Draw(tile)
     font = ImageFont.load_default(16)
     draw.rectangle((0, 0, draw.textlength(label, font) + 12, 24), "white")

@@ -20,6 +20,13 @@ body:
     validations:
       required: true
   - type: textarea
+    id: report
+    attributes:
+      label: Report
+      description: >-
+        For a problem with speed, memory or a GPU: the output of `python -m benchmarks.report`, run in
+        the repository. It takes a few minutes.
+  - type: textarea
     id: clip
     attributes:
       label: Short clip

@@ -350,7 +350,8 @@ class TemporalSettings(_Section):
     weight: Weight = _setting(
         1.0,
         "--temporal-weight",
-        "weight of the temporal loss; 0 stylizes every frame independently",
+        "weight of the temporal loss, which matters with --keyframe-interval 1 and otherwise acts "
+        "only around new strokes; 0 stylizes every frame independently",
     )
     keyframe_interval: int = _setting(
         24,
@@ -389,13 +390,15 @@ class OptimizeSettings(_Section):
     iterations: int = _setting(
         3,
         "--iterations",
-        "optimiser steps per scale for the later keyframes of a shot",
+        "optimiser steps per coarse scale for the later keyframes of a shot; with "
+        "--keyframe-interval 1, per scale of both stages",
         ge=1,
     )
     first_iterations: int = _setting(
         10,
         "--first-iterations",
-        "optimiser steps per scale for an image or the first frame of a shot",
+        "optimiser steps per coarse scale for an image or the first frame of a shot; the working "
+        "size gets a third of them, and refinement half, also in later keyframes",
         ge=1,
     )
     network_width: Literal["full", "auto", "pruned"] = _setting(

@@ -3,7 +3,7 @@
     stylized(t) = content(t) + residual(reference)[correspondence],   residual = stylized − content
 
 The correspondence is the optical flow where that is reliable, and a patch search elsewhere. Since
-each frame's own content is added, lighting, shadows, snow and subtitles need no special handling.
+each frame's own content is added, lighting, shadows and snow need no special handling.
 Correspondences are found at the working resolution (h, w). What is too thin for that is compared
 at the output size (H, W); see `temporal.detail`.
 """
