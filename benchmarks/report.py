@@ -122,7 +122,9 @@ def print_table(columns: dict[str, list[dict[str, float]]]) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter, allow_abbrev=False
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        allow_abbrev=False,
     )
     parser.add_argument("--clip", type=Path, default=SAMPLES / "clip.mp4")
     parser.add_argument("--style", type=Path, default=SAMPLES / "styles" / "great-wave.jpg")

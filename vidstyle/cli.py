@@ -92,11 +92,17 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     add_boolean("-q", "--quiet", help="print errors only")
     add_boolean("-v", "--verbose", help="log the device, the model, the shots and stage times")
     add("--help-all", action="store_true", help="show all settings")
-    add("--version", action="version", version=_versions(), help="show versions for a bug report")
+    add(
+        "--version",
+        action="version",
+        version=describe_versions(),
+        help="show versions for a bug report",
+    )
     return parser
 
 
-def _versions() -> str:
+def describe_versions() -> str:
+    """Returns the versions that a bug report needs."""
     python = f"Python {platform.python_version()}"
     return f"vidstyle {__version__}, torch {version('torch')}, {python}, {platform.platform()}"
 
@@ -172,7 +178,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         The exit code: 0, that of a `VidstyleError`, 130 after Ctrl-C, or 143 after SIGTERM.
     """
     argv = sys.argv[1:] if argv is None else list(argv)
-    _configure_runtime()
+    configure_runtime()
     if not argv or "--help-all" in argv:
         build_parser(full_help=bool(argv)).print_help()
         return 0
@@ -207,7 +213,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     return 0
 
 
-def _configure_runtime() -> None:
+def configure_runtime() -> None:
     """Configures output, OpenMP, MKL and the allocators. Must run before torch is imported."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):  # the locale may not encode a file name

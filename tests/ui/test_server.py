@@ -39,7 +39,7 @@ def test_sigterm_stops_a_job_that_then_resumes(monkeypatch, capsys):
     previous = signal.signal(signal.SIGTERM, signal.SIG_IGN)  # as for process 1
     try:
         with monkeypatch.context() as patch:
-            patch.setattr("vidstyle.media.encode.from_rgb", terminate)
+            patch.setattr("vidstyle.pipeline.runner.composite", terminate)
             assert cli.main([*COMMAND, "-o", "a.mp4"]) == 143
         assert signal.getsignal(signal.SIGTERM) == signal.SIG_IGN
     finally:
@@ -58,7 +58,7 @@ def test_sigterm_handler_survives_the_start_of_ray(monkeypatch):
         return nullcontext()
 
     monkeypatch.setitem(sys.modules, "ray", SimpleNamespace(is_initialized=bool, init=init))
-    with cli._interrupt_on_sigterm(), _connect_ray(), pytest.raises(KeyboardInterrupt):
+    with cli._interrupt_on_signals(), _connect_ray(), pytest.raises(KeyboardInterrupt):
         signal.raise_signal(signal.SIGTERM)
 
 
@@ -69,15 +69,15 @@ def test_workspace_flag_moves_frames_and_masks_and_cleans_up(monkeypatch, sam):
     Path("disk").mkdir()
     Path("disk/other.txt").touch()
     command = [*COMMAND, "--workspace", "disk", "--mask", "mask.png", "--mask-track"]
-    outputs = ["a/out.mp4", "b/out.mp4"]
-    for output in outputs:
-        assert cli.main([*command, "-o", output, "--keep-workspace"]) == 0
+    outputs = {"a/out.mp4": "1", "b/out.mp4": "2"}  # equal seeds would share their frames
+    for output, seed in outputs.items():
+        assert cli.main([*command, "-o", output, "--seed", seed, "--keep-workspace"]) == 0
     assert os.listdir("a") == ["out.mp4"]
     assert len([*Path("disk").glob("*out.mp4.vidstyle/00000/*.png")]) == 6
     assert len([*Path("disk").glob("*out.mp4.vidstyle/masks")]) == 2
     monkeypatch.delattr(ShotWorkspace, "save_frame")  # the frames must be reused
-    for output in outputs:
-        assert cli.main([*command, "-o", output, "-y"]) == 0
+    for output, seed in outputs.items():
+        assert cli.main([*command, "-o", output, "--seed", seed, "-y"]) == 0
         assert len(read_frames(Path(output))) == 3
     assert os.listdir("disk") == ["other.txt"]
 

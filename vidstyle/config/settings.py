@@ -497,7 +497,7 @@ class RunSettings(_Section):
     start: Timestamp | None = _setting(
         None,
         "--start",
-        "start time: seconds, [HH:]MM:SS.mmm, or a frame such as 48f; the first frame is 0f",
+        "start: seconds, [HH:]MM:SS.mmm, or a frame from 0, such as 48f",
     )
     end: Timestamp | None = _setting(
         None,
