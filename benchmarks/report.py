@@ -54,7 +54,8 @@ def stylize_golden_case(name: str, device: str) -> np.ndarray:
 
     source, style, keywords = GOLDEN_CASES[name]
     with tempfile.TemporaryDirectory() as directory:
-        paths = SAMPLES / source, SAMPLES / "styles" / style, f"{directory}/frames/"
+        target = "frames/" if keywords else "image.png"  # a directory would keep the name .jpg
+        paths = SAMPLES / source, SAMPLES / "styles" / style, f"{directory}/{target}"
         output = stylize(*paths, size=96, device=device, **keywords)
         return np.vstack([frame.rgb for frame in open_source(output, RunSettings()).frames()])
 

@@ -407,12 +407,12 @@ def test_job_started_in_chromium_continues_after_tab_is_closed(tmp_path, monkeyp
             tab.set_input_files("#open input", disc)
             tab.click("#select")
             tab.wait_for_selector("#brush img")
-            box = tab.locator("#brush img").bounding_box()
-            x, y = (box["width"] * fraction for fraction in disc_center(1))
-            tab.mouse.move(box["x"] + x, box["y"] + y - 0.09 * box["width"])
-            tab.mouse.down()
-            tab.mouse.move(box["x"] + x, box["y"] + y + 0.09 * box["width"], steps=5)
-            tab.mouse.up()
+            brush = tab.locator("#brush figure")
+            width = brush.bounding_box()["width"]
+            x, y = (width * fraction for fraction in disc_center(1))
+            start, end = ({"x": x, "y": y + offset * width} for offset in (-0.09, 0.09))
+            # Unlike the mouse, this scrolls to the stroke and waits until the layout is stable.
+            brush.drag_to(brush, source_position=start, target_position=end)
             tab.click("#mask-mode label:nth-of-type(2)")
             wait_until(lambda: studio.parameters.mask_mode == "only")
             highlighted = np.asarray(
