@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from fractions import Fraction
 from itertools import chain, groupby, islice
@@ -50,6 +50,11 @@ _MAX_GAP_SECONDS = 10
 """A longer gap in an MPEG stream is a jump of its clock. FFmpeg uses the same limit."""
 _MAX_MISSING_SECONDS = 0.25
 """A file is truncated if its header declares this much more than it contains."""
+_DEINTERLACE = "bwdif", "mode=send_frame:deint=interlaced"
+"""Yields one frame per input frame, and changes only those flagged as interlaced."""
+_SELECT_WITH_ICC_PROFILE = "sidedata", "mode=select:type=ICC_PROFILE"
+_DELETE_ICC_PROFILE = "sidedata", "mode=delete:type=ICC_PROFILE"
+"""Must precede any use of PyAV's `side_data`, which frees a profile's name twice and crashes."""
 
 _DecodedFrame = tuple[VideoFrame, Fraction]
 """A frame and its sample aspect ratio."""
@@ -126,7 +131,8 @@ class VideoDecoder:
             # MPEG streams have no index, so seeking in them can miss frames.
             if first and not _is_mpeg(container) and not self._is_counted:
                 container.seek(max(int((self._container_times[first] - 1) * av.time_base), 0))
-            frames = _deinterlace(_decode_valid_frames(container, stream))
+            decoded = _decode_valid_frames(container, stream)
+            frames = _apply_filters(decoded, _DEINTERLACE, _DELETE_ICC_PROFILE)
             if not self._is_counted:
                 yield from frames
                 return
@@ -143,31 +149,13 @@ def lost_in_decoding(container: InputContainer, stream: VideoStream) -> list[str
         lost.append("the colour space (read as BT.709)")
     with _translate_errors(_path_of(container)):
         first = list(islice(_decode_valid_frames(container, stream), 1))
-        if any(_has_icc_profile(frame) for frame, _ in first):
+        if any(_apply_filters(first, _SELECT_WITH_ICC_PROFILE)):
             lost.append("the ICC profile (not applied)")
-        for frame, _ in _deinterlace(iter(first)):
+        for frame, _ in _apply_filters(first, _DELETE_ICC_PROFILE):
             lost += [name for key, name in _SIDE_DATA_NAMES.items() if key in frame.side_data]
             if 1 < frame.rotation % 90 < 89:
                 lost.append(f"the rotation by {frame.rotation}° (rounded to a right angle)")
     return lost
-
-
-def _has_icc_profile(frame: VideoFrame) -> bool:
-    """Asks a filter, because `side_data` would crash: see `_deinterlace`."""
-    graph = Graph()
-    graph.link_nodes(
-        graph.add_buffer(
-            width=frame.width, height=frame.height, format=frame.format, time_base=frame.time_base
-        ),
-        graph.add("sidedata", "mode=select:type=ICC_PROFILE"),
-        graph.add("buffersink"),
-    ).configure()
-    graph.vpush(frame)
-    try:
-        graph.vpull()
-    except av.BlockingIOError:
-        return False
-    return True
 
 
 def describe_streams(container: InputContainer) -> dict[int, str]:
@@ -238,7 +226,7 @@ def _read_timestamps(
         first = round(min(filter(None, durations), default=0) / default_duration)
         first *= _is_mpeg(container)  # other containers begin at 0
         return [(first + number) * default_duration for number in range(count + 1)], True
-    declared = ((container.duration or 0) - max(container.start_time or 0, 0)) / av.time_base
+    declared = (container.duration or 0) / av.time_base - start_time(container)
     if declared - end > _MAX_MISSING_SECONDS and not _is_mpeg(container):  # MPEG has no header
         logger.warning("%s is truncated: it ends after %.2f of %.2f s", name, float(end), declared)
     if count > len(durations):
@@ -269,8 +257,10 @@ def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iter
                     yield frame, ratios.pop(frame.pts, initial_ratio)
 
 
-def _deinterlace(frames: Iterator[_DecodedFrame]) -> Iterator[_DecodedFrame]:
-    """Deinterlaces the frames flagged as interlaced. Yields one frame per input frame."""
+def _apply_filters(
+    frames: Iterable[_DecodedFrame], *filters: tuple[str, str]
+) -> Iterator[_DecodedFrame]:
+    """Passes frames through a chain of FFmpeg filters, each given as (name, arguments)."""
 
     def geometry(decoded: _DecodedFrame) -> tuple[Any, ...]:
         frame, ratio = decoded
@@ -280,12 +270,9 @@ def _deinterlace(frames: Iterator[_DecodedFrame]) -> Iterator[_DecodedFrame]:
         graph = Graph()  # a graph accepts only one size and format
         graph.link_nodes(
             graph.add_buffer(width=width, height=height, format=pix_fmt, time_base=time_base),
-            graph.add("bwdif", "mode=send_frame:deint=interlaced"),
-            # PyAV's `side_data` frees the name of an ICC profile twice, which crashes.
-            graph.add("sidedata", "mode=delete:type=ICC_PROFILE"),
+            *(graph.add(name, arguments) for name, arguments in filters),
             graph.add("buffersink"),
-        )
-        graph.configure()
+        ).configure()
         for frame in chain((frame for frame, _ in group), [None]):  # None flushes
             graph.vpush(frame)
             with suppress(av.BlockingIOError, av.EOFError):
@@ -331,7 +318,7 @@ def demux_packets(
     Raises:
         MediaError: the container is corrupt.
     """
-    start += Fraction(max(container.start_time or 0, 0), av.time_base)
+    start += start_time(container)
     packets: Iterator[av.Packet[Any]] = (packet for packet in container.demux() if packet.size)
     # After the last packet, PyAV raises IndexError if a stream has appeared since the header.
     with _translate_errors(_path_of(container)), suppress(IndexError):
@@ -370,6 +357,11 @@ def _join_recordings(packets: Iterator[av.Packet[Any]]) -> Iterator[av.Packet[An
         _shift(packet, offsets[stream])
         decode_times[stream] = decode_time(packet)
         yield packet
+
+
+def start_time(container: InputContainer) -> Fraction:
+    """Returns the timestamp, in seconds, that players show as time 0."""
+    return Fraction(max(container.start_time or 0, 0), av.time_base)
 
 
 def _path_of(container: InputContainer) -> Path:

@@ -8,7 +8,7 @@ import os
 import threading
 import warnings
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, redirect_stdout
+from contextlib import contextmanager, nullcontext, redirect_stdout
 from pathlib import Path
 from tempfile import TemporaryFile
 
@@ -46,11 +46,10 @@ def collect_diagnostics(path: Path) -> Iterator[None]:
         yield
         return
     printed = io.StringIO()
-    with ExitStack() as stack:
-        caught = stack.enter_context(warnings.catch_warnings(record=True))
+    can_print = path.suffix.lower() in _PRINTING_SUFFIXES
+    capture = _capture_output(printed) if can_print else nullcontext()
+    with warnings.catch_warnings(record=True) as caught, capture:
         warnings.filterwarnings("always", module="PIL")
-        if path.suffix.lower() in _PRINTING_SUFFIXES:
-            stack.enter_context(_capture_output(printed))
         yield
     messages = [*(str(warning.message) for warning in caught), *printed.getvalue().splitlines()]
     if messages:

@@ -18,7 +18,6 @@ import av
 import numpy as np
 from av.codec.context import Flags
 from av.container import OutputContainer
-from av.video.format import VideoFormat
 from av.video.stream import VideoStream
 
 from vidstyle.config.settings import EncodeSettings
@@ -267,7 +266,7 @@ def _check_video(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
 def _try_encoder(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
     """Encodes and muxes a black frame. Raises UsageError, with FFmpeg's reason, if that fails."""
     info = replace(info, frames=1, duration=1 / info.rate)
-    frame = Frame(0, info.start, np.zeros((info.height, info.width, 3), np.uint8), "")
+    frame = Frame(0, info.start, np.zeros((info.height, info.width, 3), np.uint8))
     try:
         with (
             capture_ffmpeg_log(av.logging.ERROR) as log,
@@ -341,7 +340,7 @@ def _add_video_stream(
     # A clock of at least 90 kHz on which the frame duration is an integer.
     ticks_per_second = info.rate.numerator * (90_000 // info.rate.numerator + 1)
     context.time_base = stream.time_base = Fraction(1, ticks_per_second)
-    is_rgb = VideoFormat(pix_fmt).is_rgb
+    is_rgb = stream.format.is_rgb
     context.colorspace = 0 if is_rgb else BT709
     context.color_range = 2 if is_rgb else 1
     context.color_primaries = context.color_trc = BT709

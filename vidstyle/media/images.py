@@ -158,9 +158,7 @@ def read_image(path: Path) -> ImageArray:
             return drop_opaque_alpha(read_exr(path))
     with collect_diagnostics(path), open_image(path) as image:
         pixels = _read_16_bit(path, image) if _is_16_bit(image) else to_srgb_array(image)
-        # Read the tag after decoding: Pillow orients TIFFs itself and then removes the tag.
-        orientation = image.getexif().get(Tag.Orientation, 1)
-        return drop_opaque_alpha(_apply_orientation(pixels, orientation))
+        return drop_opaque_alpha(_apply_orientation(pixels, image))
 
 
 def _is_16_bit(image: Image.Image) -> bool:
@@ -170,8 +168,10 @@ def _is_16_bit(image: Image.Image) -> bool:
     return 16 in tags.get(Tag.BitsPerSample, ()) or ";16" in str(getattr(image, "tile", ""))
 
 
-def _apply_orientation(pixels: ImageArray, orientation: int) -> ImageArray:
-    """Rotates and flips an image according to its EXIF orientation, 1 to 8."""
+def _apply_orientation(pixels: ImageArray, image: Image.Image) -> ImageArray:
+    """Rotates and flips the decoded pixels of an image according to its EXIF orientation."""
+    # Read the tag after decoding: Pillow orients TIFFs itself and then removes the tag.
+    orientation = image.getexif().get(Tag.Orientation, 1)
     if orientation in (5, 6, 7, 8):
         pixels = pixels.swapaxes(0, 1)
     if orientation in (2, 3, 6, 7):
@@ -258,8 +258,7 @@ def read_style(path: Path, max_pixels: int = MAX_STYLE_PIXELS) -> ImageUint8:
         return to_style(read_image(path), max_pixels)
     with collect_diagnostics(path), _allow_scans(), open_image(path) as image:
         image.draft(None, (math.ceil(width / factor), math.ceil(height / factor)))  # JPEG only
-        pixels: ImageArray = to_srgb_array(_reduce(image, max_pixels))
-        pixels = _apply_orientation(pixels, image.getexif().get(Tag.Orientation, 1))
+        pixels = _apply_orientation(to_srgb_array(_reduce(image, max_pixels)), image)
     return to_style(drop_opaque_alpha(pixels), max_pixels)
 
 

@@ -22,7 +22,13 @@ import av
 from av.container import InputContainer, OutputContainer
 from av.stream import Discard, Disposition, Stream
 
-from vidstyle.media.decode import decode_time, demux_packets, describe_streams, open_video
+from vidstyle.media.decode import (
+    decode_time,
+    demux_packets,
+    describe_streams,
+    open_video,
+    start_time,
+)
 from vidstyle.media.timeline import exact_rate
 from vidstyle.types import MediaInfo
 
@@ -192,7 +198,7 @@ def _tags(metadata: Mapping[str, str]) -> dict[str, str]:
 
 def _chapters(source: InputContainer, info: MediaInfo) -> list[Any]:
     """Returns the chapters, clipped to the selected range and shifted to begin at 0."""
-    offset = info.start + Fraction(max(source.start_time or 0, 0), av.time_base)
+    offset = info.start + start_time(source)
     chapters: list[Any] = []
     for chapter in source.chapters():
         time_base = chapter["time_base"] or Fraction(0)
@@ -222,8 +228,7 @@ def _timecode(source: InputContainer) -> str | None:
 
 def _has_same_clock(source: InputContainer, video: Stream, info: MediaInfo) -> bool:
     """Returns whether the output has the first frame and the frame rate of the source."""
-    first = (video.start_time or 0) * (video.time_base or 0)
-    first -= Fraction(max(source.start_time or 0, 0), av.time_base)
+    first = (video.start_time or 0) * (video.time_base or 0) - start_time(source)
     has_same_rate = exact_rate(float(video.guessed_rate or 0)) == info.rate
     return has_same_rate and (info.start - first) * info.rate < 0.5
 
