@@ -9,13 +9,14 @@ import torch
 
 from vidstyle.flow.estimators import farneback
 from vidstyle.ops.convert import to_tensor
-from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.warp import sample
-from vidstyle.tracking.matting import downscale_for_tracking
 from vidstyle.tracking.model import load_model, preprocess
 from vidstyle.tracking.segment import coarse_size, is_background, to_coarse_mask
 from vidstyle.types import BoolMask, FloatArray, Frame, ImageUint8
 
+_FLOW_SIDE_PX = 384
+"""Longest side of the frames in which the motion of masks is estimated."""
 _MAX_LOGIT = 4
 """Logits are clipped before they are averaged, so that neither neighbour outweighs the other."""
 
@@ -45,16 +46,14 @@ def track(
     for skipped in remaining:
         if tracker is None:  # a still image does not need it
             tracker = Tracker(mask, device)
-            previous = downscale_for_tracking(first.rgb), tracker.step(first.rgb)
+            previous = first, tracker.step(first.rgb)
         frame = next(remaining, skipped)
         logits = tracker.step(frame.rgb)
-        current = downscale_for_tracking(frame.rgb), logits
         if frame is not skipped:
-            image = downscale_for_tracking(skipped.rgb)
-            warped = _warp_logits(*previous, image) + _warp_logits(*current, image)
+            warped = _warp_logits(*previous, skipped) + _warp_logits(frame, logits, skipped)
             yield skipped, to_coarse_mask(warped, size)
         yield frame, to_coarse_mask(logits, size)
-        previous = current
+        previous = frame, logits
 
 
 class Tracker:
@@ -93,8 +92,9 @@ class Tracker:
         return output.pred_masks[0, 0].cpu().numpy()
 
 
-def _warp_logits(reference: ImageUint8, logits: FloatArray, image: ImageUint8) -> FloatArray:
-    """Warps the logits of `reference` to `image`. Both come from `downscale_for_tracking`."""
-    flow = farneback(image, reference)
+def _warp_logits(reference: Frame, logits: FloatArray, frame: Frame) -> FloatArray:
+    """Warps the logits of `reference` to `frame`, at a reduced size."""
+    size = fit_size(size_of(frame.rgb), _FLOW_SIDE_PX)
+    flow = farneback(resize(frame.rgb, size, "area"), resize(reference.rgb, size, "area"))
     resized = resize(logits, size_of(flow), "bilinear")
     return sample(resized.clip(-_MAX_LOGIT, _MAX_LOGIT), flow)
