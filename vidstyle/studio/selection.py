@@ -53,20 +53,21 @@ class TrackedObject:
 
         A later call resumes tracking, or restarts it after an error.
         """
+        if self._is_complete or (until is not None and self.masks.file(until).exists()):
+            return
         masks = {index: prompt.mask for index, prompt in self.prompts.items()}
         pending = self._pending or track_from_prompts(self._source, masks, self._device)
         self._pending = pending
-        while not (self._is_complete or (until is not None and self.masks.file(until).exists())):
-            try:
-                frame, mask = next(pending)
+        try:
+            for frame, mask in pending:
                 self.masks.write(frame, mask)
-            except StopIteration:
-                self._is_complete = True
-                return
-            except Exception:
-                self.release_tracker()
-                raise
-            yield frame.index
+                yield frame.index
+                if frame.index == until:
+                    return
+        except Exception:
+            self.release_tracker()
+            raise
+        self._is_complete = True
 
     def release_tracker(self) -> None:
         """Frees the memory and the decoder of unfinished tracking, which `track` then restarts."""
@@ -148,7 +149,7 @@ class Selection:
                 kept.append(_anchor(mask, points))
             points = kept + points
         torch_device = resolve_device(device)
-        image = next(source.frames_at([index])).rgb
+        image = next(source.frames(index)).rgb
         prompt = Prompt(tuple(points), segment(image, points, torch_device, mask))
         objects.append(TrackedObject(source, {**prompts, index: prompt}, torch_device))
         previous = replace(self, starts_object=False) if self.starts_object else self

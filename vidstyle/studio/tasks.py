@@ -154,7 +154,7 @@ class VideoJob(ProgressBar):
 
 @lru_cache
 def _read_preview_frame(source: Source, index: int) -> Frame:
-    return next(source.downscale(_PREVIEW_SIDE_PX).frames_at([index]))
+    return next(source.downscale(_PREVIEW_SIDE_PX).frames(index))
 
 
 def _to_image_pair(frame: Frame, stylized: ImageArray) -> ImagePair:

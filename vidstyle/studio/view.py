@@ -35,6 +35,10 @@ _BACKGROUND_TINT_RGB = (50, 60, 110)
 """Colour blended over everything outside the selection."""
 _BRUSH_SCRIPT = Path(__file__).with_name("brush.js").read_text("utf-8")
 
+_Dropzone = partial(gr.File, show_label=False, elem_classes="dropzone")
+_ImagesDropzone = partial(_Dropzone, file_types=["image"], file_count="multiple")
+_Gallery = partial(gr.Gallery, show_label=False, buttons=[], allow_preview=False)
+
 
 def render(studio: Studio, declare: Declare) -> None:
     """Declares every component of the page."""
@@ -144,47 +148,24 @@ def _render_viewport(studio: Studio, declare: Declare) -> None:
             value="Remove this keyframe",
             visible=parameters.frame in user_keyframes,
         )
-        declare(
-            gr.File,
-            "add-keyframes",
-            on_upload=studio.add_keyframes,
-            value=None,
-            file_types=["image"],
-            file_count="multiple",
-            show_label=False,
-            elem_classes="dropzone",
-        )
+        declare(_ImagesDropzone, "add-keyframes", on_upload=studio.add_keyframes, value=None)
     keyframes = [(path, str(index)) for index, path in user_keyframes.items()]
     declare(
-        gr.Gallery,
+        _Gallery,
         "keyframes",
         on_select=studio.seek_to_keyframe,
         value=keyframes,
         visible=bool(keyframes),
-        show_label=False,
-        buttons=[],
-        allow_preview=False,
     )
     history = [preview.images[1] for preview in studio.history()]
     declare(
-        gr.Gallery,
+        _Gallery,
         "history",
         on_select=studio.restore_preview,
         value=history,
         visible=len(history) > 1,
-        show_label=False,
-        buttons=[],
-        allow_preview=False,
     )
-    declare(
-        gr.File,
-        "open",
-        on_upload=studio.open,
-        value=None,
-        file_types=["video", "image"],
-        show_label=False,
-        elem_classes="dropzone",
-    )
+    declare(_Dropzone, "open", on_upload=studio.open, value=None, file_types=["video", "image"])
 
 
 def _render_sidebar(studio: Studio, declare: Declare) -> None:
@@ -209,16 +190,7 @@ def _render_sidebar(studio: Studio, declare: Declare) -> None:
             else "",
         )
         declare(gr.HTML, "thumbnails", value=_thumbnail_css(studio.available_styles))
-        declare(
-            gr.File,
-            "add-styles",
-            on_upload=studio.add_styles,
-            value=None,
-            file_types=["image"],
-            file_count="multiple",
-            show_label=False,
-            elem_classes="dropzone",
-        )
+        declare(_ImagesDropzone, "add-styles", on_upload=studio.add_styles, value=None)
         declare(
             gr.Checkbox,
             "blend-styles",
