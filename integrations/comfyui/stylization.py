@@ -16,7 +16,7 @@ import torch
 
 import vidstyle
 from vidstyle.errors import UsageError, VidstyleError
-from vidstyle.media.images import open_image
+from vidstyle.media.images import read_image
 from vidstyle.ops.convert import to_tensor
 from vidstyle.pipeline.job import Job
 from vidstyle.progress import ProgressCallback, Step
@@ -49,11 +49,8 @@ def save_batch(batch: torch.Tensor, root: Path, name: str) -> Path:
 
 def load_batch(directory: Path) -> torch.Tensor:
     """Reads a directory of 16-bit PNGs as an IMAGE."""
-    images = []
-    for path in sorted(directory.iterdir()):
-        bgr = cv2.imdecode(np.fromfile(path, np.uint8), cv2.IMREAD_UNCHANGED)
-        images.append(torch.from_numpy(bgr[..., ::-1] / np.float32(65535)))
-    return torch.stack(images)
+    images = [read_image(path) / np.float32(65535) for path in sorted(directory.iterdir())]
+    return torch.from_numpy(np.stack(images))
 
 
 class NodeProgress(vidstyle.ProgressBar):
@@ -77,9 +74,7 @@ class NodeProgress(vidstyle.ProgressBar):
     def frame(self, index: int, file: Path) -> None:
         """Forwards the completed frame."""
         super().frame(index, file)
-        with open_image(file) as image:
-            pixels = np.asarray(image.convert("RGB"))
-        self._callback(self.stylized_fraction, to_tensor(pixels))
+        self._callback(self.stylized_fraction, to_tensor(read_image(file)))
 
 
 def stylize(
