@@ -14,7 +14,7 @@ from vidstyle.nst.skin import SkinDetector, limit_skin_colors
 from vidstyle.ops.color import Gamut, apply_color_map, fit_color_map
 from vidstyle.ops.filters import gaussian_blur, guided_blur
 from vidstyle.ops.resize import fit_size, resize, size_of
-from vidstyle.ops.sinkhorn import SinkhornTransport, transport_cost
+from vidstyle.ops.sinkhorn import SinkhornTransport
 
 _WHITE_PAGE_MEDIAN = 0.95
 """Median luminance above which the content is a drawing or text on a white page."""
@@ -138,7 +138,7 @@ def inpaint_colors(
     query_side = 192
     queries = _thumbnail_pixels(descriptors, query_side)
     sources = _thumbnail_pixels(descriptors, source_side)
-    similarity = torch.exp(-transport_cost(queries, sources, _COLOR_SIGMA))
+    similarity = torch.exp(-torch.cdist(queries, sources).square() / (2 * _COLOR_SIGMA**2))
     residual = similarity @ _thumbnail_pixels((stylized - content) * known, source_side)
     residual = residual / (similarity @ _thumbnail_pixels(known, source_side) + 0.1)
     query_size = fit_size((height, width), query_side, min_side=1)

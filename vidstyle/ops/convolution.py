@@ -9,7 +9,7 @@ import torch
 from torch.nn import functional
 
 _WINOGRAD_MIN_CHANNELS = 64
-_WINOGRAD_MIN_PIXELS = 1000
+_WINOGRAD_MIN_PIXELS = 500
 """For smaller inputs, transforming the weights costs more than it saves."""
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import torch
+from torch.nn import functional
 
 _ITERATIONS = 30
 _HARD_ASSIGNMENT_POTENTIAL_WEIGHT = 0.8
@@ -24,31 +25,29 @@ class SinkhornTransport:
     """
 
     def __init__(self, points: torch.Tensor, targets: torch.Tensor, sigma: float) -> None:
-        self._targets = targets
-        self._sigma = sigma
-        kernel = torch.softmax(-transport_cost(points, targets, sigma), dim=1) + 1e-20
+        self._targets = targets / sigma**2
+        # −|p − t|² / 2σ², expanded. The point's own norm is constant in a row, so it is left out.
+        self._offsets = -targets.square().sum(dim=1) / (2 * sigma**2)
+        kernel = torch.addmm(self._offsets, points, self._targets.T).softmax(dim=1) + 1e-20
         target_scales = torch.ones_like(kernel[0])
         for _ in range(_ITERATIONS):
             point_scales = 1 / (kernel @ target_scales)
             target_scales = 1 / (kernel.T @ point_scales)
-            target_scales = target_scales / target_scales.max()  # overflows with few colours
+            # Centred on 1, they neither overflow nor give denormal products, which are slow.
+            target_scales = target_scales / (target_scales.min() * target_scales.max()).sqrt()
         self._potential = target_scales.log()
 
     def soft_assignment(self, points: torch.Tensor) -> torch.Tensor:
         """Returns each point's weights over the targets, (N, M). Rows sum to 1."""
-        cost = transport_cost(points, self._targets, self._sigma)
-        return torch.softmax(self._potential - cost, dim=1)
+        return torch.addmm(self._offsets + self._potential, points, self._targets.T).softmax(dim=1)
 
     def hard_assignment(self, points: torch.Tensor) -> torch.Tensor:
         """Returns the index of each point's target, (N,). Much faster than `soft_assignment`."""
-        potential = _HARD_ASSIGNMENT_POTENTIAL_WEIGHT * self._potential * self._sigma**2
-        # Half the squared distance, expanded. The point's own norm does not affect the argmax.
-        offsets = potential - self._targets.square().sum(dim=1) / 2
-        indices = []
-        for batch in torch.split(points, _BATCH_SIZE):
-            scores = torch.addmm(offsets, batch, self._targets.T)
-            indices.append(row_argmax(scores))
-        return torch.cat(indices)
+        offsets = self._offsets + _HARD_ASSIGNMENT_POTENTIAL_WEIGHT * self._potential
+        # In homogeneous coordinates, the product takes half the time of `addmm`.
+        targets = torch.cat([self._targets.T, offsets[None]])
+        batches = functional.pad(points, (0, 1), value=1.0).split(_BATCH_SIZE)
+        return torch.cat([row_argmax(batch @ targets) for batch in batches])
 
 
 def row_argmax(scores: torch.Tensor) -> torch.Tensor:
@@ -56,8 +55,3 @@ def row_argmax(scores: torch.Tensor) -> torch.Tensor:
     if scores.device.type == "cpu":  # NumPy's is vectorised, and several times faster
         return torch.from_numpy(scores.numpy().argmax(axis=1))
     return scores.argmax(dim=1)
-
-
-def transport_cost(points: torch.Tensor, targets: torch.Tensor, sigma: float) -> torch.Tensor:
-    """Returns |p − t|² / 2σ², (N, M), for points, (N, D), and targets, (M, D)."""
-    return torch.cdist(points, targets).square() / (2 * sigma**2)
