@@ -253,6 +253,15 @@ def test_main_layer_of_multilayer_exr_is_selected(tmp_path: Path, layer: str) ->
     assert image.min() == 65535
 
 
+def test_grey_exr_keeps_its_alpha_and_a_partial_layer_is_refused(tmp_path: Path) -> None:
+    half = np.full((4, 6), 0.5, np.float32)
+    OpenEXR.File({}, {"Y": half, "A": half.copy()}).write(str(tmp_path / "grey.exr"))
+    assert read_image(tmp_path / "grey.exr")[0, 0].tolist() == [65535, 65535, 65535, 32768]
+    OpenEXR.File({}, {"R": half}).write(str(tmp_path / "red.exr"))
+    with pytest.raises(MediaError, match="export it as RGB"):
+        read_image(tmp_path / "red.exr")
+
+
 def test_exr_is_converted_from_linear_to_srgb(tmp_path: Path) -> None:
     linear = np.zeros((2, 4, 3), np.float32)
     linear[0] = np.float32([0, 0.18, 1, 7.5])[:, None]

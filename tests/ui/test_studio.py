@@ -361,8 +361,16 @@ def test_uploads_expire_after_a_week(tmp_path):
         mtime = time.time() - days * 24 * 3600
         os.utime(tmp_path / name / "video.mp4", (mtime, mtime))
         os.utime(tmp_path / name, (mtime, mtime))
+    (tmp_path / ".DS_Store").touch()
+    os.utime(tmp_path / ".DS_Store", (0, 0))
     delete_expired_uploads(tmp_path)
-    assert [path.name for path in tmp_path.iterdir()] == ["new"]
+    assert {path.name for path in tmp_path.iterdir()} == {"new", ".DS_Store"}
+
+
+def test_truncated_style_is_refused(studio, tmp_path):
+    (tmp_path / "half.jpg").write_bytes(bundled_styles()[0].read_bytes()[:5000])
+    with pytest.raises(VidstyleError, match=r"half\.jpg"):
+        studio.add_styles([str(tmp_path / "half.jpg")])
 
 
 def test_opening_another_video_keeps_settings_but_resets_size(studio, tmp_path):

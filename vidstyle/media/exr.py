@@ -61,13 +61,16 @@ def _select_channels(path: Path, channels: dict[str, Any]) -> list[Any]:
 
     Prefers the unnamed layer, then Blender's `ViewLayer.Combined`, then the first RGB layer.
     """
-    if "Y" in channels:  # greyscale
-        return 3 * [channels["Y"]]
     layers = [name.removesuffix("R") for name in channels if name.endswith("R")]
-    if not layers:
+    layers = [layer for layer in layers if {layer + "G", layer + "B"} <= channels.keys()]
+    if "Y" in channels:  # greyscale
+        names = [*"YYYA"]
+    elif layers:
+        prefix = min(layers, key=lambda layer: (layer != "", "Combined" not in layer))
+        names = [prefix + letter for letter in "RGBA"]
+    else:
         raise MediaError(f"{path}: the EXR image has no R, G and B channels; export it as RGB")
-    prefix = min(layers, key=lambda layer: (layer != "", "Combined" not in layer))
-    return [channels[prefix + letter] for letter in "RGBA" if prefix + letter in channels]
+    return [channels[name] for name in names if name in channels]
 
 
 def write_exr(path: Path, image: ImageArray) -> None:

@@ -84,7 +84,7 @@ def launch(page: gr.Blocks, host: str | None) -> None:
 
 def delete_expired_uploads(cache: Path) -> None:
     """Deletes the uploads that have not been used for a week, together with their outputs."""
-    for upload in cache.iterdir():
+    for upload in cache.glob("*/"):
         if upload.stat().st_mtime < time.time() - _RETENTION_SECONDS:  # each new job updates it
             shutil.rmtree(upload)
 

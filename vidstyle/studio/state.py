@@ -11,7 +11,7 @@ from typing import Any
 
 from vidstyle.config.settings import RunSettings
 from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
-from vidstyle.media.images import read_image_size, write_image
+from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.user_keyframes import check_keyframes, read_keyframes
@@ -115,7 +115,7 @@ class Studio:
             VidstyleError: a file is not a readable image.
         """
         for path in paths:
-            read_image_size(Path(path))
+            read_style(Path(path))
         self.available_styles += tuple(paths)
         self.update(styles=paths)
 
