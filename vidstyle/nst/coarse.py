@@ -95,7 +95,7 @@ class CoarseStage:
             if self._method.patches and not is_coarsest:
                 amount = _PATCH_AMOUNT * level.background * level.reinitialize_mask
                 after = self._styles.replace_patches(
-                    after, level, amount, patch_size, budget.is_draft
+                    after, level, amount, patch_size, budget.patch_search
                 )
             image = image + resize(after - before, working_size)  # preserves finer detail
         return image.clamp(0, 1)

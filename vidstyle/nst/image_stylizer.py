@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Any
 
 import torch
 
@@ -18,6 +19,7 @@ from vidstyle.nst.inputs import (
     UpdateMasks,
 )
 from vidstyle.nst.optimizers import Minimizer
+from vidstyle.nst.patches import PatchSearch
 from vidstyle.nst.refine import RefinementStage
 from vidstyle.nst.saliency import SaliencyEstimator
 from vidstyle.nst.style_targets import StyleBank, StyleTargets
@@ -213,7 +215,9 @@ def _step_budgets(settings: Settings) -> tuple[StepBudget, StepBudget]:
         later = StepBudget(later_steps, max(later_steps // 3, 1), first.refine_steps, 2)
     width = settings.optimize.network_width
     if width == "pruned":
-        return first._replace(max_full_width_px=0), later._replace(max_full_width_px=0)
+        draft: dict[str, Any] = {"max_full_width_px": 0, "patch_search": PatchSearch(2048, 2)}
+        return first._replace(**draft), later._replace(**draft)
     if width == "auto" and has_intervals:  # the coarse levels make the large strokes
-        return first, later._replace(max_full_width_px=0.6 * settings.run.working_size)
+        max_side = 0.6 * settings.run.working_size
+        return first, later._replace(max_full_width_px=max_side, patch_search=PatchSearch(2048))
     return first, later

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import torch
 
+from vidstyle.nst.patches import PatchSearch
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.tiling import crop
 from vidstyle.types import Region, Size
@@ -65,10 +66,11 @@ class StepBudget(NamedTuple):
     steps would take most of the time and hardly show."""
     max_full_width_px: float = math.inf
     """Longer side above which a level gets the pruned network."""
+    patch_search: PatchSearch = PatchSearch()
 
     @property
     def is_draft(self) -> bool:
-        """Whether every level is pruned. Patch search and saliency are then coarser too."""
+        """Whether every level is pruned. Saliency is then coarser too."""
         return not self.max_full_width_px
 
     def is_pruned(self, size: Size) -> bool:

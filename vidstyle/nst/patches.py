@@ -10,6 +10,7 @@ Transport in Patch Space").
 from __future__ import annotations
 
 import math
+from typing import NamedTuple
 
 import torch
 from torch.nn import functional
@@ -21,7 +22,6 @@ from vidstyle.types import Size
 
 _ITERATIONS = 2
 """The second iteration makes neighbouring patches coherent."""
-_CANDIDATE_COUNT = 8192
 _SAMPLE_COUNT = 512
 """Patches used to estimate a distribution."""
 _PCA_COMPONENTS = 32
@@ -30,6 +30,15 @@ _RELATIVE_SIGMA = 0.2
 _LOW_PASS_PX = 16
 _LOW_FREQUENCY_WEIGHT = 0.8
 """Fraction of the input's low frequencies that is restored, so that objects keep their colour."""
+
+
+class PatchSearch(NamedTuple):
+    """How thoroughly patches are replaced. The cost grows with `candidates · overlap²`."""
+
+    candidates: int = 8192
+    """Style patches to choose from."""
+    overlap: int = 3
+    """Patches that cover a pixel, along each axis."""
 
 
 def choose_patch_size(size: Size) -> int:
@@ -48,7 +57,7 @@ def match_patches(
     style: torch.Tensor,
     style_weights: torch.Tensor,
     patch_size: int,
-    is_fast: bool = False,
+    search: PatchSearch,
 ) -> torch.Tensor:
     """Rebuilds an image from style patches. The result is not clamped.
 
@@ -59,16 +68,14 @@ def match_patches(
         style: (1, 3, H', W') in [0, 1], at the scale of the image.
         style_weights: like `mask`, for the style.
         patch_size: even, in pixels.
-        is_fast: place fewer patches, from a quarter of the candidates.
     """
     generator = torch.Generator().manual_seed(0)
     style_patches = extract_patches(style, patch_size)
-    candidate_count = _CANDIDATE_COUNT // 4 if is_fast else _CANDIDATE_COUNT
-    candidates = _sample_patches(style_patches, style_weights, candidate_count, generator)
+    candidates = _sample_patches(style_patches, style_weights, search.candidates, generator)
     axes = principal_axes(candidates[:_SAMPLE_COUNT])
     targets = candidates @ axes
     std = float(targets.var(dim=0).sum().sqrt()) + 0.01  # the style may be a flat colour
-    stride = patch_size // 2 if is_fast else math.ceil(patch_size / 3)
+    stride = math.ceil(patch_size / search.overlap)
     height, width = size_of(image)
     grid_mask = resize(mask, (height // stride + 1, width // stride + 1), "bilinear")
     searched = dilate(grid_mask, 2).flatten().nonzero()[:, 0]

@@ -106,7 +106,7 @@ class RefinementStage:
         amount = 1 - _FOREGROUND_PATCH_DAMPING * (foreground + inputs.face_mask)
         size = size_of(image)
         patch_size = choose_patch_size(size)
-        return self._styles.replace_patches(image, inputs, amount, patch_size, budget.is_draft)
+        return self._styles.replace_patches(image, inputs, amount, patch_size, budget.patch_search)
 
     def _optimize_level(
         self,

@@ -15,7 +15,7 @@ from vidstyle.nst.faces import read_template
 from vidstyle.nst.inputs import StepBudget, StyleBlend, StylizationInputs
 from vidstyle.nst.losses import STYLE_LOSSES, nearest_neighbors, relative_error, sum_losses
 from vidstyle.nst.objective import Loss
-from vidstyle.nst.patches import match_patches
+from vidstyle.nst.patches import PatchSearch, match_patches
 from vidstyle.nst.prune import prune
 from vidstyle.nst.vgg import VGG, Features, block_of, layer_size
 from vidstyle.ops.color import Gamut
@@ -166,7 +166,7 @@ class StyleTargets:
         inputs: StylizationInputs,
         amount: torch.Tensor,
         patch_size: int,
-        is_fast: bool,
+        search: PatchSearch,
     ) -> torch.Tensor:
         """Rebuilds the reinitialised region of an image from style patches; see `nst.patches`.
 
@@ -174,7 +174,6 @@ class StyleTargets:
             inputs: of the image's size.
             amount: (1, 1, H, W) in [0, 1]: how far each pixel moves towards its patches.
             patch_size: in pixels.
-            is_fast: see `match_patches`.
         """
         size = size_of(image)
         result = image.clone()
@@ -188,7 +187,7 @@ class StyleTargets:
                 if mask.mean() > _MIN_STYLE_COVERAGE:
                     style = self.bank.scaled(size)[index]
                     weights = self._style_weights(index, tile_inputs.content, mask)
-                    matched = match_patches(guide, mask, style.image, weights, patch_size, is_fast)
+                    matched = match_patches(guide, mask, style.image, weights, patch_size, search)
                     after = style.gamut.clamp(torch.lerp(guide, matched, crop(amount, tile)))
                     change += self._strength * mask * (after - before)
             crop(result, tile).lerp_(before + change, feather_weights(tile, size).to(before))
