@@ -20,7 +20,7 @@ from vidstyle.errors import UsageError, WeightsError
 from vidstyle.nst import weights
 from vidstyle.nst.weights import load_vgg, weights_file
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.workspace import read_model
+from vidstyle.pipeline.workspace import read_manifest
 
 MEDIA = Path(__file__).parents[2] / "sample_media"
 IMAGENET = (0.485, 0.456, 0.406), (0.229, 0.224, 0.225)
@@ -144,7 +144,7 @@ def test_job_resumes_on_the_fallback_once_vgg19_downloads(vgg19_file, tmp_path, 
         with pytest.raises(Interrupted):
             stylize(*paths, settings, progress=progress, **options)
         ((_, saved_frames),) = progress.started
-        return saved_frames > 0, read_model(paths[2])
+        return saved_frames > 0, read_manifest(tmp_path / "out.vidstyle")["model"]
 
     assert run_until_next_frame("vgg16") == (False, "vgg16")
     assert run_until_next_frame("vgg19") == (True, "vgg16")

@@ -41,7 +41,7 @@ class NodeKiller(Recorder):
             self.has_killed = True
             self._cluster.remove_node(next(iter(self._cluster.worker_nodes)), allow_graceful=False)
             with pytest.raises(WorkspaceError, match="in use"):
-                Workspace(file.parents[1].with_suffix(""), {}).clear()
+                Workspace(file.parents[1], {}).clear()
 
 
 @pytest.fixture(scope="module")

@@ -85,7 +85,7 @@ def stylize_batch(
                 if submission_error is not None:
                     raise submission_error
                 # A job that was killed while it wrote its frames still has its workspace.
-                is_interrupted = job.output.is_dir() and job.workspace().directory.exists()
+                is_interrupted = job.output.is_dir() and job.workspace_directory.exists()
                 output = stylize(
                     job.source,
                     styles,

@@ -15,11 +15,11 @@ from vidstyle._version import __version__
 from vidstyle.config.settings import FLOW_ESTIMATORS, RunSettings, Settings, schedule_entries
 from vidstyle.errors import SettingName, UsageError
 from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_path
-from vidstyle.media.images import check_aspect_ratio, read_image_size
+from vidstyle.media.images import check_aspect_ratio, read_image_size, shorten_name
 from vidstyle.media.sequences import check_not_stream, frame_files
 from vidstyle.media.source import input_kind, open_source
 from vidstyle.pipeline.user_keyframes import check_keyframes
-from vidstyle.pipeline.workspace import Workspace, list_kept, read_model
+from vidstyle.pipeline.workspace import Workspace, read_manifest
 from vidstyle.tracking import check_installed
 from vidstyle.types import ImageArray, MediaInfo, Size
 
@@ -40,8 +40,8 @@ class Job:
     styles: tuple[Path, ...]
     output: Path
     settings: Settings
-    kept_stem: Path | None = None
-    """The `workspace_stem` of another output whose frames this job encodes."""
+    kept_workspace: Path | None = None
+    """The workspace of another output, whose frames this job encodes."""
 
     @classmethod
     def create(
@@ -49,7 +49,7 @@ class Job:
         source: PathLike,
         styles: PathLike | Sequence[PathLike],
         output: PathLike,
-        settings: Settings | None = None,
+        settings: Settings,
     ) -> Self:
         """Creates a job from the arguments of `vidstyle.stylize`.
 
@@ -59,7 +59,6 @@ class Job:
         Raises:
             UsageError: there is no style, or there are both styles and a schedule.
         """
-        settings = settings or Settings()
         if isinstance(styles, str | Path):
             styles = [styles]
         style_paths = [Path(style) for style in styles]
@@ -77,17 +76,17 @@ class Job:
         return cls(Path(source), tuple(style_paths), output_path(output), settings)
 
     @property
-    def workspace_stem(self) -> Path:
-        """The path that the workspace is named after: the output, or one in `run.workspace`."""
-        if self.kept_stem is not None:
-            return self.kept_stem
-        directory = self.settings.run.workspace
-        if directory is None:
-            return self.output
-        # Outputs of the same name in different directories must not share a workspace.
-        output = Path(os.path.realpath(self.output))
-        digest = hashlib.sha256(bytes(output)).hexdigest()
-        return directory / f"{digest[:8]}-{output.name}"
+    def workspace_directory(self) -> Path:
+        """`OUTPUT.vidstyle`, beside the output or in `run.workspace`. The path is absolute."""
+        if self.kept_workspace is not None:
+            return self.kept_workspace
+        stem = self.output.absolute()
+        if self.settings.run.workspace is not None:
+            # Outputs of the same name in different directories must not share a workspace.
+            output = Path(os.path.realpath(self.output))
+            digest = hashlib.sha256(bytes(output)).hexdigest()
+            stem = self.settings.run.workspace.absolute() / f"{digest[:8]}-{output.name}"
+        return stem.parent / f"{shorten_name(stem.name)}.vidstyle"
 
     def check(self, overwrite: bool = False) -> None:
         """Validates all paths and settings, without loading torch.
@@ -192,14 +191,15 @@ class Job:
 
         run = self.settings.run
         model = None if run.weights else resolve_model(run.model)
-        return Workspace(self.workspace_stem, self.fingerprint, frames, model)
+        return Workspace(self.workspace_directory, self.fingerprint, frames, model)
 
     def with_saved_model(self) -> Self:
         """Returns the job with the model on which its workspace began, if it may use either."""
         run = self.settings.run
         if run.model != "prefer-vgg19" or run.weights:
             return self
-        run = run.model_copy(update={"model": read_model(self.workspace_stem) or run.model})
+        model = read_manifest(self.workspace_directory).get("model") or run.model
+        run = run.model_copy(update={"model": model})
         return replace(self, settings=self.settings.model_copy(update={"run": run}))
 
     def with_kept_workspace(self) -> Self:
@@ -207,13 +207,13 @@ class Job:
 
         The fingerprint decides, not the name. A job that has frames of its own is unchanged.
         """
-        stems = list_kept(self.workspace_stem)
-        if not stems or self.workspace().files():
+        markers = sorted(self.workspace_directory.parent.glob("*.vidstyle/kept"))
+        if not markers or self.workspace().files():
             return self
         frames = self.check_inputs().frames
-        for stem in stems:
-            if Workspace(stem, self.fingerprint, frames).is_reusable:
-                return replace(self, kept_stem=stem)
+        for marker in markers:
+            if Workspace(marker.parent, self.fingerprint, frames).is_reusable:
+                return replace(self, kept_workspace=marker.parent)
         return self
 
 

@@ -49,7 +49,7 @@ class LossLog:
         self._path = path
         self._first_number = open_source(job.source, settings.run).info.number
         self._steps: Counter[int] = Counter()
-        saved_frames = Workspace(job.workspace_stem, {}).files()
+        saved_frames = Workspace(job.workspace_directory, {}).files()
         self._append = resume and bool(saved_frames) and _is_loss_log(path)
         check_file(path, overwrite or self._append)
 

@@ -18,7 +18,7 @@ from vidstyle.media.images import read_image, write_image
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import Source, open_source
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.workspace import MASKS_DIRECTORY, translate_write_errors, workspace_path
+from vidstyle.pipeline.workspace import MASKS_DIRECTORY, translate_write_errors
 from vidstyle.progress import Progress, timed
 from vidstyle.temporal.shots import split_shots
 from vidstyle.temporal.style_schedule import object_selectors
@@ -35,7 +35,7 @@ _REVERSE_CHUNK_FRAMES = 16
 
 def tracked_masks_path(job: Job) -> Path:
     """Returns the directory of a job's tracked masks, with one numbered subdirectory per mask."""
-    return workspace_path(job.workspace_stem) / MASKS_DIRECTORY
+    return job.workspace_directory / MASKS_DIRECTORY
 
 
 def track_masks(job: Job, progress: Progress) -> None:

@@ -71,8 +71,6 @@ def stylize(
     job = Job.create(source, styles, output, resolve_settings(stylize, settings, preset, keywords))
     job.check(overwrite)
     check_workers(workers)
-    if not fresh:
-        job = job.with_saved_model()
     log = None
     if loss_log is not None:
         if workers is not None:
@@ -93,7 +91,7 @@ def stylize(
         from vidstyle.pipeline.runner import JobRunner, decode_shots
 
         if not fresh:
-            job = job.with_kept_workspace()
+            job = job.with_saved_model().with_kept_workspace()
         runner = JobRunner(job, on_step)
         info = runner.source.info
         workspace = job.workspace(info.frames)
@@ -117,6 +115,6 @@ def stylize(
             runner.encode(workspace, progress)
             if keep_workspace:
                 workspace.mark_kept()
-            elif job.kept_stem is None:  # another output's workspace is not this job's to delete
+            elif job.kept_workspace is None:  # that of another output is not this job's to delete
                 workspace.remove()
     return job.output

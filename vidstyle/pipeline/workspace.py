@@ -29,7 +29,7 @@ import numpy as np
 from filelock import FileLock, Timeout
 
 from vidstyle.errors import MediaError, SettingName, UsageError, WorkspaceError
-from vidstyle.media.images import atomic_write, read_image, shorten_name
+from vidstyle.media.images import atomic_write, read_image
 from vidstyle.types import ImageArray, MediaInfo
 
 if TYPE_CHECKING:
@@ -42,46 +42,33 @@ _PNG_BYTES_PER_PIXEL = 2
 """Typical for a stylized frame."""
 
 
-def workspace_path(output: Path) -> Path:
-    """Returns the workspace directory of the job that writes `output`."""
-    absolute = output.absolute()
-    return absolute.parent.joinpath(f"{shorten_name(absolute.name)}.vidstyle")
-
-
-def read_model(output: Path) -> str | None:
-    """Returns the model of the workspace of `output`, or None if there is no record of one."""
-    manifest_file = workspace_path(output) / "job.json"
-    if not manifest_file.exists():
-        return None
-    model: str | None = json.loads(manifest_file.read_bytes()).get("model")
-    return model
-
-
-def list_kept(output: Path) -> list[Path]:
-    """Returns the outputs of the kept workspaces in the directory of `output`."""
-    markers = output.absolute().parent.glob("*.vidstyle/kept")
-    return sorted(marker.parent.with_suffix("") for marker in markers)
+def read_manifest(directory: Path) -> dict[str, Any]:
+    """Returns the contents of a workspace's `job.json`, which are empty if there is none."""
+    try:
+        return json.loads((directory / "job.json").read_bytes())
+    except (FileNotFoundError, NotADirectoryError):
+        return {}
 
 
 class Workspace:
     """The stylized frames of a job. As a context manager, it holds the job's lock.
 
     Args:
-        output: the job's output path.
+        directory: see `Job.workspace_directory`.
         fingerprint: see `Job.fingerprint`. Saved frames are reused only if it matches.
         frames: the job's number of frames.
-        model: the name of the job's network, for `read_model`.
+        model: the name of the job's network, for `Job.with_saved_model`.
     """
 
     def __init__(
         self,
-        output: Path,
+        directory: Path,
         fingerprint: Mapping[str, str],
         frames: int = 0,
         model: str | None = None,
     ) -> None:
-        self.directory = workspace_path(output)
-        self._fingerprint = dict(fingerprint)
+        self.directory = directory
+        self._fingerprint = fingerprint
         self._frame_indices = set(range(frames))
         self._model = model
         self._lock = FileLock(self.directory / "lock", timeout=0)
@@ -108,17 +95,16 @@ class Workspace:
         self._lock.release()
 
     def _prepare(self) -> None:
-        manifest_file = self.directory / "job.json"
         manifest = {"frames": len(self._frame_indices), "model": self._model, **self._fingerprint}
-        saved = json.loads(manifest_file.read_bytes()) if manifest_file.exists() else None
-        if self.files() and saved is not None:
+        saved = read_manifest(self.directory)
+        if self.files() and saved:
             self._check_manifest(saved)
         else:  # without frames, or left over from an interrupted deletion
             for subdirectory in self.directory.glob("*/"):
                 if subdirectory.name != MASKS_DIRECTORY or saved != manifest:
                     shutil.rmtree(subdirectory)
         if not self._has_extra_frames():
-            with atomic_write(manifest_file) as temporary:
+            with atomic_write(self.directory / "job.json") as temporary:
                 temporary.write_text(json.dumps(manifest, indent=2), "utf-8")
 
     def _check_manifest(self, manifest: dict[str, Any]) -> None:
@@ -154,15 +140,12 @@ class Workspace:
     @property
     def is_reusable(self) -> bool:
         """Whether it has exactly the frames that this job would compute."""
-        try:
-            saved = json.loads((self.directory / "job.json").read_bytes())
-        except FileNotFoundError:  # it is being deleted
-            return False
+        saved = read_manifest(self.directory)
         expected = {"frames": len(self._frame_indices), **self._fingerprint}
         return expected.items() <= saved.items() and self.is_complete
 
     def mark_kept(self) -> None:
-        """Offers the frames to other outputs; see `list_kept`."""
+        """Offers the frames to other outputs; see `Job.with_kept_workspace`."""
         with translate_write_errors(self.directory):
             (self.directory / "kept").touch()
 
