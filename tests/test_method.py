@@ -11,6 +11,7 @@ from torch.nn import functional
 
 from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES
+from tests.pipeline.helpers import stylize_still
 from vidstyle import Settings, cli
 from vidstyle.config.settings import MethodSettings
 from vidstyle.media.images import read_style
@@ -34,7 +35,7 @@ def mean_difference(image, other):
 def record_losses(settings, init_image=None):
     """Stylizes the photo, and returns the loss terms of every step."""
     steps = []
-    VideoStylizer(STYLE, settings, steps.append, init_image).image(PHOTO)
+    stylize_still(VideoStylizer([STYLE], settings, steps.append, init_image), PHOTO)
     return [step.losses for step in steps]
 
 
@@ -50,7 +51,7 @@ def pans(request, vgg19_file):
             "temporal": {"weight": weight, "keyframe_interval": 1},
             "run": {"weights": vgg19_file if request.param == "ruder" else None},
         }
-        stylizer = VideoStylizer(STYLE, Settings.preset(request.param, overrides))
+        stylizer = VideoStylizer([STYLE], Settings.preset(request.param, overrides))
         videos.append([result.image for result in stylizer.video(frames)])
     return frames, videos
 
@@ -92,8 +93,10 @@ def test_style_with_zero_weight_pastes_nothing():
     """After one step, the result is still the initial noise, whatever the content."""
     overrides = {"style": {"weight": 0}, "optimize": {"init": "noise"}}
     settings = Settings.from_mapping(ONE_STEP, overrides)
-    face, photo = (VideoStylizer(STYLE, settings).image(image) for image in (FACE, PHOTO))
-    np.testing.assert_array_equal(face, VideoStylizer([], settings).image(FACE))
+    face, photo = (
+        stylize_still(VideoStylizer([STYLE], settings), image) for image in (FACE, PHOTO)
+    )
+    np.testing.assert_array_equal(face, stylize_still(VideoStylizer([], settings), FACE))
     difference = np.abs(face.astype(float) - photo)
     assert difference.reshape(4, 8, 6, 8, 3).mean(axis=(1, 3, 4)).max() < 15
 
@@ -113,7 +116,7 @@ def test_black_frames_and_bars_are_stylized_without_keep_black(keep_black):
         "style": {"layers": ["relu1_1"]},
         "content": {"layers": ["relu1_1"]},
     }
-    stylizer = VideoStylizer(STYLE, Settings.from_mapping(ONE_STEP, overrides))
+    stylizer = VideoStylizer([STYLE], Settings.from_mapping(ONE_STEP, overrides))
     first, lit, _, last = (result.image for result in stylizer.video(frames))
     assert [not image.any() for image in (first, lit[:4], last)] == 3 * [keep_black]
 
@@ -182,7 +185,7 @@ def test_gray_photo_in_gray_style_stays_gray(style_name):
         np.asarray(Image.open(path).convert("L").resize((96, 64)).convert("RGB"))
         for path in (SAMPLES / "photo.jpg", SAMPLES / "styles" / f"{style_name}.jpg")
     )
-    stylized = VideoStylizer(style, Settings()).image(photo)
+    stylized = stylize_still(VideoStylizer([style], Settings()), photo)
     chroma = np.ptp(stylized, axis=2)
     assert chroma.mean() <= 2
     assert chroma.max() <= 8
@@ -195,8 +198,8 @@ def test_stylizer_works_with_gradients_disabled(context):
     frames = [Frame(i, Fraction(i, 24), np.roll(PHOTO, 4 * i, axis=1)) for i in range(2)]
     images = []
     with context():
-        for result in VideoStylizer(STYLE, settings).video(frames):
+        for result in VideoStylizer([STYLE], settings).video(frames):
             assert not torch.is_grad_enabled()  # the caller's mode is restored between frames
             images.append(result.image)
-    expected = [result.image for result in VideoStylizer(STYLE, settings).video(frames)]
+    expected = [result.image for result in VideoStylizer([STYLE], settings).video(frames)]
     np.testing.assert_array_equal(images, expected)

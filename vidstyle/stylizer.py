@@ -6,7 +6,6 @@ import logging
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from fractions import Fraction
 from functools import cached_property
 from itertools import chain
 
@@ -14,7 +13,7 @@ import torch
 
 from vidstyle.config.settings import Settings
 from vidstyle.device import resolve_device
-from vidstyle.errors import UsageError, translate_memory_errors
+from vidstyle.errors import UsageError
 from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend
@@ -39,27 +38,22 @@ class VideoStylizer:
     the caller.
 
     Args:
-        styles: one or more style images. With none, only user keyframes and `optimize.init`
-            change a video.
+        styles: the style images. With none, only user keyframes and `optimize.init` change a video.
         on_step: called after every optimiser step.
         init_image: the image that `settings.optimize.init` names, if any.
     """
 
     def __init__(
         self,
-        styles: ImageArray | Sequence[ImageArray],
+        styles: Sequence[ImageArray],
         settings: Settings,
         on_step: Callable[[Step], object] | None = None,
         init_image: ImageArray | None = None,
     ) -> None:
-        self._styles = styles if isinstance(styles, Sequence) else [styles]
+        self._styles = styles
         self._settings = settings
         self._on_step = on_step
         self._init_image = init_image
-
-    def image(self, image: ImageArray) -> ImageArray:
-        """Stylizes one image. The result has its size and type. For errors, see `video`."""
-        return next(self.video([Frame(0, Fraction(0), image, is_still=True)])).image
 
     @torch.inference_mode(False)  # also enables gradients, which callers may have disabled
     def video(
@@ -88,7 +82,6 @@ class VideoStylizer:
         Raises:
             UsageError: a frame is too small, or the device is not available.
             WeightsError: the model cannot be loaded.
-            OutOfMemoryError: the GPU or the main memory is full.
         """
         settings = self._settings
         has_style = self._styles and settings.style.weight
@@ -112,13 +105,11 @@ class VideoStylizer:
             results = stylizer.stylize(frames, checkpoint, end, shot_frames)
 
         start = time.monotonic()
-        with translate_memory_errors():
-            for result in results:
-                yield replace(result, seconds=time.monotonic() - start)
-                start = time.monotonic()
+        for result in results:
+            yield replace(result, seconds=time.monotonic() - start)
+            start = time.monotonic()
 
     @cached_property
-    @translate_memory_errors()
     def _style_bank(self) -> StyleBank:
         """Loaded on first use, since a job without a style needs no network."""
         styles = [to_tensor(style) for style in self._styles]
@@ -136,8 +127,7 @@ class VideoStylizer:
         return ImageStylizer(bank, self._settings, reference, init_image)
 
     def _uniform_blend(self, _: Frame) -> StyleBlend:
-        count = max(len(self._styles), 1)
-        return StyleBlend((1 / count,) * len(self._styles))
+        return StyleBlend(tuple(1 / len(self._styles) for _ in self._styles))
 
 
 def _validate_frame(frame: Frame) -> Frame:

@@ -6,6 +6,7 @@ import torch
 from PIL import Image, ImageDraw, ImageFont
 
 from benchmarks.styles import SAMPLES, contrast_over_style
+from tests.pipeline.helpers import stylize_still
 from vidstyle.config.settings import Settings
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError
@@ -132,7 +133,7 @@ def test_style_order_does_not_matter():
 def test_linocut_contrast_is_reproduced():
     photo = resize(read_style(SAMPLES / "photo.jpg"), (96, 144))
     linocut = read_style(SAMPLES / "styles" / "linocut.jpg")
-    stylized = VideoStylizer(linocut, Settings.preset("draft")).image(photo)
+    stylized = stylize_still(VideoStylizer([linocut], Settings.preset("draft")), photo)
     assert contrast_over_style(stylized, linocut).min() > 0.7
 
 
@@ -323,7 +324,7 @@ def test_subtitle_stays_legible():
     )
     titled = np.array(photo)
     linocut = read_style(SAMPLES / "styles" / "linocut.jpg")
-    stylized = VideoStylizer([linocut], Settings()).image(titled)
+    stylized = stylize_still(VideoStylizer([linocut], Settings()), titled)
     line = np.s_[82:98, 20:130]
     edges = [np.diff(image[line].mean(axis=2)).ravel() for image in (stylized, titled)]
     assert np.corrcoef(edges)[0, 1] > 0.8

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from fractions import Fraction
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import cv2
 import numpy as np
@@ -14,6 +15,10 @@ from tests.scenes import Scene, procedural_image
 from vidstyle.config.settings import RunSettings, Settings
 from vidstyle.media.source import open_source
 from vidstyle.progress import Progress, Step
+from vidstyle.types import Frame, ImageArray
+
+if TYPE_CHECKING:
+    from vidstyle.stylizer import VideoStylizer
 
 FRAMES = 3
 """Length of each of the two shots of `make_video`."""
@@ -49,6 +54,11 @@ def fast_settings(**sections: dict[str, Any]) -> Settings:
     shallow = {"style": {"layers": ["relu1_1", "relu2_1"]}, "content": {"layers": ["relu2_2"]}}
     one_step = {"optimize": {"iterations": 1, "first_iterations": 1}}
     return Settings.from_mapping(shallow, one_step, sections)
+
+
+def stylize_still(stylizer: VideoStylizer, image: ImageArray) -> ImageArray:
+    """Stylizes one image, without resizing or compositing it."""
+    return next(stylizer.video([Frame(0, Fraction(0), image, is_still=True)])).image
 
 
 def read_files(directory: Path) -> list[bytes]:

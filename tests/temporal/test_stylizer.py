@@ -10,6 +10,7 @@ import cv2
 import numpy as np
 import pytest
 
+from tests.pipeline.helpers import stylize_still
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.nst.inputs import StyleBlend
@@ -173,7 +174,7 @@ def test_star_field_and_black_image_are_stylized() -> None:
     stars[9::22, 7::25] = 200
     stylizer = make_stylizer(run={"working_size": 48})
     assert stack_images(stylizer.video(to_frames([stars, stars]))).mean() > 20
-    assert stylizer.image(black).mean() > 20
+    assert stylize_still(stylizer, black).mean() > 20
 
 
 def test_moving_object_stays_opaque_during_fade() -> None:
@@ -184,7 +185,7 @@ def test_moving_object_stays_opaque_during_fade() -> None:
         image[16:44, 12 * index : 12 * index + 24] = 230, 225, 200
         faded.append((image * min((index + 1) / 6, 1)).astype(np.uint8))
     *_, after_fade = stack_images(make_stylizer().video(to_frames(faded)))
-    expected = make_stylizer().image(image)
+    expected = stylize_still(make_stylizer(), image)
     coarse_error = np.abs(cv2.blur((after_fade - expected).astype(np.float32), (8, 8)))
     assert coarse_error.mean() < 18
 
@@ -221,7 +222,7 @@ def test_flash_does_not_affect_later_frames() -> None:
 def test_abrupt_content_change_is_stylized_again() -> None:
     frames = to_frames([random_blocks(seed) for seed in (3, 4, 4)])
     *_, last = stack_images(make_stylizer().video(frames))
-    new, old = (make_stylizer().image(random_blocks(seed)).astype(int) for seed in (4, 3))
+    new, old = (stylize_still(make_stylizer(), random_blocks(seed)).astype(int) for seed in (4, 3))
     assert np.abs(last - new).mean() < 0.7 * np.abs(last - old).mean()
 
 
@@ -258,7 +259,7 @@ def test_loop_ends_like_its_first_frame() -> None:
 def test_zero_temporal_weight_stylizes_frames_independently() -> None:
     frames = panning(2)
     _, second = make_stylizer(temporal={"weight": 0}).video(frames)
-    np.testing.assert_array_equal(second.image, make_stylizer().image(frames[1].image))
+    np.testing.assert_array_equal(second.image, stylize_still(make_stylizer(), frames[1].image))
 
 
 def make_user_keyframe(frame: Frame, left: int) -> Any:
@@ -297,7 +298,7 @@ def test_image_keeps_16_bits_and_reports_every_step() -> None:
     steps: list[Step] = []
     settings = Settings.from_mapping({"optimize": {"first_iterations": 3}})
     image = PANORAMA[:, :96].astype(np.uint16) * 257
-    stylized = VideoStylizer(STYLE, settings, steps.append).image(image)
+    stylized = stylize_still(VideoStylizer([STYLE], settings, steps.append), image)
     assert stylized.dtype == np.uint16
     assert stylized.shape == image.shape
     fractions = [step.fraction for step in steps]
@@ -310,7 +311,7 @@ def test_image_keeps_16_bits_and_reports_every_step() -> None:
 
 def test_tiny_image_raises() -> None:
     with pytest.raises(UsageError, match="an image of 96×3 pixels is too small to stylize"):
-        make_stylizer().image(PANORAMA[:3, :96])
+        stylize_still(make_stylizer(), PANORAMA[:3, :96])
 
 
 def test_keyframe_preserves_strokes_next_to_disocclusion() -> None:

@@ -20,7 +20,7 @@ from typing import Any
 import cv2
 import torch
 
-from vidstyle.errors import UsageError
+from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.media.source import Source, open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import track_masks
@@ -211,6 +211,7 @@ def _wait(submission: _Submission, ray: Any, resources: Resources, progress: Pro
                 logger.warning("%s: a worker failed: %s", job.source.name, reason)
 
 
+@translate_memory_errors()
 def _stylize_segment(job: Job, segment: Segment, working_directory: str, threads: int) -> None:
     """Stylizes the missing frames of a segment. Runs in a worker."""
     os.chdir(working_directory)  # the job's paths may be relative
