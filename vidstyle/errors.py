@@ -17,6 +17,7 @@ import re
 import traceback
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from contextvars import ContextVar
 
 # Most allocators raise a plain RuntimeError or cv2.error, so only the message identifies them.
 _GPU_OUT_OF_MEMORY = re.compile(
@@ -24,13 +25,23 @@ _GPU_OUT_OF_MEMORY = re.compile(
 )
 _CPU_OUT_OF_MEMORY = re.compile(r"DefaultCPUAllocator|bad.alloc|Insufficient memory")
 
+setting_labels: ContextVar[Mapping[str, str]] = ContextVar("setting_labels")
+"""What errors and log messages that arise in this context show for the Python names of settings."""
 
-class SettingName(str):
+
+class SettingName:
     """The Python name of a setting or argument in a message: `run.size`, `overwrite=True`.
 
     Pass it as a formatting argument to an exception or a logger, so that a front end can show its
     own label instead, such as a flag.
     """
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self._label = setting_labels.get({}).get(name, name)
+
+    def __str__(self) -> str:
+        return self._label
 
 
 def format_message(template: str, arguments: Iterable[object], labels: Mapping[str, str]) -> str:
@@ -38,7 +49,7 @@ def format_message(template: str, arguments: Iterable[object], labels: Mapping[s
     values = []
     for argument in arguments:
         if isinstance(argument, SettingName):
-            argument = labels.get(argument, argument)
+            argument = labels.get(argument.name, argument.name)
         elif isinstance(argument, VidstyleError):
             argument = argument.describe(labels)
         values.append(argument)
@@ -56,12 +67,11 @@ class VidstyleError(Exception):
     """
 
     exit_code = 1
-    labels: Mapping[str, str] = {}
-    """What `str` shows in place of the Python names of settings."""
 
     def __init__(self, message: str, *arguments: object, setting: str | None = None) -> None:
         super().__init__(message, *arguments)
         self.setting = setting
+        self._labels = setting_labels.get({})
 
     def describe(self, labels: Mapping[str, str]) -> str:
         """Returns the message, with `labels` in place of the Python names of settings."""
@@ -72,7 +82,7 @@ class VidstyleError(Exception):
         return f"{labels.get(self.setting, self.setting)}: {message}"
 
     def __str__(self) -> str:
-        return self.describe(self.labels)
+        return self.describe(self._labels)
 
 
 class UsageError(VidstyleError):

@@ -10,7 +10,7 @@ from PIL import Image
 
 from tests.pipeline.helpers import read_stack
 from tests.scenes import procedural_image
-from vidstyle import Settings, Stylizer, UsageError, cli, stylize, stylize_batch
+from vidstyle import BatchError, Settings, Stylizer, UsageError, cli, stylize, stylize_batch
 from vidstyle.config.settings import flag_table
 from vidstyle.temporal.shots import split_shots
 
@@ -228,6 +228,22 @@ def test_invalid_keywords_are_refused(keywords, message):
 def test_error_during_stylization_names_the_keyword():
     with pytest.raises(UsageError, match=r"^style_layers: VGG-16 has no relu4_4"):
         Stylizer(STYLE, style_layers="relu4_4")(PHOTO)
+
+
+def test_warnings_and_batch_errors_name_the_keyword(caplog):
+    stylize("frames", [], "out.mkv", style_weight=0, codec="ffv1", crf=1)
+    assert "out.mkv: ffv1 ignores crf" in caplog.messages
+    with pytest.raises(BatchError):
+        stylize_batch("frames", "style.png", "batch", style_layers="relu4_4")
+    assert caplog.messages[-1].startswith("5.png: style_layers: VGG-16 has no relu4_4")
+    with pytest.raises(UsageError, match=r"^style\.scale: "):  # only during those calls
+        Settings.from_mapping({"style": {"scale": 0}})
+
+
+def test_error_in_a_settings_file_names_its_key_despite_keywords():
+    Path("a.toml").write_text("[style]\nscal = 2")
+    with pytest.raises(UsageError, match=r"did you mean style\.scale"):
+        Stylizer(STYLE, preset="a.toml", size=32)
 
 
 def test_autocast_of_the_caller_does_not_change_the_result():

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
 from vidstyle.config.settings import FlagInfo, Settings, flag_table
-from vidstyle.errors import UsageError, VidstyleError
+from vidstyle.errors import UsageError, setting_labels
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
@@ -125,23 +125,25 @@ def _to_plain_value(value: object) -> object:
 
 
 @contextmanager
-def label_errors(keywords: Container[str]) -> Iterator[None]:
-    """Makes errors name settings as keywords, such as `style_scale`, if the caller used any."""
+def keyword_labels(keywords: Container[str]) -> Iterator[None]:
+    """Makes messages name settings as keywords, such as `style_scale`, if the caller used any."""
+    labels = {info.name: info.keyword for info in flag_table()}
+    if not any(keyword in keywords for keyword in labels.values()):
+        yield
+        return
+    token = setting_labels.set(labels)
     try:
         yield
-    except VidstyleError as error:
-        labels = {info.name: info.keyword for info in flag_table()}
-        if any(keyword in keywords for keyword in labels.values()):
-            error.labels = labels
-        raise
+    finally:
+        setting_labels.reset(token)
 
 
-def with_labeled_errors(function: Callable[_P, _T]) -> Callable[_P, _T]:
-    """Applies `label_errors` to each call of a function."""
+def with_keyword_labels(function: Callable[_P, _T]) -> Callable[_P, _T]:
+    """Applies `keyword_labels` to each call of a function."""
 
     @wraps(function)
     def wrapper(*arguments: _P.args, **keywords: _P.kwargs) -> _T:
-        with label_errors(keywords):
+        with keyword_labels(keywords):
             return function(*arguments, **keywords)
 
     return wrapper

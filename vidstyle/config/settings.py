@@ -748,7 +748,7 @@ def preset_values(name: str) -> dict[str, Any]:
     try:
         Settings.from_mapping(values)
     except UsageError as error:  # keeps the name used in the file, rather than the flag
-        raise UsageError(f"{path}: {error}") from None
+        raise UsageError(f"{path}: {error.describe({})}") from None
     return values
 
 

@@ -8,7 +8,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
-from vidstyle.config.flags import resolve_settings, with_labeled_errors
+from vidstyle.config.flags import resolve_settings, with_keyword_labels
 from vidstyle.config.settings import Settings
 from vidstyle.errors import BatchError, MediaError, SettingName, UsageError, VidstyleError
 from vidstyle.media.encode import output_kind, output_path
@@ -22,7 +22,7 @@ from vidstyle.progress import Progress
 logger = logging.getLogger(__name__)
 
 
-@with_labeled_errors
+@with_keyword_labels
 def stylize_batch(
     directory: PathLike,
     styles: PathLike | Sequence[PathLike],

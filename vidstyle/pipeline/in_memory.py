@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import replace
 from fractions import Fraction
@@ -16,7 +16,7 @@ import numpy.typing as npt
 import torch
 from PIL import Image, ImageOps
 
-from vidstyle.config.flags import label_errors, resolve_settings, with_labeled_errors
+from vidstyle.config.flags import keyword_labels, resolve_settings, with_keyword_labels
 from vidstyle.config.settings import Settings, flag_table
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, translate_memory_errors
@@ -42,6 +42,8 @@ from vidstyle.types import Frame, ImageArray, MediaInfo, to_uint8
 
 ImageLike = PathLike | Image.Image | npt.NDArray[Any] | torch.Tensor
 ImageT = TypeVar("ImageT", Image.Image, npt.NDArray[Any], torch.Tensor)
+_Restorer = Callable[[ImageArray], Any]
+"""Converts a result to the type, dtype and device of its input."""
 
 _FILE_SETTINGS = (
     "style.schedule",
@@ -83,7 +85,7 @@ class Stylizer:
         MediaError: a file cannot be read.
     """
 
-    @with_labeled_errors
+    @with_keyword_labels
     def __init__(
         self,
         style: ImageLike | Sequence[ImageLike],
@@ -128,7 +130,7 @@ class Stylizer:
         """
         if isinstance(image, torch.Tensor) and image.ndim == 4 and len(image) > 1:
             return torch.stack([self(one) for one in image])
-        (result,) = self._without_autocast(self._stylize([image], is_still=True))
+        (result,) = self._in_context(self._stylize([image], is_still=True))
         return result
 
     @overload
@@ -149,13 +151,17 @@ class Stylizer:
                 f"expected an iterable of frames, got {type(frames).__name__}; "
                 "for a video file, use vidstyle.stylize"
             )
-        return self._without_autocast(self._stylize(frames, is_still=False))
+        return self._in_context(self._stylize(frames, is_still=False))
 
-    def _without_autocast(self, results: Generator[Any]) -> Generator[Any]:
-        """The optimiser needs float32. Between results, the caller's autocast applies again."""
+    def _in_context(self, results: Generator[Any]) -> Generator[Any]:
+        """Computes each result in our own context. Between results, the caller's applies again."""
         with closing(results):
             while True:
-                with torch.autocast(self._device.type, enabled=False):
+                with (
+                    keyword_labels(self._keywords),
+                    translate_memory_errors(),
+                    torch.autocast(self._device.type, enabled=False),  # the optimiser needs float32
+                ):
                     result = next(results, None)
                 if result is None:
                     return
@@ -163,34 +169,30 @@ class Stylizer:
 
     def _stylize(self, images: Iterable[ImageLike], is_still: bool) -> Generator[Any]:
         settings = self._settings
-        restorers: deque[Callable[[ImageArray], Any]] = deque()
-        with label_errors(self._keywords), translate_memory_errors():
-            frames: Iterable[Frame] = self._read_frames(images, is_still, restorers.append)
-            first = next(iter(frames), None)
-            if first is None:
-                return
-            frames = chain([first], frames)
-            schedule = self._create_schedule(first)
-            stylizer = self._stylizer
-            if settings.style.recolor:
-                frames, ahead = tee(frames)
-                styles = recolor_styles(self._styles, ahead)
-                del ahead  # or `tee` would keep every frame
-                stylizer = VideoStylizer(styles, settings, init_image=self._init_image)
-            for shot in split_shots(frames):
-                for result in stylizer.video(shot.frames, None, schedule, self._estimate_flow):
-                    frame = result.frame
-                    masks = schedule.composite_masks(frame)
-                    rgb = composite(result.image, frame, masks, settings.color, settings.mask.blend)
-                    yield restorers.popleft()(stack_alpha(replace(frame, image=rgb)))
+        restorers: deque[_Restorer] = deque()
+        frames = self._read_frames(images, is_still, restorers)
+        first = next(frames, None)
+        if first is None:
+            return
+        frames = chain([first], frames)
+        schedule = self._create_schedule(first)
+        stylizer = self._stylizer
+        if settings.style.recolor:
+            frames, ahead = tee(frames)
+            styles = recolor_styles(self._styles, ahead)
+            del ahead  # or `tee` would keep every frame
+            stylizer = VideoStylizer(styles, settings, init_image=self._init_image)
+        for shot in split_shots(frames):
+            for result in stylizer.video(shot.frames, None, schedule, self._estimate_flow):
+                frame = result.frame
+                masks = schedule.composite_masks(frame)
+                rgb = composite(result.image, frame, masks, settings.color, settings.mask.blend)
+                yield restorers.popleft()(stack_alpha(replace(frame, image=rgb)))
 
     def _read_frames(
-        self,
-        images: Iterable[ImageLike],
-        is_still: bool,
-        on_restorer: Callable[[Callable[[ImageArray], Any]], None],
-    ) -> Generator[Frame]:
-        """Yields frames of the output size, and reports how to convert the result of each."""
+        self, images: Iterable[ImageLike], is_still: bool, restorers: deque[_Restorer]
+    ) -> Iterator[Frame]:
+        """Yields frames of the output size, and appends the restorer of each to `restorers`."""
         first_format = None
         for index, image in enumerate(images):
             pixels, restore = _to_pixels(image)
@@ -202,7 +204,7 @@ class Stylizer:
                     f"frame {index} is {frame_format}, but frame 0 is {first_format}; "
                     "convert all frames to one size and dtype"
                 )
-            on_restorer(restore)
+            restorers.append(restore)
             size = scale_size(size, self._settings.run.size or max(size))
             scaled = resize(fill_transparent_pixels(pixels), size)
             yield Frame(
@@ -236,7 +238,7 @@ def _load_style(style: ImageLike) -> ImageArray:
     return to_style(_to_pixels(style)[0])
 
 
-def _to_pixels(image: ImageLike) -> tuple[ImageArray, Callable[[ImageArray], Any]]:
+def _to_pixels(image: ImageLike) -> tuple[ImageArray, _Restorer]:
     """Returns an image as (H, W, 3 or 4) uint8 or uint16, and the inverse conversion."""
     if isinstance(image, str | Path):
         _check_is_image(Path(image))
@@ -268,7 +270,7 @@ def _to_pixels(image: ImageLike) -> tuple[ImageArray, Callable[[ImageArray], Any
     return pixels, lambda result: (result / 65535).astype(dtype)
 
 
-def _tensor_to_pixels(image: torch.Tensor) -> tuple[ImageArray, Callable[[ImageArray], Any]]:
+def _tensor_to_pixels(image: torch.Tensor) -> tuple[ImageArray, _Restorer]:
     shape, device, dtype = tuple(image.shape), image.device, image.dtype
     if shape[:-2] not in ((3,), (4,), (1, 3), (1, 4)):
         raise UsageError(f"expected a tensor (C, H, W) or (1, C, H, W) with C=3 or 4, got {shape}")

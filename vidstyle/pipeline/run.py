@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from vidstyle.config.flags import resolve_settings, with_labeled_errors
+from vidstyle.config.flags import resolve_settings, with_keyword_labels
 from vidstyle.config.settings import Settings
 from vidstyle.errors import SettingName, UsageError, translate_memory_errors
 from vidstyle.pipeline.job import Job, PathLike, check_workers
@@ -17,8 +17,8 @@ from vidstyle.progress import Progress, Step, record_stage_times
 # torch takes seconds to load, so modules that need it are imported after validation.
 
 
+@with_keyword_labels
 @translate_memory_errors()
-@with_labeled_errors
 def stylize(
     source: PathLike,
     styles: PathLike | Sequence[PathLike],
