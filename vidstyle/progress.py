@@ -85,12 +85,12 @@ _stage_seconds: ContextVar[dict[str, float]] = ContextVar("stage_seconds")
 
 
 @contextmanager
-def record_stage_times() -> Iterator[dict[str, float]]:
+def record_stage_times() -> Iterator[None]:
     """Collects the seconds of each `timed` stage inside the block, and logs them at its end."""
     seconds: dict[str, float] = defaultdict(float)
     token = _stage_seconds.set(seconds)
     try:
-        yield seconds
+        yield
     finally:
         _stage_seconds.reset(token)
         for stage, value in seconds.items():

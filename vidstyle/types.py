@@ -99,6 +99,11 @@ class MediaInfo:
     file_offset: int = 0
     """What the file names of a numbered sequence (`shot.1001.png`) add to the frame numbers."""
 
+    @property
+    def size(self) -> Size:
+        """(height, width) in pixels."""
+        return self.height, self.width
+
 
 @dataclass(frozen=True, slots=True)
 class Shot:

@@ -50,6 +50,6 @@ def _stack_frames(left: Source, right: Source, progress: Progress) -> Iterator[F
     gap = np.full((info.height, _GAP_PX, 3), 255, np.uint8)
     for left_frame, right_frame in zip(left.frames(), right.frames(), strict=False):
         progress.stage("writing the comparison", right_frame.index / info.frames)
-        left_image = resize(left_frame.rgb, (info.height, info.width))
+        left_image = resize(left_frame.rgb, info.size)
         stacked = np.hstack([left_image, gap, right_frame.rgb])
         yield replace(right_frame, image=stacked, alpha=None)

@@ -22,7 +22,6 @@ from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.flow.estimators import create_flow_estimator
 from vidstyle.media.images import (
-    MAX_INIT_PIXELS,
     check_format,
     read_image,
     read_style,
@@ -34,7 +33,7 @@ from vidstyle.media.source import DEFAULT_FPS, fill_transparent_pixels, input_ki
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.pipeline.composite import composite
 from vidstyle.pipeline.job import PathLike, check_init_image, check_mask
-from vidstyle.pipeline.runner import recolor_styles
+from vidstyle.pipeline.runner import read_init_image, recolor_styles
 from vidstyle.stylizer import VideoStylizer
 from vidstyle.temporal.shots import split_shots
 from vidstyle.temporal.style_schedule import StyleSchedule
@@ -109,8 +108,7 @@ class Stylizer:
         settings.style_weights(len(styles))  # raises if the weights or masks do not match
         self._styles: list[ImageArray] = [_load_style(one) for one in styles]
         check_init_image(settings)
-        init_path = settings.optimize.init_image
-        self._init_image = None if init_path is None else read_style(init_path, MAX_INIT_PIXELS)
+        self._init_image = read_init_image(settings)
         self._device = resolve_device(settings.run.device)
         self._estimate_flow = create_flow_estimator(settings.flow.estimator, str(self._device))
         self._stylizer = VideoStylizer(self._styles, settings, init_image=self._init_image)

@@ -113,9 +113,8 @@ class Job:
         source = open_source(self.source, self.settings.run)
         self.check_styles()
         check_keyframes(self.settings.style.keyframes, source)
-        size = source.info.height, source.info.width
         for mask in self.settings.mask.paths:
-            check_mask(Path(mask), size, self.settings.mask.invert)
+            check_mask(Path(mask), source.info.size, self.settings.mask.invert)
         if self.settings.mask.select:
             self._check_points()
         return source.info
@@ -220,8 +219,7 @@ class Job:
 def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
     """Raises UsageError if a mask has the wrong aspect ratio or is empty in every frame."""
     mask = open_source(path, RunSettings())
-    size = mask.info.height, mask.info.width
-    check_aspect_ratio(str(path), size, frame_size, setting="mask.paths")
+    check_aspect_ratio(str(path), mask.info.size, frame_size, setting="mask.paths")
     background = 255 if invert else 0
     for frame in mask.frames():
         values: ImageArray = frame.rgb

@@ -57,7 +57,6 @@ def track_masks(job: Job, progress: Progress) -> None:
     unscaled = open_source(job.source, settings.run.model_copy(update={"size": None}))
     source = unscaled.downscale(MAX_MASK_SIDE_PX)
     device = resolve_device(settings.run.device)
-    setting = "mask.select" if settings.mask.select else "mask.track"
     names = settings.mask.paths or (" ".join(map(str, settings.mask.select)),)
     with timed("mask tracking"):
         for number, select in enumerate(object_selectors(settings, source.info)):
@@ -86,7 +85,7 @@ def track_masks(job: Job, progress: Progress) -> None:
                 logger.warning(
                     "%s: %s was applied anew after a cut, at %s, and may select something else "
                     "there; check it, or give a mask video, or select the object in the studio",
-                    SettingName(setting),
+                    SettingName("mask.track"),
                     name,
                     format_frames(shot_starts[1:]),
                 )
@@ -94,7 +93,7 @@ def track_masks(job: Job, progress: Progress) -> None:
                 logger.warning(
                     "%s: the object of %s is absent from %s; if it is visible there, "
                     "select it again in the studio, or start at that frame (%s)",
-                    SettingName(setting),
+                    SettingName("mask.select" if settings.mask.select else "mask.track"),
                     name,
                     format_frames(source.info.number + index for index in masks.absent),
                     SettingName("run.start"),

@@ -110,7 +110,7 @@ def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) 
     Assumes a single shot, and a cost that is linear in the side length rather than the area, since
     only the refinement stage runs at full resolution. `info` describes the job's source.
     """
-    max_side = settings.run.size or max(info.height, info.width)
+    max_side = settings.run.size or max(info.size)
     scale = max_side / max(stylized.frame.rgb.shape)
     if preview_settings(settings) != settings:
         scale *= _PRUNING_SPEEDUP * max(settings.optimize.first_iterations / _MAX_PREVIEW_STEPS, 1)

@@ -13,7 +13,7 @@ from pathlib import Path
 import torch
 
 from vidstyle.concurrency import parallel_map
-from vidstyle.config.settings import ColorSettings
+from vidstyle.config.settings import ColorSettings, Settings
 from vidstyle.device import resolve_device
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.flow.estimators import create_flow_estimator
@@ -83,7 +83,6 @@ class JobRunner:
             self.source = self.source.downscale(max_side)
         device = resolve_device(settings.run.device)
         self._estimate_flow = create_flow_estimator(settings.flow.estimator, str(device))
-        self._on_step = on_step
         self._user_keyframes: dict[int, ImageArray] = {}
         if settings.style.keyframes:
             keyframes = read_keyframes(settings.style.keyframes, self.source)
@@ -98,6 +97,7 @@ class JobRunner:
             self._styles = list(self._user_keyframes.values())
         if settings.style.recolor:
             self._styles = recolor_styles(self._styles, self.source.frames())
+        self._stylizer = VideoStylizer(self._styles, settings, on_step, read_init_image(settings))
 
     @cached_property
     def schedule(self) -> StyleSchedule:
@@ -106,14 +106,7 @@ class JobRunner:
         tracked_masks = directory if directory.is_dir() else None
         return StyleSchedule(self.job.settings, len(self._styles), self.source.info, tracked_masks)
 
-    @cached_property
-    def stylizer(self) -> VideoStylizer:
-        """Created on first access, since encoding a complete workspace does not need it."""
-        init_path = self.job.settings.optimize.init_image
-        init_image = None if init_path is None else read_style(init_path, MAX_INIT_PIXELS)
-        return VideoStylizer(self._styles, self.job.settings, self._on_step, init_image)
-
-    def stylize_frame(self, index: int = 0) -> StylizedFrame:
+    def stylize_frame(self, index: int) -> StylizedFrame:
         """Stylizes one frame independently of its neighbours."""
         frame = next(self.source.frames_at([index]))
         return next(self._stylize([frame]))
@@ -180,7 +173,7 @@ class JobRunner:
         end: EndKeyframe | None = None,
         shot_frames: Iterable[Frame] | None = None,
     ) -> Iterator[StylizedFrame]:
-        results = self.stylizer.video(
+        results = self._stylizer.video(
             frames,
             checkpoint,
             self.schedule,
@@ -254,6 +247,12 @@ class JobRunner:
         for frame in parallel_map(read_and_composite, items):
             progress.stage("encoding", frame.index / self.source.info.frames)
             yield frame
+
+
+def read_init_image(settings: Settings) -> ImageArray | None:
+    """Reads the image that `optimize.init` names, if any."""
+    path = settings.optimize.init_image
+    return None if path is None else read_style(path, MAX_INIT_PIXELS)
 
 
 def recolor_styles(styles: list[ImageArray], frames: Iterable[Frame]) -> list[ImageArray]:

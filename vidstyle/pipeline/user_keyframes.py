@@ -55,10 +55,9 @@ def check_keyframes(paths: Iterable[str], source: Source) -> None:
         UsageError: a keyframe is missing, matches no frame, or has the wrong aspect ratio.
         MediaError: a keyframe cannot be read.
     """
-    frame_size = source.info.height, source.info.width
     for files in _find_keyframe_files(paths, source).values():
         for file in files:
-            check_aspect_ratio(file.name, size_of(read_image(file)), frame_size)
+            check_aspect_ratio(file.name, size_of(read_image(file)), source.info.size)
 
 
 def read_keyframes(paths: Iterable[str], source: Source) -> dict[int, UserKeyframe]:
