@@ -11,7 +11,7 @@ from typing import Any
 
 from vidstyle.config.settings import RunSettings
 from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
-from vidstyle.media.images import read_image_size, write_image
+from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.user_keyframes import check_keyframes, read_keyframes
@@ -115,7 +115,7 @@ class Studio:
             VidstyleError: a file is not a readable image.
         """
         for path in paths:
-            read_image_size(Path(path))
+            read_style(Path(path))
         self.available_styles += tuple(paths)
         self.update(styles=paths)
 
@@ -156,7 +156,7 @@ class Studio:
     def export_frame(self) -> Path:
         """Writes the previewed content frame as a full-size PNG, to be edited into a keyframe."""
         source = self.parameters.source
-        frame = next(source.frames_at([self.parameters.frame]))
+        frame = next(source.frames(self.parameters.frame))
         path = source.info.path.with_name(frame_name(frame.index))
         write_image(path, frame.image)
         return path
