@@ -18,7 +18,7 @@ from vidstyle.media.images import read_image, write_image
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import Source, open_source
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.workspace import MASKS_DIRECTORY, translate_write_errors, workspace_path
+from vidstyle.pipeline.workspace import MASKS_DIRECTORY, translate_write_errors
 from vidstyle.progress import Progress, timed
 from vidstyle.temporal.shots import split_shots
 from vidstyle.temporal.style_schedule import object_selectors
@@ -35,7 +35,7 @@ _REVERSE_CHUNK_FRAMES = 16
 
 def tracked_masks_path(job: Job) -> Path:
     """Returns the directory of a job's tracked masks, with one numbered subdirectory per mask."""
-    return workspace_path(job.workspace_stem) / MASKS_DIRECTORY
+    return job.workspace_directory / MASKS_DIRECTORY
 
 
 def track_masks(job: Job, progress: Progress) -> None:
@@ -57,7 +57,6 @@ def track_masks(job: Job, progress: Progress) -> None:
     unscaled = open_source(job.source, settings.run.model_copy(update={"size": None}))
     source = unscaled.downscale(MAX_MASK_SIDE_PX)
     device = resolve_device(settings.run.device)
-    setting = "mask.select" if settings.mask.select else "mask.track"
     names = settings.mask.paths or (" ".join(map(str, settings.mask.select)),)
     with timed("mask tracking"):
         for number, select in enumerate(object_selectors(settings, source.info)):
@@ -86,7 +85,7 @@ def track_masks(job: Job, progress: Progress) -> None:
                 logger.warning(
                     "%s: %s was applied anew after a cut, at %s, and may select something else "
                     "there; check it, or give a mask video, or select the object in the studio",
-                    SettingName(setting),
+                    SettingName("mask.track"),
                     name,
                     format_frames(shot_starts[1:]),
                 )
@@ -94,7 +93,7 @@ def track_masks(job: Job, progress: Progress) -> None:
                 logger.warning(
                     "%s: the object of %s is absent from %s; if it is visible there, "
                     "select it again in the studio, or start at that frame (%s)",
-                    SettingName(setting),
+                    SettingName("mask.select" if settings.mask.select else "mask.track"),
                     name,
                     format_frames(source.info.number + index for index in masks.absent),
                     SettingName("run.start"),
