@@ -349,6 +349,8 @@ def _run_keyframe_export(arguments: argparse.Namespace, settings: Settings) -> s
     """Exports frames for the user to paint over."""
     from vidstyle.pipeline.user_keyframes import export_keyframes
 
+    if arguments.output:
+        raise UsageError("--export-keyframes stylizes nothing; run it without -o")
     directory = arguments.export_keyframes
     export_keyframes(arguments.source, directory, settings, arguments.overwrite)
     return f"Paint over one or more of the images in {directory}, then add --keyframes {directory}"

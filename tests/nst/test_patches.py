@@ -3,7 +3,7 @@
 import pytest
 import torch
 
-from vidstyle.nst.patches import match_patches
+from vidstyle.nst.patches import PatchSearch, match_patches
 
 UNIFORM_WEIGHTS = torch.ones(1, 1, 1, 1)
 
@@ -21,7 +21,7 @@ def test_restores_style_contrast_without_shifting_strokes():
     low_contrast = 0.5 + 0.3 * (shifted - 0.5)
     style_weights = torch.zeros(1, 1, 64, 64)
     style_weights[..., :24, :] = 1
-    matched = match_patches(low_contrast, UNIFORM_WEIGHTS, style, style_weights, 8)
+    matched = match_patches(low_contrast, UNIFORM_WEIGHTS, style, style_weights, 8, PatchSearch())
     assert (matched - shifted)[..., 4:-4].abs().mean() < 0.1
 
 
@@ -31,7 +31,7 @@ def test_preserves_style_patch_distribution():
     style[..., 32:, :] = 0.5
     contrast = torch.linspace(0, 0.4, 48).view(48, 1)
     low_contrast = 0.5 + contrast * (stripes(48) - 0.5)
-    matched = match_patches(low_contrast, UNIFORM_WEIGHTS, style, UNIFORM_WEIGHTS, 8)
+    matched = match_patches(low_contrast, UNIFORM_WEIGHTS, style, UNIFORM_WEIGHTS, 8, PatchSearch())
     assert matched[..., :8, :].std() < 0.05
     assert matched[..., -8:, :].std() > 0.4
 
@@ -42,5 +42,6 @@ def test_flat_style_covers_image_of_any_size(size, patch_size):
     gray = torch.full((1, 3, *size), 0.5)
     style = torch.full((1, 3, 16, 16), 0.5)
     assert torch.allclose(
-        match_patches(gray, UNIFORM_WEIGHTS, style, UNIFORM_WEIGHTS, patch_size), gray
+        match_patches(gray, UNIFORM_WEIGHTS, style, UNIFORM_WEIGHTS, patch_size, PatchSearch()),
+        gray,
     )

@@ -9,11 +9,13 @@ from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 
+import numpy as np
 import pytest
 from PIL import Image
 
 from tests.clips import make_clip, moving, read_frames
 from vidstyle import cli
+from vidstyle.media.images import write_image
 from vidstyle.pipeline.workspace import ShotWorkspace
 
 COMMAND = ["clip.mp4", "style.png", "--style-weight", "0", "--quiet"]
@@ -33,8 +35,11 @@ def test_opencv_needs_no_display_libraries():
 
 
 def test_sigterm_stops_a_job_that_then_resumes(monkeypatch, capsys):
+    signals = iter([signal.SIGTERM])
+
     def terminate(*_):
-        signal.raise_signal(signal.SIGTERM)
+        for number in signals:  # only once, since a second signal would end this process
+            signal.raise_signal(number)
 
     previous = signal.signal(signal.SIGTERM, signal.SIG_IGN)  # as for process 1
     try:
@@ -48,6 +53,21 @@ def test_sigterm_stops_a_job_that_then_resumes(monkeypatch, capsys):
     assert sorted(os.listdir()) == ["a.mp4.vidstyle", "clip.mp4", "style.png"]
     monkeypatch.delattr(ShotWorkspace, "save_frame")
     assert cli.main([*COMMAND, "-o", "a.mp4"]) == 0
+
+
+def test_damaged_workspace_is_named_and_kept(capsys):
+    assert cli.main([*COMMAND, "-o", "a.mp4", "--keep-workspace"]) == 0
+    Path("a.mp4.vidstyle/job.json").write_text("")
+    assert cli.main([*COMMAND, "-o", "a.mp4", "-y"]) != 0
+    assert "job.json is damaged" in capsys.readouterr().err
+    assert any(Path("a.mp4.vidstyle").glob("*/*.png"))
+
+
+def test_16_bit_alpha_counts_as_a_mask():
+    mask = np.zeros((*moving(0).shape[:2], 4), np.uint16)
+    mask[..., 3] = 30000
+    write_image(Path("mask.png"), mask)
+    assert cli.main([*COMMAND, "-o", "a.mp4", "--mask", "mask.png"]) == 0
 
 
 def test_sigterm_handler_survives_the_start_of_ray(monkeypatch):

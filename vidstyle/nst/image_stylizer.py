@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
 
 import torch
 
@@ -29,6 +28,7 @@ from vidstyle.types import Size
 
 _COARSE_TIME_FRACTION = 0.6
 _PRUNED_SALIENCY_SIDE_PX = 256
+_FEW_PATCH_CANDIDATES = 2048
 
 
 class ImageStylizer:
@@ -215,9 +215,11 @@ def _step_budgets(settings: Settings) -> tuple[StepBudget, StepBudget]:
         later = StepBudget(later_steps, max(later_steps // 3, 1), first.refine_steps, 2)
     width = settings.optimize.network_width
     if width == "pruned":
-        draft: dict[str, Any] = {"max_full_width_px": 0, "patch_search": PatchSearch(2048, 2)}
-        return first._replace(**draft), later._replace(**draft)
-    if width == "auto" and has_intervals:  # the coarse levels make the large strokes
+        search = PatchSearch(_FEW_PATCH_CANDIDATES, overlap=2)
+        first = first._replace(max_full_width_px=0, patch_search=search)
+        later = later._replace(max_full_width_px=0, patch_search=search)
+    elif width == "auto" and has_intervals:  # the coarse levels make the large strokes
         max_side = 0.6 * settings.run.working_size
-        return first, later._replace(max_full_width_px=max_side, patch_search=PatchSearch(2048))
+        search = PatchSearch(_FEW_PATCH_CANDIDATES)
+        later = later._replace(max_full_width_px=max_side, patch_search=search)
     return first, later

@@ -46,7 +46,7 @@ class SinkhornTransport:
         offsets = self._offsets + _HARD_ASSIGNMENT_POTENTIAL_WEIGHT * self._potential
         # In homogeneous coordinates, the product takes half the time of `addmm`.
         targets = torch.cat([self._targets.T, offsets[None]])
-        batches = functional.pad(points, (0, 1), value=1.0).split(_BATCH_SIZE)
+        batches = torch.split(functional.pad(points, (0, 1), value=1.0), _BATCH_SIZE)
         return torch.cat([row_argmax(batch @ targets) for batch in batches])
 
 

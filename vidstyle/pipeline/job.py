@@ -21,7 +21,7 @@ from vidstyle.media.source import input_kind, open_source
 from vidstyle.pipeline.user_keyframes import check_keyframes
 from vidstyle.pipeline.workspace import Workspace, read_manifest
 from vidstyle.tracking import check_installed
-from vidstyle.types import ImageArray, MediaInfo, Size
+from vidstyle.types import ImageArray, MediaInfo, Size, to_uint8
 
 PathLike = str | Path
 
@@ -223,8 +223,8 @@ def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
     background = 255 if invert else 0
     for frame in mask.frames():
         values: ImageArray = frame.rgb
-        if frame.alpha is not None and frame.alpha.min() < 255:  # the alpha channel is the mask
-            values = frame.alpha
+        if frame.alpha is not None and to_uint8(frame.alpha).min() < 255:  # it is the mask
+            values = to_uint8(frame.alpha)
         if (values != background).any():
             return
     color = "white" if invert else "black or transparent"

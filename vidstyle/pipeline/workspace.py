@@ -48,6 +48,8 @@ def read_manifest(directory: Path) -> dict[str, Any]:
         return json.loads((directory / "job.json").read_bytes())
     except (FileNotFoundError, NotADirectoryError):
         return {}
+    except ValueError:
+        raise WorkspaceError(f"{directory}: job.json is damaged; delete the directory") from None
 
 
 class Workspace:
