@@ -39,11 +39,12 @@ GOLDEN_DIRECTORY = ROOT / "tests" / "golden"
 GOLDEN_CASES = {
     "photo_starry-night": ("photo.jpg", "starry-night.jpg", {}),
     "face_linocut": ("face.jpg", "linocut.jpg", {}),
-    "cockatoo_auvers": ("cockatoo.mp4", "auvers.jpg", {"end": "4f"}),
+    "cockatoo_starry-night": ("cockatoo.mp4", "starry-night.jpg", {"end": "4f"}),
 }
-"""Name of a golden file → its input, style and settings."""
+"""Name of a golden file → its input, style and settings. Try a new case with other instruction sets
+(`ATEN_CPU_CAPABILITY=default`, `MKL_CBWR=COMPATIBLE`): in many, rounding moves strokes."""
 MAX_CPU_DIFFERENCE = 2.0
-"""Mean, in 8-bit levels. Other instruction sets give up to 0.7; twice the style weight 2.5 to 7."""
+"""Mean, in 8-bit levels. Other instruction sets give up to 0.7; twice the style weight over 2."""
 MAX_GPU_DIFFERENCE = 12.0
 """A guess: GPUs round more, which moves strokes. An unstylized input differs by 30 or more."""
 
