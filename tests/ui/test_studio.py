@@ -433,6 +433,9 @@ def test_job_started_in_chromium_continues_after_tab_is_closed(tmp_path, monkeyp
             tab.wait_for_function(f"{command}.includes('my clip.mp4')")
             tab.click("#styles label:nth-of-type(2)")
             tab.wait_for_function(f"{command}.includes('stained-glass.jpg')")
+            label = "end => getComputedStyle(end, '::after').content"
+            for end in tab.locator("#sidebar :is(.min_value, .max_value)").all():
+                assert end.evaluate(label) != "none", "a slider's end is not labelled with a word"
             with tab.expect_download() as download:
                 tab.click("#export-frame")
             name = download.value.suggested_filename
