@@ -45,11 +45,11 @@ GOLDEN_CASES = {
 (`ATEN_CPU_CAPABILITY=default`, `MKL_CBWR=COMPATIBLE`): in many, rounding moves strokes."""
 MAX_CPU_DIFFERENCE = 2.0
 """Mean, in 8-bit levels. Other instruction sets give up to 0.7; twice the style weight over 2."""
-MAX_GPU_DIFFERENCE = 12.0
-"""A guess: GPUs round more, which moves strokes. An unstylized input differs by 30 or more."""
+MAX_GPU_DIFFERENCE = 6.0
+"""A guess, since GPUs round more. Without optimisation or without flow, a case is off by over 8."""
 
 
-def stylize_golden_case(name: str, device: str) -> np.ndarray:
+def stylize_golden_case(name: str, device: str, weights: Path | None = None) -> np.ndarray:
     """Returns the frames of a case one below the other, as the golden file has them."""
     from vidstyle import stylize
 
@@ -57,7 +57,7 @@ def stylize_golden_case(name: str, device: str) -> np.ndarray:
     with tempfile.TemporaryDirectory() as directory:
         target = "frames/" if keywords else "image.png"  # a directory would keep the name .jpg
         paths = SAMPLES / source, SAMPLES / "styles" / style, f"{directory}/{target}"
-        output = stylize(*paths, size=96, device=device, **keywords)
+        output = stylize(*paths, size=96, device=device, weights=weights, **keywords)
         return np.vstack([frame.rgb for frame in open_source(output, RunSettings()).frames()])
 
 
@@ -78,11 +78,13 @@ def run_command(argv: list[str]) -> dict[str, float]:
     figures = {"CPU time (s)": time.process_time()}
     for stage, seconds in re.findall(r"time for (.+?): ([\d.]+) s", log.getvalue()):
         figures[f"{stage} (s)"] = float(seconds)
-    if sys.platform != "win32":
+    if sys.platform == "linux":  # there, `ru_maxrss` includes the parent's peak
+        (kibibytes,) = re.findall(r"VmHWM:\s*(\d+)", Path("/proc/self/status").read_text())
+        figures["peak memory (GB)"] = int(kibibytes) * 1024 / 1e9
+    elif sys.platform == "darwin":
         import resource
 
-        peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-        figures["peak memory (GB)"] = peak / (1e9 if sys.platform == "darwin" else 1e9 / 1024)
+        figures["peak memory (GB)"] = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1e9
     if torch.cuda.is_initialized():
         peaks = map(torch.cuda.max_memory_allocated, range(torch.cuda.device_count()))
         figures["peak GPU memory (GB)"] = max(peaks) / 1e9
@@ -130,7 +132,7 @@ def main() -> int:
     )
     parser.add_argument("--clip", type=Path, default=SAMPLES / "clip.mp4")
     parser.add_argument("--style", type=Path, default=SAMPLES / "styles" / "great-wave.jpg")
-    parser.add_argument("--presets", nargs="+", default=["balanced", "draft"])
+    parser.add_argument("--presets", "--preset", nargs="+", default=["balanced", "draft"])
     parser.add_argument("--runs", type=int, default=1, help="report the median of this many")
     arguments, flags = parser.parse_known_args()
     argv = [str(arguments.clip), str(arguments.style), *flags]
@@ -144,7 +146,8 @@ def main() -> int:
     tolerance = MAX_CPU_DIFFERENCE if device == "cpu" else MAX_GPU_DIFFERENCE
     differences = []
     for name in GOLDEN_CASES:
-        differences.append(golden_difference(name, stylize_golden_case(name, device)))
+        result = stylize_golden_case(name, device, run.weights)
+        differences.append(golden_difference(name, result))
         verdict = "ok" if differences[-1] < tolerance else "FAILED"
         print(f"- {name}: {verdict}, off by {differences[-1]:.1f} of {tolerance:g} levels")
 

@@ -22,7 +22,7 @@ def test_result_matches_golden_file(name):
 
 
 def test_report_prints_its_table_and_fails_on_a_wrong_result(monkeypatch, capsys):
-    def invert(name, device):
+    def invert(name, *_):
         return 255 - report.read_image(report.GOLDEN_DIRECTORY / f"{name}.png")
 
     monkeypatch.setattr(report, "stylize_golden_case", invert)

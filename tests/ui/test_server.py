@@ -61,6 +61,7 @@ def test_damaged_workspace_is_named_and_kept(capsys):
     assert cli.main([*COMMAND, "-o", "a.mp4", "-y"]) != 0
     assert "job.json is damaged" in capsys.readouterr().err
     assert any(Path("a.mp4.vidstyle").glob("*/*.png"))
+    assert cli.main([*COMMAND, "-o", "b.mp4"]) == 0
 
 
 def test_16_bit_alpha_counts_as_a_mask():

@@ -390,15 +390,16 @@ class OptimizeSettings(_Section):
     iterations: int = _setting(
         3,
         "--iterations",
-        "optimiser steps per coarse scale for the later keyframes of a shot; with "
-        "--keyframe-interval 1, per scale of both stages",
+        "optimiser steps per scale for the later keyframes of a shot. Their working size gets a "
+        "third, or none below 6, unless --keyframe-interval is 1 or --no-coarse-to-fine is set",
         ge=1,
     )
     first_iterations: int = _setting(
         10,
         "--first-iterations",
-        "optimiser steps per coarse scale for an image or the first frame of a shot; the working "
-        "size gets a third of them, and refinement half, also in later keyframes",
+        "optimiser steps per scale for an image or the first frame of a shot. The working size "
+        "gets a third, unless --no-coarse-to-fine is set. Refinement gets half; by default, also "
+        "in later keyframes",
         ge=1,
     )
     network_width: Literal["full", "auto", "pruned"] = _setting(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache, cached_property
 from importlib.util import find_spec
@@ -13,7 +14,7 @@ from typing import Self
 
 from vidstyle._version import __version__
 from vidstyle.config.settings import FLOW_ESTIMATORS, RunSettings, Settings, schedule_entries
-from vidstyle.errors import SettingName, UsageError
+from vidstyle.errors import SettingName, UsageError, WorkspaceError
 from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_path
 from vidstyle.media.images import check_aspect_ratio, read_image_size, shorten_name
 from vidstyle.media.sequences import check_not_stream, frame_files
@@ -211,8 +212,9 @@ class Job:
             return self
         frames = self.check_inputs().frames
         for marker in markers:
-            if Workspace(marker.parent, self.fingerprint, frames).is_reusable:
-                return replace(self, kept_workspace=marker.parent)
+            with suppress(WorkspaceError):  # a damaged one is reported by its own job
+                if Workspace(marker.parent, self.fingerprint, frames).is_reusable:
+                    return replace(self, kept_workspace=marker.parent)
         return self
 
 

@@ -1,9 +1,9 @@
 """Propagates stylized frames to another frame, without evaluating the network.
 
-    stylized(t) = content(t) + residual(reference)[correspondence],   residual = stylized − content
+    stylized(t) = stylized(key)[correspondence] + content(t) − content(key)[correspondence]
 
 The correspondence is the optical flow where that is reliable, and a patch search elsewhere. Since
-each frame's own content is added, lighting, shadows and snow need no special handling.
+each frame's own change is added, lighting, shadows and snow need no special handling.
 Correspondences are found at the working resolution (h, w). What is too thin for that is compared
 at the output size (H, W); see `temporal.detail`.
 """
