@@ -1,5 +1,7 @@
 """Tests for single-image stylization and its components."""
 
+from pathlib import Path
+
 import numpy as np
 import pytest
 import torch
@@ -199,6 +201,14 @@ def test_skin_in_a_bright_room_keeps_its_color_and_shading(tone):
     assert min(red, green) > blue > 0.45 * green  # not a saturated olive
     assert light.mean() > 0.6 * frame[0, :, 40, 91].mean()
     assert light.mean() > 1.1 * shadow.mean()
+
+
+def test_face_stays_warm_in_a_style_with_few_warm_colors():
+    face = to_tensor(resize(read_style(Path(__file__).with_name("hopper.jpg")), (128, 128)))
+    style = to_tensor(read_style(SAMPLES / "styles" / "starry-night.jpg"))
+    result = make_stylizer(style, reference_frame=face).stylize(face, SINGLE_STYLE)
+    red, green, _ = result[0, :, 44:64, 54:76].mean(dim=(1, 2))
+    assert red > 1.15 * green  # in olive, they are equal
 
 
 def test_skin_colored_scenery_takes_the_colors_of_the_style():

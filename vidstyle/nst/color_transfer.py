@@ -48,6 +48,7 @@ class ColorTransfer:
     def __init__(self, style: torch.Tensor, reference_frame: torch.Tensor) -> None:
         self._style = style
         self._gamut = Gamut(style)
+        self._skin_gamut = Gamut(style, outlier_fraction=0.0)  # its warm colours may be rare
         self._color_map = fit_color_map(reference_frame, style)
         self._is_white_page = bool(reference_frame.mean(dim=1).median() > _WHITE_PAGE_MEDIAN)
         mapped = self._map_linear(reference_frame).clamp(0, 1)
@@ -75,9 +76,12 @@ class ColorTransfer:
         if use_palette:
             target = (target + _apply_lut(self._palette, target)) / 2  # the full LUT flattens faces
         original = _to_analysis_size(image)
-        target = torch.lerp(target, limit_skin_colors(target, original), self._skin(original))
-        correction = resize((target - small).to(image), size_of(image))
-        return self._clamp(mapped + correction)
+        skin = self._skin(original)
+        target = torch.lerp(target, limit_skin_colors(target, original), skin)
+        result = mapped + resize((target - small).to(image), size_of(image))
+        skin = resize(skin.to(image), size_of(image), "bilinear")
+        result = torch.lerp(self._gamut.clamp(result), self._skin_gamut.clamp(result), skin)
+        return (result + _WHITE_PAGE_OFFSET).clamp(0, 1) if self._is_white_page else result
 
     def style_weights(self, content: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
         """Returns how much each part of the style contributes to a region of the content.
@@ -108,12 +112,6 @@ class ColorTransfer:
         mapped = self._map_linear(image)
         depth = (self._mean_luminance - mapped.mean(dim=1, keepdim=True)).clamp_min(0)
         return (mapped + (1 - self._shadow_gain) * depth).clamp(0, 1)
-
-    def _clamp(self, image: torch.Tensor) -> torch.Tensor:
-        clamped = self._gamut.clamp(image)
-        if self._is_white_page:
-            return (clamped + _WHITE_PAGE_OFFSET).clamp(0, 1)
-        return clamped
 
 
 def inpaint_colors(

@@ -17,7 +17,7 @@ _SCENERY_FRACTIONS = (0.3, 0.7)
 """Skin-coloured fractions of a frame between which that colour stops counting as skin. Sand, fur or
 wood that fills the frame must change for the style to show."""
 _MIN_BRIGHTNESS = 0.7
-_CHROMA_GAINS = (0.6, 1.4)
+_CHROMA_GAINS = (0.9, 1.4)
 """The range of brightness and chroma, relative to its own, in which skin still looks like skin."""
 _COLOR_TOLERANCE = 0.05
 """RGB distance by which it may leave that range, towards the colours of the style."""

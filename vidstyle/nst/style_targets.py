@@ -188,7 +188,9 @@ class StyleTargets:
                     style = self.bank.scaled(size)[index]
                     weights = self._style_weights(index, tile_inputs.content, mask)
                     matched = match_patches(guide, mask, style.image, weights, patch_size, search)
-                    after = style.gamut.clamp(torch.lerp(guide, matched, crop(amount, tile)))
+                    after = torch.lerp(guide, matched, crop(amount, tile))
+                    # Faces keep the rare colours that the colour transfer has left them.
+                    after = torch.lerp(style.gamut.clamp(after), after, tile_inputs.face_mask)
                     change += self._strength * mask * (after - before)
             crop(result, tile).lerp_(before + change, feather_weights(tile, size).to(before))
         return result
