@@ -41,12 +41,12 @@ GOLDEN_CASES = {
     "face_linocut": ("face.jpg", "linocut.jpg", {}),
     "cockatoo_starry-night": ("cockatoo.mp4", "starry-night.jpg", {"end": "4f"}),
 }
-"""Name of a golden file → its input, style and settings. Try a new case with other instruction sets
-(`ATEN_CPU_CAPABILITY=default`, `MKL_CBWR=COMPATIBLE`): in many, rounding moves strokes."""
-MAX_CPU_DIFFERENCE = 2.0
-"""Mean, in 8-bit levels. Other instruction sets give up to 0.7; twice the style weight over 2."""
+"""Name of a golden file → its input, style and settings."""
+MAX_CPU_DIFFERENCE = 3.0
+"""Mean, in 8-bit levels. Rounding moves strokes: other instruction sets give up to 2, whereas
+`--content-weight 1.5` gives 3.3 to 4.4."""
 MAX_GPU_DIFFERENCE = 6.0
-"""A guess, since GPUs round more. Without optimisation or without flow, a case is off by over 8."""
+"""A guess, since GPUs round more. With a single optimiser step, the cases are off by 6.2 to 14."""
 
 
 def stylize_golden_case(name: str, device: str, weights: Path | None = None) -> np.ndarray:
