@@ -13,6 +13,7 @@ from tests.temporal.test_stylizer import (
     stack_images,
     to_frames,
 )
+from vidstyle.temporal.patch_synthesis import PatchIndex, synthesize_patches
 
 
 def test_video_flickers_much_less_than_independent_frames() -> None:
@@ -101,3 +102,14 @@ def test_text_is_legible_in_the_frame_in_which_it_changes_at_five_times_the_work
         assert similarity(image, images[5 if index < 2 else 0]) < similarity(*images[1:3]) + 0.2
     assert results[5].debug_maps.renewed[25:29, 20:44].mean() > 0.8
     assert (stylized[:, 48:80] == stylized[0, 48:80]).all()
+
+
+def test_patches_leave_less_texture_on_skin() -> None:
+    strokes = np.random.default_rng(0).integers(64, 192, (48, 48, 4), np.uint8)
+    mask = np.ones((48, 48), np.float32)
+    contrasts = []
+    for skin in (0, 0.4):
+        descriptor = np.full((48, 48, 4), (0.5, 0.5, 0.5, skin), np.float32)
+        sources = [(PatchIndex(strokes, descriptor), np.zeros((48, 48, 2), np.float32))]
+        contrasts.append(synthesize_patches(strokes, descriptor, descriptor, mask, sources).std())
+    assert 0.3 * contrasts[0] < contrasts[1] < 0.5 * contrasts[0]
