@@ -26,7 +26,7 @@ STILL_SIZE = (420, 280)
 STILL_COLUMNS = 3
 GAP_PX = 4
 MAX_ANIMATION_FRAMES = 20
-"""WebP has no motion compensation, so each frame takes about 50 kB."""
+"""WebP has no motion compensation, so each frame takes about 40 kB."""
 
 
 def run(command: str) -> tuple[list[Image.Image], Path, Path, float]:
@@ -90,7 +90,7 @@ def write_animation(commands: list[str], path: Path) -> None:
     frames = [join([*tiles], len(tiles)) for tiles in zip(*panels, strict=False)]
     step = 1 if len(frames) <= MAX_ANIMATION_FRAMES else 2
     first, *others = frames[::step][:MAX_ANIMATION_FRAMES]
-    options = {"duration": round(step * duration), "loop": 0, "quality": 60, "method": 6}
+    options = {"duration": round(step * duration), "loop": 0, "quality": 40, "method": 6}
     first.save(path, append_images=others, **options)
 
 
