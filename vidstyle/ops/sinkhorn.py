@@ -33,7 +33,7 @@ class SinkhornTransport:
         for _ in range(_ITERATIONS):
             point_scales = 1 / (kernel @ target_scales)
             target_scales = 1 / (kernel.T @ point_scales)
-            # Centred on 1, they neither overflow nor give denormal products, which are slow.
+            # With few colours, they would overflow unless they are centred on 1.
             target_scales = target_scales / (target_scales.min() * target_scales.max()).sqrt()
         self._potential = target_scales.log()
 
@@ -44,7 +44,7 @@ class SinkhornTransport:
     def hard_assignment(self, points: torch.Tensor) -> torch.Tensor:
         """Returns the index of each point's target, (N,). Much faster than `soft_assignment`."""
         offsets = self._offsets + _HARD_ASSIGNMENT_POTENTIAL_WEIGHT * self._potential
-        # In homogeneous coordinates, the product takes half the time of `addmm`.
+        # Homogeneous coordinates spare `addmm`'s copy of the offsets into every row.
         targets = torch.cat([self._targets.T, offsets[None]])
         batches = torch.split(functional.pad(points, (0, 1), value=1.0), _BATCH_SIZE)
         return torch.cat([row_argmax(batch @ targets) for batch in batches])

@@ -103,12 +103,12 @@ def task_resources(nodes: Sequence[Resources], workers: int, device: str) -> Res
         gpus = 0
         capacities = [workers] * len(nodes)
     # Each task in turn goes to the node on which it gets the most CPUs.
-    shares = [
+    cpus_per_task = [
         node["CPU"] / count
         for node, capacity in zip(nodes, capacities, strict=True)
         for count in range(1, capacity + 1)
     ]
-    cpus = sorted(shares)[-workers]
+    cpus = sorted(cpus_per_task)[-workers]
     # Round down: Ray rounds up, which would leave one worker without resources.
     return {"CPU": int(1000 * cpus) / 1000, "GPU": int(1000 * gpus) / 1000}
 

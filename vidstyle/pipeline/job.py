@@ -225,8 +225,9 @@ def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
     background = 255 if invert else 0
     for frame in mask.frames():
         values: ImageArray = frame.rgb
-        if frame.alpha is not None and to_uint8(frame.alpha).min() < 255:  # it is the mask
-            values = to_uint8(frame.alpha)
+        alpha = None if frame.alpha is None else to_uint8(frame.alpha)
+        if alpha is not None and alpha.min() < 255:  # the alpha channel is the mask
+            values = alpha
         if (values != background).any():
             return
     color = "white" if invert else "black or transparent"

@@ -30,7 +30,7 @@ MAX_LOOKAHEAD_FRAMES = 64
 """Frames held in memory to find the end of a fade-in, or the next user keyframe."""
 _MIN_REFERENCE_CONTRAST = 0.9
 """Contrast of the reference frame, relative to the highest. Frames in a fade have less."""
-_SKIN_CONTRAST = 0.4
+SKIN_CONTRAST = 0.4
 """Value of skin in its channel of the descriptor, on the scale of the colours."""
 _FLASH_THRESHOLD = 0.02
 """Mean illumination change that misleads the flow. Ordinary footage stays below 0.01."""
@@ -163,7 +163,7 @@ class FrameAnalyzer:
         tensor = to_tensor(image)
         colors = self._styles.transfer_colors(tensor, blend, use_palette=False)
         channels = [
-            to_array(one, np.float32) for one in (colors, _SKIN_CONTRAST * self._skin(tensor))
+            to_array(one, np.float32) for one in (colors, SKIN_CONTRAST * self._skin(tensor))
         ]
         if blend.masks is not None or len(blend.weights) > 1:
             channels.append(to_array(blend.weight_maps(tensor).transpose(0, 1), np.float32))

@@ -20,6 +20,7 @@ from vidstyle.nst.patches import extract_patches, principal_axes
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.filters import add_saturated, blend_images, gaussian_blur
 from vidstyle.ops.resize import resize, size_of
+from vidstyle.temporal.analysis import SKIN_CONTRAST
 from vidstyle.types import FloatArray, Flow, Mask, Region, Size
 
 Positions = npt.NDArray[np.intp]
@@ -34,11 +35,10 @@ _CONTENT_GUIDE_WEIGHT = 2.5
 _MAX_PATCH_USES = 2
 _SHADING_WEIGHT = 0.5
 """Fraction of a patch's low frequencies that is left out, so that the frame's own shading shows."""
-_SKIN_DAMPING = 1.5
-"""Fraction of the residual that is left out per unit of the descriptor's skin channel, which
-reaches 0.4. On skin, pieces of strokes look like a crust."""
+_SKIN_DAMPING = 0.6
+"""Fraction of the residual that is left out on skin, where pieces of strokes look like a crust."""
 _ZERO_RESIDUAL = np.array([0, 0, 0, 128], np.float32)
-"""That of a patch without strokes or detail."""
+"""The residual of a patch without strokes or detail."""
 
 
 class PatchIndex:
@@ -125,7 +125,8 @@ def synthesize_patches(
     scale = np.divide(size, mask.shape)
     region, voted = _vote([one.residual for one in indexes], choices, centers, positions, scale)
     content = _upsample_content(descriptor, size)[region]
-    damping = _SKIN_DAMPING * resize(descriptor[..., 3], size, "bilinear")[region]
+    skin = resize(descriptor[..., 3], size, "bilinear")[region]
+    damping = _SKIN_DAMPING / SKIN_CONTRAST * skin
     voted -= damping[..., None] * (voted - _ZERO_RESIDUAL)
     filled = add_saturated(content, voted, image.dtype)
     alpha = resize(mask, size, "bilinear")[region]
