@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import logging
+import math
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from fractions import Fraction
+from functools import lru_cache
 from itertools import chain, groupby, islice
 from pathlib import Path
 from typing import Any
@@ -78,11 +80,9 @@ class VideoDecoder:
             context = stream.codec_context  # some decoders drop these tags from the frames
             self._color_tags = context.color_primaries, context.color_trc
             self._crop = _read_crop(container, stream)
-            self.rate = exact_rate(float(stream.guessed_rate or 25))
-            self._container_times, self._is_counted = _read_timestamps(
-                container, stream, 1 / self.rate
-            )
-        self.times = snap_to_frame_rate(self._container_times, self.rate)
+        self._index = index_video(path)
+        self.rate = self._index.rate
+        self.times = snap_to_frame_rate(self._index.times, self.rate)
 
     def read(self, numbers: Sequence[int]) -> Iterator[ImageArray]:
         """Yields the frames with these ascending, zero-based numbers as (H, W, 3 or 4) sRGB.
@@ -100,7 +100,7 @@ class VideoDecoder:
                 f"cannot decode any frame of {self._path}; convert it to another format"
             )
         for number in numbers:
-            time = self._container_times[number]
+            time = self._index.times[number]
             while _frame_time(current[0]) < time and (following := next(frames, None)):
                 current = following
             # Half a frame is no damage: the two fields of a frame can be separate packets.
@@ -128,15 +128,14 @@ class VideoDecoder:
     def _decode_from(self, first: int) -> Iterator[_DecodedFrame]:
         """Decodes and deinterlaces, starting at a seek point before frame number `first`."""
         with open_video(self._path) as (container, stream), _translate_errors(self._path):
-            # MPEG streams have no index, so seeking in them can miss frames.
-            if first and not _is_mpeg(container) and not self._is_counted:
-                container.seek(max(int((self._container_times[first] - 1) * av.time_base), 0))
+            if first:
+                self._index.seek(container, self._index.times[first])
             decoded = _decode_valid_frames(container, stream)
             frames = _apply_filters(decoded, _DEINTERLACE, _DELETE_ICC_PROFILE)
-            if not self._is_counted:
+            if not self._index.is_counted:
                 yield from frames
                 return
-            for (frame, ratio), time in zip(frames, self._container_times, strict=False):
+            for (frame, ratio), time in zip(frames, self._index.times, strict=False):
                 frame.time_base, frame.pts = Fraction(1, time.denominator), time.numerator
                 yield frame, ratio
 
@@ -192,49 +191,97 @@ def _apply_display_matrix(image: ImageArray, frame: VideoFrame) -> ImageArray:
     return image[::y_step, ::x_step]
 
 
-def _read_timestamps(
-    container: InputContainer, stream: VideoStream, default_duration: Fraction
-) -> tuple[list[Fraction], bool]:
-    """Returns the start of every frame and the end of the last one, without decoding.
+def index_video(path: Path) -> VideoIndex:
+    """Returns the index of a video. The file is read again only if it has changed."""
+    with _translate_errors(path):
+        status = path.stat()
+    return _cached_index(path, status.st_ino, status.st_size, status.st_mtime, status.st_ctime)
 
-    Also returns whether frames had to be counted, because the container lacks their timestamps.
-    The last frame lasts `default_duration` seconds if the container stores no duration for it.
+
+@lru_cache(maxsize=8)
+def _cached_index(path: Path, *_version: float) -> VideoIndex:
+    with open_video(path) as (container, stream):
+        return VideoIndex(container, stream)
+
+
+class VideoIndex:
+    """All that takes a pass over a whole file to find out. Times are in seconds.
+
     Logs a warning if the file is truncated, or if frames share a timestamp.
+
+    Attributes:
+        rate: nominal frames per second.
+        times: the start of every frame and the end of the last one.
+        is_counted: whether frames had to be counted, because they lack timestamps.
+        audio_start, audio_end: the extent of all audio. It is empty if there is none.
+        interleave_delta: the most by which a packet is earlier than one that precedes it.
+        late_streams: FFmpeg's description of the streams that begin mid-file.
     """
-    name = _path_of(container)
-    durations: dict[Fraction, Fraction] = {}
-    decode_times: list[Fraction] = []
-    untimed, end = 0, Fraction(0)
-    for packet in demux_packets(container, list(container.streams)):
-        start = (packet.pts or 0) * packet.time_base
-        duration = max(packet.duration or 0, 0) * packet.time_base or default_duration
-        end = max(end, start + duration)
-        if packet.stream is stream and not packet.is_discard:
-            durations[start] = duration
-            decode_times.append(decode_time(packet))
-            untimed += packet.pts is None
-    count = len(decode_times)
-    if not count:
-        raise MediaError(f"{name}: the video has no frames")
-    if container.format.name == "avi":
-        # AVI has a slot for each frame, in decoding order. An empty one holds the frame before.
-        delay = max(-decode_times[0], Fraction(0))
-        starts = [Fraction(0), *(time + delay for time in decode_times[1:])]
-        last_slot_end = min(stream.frames * (stream.time_base or Fraction(0)), end)
-        return [*starts, max(starts[-1] + default_duration, last_slot_end)], True
-    if untimed > 1:
-        first = round(min(filter(None, durations), default=0) / default_duration)
-        first *= _is_mpeg(container)  # other containers begin at 0
-        return [(first + number) * default_duration for number in range(count + 1)], True
-    declared = (container.duration or 0) / av.time_base - start_time(container)
-    if declared - end > _MAX_MISSING_SECONDS and not _is_mpeg(container):  # MPEG has no header
-        logger.warning("%s is truncated: it ends after %.2f of %.2f s", name, float(end), declared)
-    if count > len(durations):
-        logger.warning(
-            "%s: skipping %d frames without a timestamp of their own", name, count - len(durations)
+
+    def __init__(self, container: InputContainer, stream: VideoStream) -> None:
+        self.rate = exact_rate(float(stream.guessed_rate or 25))
+        self.audio_start, self.audio_end = math.inf, -math.inf
+        self.interleave_delta = Fraction(0)
+        self.times, self.is_counted = self._scan(container, stream)
+        self.late_streams = "\n".join(
+            text for i, text in describe_streams(container).items() if i >= len(container.streams)
         )
-    starts = sorted(durations)
-    return [*starts, starts[-1] + durations[starts[-1]]], False
+
+    def seek(self, container: InputContainer, time: Fraction) -> None:
+        """Skips to a seek point at least a second before `time`, if that is reliable."""
+        # MPEG streams have no seek table, so seeking in them can miss frames.
+        if time > 1 and not _is_mpeg(container) and not self.is_counted:
+            container.seek(int((time - 1) * av.time_base))
+
+    def _scan(self, container: InputContainer, stream: VideoStream) -> tuple[list[Fraction], bool]:
+        """Reads all packets without decoding them. Returns `times` and `is_counted`."""
+        default_duration = 1 / self.rate
+        name = _path_of(container)
+        durations: dict[Fraction, Fraction] = {}
+        decode_times: list[Fraction] = []
+        untimed = 0
+        end = latest = Fraction(0)
+        for packet in demux_packets(container, list(container.streams)):
+            start = (packet.pts or 0) * packet.time_base
+            duration = max(packet.duration or 0, 0) * packet.time_base or default_duration
+            end = max(end, start + duration)
+            time = decode_time(packet)
+            latest = max(latest, time)
+            if packet.pts is not None and not packet.is_discard:
+                self.interleave_delta = max(self.interleave_delta, latest - time)
+                if packet.stream.type == "audio":
+                    self.audio_start = min(self.audio_start, float(start))
+                    self.audio_end = max(self.audio_end, float(start + duration))
+            if packet.stream is stream and not packet.is_discard:
+                durations[start] = duration
+                decode_times.append(time)
+                untimed += packet.pts is None
+        count = len(decode_times)
+        if not count:
+            raise MediaError(f"{name}: the video has no frames")
+        if container.format.name == "avi":
+            # AVI has a slot for each frame, in decoding order. An empty one holds the frame before.
+            delay = max(-decode_times[0], Fraction(0))
+            starts = [Fraction(0), *(time + delay for time in decode_times[1:])]
+            last_slot_end = min(stream.frames * (stream.time_base or Fraction(0)), end)
+            return [*starts, max(starts[-1] + default_duration, last_slot_end)], True
+        if untimed > 1:
+            first = round(min(filter(None, durations), default=0) / default_duration)
+            first *= _is_mpeg(container)  # other containers begin at 0
+            return [(first + number) * default_duration for number in range(count + 1)], True
+        declared = (container.duration or 0) / av.time_base - start_time(container)
+        if declared - end > _MAX_MISSING_SECONDS and not _is_mpeg(container):  # MPEG has no header
+            logger.warning(
+                "%s is truncated: it ends after %.2f of %.2f s", name, float(end), declared
+            )
+        if count > len(durations):
+            logger.warning(
+                "%s: skipping %d frames without a timestamp of their own",
+                name,
+                count - len(durations),
+            )
+        starts = sorted(durations)
+        return [*starts, starts[-1] + durations[starts[-1]]], False
 
 
 def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iterator[_DecodedFrame]:
@@ -309,11 +356,15 @@ def open_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
 
 
 def demux_packets(
-    container: InputContainer, streams: Sequence[Stream], start: Fraction = Fraction(0)
+    container: InputContainer,
+    streams: Sequence[Stream],
+    start: Fraction = Fraction(0),
+    end: float = math.inf,
 ) -> Iterator[av.Packet[Stream]]:
     """Yields the non-empty packets of `streams`, with timestamps relative to `start` seconds.
 
     The container's start time is subtracted too, since it is arbitrary in transport streams.
+    Reading stops at the first packet of any stream that is over `end` seconds after `start`.
 
     Raises:
         MediaError: the container is corrupt.
@@ -323,8 +374,10 @@ def demux_packets(
     # After the last packet, PyAV raises IndexError if a stream has appeared since the header.
     with _translate_errors(_path_of(container)), suppress(IndexError):
         for packet in _join_recordings(packets) if _is_mpeg(container) else packets:
+            _shift(packet, -start)
+            if decode_time(packet) > end:
+                return
             if packet.stream in streams:
-                _shift(packet, -start)
                 yield packet
 
 

@@ -11,7 +11,7 @@ import logging
 import math
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from fractions import Fraction
 from functools import cache
@@ -25,7 +25,7 @@ from av.stream import Discard, Disposition, Stream
 from vidstyle.media.decode import (
     decode_time,
     demux_packets,
-    describe_streams,
+    index_video,
     open_video,
     start_time,
 )
@@ -47,6 +47,8 @@ _AUDIO_PRIMING_SECONDS = Fraction(1, 20)
 """Pre-roll that an audio decoder may need before the first frame."""
 _MAX_AUDIO_OVERHANG_SECONDS = 0.5
 """Recordings often have this much audio before their first frame or after their last."""
+_INTERLEAVE_MARGIN_SECONDS = 1.0
+"""After a seek, FFmpeg can interleave the packets of an MP4 differently by this much."""
 _LOCATION_TAG = re.compile("location", re.IGNORECASE)
 """Removed for privacy: phones record GPS coordinates."""
 _ENCODING_TAG = re.compile(
@@ -102,26 +104,16 @@ def lost_tracks(
 
 def lost_in_time(info: MediaInfo) -> list[str]:
     """Names the streams that begin mid-file, and the audio that no frame accompanies."""
-    starts: dict[str, Fraction] = {}
-    ends: dict[str, Fraction] = {}
-    with open_video(info.path) as (source, video):
-        for packet in demux_packets(source, [video, *source.streams.audio]):
-            if packet.pts is not None and not packet.is_discard:
-                kind, time = packet.stream.type, packet.pts * packet.time_base
-                end = time + (packet.duration or 0) * packet.time_base
-                starts[kind] = min(starts.get(kind, time), time)
-                ends[kind] = max(ends.get(kind, end), end)
-        texts = [text for i, text in describe_streams(source).items() if i >= len(source.streams)]
-    late = re.findall(r"(?m)^\S*: (Audio|Video|Subtitle): (\w+)", "\n".join(texts))
+    index = index_video(info.path)
+    late = re.findall(r"(?m)^\S*: (Audio|Video|Subtitle): (\w+)", index.late_streams)
     lost = [f"{kind.lower()} that begins mid-file ({codec})" for kind, codec in late]
-    if len(starts) == 2:
-        # What lies beyond a range that the user has selected is no loss.
-        end, step = info.start + info.duration, 1 / info.rate
-        before = (info.start - starts["audio"]) * (info.start < starts["video"] + step)
-        after = (ends["audio"] - end) * (end > ends["video"] - step)
-        for seconds, position in ((before, "before the first"), (after, "after the last")):
-            if seconds > _MAX_AUDIO_OVERHANG_SECONDS:
-                lost.append(f"{float(seconds):.1f} s of audio {position} frame")
+    # What lies beyond a range that the user has selected is no loss.
+    end, step = info.start + info.duration, 1 / info.rate
+    before = info.start - index.audio_start if info.start < index.times[0] + step else 0
+    after = index.audio_end - end if end > index.times[-1] - step else 0
+    for seconds, position in ((before, "before the first"), (after, "after the last")):
+        if seconds > _MAX_AUDIO_OVERHANG_SECONDS:
+            lost.append(f"{float(seconds):.1f} s of audio {position} frame")
     return lost
 
 
@@ -285,6 +277,14 @@ def _add_track(output: OutputContainer, stream: Any) -> Any:
     return track
 
 
+def _demux_until_end(
+    source: InputContainer, streams: Sequence[Stream], info: MediaInfo
+) -> Iterable[av.Packet[Any]]:
+    """Returns the packets of `streams`, until none of the selected range can follow."""
+    end = info.duration + index_video(info.path).interleave_delta + _INTERLEAVE_MARGIN_SECONDS
+    return demux_packets(source, streams, info.start, end) if streams else []
+
+
 def _audio_packets(
     tracks: Mapping[int, Any], info: MediaInfo, skipped: Counter[str]
 ) -> Iterator[av.Packet[Any]]:
@@ -295,7 +295,9 @@ def _audio_packets(
     resamplers: dict[tuple[Any, ...], av.AudioResampler] = {}
     with open_video(info.path) as (source, _):
         streams = [stream for stream in source.streams.audio if stream.index in tracks]
-        for packet in demux_packets(source, streams, info.start):
+        index = index_video(info.path)
+        index.seek(source, info.start - index.interleave_delta)
+        for packet in _demux_until_end(source, streams, info):
             if not -_AUDIO_PRIMING_SECONDS <= decode_time(packet) < info.duration:
                 continue
             _clip_end(packet, info.duration)
@@ -326,7 +328,7 @@ def _subtitle_packets(
 ) -> list[av.Packet[Any]]:
     """Returns the subtitles of the selected range, with those on screen at its start moved to 0."""
     streams = [stream for stream in source.streams.subtitles if stream.index in tracks]
-    all_packets = list(demux_packets(source, streams, info.start)) if streams else []
+    all_packets = list(_demux_until_end(source, streams, info))
     selected = []
     for stream in streams:
         packets = [packet for packet in all_packets if packet.stream is stream]
