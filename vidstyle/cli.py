@@ -26,7 +26,7 @@ from pathlib import Path
 
 from vidstyle._version import __version__
 from vidstyle.config.flags import add_setting_flags, expand_bare_flags, flag_values
-from vidstyle.config.settings import RunSettings, Settings, preset_values, presets
+from vidstyle.config.settings import RunSettings, Settings, preset_values, presets, settings_files
 from vidstyle.console import (
     ProgressBar,
     flag_labels,
@@ -290,17 +290,22 @@ def _run_studio(argv: Sequence[str]) -> None:
 def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress: Progress) -> str:
     """Stylizes one input, or with `--batch` every input in a directory."""
     from vidstyle.media.encode import check_no_overlap, check_output
+    from vidstyle.media.sequences import written_paths
     from vidstyle.media.source import open_source
     from vidstyle.pipeline.batch import stylize_batch
+    from vidstyle.pipeline.job import Job
     from vidstyle.pipeline.run import stylize
 
+    # `stylize` knows neither the settings files nor the comparison.
+    job = Job.create(arguments.source, arguments.styles, arguments.output, settings)
+    outputs = [*job.outputs, *filter(None, [arguments.loss_log])]
+    configs = settings_files(arguments.config, arguments.preset)
+    check_no_overlap(outputs, configs)
     if arguments.compare:  # fail now rather than after hours of stylization
         info = open_source(arguments.source, settings.run).info
-        check_no_overlap(arguments.compare, [arguments.source, Path(arguments.output)])
+        comparison = written_paths(arguments.compare, job.source)
+        check_no_overlap(comparison, job.inputs + configs + outputs)
         check_output(arguments.compare, settings.encode, arguments.overwrite, info)
-    if arguments.loss_log:
-        others = filter(None, [arguments.config, arguments.preset, arguments.compare])
-        check_no_overlap(arguments.loss_log, map(Path, others))
     start_time = time.monotonic()
     run = stylize_batch if arguments.batch else partial(stylize, loss_log=arguments.loss_log)
     result = run(

@@ -232,10 +232,10 @@ def test_inputs_are_never_overwritten(tmp_path: Path) -> None:
     video.touch()
     (tmp_path / "link.mp4").symlink_to(video)
     (tmp_path / "twin.mp4").hardlink_to(video)
-    check_no_overlap(tmp_path / "b.mp4", [video])
+    check_no_overlap([tmp_path / "b.mp4"], [video])
     for output in (video, tmp_path / "link.mp4", tmp_path / "twin.mp4"):
         with pytest.raises(UsageError, match="choose another name"):
-            check_no_overlap(output, [video])
+            check_no_overlap([output], [video])
 
 
 @pytest.mark.parametrize("name", ["a.mp4", "a.png"])

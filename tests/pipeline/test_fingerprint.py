@@ -43,25 +43,21 @@ def test_init_image_and_flow_files_are_hashed() -> None:
     assert changed == {"optimize.init", "flow.estimator"}
 
 
-@pytest.mark.parametrize(
-    ("file", "old", "new", "is_changed"),
-    [
-        ("nst/losses.py", b"import", b"import ", True),
-        ("media/decode.py", b"import", b"import ", True),
-        ("nst/face.jpg", b"\xff\xd9", b"", True),
-        ("cli.py", b"import", b"import ", False),
-        ("nst/losses.py", b"\n", b"\r\n", False),  # a checkout on Windows
-    ],
-)
-def test_fingerprint_changes_with_the_algorithm(
-    file: str, old: bytes, new: bytes, is_changed: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    before = fingerprint()
-    package = Path("copy").absolute()
-    shutil.copytree(vidstyle.__path__[0], package, ignore=shutil.ignore_patterns("__pycache__"))
-    data = (package / file).read_bytes()
-    if file.endswith(".py"):
-        data = data.replace(b"\r\n", b"\n")
-    (package / file).write_bytes(data.replace(old, new))
-    monkeypatch.setattr(job, "_PACKAGE_DIRECTORY", package)
-    assert (fingerprint() != before) == is_changed
+def test_only_the_version_identifies_the_code() -> None:
+    assert fingerprint()["version of vidstyle"] == vidstyle.__version__
+
+
+def test_renaming_every_input_keeps_the_fingerprint() -> None:
+    def named(name: str, time: str = "1f") -> dict[str, str]:
+        Path(name).mkdir()
+        Path(name, "backward_2_1.flo").write_bytes(b"flow")
+        image = shutil.copy("style.png", f"{name}/{name}.png")
+        settings = fast_settings(
+            style={"schedule": f"0s: {image}, {time}: {image}", "keyframes": [image]},
+            mask={"paths": [image]},
+            optimize={"init": image},
+            flow={"estimator": name},
+        )
+        return job.Job.create(name, [], "a.png", settings).fingerprint
+
+    assert named("old") == named("new") != named("later", "2f")

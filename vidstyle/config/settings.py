@@ -733,6 +733,11 @@ def presets() -> dict[str, str]:
     return {path.stem: _read_toml(path)["description"] for path in paths}
 
 
+def settings_files(*names: str | Path | None) -> list[Path]:
+    """Returns those of the names of presets that are paths of files."""
+    return [Path(name) for name in names if name and Path(name).is_file()]
+
+
 def preset_values(name: str) -> dict[str, Any]:
     """Reads the values of a preset (`draft`) or of a settings file (`custom.toml`).
 

@@ -9,6 +9,7 @@ import logging
 import os
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
 from fractions import Fraction
 from pathlib import Path
@@ -37,6 +38,7 @@ from vidstyle.media.images import (
 from vidstyle.media.sequences import (
     check_not_stream,
     check_sequence_output,
+    existing_frames,
     is_sequence,
     write_sequence,
 )
@@ -202,12 +204,31 @@ def check_file(path: Path, overwrite: bool) -> None:
         )
 
 
-def check_no_overlap(output: Path, inputs: Iterable[Path]) -> None:
-    """Raises UsageError if the output is one of the inputs, or a link to one."""
-    for path in inputs:
-        is_same = output.exists() and path.exists() and output.samefile(path)
-        if is_same or output == path:  # a sequence pattern is not an existing file
+def check_no_overlap(outputs: Iterable[Path], inputs: Iterable[Path]) -> None:
+    """Raises UsageError if an output is an input or another output, under any name.
+
+    Args:
+        outputs: all that is written or deleted; see `written_paths`.
+        inputs: files, directories of frames and numbered sequences.
+    """
+    read = {_identity(file) for path in inputs for file in (path, *existing_frames(path))}
+    written = set()
+    for output in outputs:
+        if _identity(output) in read:
             raise UsageError(f"{output} is also an input of this job; choose another name")
+        target = os.path.realpath(output)
+        if target in written:
+            raise UsageError(f"{output} is also the output; choose another name")
+        written.add(target)
+
+
+def _identity(path: Path) -> object:
+    """Returns a value that all links to a file and all spellings of its path share."""
+    target = os.path.realpath(path)
+    with suppress(OSError):
+        status = Path(target).stat()
+        return status.st_dev, status.st_ino or target  # some network drives have no inodes
+    return target
 
 
 def write_frames(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import re
 from collections.abc import Iterable
 from itertools import pairwise
@@ -80,6 +81,13 @@ def frame_files(path: Path) -> dict[int, Path]:
     return files
 
 
+def existing_frames(path: Path) -> list[Path]:
+    """Lists the images of a directory or a numbered sequence. Any other path has none."""
+    if is_sequence(path):
+        return list(_numbered_files(path).values())
+    return list_images(path) if path.is_dir() else []
+
+
 def warn_about_gaps(files: list[Path]) -> None:
     """Warns if files whose names differ only in their last number are not evenly numbered."""
     matches = [re.fullmatch("(.*?)([0-9]+)([^0-9]*)", file.stem) for file in files]
@@ -117,11 +125,12 @@ def warn_about_header(file: Path) -> None:
 
 def _numbered_files(path: Path) -> dict[int, Path]:
     """Maps frame numbers, in ascending order, to the files that match a pattern."""
+    prefix, suffix = re.split("%[0-9]*d", path.name)
     files = {}
     for file in path.parent.glob("*"):
-        for digits in re.findall("[0-9]+", file.name):
-            if path.name % int(digits) == file.name:
-                files[int(digits)] = file
+        digits = file.name.removeprefix(prefix).removesuffix(suffix)
+        if digits.isdecimal() and path.name % int(digits) == file.name:
+            files[int(digits)] = file
     return dict(sorted(files.items()))
 
 
@@ -137,16 +146,39 @@ def check_sequence_output(path: Path, overwrite: bool) -> None:
     check_not_stream(path)
     if path.is_file():
         raise UsageError(f"{path} is a file; choose a directory for the frames")
-    if is_sequence(path):
-        existing = list(_numbered_files(path).values())
-    else:
-        existing = [file for file in path.glob("*") if not file.name.startswith(".")]
-    if existing and not overwrite:
+    if not overwrite and (existing_frames(path) or any(path.glob("[!.]*"))):
         raise UsageError(
             "%s already contains files;"
             " pass %s to replace frames with the same names, or choose another name",
             path,
             SettingName("overwrite=True"),
+        )
+
+
+def written_paths(output: Path, source: Path) -> list[Path]:
+    """Lists `output`, and the files in it that frames of `source` can replace."""
+    target = Path(os.path.realpath(output))  # `new/..` exists only once `new` has been created
+    if not target.is_dir():
+        return [output, *existing_frames(target)]
+    names = {file.name for file in target.glob("frame_[0-9]*[0-9].png")}
+    for file in existing_frames(source) or [source]:
+        if file.suffix.lower() in READABLE_SUFFIXES:
+            names.add(_with_writable_suffix(file).name)
+    return [output, *(output / name for name in sorted(names))]
+
+
+def _with_writable_suffix(file: Path) -> Path:
+    return file if file.suffix.lower() in WRITABLE_SUFFIXES else file.with_suffix(".png")
+
+
+def warn_about_stale_frames(path: Path, written: Iterable[Path]) -> None:
+    """Warns if a directory or a numbered sequence has other images than those `written`."""
+    if stale := sorted(set(existing_frames(path)).difference(written)):
+        logger.warning(
+            "%s also contains images that are not from this job (%d: %s); move or delete them",
+            path,
+            len(stale),
+            stale[0].name if len(stale) == 1 else f"{stale[0].name} to {stale[-1].name}",
         )
 
 
@@ -159,7 +191,7 @@ def write_sequence(path: Path, frames: Iterable[Frame], info: MediaInfo) -> None
     """Writes frames to a directory or a numbered sequence.
 
     A sequence keeps the input's numbers. The files are moved into the directory only after all of
-    them have been written. Existing files with other names are kept.
+    them have been written. Existing files with other names are kept, with a warning.
 
     Raises:
         MediaError: the frames cannot be written.
@@ -171,11 +203,8 @@ def write_sequence(path: Path, frames: Iterable[Frame], info: MediaInfo) -> None
         with TemporaryDirectory(prefix=".vidstyle-", dir=directory) as temporary:
             for number, frame in enumerate(frames, start=info.file_offset + info.number):
                 name = path.name % number if is_numbered else frame.name
-                file = Path(temporary, name)
-                if file.suffix.lower() not in WRITABLE_SUFFIXES:
-                    file = file.with_suffix(".png")
-                write_image(file, stack_alpha(frame))
-            for file in Path(temporary).iterdir():
-                file.replace(directory / file.name)
+                write_image(_with_writable_suffix(Path(temporary, name)), stack_alpha(frame))
+            written = [file.replace(directory / file.name) for file in Path(temporary).iterdir()]
+        warn_about_stale_frames(path, written)
     except OSError as error:
         raise MediaError(f"cannot write to {path}: {error}") from error

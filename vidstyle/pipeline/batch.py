@@ -11,7 +11,7 @@ from typing import Any
 from vidstyle.config.flags import resolve_settings, with_keyword_labels
 from vidstyle.config.settings import Settings
 from vidstyle.errors import BatchError, MediaError, SettingName, UsageError, VidstyleError
-from vidstyle.media.encode import output_kind, output_path
+from vidstyle.media.encode import check_no_overlap, output_kind, output_path
 from vidstyle.media.images import READABLE_SUFFIXES, is_animated
 from vidstyle.media.sequences import check_not_stream, list_images
 from vidstyle.media.source import VIDEO_SUFFIXES, open_source
@@ -58,6 +58,8 @@ def stylize_batch(
     ]
     _check_distinct_outputs(jobs)
     jobs[0].check_styles()
+    inputs = {path for job in jobs for path in job.inputs}
+    check_no_overlap({path for job in jobs for path in job.outputs}, inputs)
     check_workers(workers)
     pending = [job for job in jobs if overwrite or not _is_finished(job)]
     if len(pending) < len(jobs):

@@ -10,6 +10,7 @@ import numpy as np
 
 from vidstyle.config.settings import Settings
 from vidstyle.media.encode import check_no_overlap, check_output, write_frames
+from vidstyle.media.sequences import written_paths
 from vidstyle.media.source import Source, open_pair
 from vidstyle.ops.resize import resize
 from vidstyle.progress import Progress
@@ -39,7 +40,7 @@ def compare(
     content, stylized = open_pair(source, result, settings.run)
     duration = min(content.info.duration, stylized.info.duration)
     info = replace(stylized.info, width=2 * stylized.info.width + _GAP_PX, duration=duration)
-    check_no_overlap(output, [source, result])
+    check_no_overlap(written_paths(output, result), [source, result])
     check_output(output, settings.encode, overwrite, info)
     write_frames(output, _stack_frames(content, stylized, progress), info, settings.encode)
 

@@ -7,7 +7,7 @@ import os
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import cache, cached_property
+from functools import cached_property
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Self
@@ -17,9 +17,9 @@ from vidstyle.config.settings import FLOW_ESTIMATORS, RunSettings, Settings, sch
 from vidstyle.errors import SettingName, UsageError, WorkspaceError
 from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_path
 from vidstyle.media.images import check_aspect_ratio, read_image_size, shorten_name
-from vidstyle.media.sequences import check_not_stream, frame_files
+from vidstyle.media.sequences import check_not_stream, frame_files, written_paths
 from vidstyle.media.source import input_kind, open_source
-from vidstyle.pipeline.user_keyframes import check_keyframes
+from vidstyle.pipeline.user_keyframes import check_keyframes, find_keyframe_files
 from vidstyle.pipeline.workspace import Workspace, read_manifest
 from vidstyle.tracking import check_installed
 from vidstyle.types import ImageArray, MediaInfo, Size, to_uint8
@@ -28,9 +28,6 @@ PathLike = str | Path
 
 _HASHED_WEIGHTS_BYTES = 2**20
 """Length of the hashed prefix of the weights file. Hashing all of it would take a second."""
-_PACKAGE_DIRECTORY = Path(__file__).parents[1]
-_FRONT_ENDS = {"cli.py", "console.py", "studio", "styles"}
-"""The parts of the package that cannot affect a job's frames."""
 
 
 @dataclass(frozen=True)
@@ -89,6 +86,29 @@ class Job:
             stem = self.settings.run.workspace.absolute() / f"{digest[:8]}-{output.name}"
         return stem.parent / f"{shorten_name(stem.name)}.vidstyle"
 
+    @property
+    def inputs(self) -> list[Path]:
+        """The files, directories of frames and numbered sequences that the job reads."""
+        settings = self.settings
+        paths = [Path(name) for name in settings.style.keyframes + settings.mask.paths]
+        paths += filter(None, [settings.optimize.init_image, settings.run.weights])
+        return [self.source, *self.styles, *paths, *self._flow_files]
+
+    @property
+    def outputs(self) -> list[Path]:
+        """The paths that the job can write, replace or delete."""
+        paths = written_paths(self.output, self.source)
+        paths += [self.workspace_directory, *self.workspace_directory.rglob("*")]
+        if self.settings.run.debug is not None:
+            debug = self.settings.run.debug / self.output.name
+            paths += [debug, *debug.glob("*/*.png")]
+        return paths
+
+    @property
+    def _flow_files(self) -> list[Path]:
+        flow = self.settings.flow.estimator
+        return [] if flow in FLOW_ESTIMATORS else sorted(Path(flow).glob("*.flo"))
+
     def check(self, overwrite: bool = False) -> None:
         """Validates all paths and settings, without loading torch.
 
@@ -97,7 +117,7 @@ class Job:
             MediaError: a file cannot be read.
         """
         info = self.check_inputs()
-        check_no_overlap(self.output, [self.source, *self.styles])
+        check_no_overlap(self.outputs, self.inputs)
         check_output(self.output, self.settings.encode, overwrite, info)
         run = self.settings.run
         for setting, directory in (("run.workspace", run.workspace), ("run.debug", run.debug)):
@@ -157,6 +177,8 @@ class Job:
     def fingerprint(self) -> dict[str, str]:
         """The file hashes and setting values that determine the stylized frames, by name.
 
+        The name of a file counts only where it selects a frame.
+
         Raises:
             WeightsError: the weights cannot be found or downloaded.
         """
@@ -166,22 +188,25 @@ class Job:
         values = settings.frame_values()
         if not settings.temporal.loop:  # only a loop's frames depend on where it ends
             del values["run.end"]
-        flow = settings.flow.estimator
-        files: dict[str, Iterable[PathLike]] = {
-            "style.keyframes": settings.style.keyframes,
-            "mask.paths": settings.mask.paths,
-            "flow.estimator": [] if flow in FLOW_ESTIMATORS else sorted(Path(flow).glob("*.flo")),
-            "optimize.init": filter(None, [settings.optimize.init_image]),
-        }
-        for name, paths in files.items():
-            values[name] += " " + _hash_files(map(Path, paths))
+        values["mask.paths"] = _hash_files(settings.mask.paths)
+        if settings.optimize.init_image:
+            values["optimize.init"] = _hash_files([settings.optimize.init_image])
+        if settings.style.schedule:
+            times = [time for time, _ in schedule_entries(settings.style.schedule)]
+            values["style.schedule"] = str(times)
+        if settings.style.keyframes:
+            source = open_source(self.source, settings.run.model_copy(update={"end": None}))
+            files = find_keyframe_files(settings.style.keyframes, source)
+            values["style.keyframes"] = str({i: _hash_files(files[i]) for i in sorted(files)})
+        if flows := self._flow_files:
+            values["flow.estimator"] = _hash_files(flows) + str([file.stem for file in flows])
         del values["run.weights"]  # only the file's content matters, not how it was selected
         with weights_file(settings.run.weights, settings.run.model).open("rb") as weights:
             values["run.model"] = hashlib.sha256(weights.read(_HASHED_WEIGHTS_BYTES)).hexdigest()
         return {
             "input": _hash_files([self.source]),
             "style": _hash_files(self.styles),
-            "version of vidstyle": f"{__version__} {_hash_code(_PACKAGE_DIRECTORY)}",
+            "version of vidstyle": __version__,
             **values,
         }
 
@@ -261,23 +286,12 @@ def check_workers(workers: int | None) -> None:
         raise UsageError("parallel stylization requires Ray: pip install ray")
 
 
-def _hash_files(paths: Iterable[Path]) -> str:
+def _hash_files(paths: Iterable[PathLike]) -> str:
     """Returns one SHA-256 digest of files, image sequences, and directories of frames."""
     digest = hashlib.sha256()
     for path in paths:
-        for file in frame_files(path).values():
-            digest.update(os.fsencode(file.name))  # the name assigns a keyframe or flow to a frame
+        digest.update(b"/")  # separates the frames of one mask from those of the next
+        for file in frame_files(Path(path)).values():
             with file.open("rb") as stream:
                 digest.update(hashlib.file_digest(stream, "sha256").digest())
-    return digest.hexdigest()
-
-
-@cache  # a running process keeps its code when the files are updated
-def _hash_code(package: Path) -> str:
-    """Returns a SHA-256 digest of the code and data that compute the frames, on any platform."""
-    digest = hashlib.sha256()
-    files = [*package.rglob("[!.]*.py"), *package.rglob("[!.]*.jpg")]
-    for parts in sorted(file.relative_to(package).parts for file in files):
-        if parts[0] not in _FRONT_ENDS:
-            digest.update(package.joinpath(*parts).read_bytes().replace(b"\r\n", b"\n"))
     return digest.hexdigest()

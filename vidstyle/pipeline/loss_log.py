@@ -6,8 +6,7 @@ from collections import Counter
 from pathlib import Path
 
 from vidstyle.errors import MediaError, UsageError
-from vidstyle.media.encode import check_file, check_no_overlap, check_parent_writable
-from vidstyle.media.sequences import frame_files
+from vidstyle.media.encode import check_file, check_parent_writable
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.workspace import Workspace
@@ -33,21 +32,15 @@ class LossLog:
         resume: append to the log of the interrupted run, if that is what `path` holds.
 
     Raises:
-        UsageError: `path` is not writable, is another file of the job, or exists.
+        UsageError: `path` is not writable, or exists.
     """
 
     def __init__(self, path: Path, job: Job, overwrite: bool, resume: bool) -> None:
-        settings = job.settings
-        if path.resolve() == job.output.resolve():
-            raise UsageError(f"{path} is also the output; choose another name", setting="loss_log")
-        inputs = [job.source, *job.styles, settings.optimize.init_image, settings.run.weights]
-        for source in filter(None, [*inputs, *settings.style.keyframes, *settings.mask.paths]):
-            check_no_overlap(path, frame_files(Path(source)).values())
         check_parent_writable(path)
         if path.is_dir():
             raise UsageError(f"{path} is a directory; give a file name", setting="loss_log")
         self._path = path
-        self._first_number = open_source(job.source, settings.run).info.number
+        self._first_number = open_source(job.source, job.settings.run).info.number
         self._steps: Counter[int] = Counter()
         saved_frames = Workspace(job.workspace_directory, {}).files()
         self._append = resume and bool(saved_frames) and _is_loss_log(path)

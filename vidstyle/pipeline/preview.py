@@ -59,11 +59,11 @@ def preview(
         raise UsageError(
             f"{sheet}: a preview must be an image; use a name such as {sheet.with_suffix('.png')}"
         )
-    check_file(sheet, overwrite)
-    check_no_overlap(sheet, [source, *styles])
     jobs = {name: Job.create(source, styles, sheet, settings) for name, settings in presets.items()}
     for job in jobs.values():
         info = job.check_inputs()
+        check_no_overlap(job.outputs, job.inputs)
+    check_file(sheet, overwrite)
 
     from vidstyle.pipeline.runner import JobRunner  # after validation: torch takes seconds to load
 

@@ -8,8 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from vidstyle.config.flags import resolve_settings, with_keyword_labels
-from vidstyle.config.settings import Settings
+from vidstyle.config.settings import Settings, settings_files
 from vidstyle.errors import SettingName, UsageError, translate_memory_errors
+from vidstyle.media.encode import check_no_overlap
 from vidstyle.pipeline.job import Job, PathLike, check_workers
 from vidstyle.pipeline.loss_log import LossLog
 from vidstyle.progress import Progress, Step, record_stage_times
@@ -77,6 +78,7 @@ def stylize(
             raise UsageError(
                 "cannot be combined with %s", SettingName("workers"), setting="loss_log"
             )
+        check_no_overlap([*job.outputs, Path(loss_log)], job.inputs + settings_files(preset))
         log = LossLog(Path(loss_log), job, overwrite, resume=not fresh)
     progress = progress or Progress()
 

@@ -19,6 +19,7 @@ from vidstyle.errors import MediaError, UsageError
 from vidstyle.flow.estimators import create_flow_estimator
 from vidstyle.media.encode import write_frames
 from vidstyle.media.images import MAX_INIT_PIXELS, read_image, read_style
+from vidstyle.media.sequences import warn_about_stale_frames
 from vidstyle.media.source import Source, open_source
 from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_array, to_tensor
@@ -165,6 +166,10 @@ class JobRunner:
         with timed("encoding"):
             frames = self._composite_frames(workspace.files(), progress)
             write_frames(job.output, frames, self.source.info, job.settings.encode)
+        if job.settings.run.debug is not None:
+            directory = job.settings.run.debug / job.output.name / "flow"
+            files = (directory / f"{Path(name).stem}.png" for name in self.source.names)
+            warn_about_stale_frames(directory, files)
 
     def _stylize(
         self,

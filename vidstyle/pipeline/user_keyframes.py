@@ -11,8 +11,9 @@ import numpy as np
 
 from vidstyle.config.settings import Settings
 from vidstyle.errors import SettingName, UsageError
+from vidstyle.media.encode import check_no_overlap
 from vidstyle.media.images import check_aspect_ratio, read_image, write_image
-from vidstyle.media.sequences import check_sequence_output, frame_files
+from vidstyle.media.sequences import check_sequence_output, frame_files, warn_about_stale_frames
 from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.temporal.shots import split_shots
@@ -40,12 +41,17 @@ def export_keyframes(source: Path, directory: Path, settings: Settings, overwrit
         MediaError: the source cannot be read, or a frame cannot be written.
     """
     video = open_source(source, settings.run)
+    files = [directory / f"{Path(name).stem}.png" for name in video.names]
+    check_no_overlap([directory, *files], [source, *map(Path, settings.style.keyframes)])
     check_sequence_output(directory, overwrite)
+    written = []
     interval = round(_EXPORT_INTERVAL_SECONDS * video.info.rate) or 1
     for shot in split_shots(video.frames()):
         for frame in shot.frames:
             if (frame.index - shot.first) % interval == 0:
-                write_image(directory / f"{Path(frame.name).stem}.png", frame.image)
+                write_image(files[frame.index], frame.image)
+                written.append(files[frame.index])
+    warn_about_stale_frames(directory, written)
 
 
 def check_keyframes(paths: Iterable[str], source: Source) -> None:
@@ -55,7 +61,7 @@ def check_keyframes(paths: Iterable[str], source: Source) -> None:
         UsageError: a keyframe is missing, matches no frame, or has the wrong aspect ratio.
         MediaError: a keyframe cannot be read.
     """
-    for files in _find_keyframe_files(paths, source).values():
+    for files in find_keyframe_files(paths, source).values():
         for file in files:
             check_aspect_ratio(file.name, size_of(read_image(file)), source.info.size)
 
@@ -65,7 +71,7 @@ def read_keyframes(paths: Iterable[str], source: Source) -> dict[int, UserKeyfra
 
     `paths` must have passed `check_keyframes`.
     """
-    files = _find_keyframe_files(paths, source)
+    files = find_keyframe_files(paths, source)
     keyframes = {}
     for frame in source.frames_at(sorted(files)):
         for path in files[frame.index]:
@@ -82,7 +88,7 @@ def _is_edited(keyframe: ImageArray, content: ImageUint8) -> bool:
     return bool(np.abs(blurred).max() > _MAX_JPEG_DIFFERENCE)
 
 
-def _find_keyframe_files(paths: Iterable[str], source: Source) -> dict[int, list[Path]]:
+def find_keyframe_files(paths: Iterable[str], source: Source) -> dict[int, list[Path]]:
     """Groups keyframe files by frame index. A file's name starts with the name of its frame.
 
     A frame can have several files, since an editor may save a JPEG next to the exported PNG.

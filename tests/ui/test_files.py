@@ -1,0 +1,114 @@
+"""Tests that a job keeps its inputs, names stale frames, and reads a video only once."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from tests.clips import make_clip
+from tests.media.helpers import convert
+from tests.pipeline.helpers import fast_settings, make_style, make_video
+from vidstyle import cli, stylize
+from vidstyle.errors import UsageError
+from vidstyle.media import decode
+from vidstyle.pipeline.job import Job
+
+
+@pytest.fixture(autouse=True)
+def files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    names = ["photo", "style", "mask", "photo.preview", "shot/000", "shot/001", "take10"]
+    names += ["out/frame_000000", "a.png.vidstyle/0/style", "debug/a.png/flow/photo"]
+    for name in names:
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        make_style(Path(f"{name}.png"))
+    make_video(Path("clip.mkv"))
+    Path("link").symlink_to("shot")
+    Path("out/000.png").symlink_to("../shot/001.png")
+    Path("hard.png").hardlink_to("mask.png")
+    Path("custom.toml").touch()
+
+
+def contents():
+    return {path: path.is_file() and path.read_bytes() for path in Path().rglob("*")}
+
+
+@pytest.mark.parametrize("overwrite", ["-y", "--no-overwrite"])
+@pytest.mark.parametrize(
+    "command",
+    [
+        "photo.png style.png -o .",
+        "photo.png style.png -o new/../photo.png",
+        "shot/%03d.png style.png -o shot/",
+        "shot style.png -o link/%03d.png",
+        "shot style.png -o shot/001.png --end 1f",
+        "photo.png take10.png -o take1%d.png",
+        "clip.mkv out/frame_000000.png -o out",
+        "photo.png style.png --mask mask.png -o hard.png",
+        "photo.png style.png --init mask.png -o mask.png",
+        "photo.png --keyframes photo.preview.png -o photo.preview.png",
+        "photo.png a.png.vidstyle/0/style.png -o a.png --fresh",
+        "debug/a.png/flow/photo.png style.png -o a.png --debug debug",
+        "photo.png style.png -o b.png --compare style.png",
+        "photo.png style.png -o b.png --config custom.toml --loss-log custom.toml",
+        "shot/%03d.png link/%03d.png --compare shot",
+        "photo.png style.png --mask photo.preview.png --preview",
+        "shot/%03d.png --export-keyframes shot",
+        "shot style.png --batch -o out",
+    ],
+)
+def test_input_is_never_overwritten(command, overwrite, capsys):
+    before = contents()
+    assert cli.main([*command.split(), overwrite]) == 2
+    assert "is also an input" in capsys.readouterr().err
+    assert contents() == before
+
+
+def test_loss_log_cannot_replace_the_preset():
+    path = "custom.toml"
+    with pytest.raises(UsageError, match="is also an input"):
+        stylize("photo.png", "style.png", "b.png", preset=path, loss_log=path, overwrite=True)
+
+
+@pytest.mark.parametrize("output", [".", "shot/new%03d.png", "shot/new"])
+def test_output_may_be_beside_the_inputs(output):
+    Job.create("shot/%03d.png", "style.png", output, fast_settings()).check(overwrite=True)
+
+
+@pytest.mark.parametrize("output", ["new", "new/frame_%06d.png"])
+def test_stale_frames_are_named(output, caplog):
+    convert(Path("clip.mkv"), Path(output))
+    assert not caplog.text
+    convert(Path("clip.mkv"), Path(output), overwrite=True, end="2f")
+    assert "4: frame_000002.png to frame_000005.png" in caplog.text
+
+
+def test_stale_debug_images_are_named(caplog):
+    stylize("mask.png", "style.png", "a.png", fast_settings(), debug="debug", fresh=True)
+    assert "not from this job (1: photo.png)" in caplog.text
+
+
+@pytest.mark.parametrize("first", [0, 550])
+def test_trial_reads_the_input_once(first, monkeypatch):
+    clip = make_clip(Path("long.mkv"), 600, rate=10, audio="aac", options={"g": "10"})
+    with decode.open_video(clip) as (container, _):
+        total = sum(1 for _ in container.demux())
+    shift = Mock(wraps=decode._shift)  # called for each packet that is read
+    monkeypatch.setattr(decode, "_shift", shift)
+    stylize(clip, "style.png", "b.mkv", fast_settings(), start=f"{first}f", end=f"{first + 1}f")
+    assert total * 0.9 < shift.call_count < total * 1.3
+
+
+@pytest.mark.parametrize("suffix", [".mp4", ".mkv", ".ts"])
+def test_partial_reading_loses_no_audio(suffix):
+    clip = make_clip(Path(f"long{suffix}"), 150, rate=10, audio="aac", options={"g": "10"})
+    partial = convert(clip, Path("a.mp4"), start="8", end="10")
+    decode.index_video(clip).interleave_delta = 100  # forces a full pass
+    assert convert(clip, Path("b.mp4"), start="8", end="10").read_bytes() == partial.read_bytes()
+
+
+def test_replaced_video_is_indexed_again():
+    for frames in (3, 5):
+        assert len(decode.index_video(make_clip(Path("b.mkv"), frames)).times) == frames + 1
