@@ -12,7 +12,7 @@ from torch.nn import functional
 from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES
 from tests.pipeline.helpers import stylize_still
-from vidstyle import Settings, cli
+from vidstyle import Settings, Stylizer, cli
 from vidstyle.config.settings import MethodSettings
 from vidstyle.media.images import read_style
 from vidstyle.ops.convert import to_tensor
@@ -40,7 +40,7 @@ def record_losses(settings, init_image=None):
 
 
 @pytest.fixture(scope="module", params=["balanced", "ruder"])
-def pans(request, vgg19_file):
+def pans(request):
     """A pan by one pixel per frame, and its stylizations with increasing temporal weights."""
     panorama = resize(read_style(SAMPLES / "photo.jpg"), (48, 72), "area")
     frames = [Frame(i, Fraction(i, 24), panorama[:, i : i + 64].copy()) for i in range(3)]
@@ -49,7 +49,7 @@ def pans(request, vgg19_file):
         overrides = {
             "optimize": {"first_iterations": 6, "iterations": 5},
             "temporal": {"weight": weight, "keyframe_interval": 1},
-            "run": {"weights": vgg19_file if request.param == "ruder" else None},
+            "run": {"model": "vgg16"},
         }
         stylizer = VideoStylizer([STYLE], Settings.preset(request.param, overrides))
         videos.append([result.image for result in stylizer.video(frames)])
@@ -195,11 +195,11 @@ def test_gray_photo_in_gray_style_stays_gray(style_name):
 @pytest.mark.parametrize("context", [torch.no_grad, torch.inference_mode])
 def test_stylizer_works_with_gradients_disabled(context):
     settings = Settings.from_mapping(ONE_STEP)
-    frames = [Frame(i, Fraction(i, 24), np.roll(PHOTO, 4 * i, axis=1)) for i in range(2)]
+    frames = [np.roll(PHOTO, 4 * i, axis=1) for i in range(2)]
     images = []
     with context():
-        for result in VideoStylizer([STYLE], settings).video(frames):
+        for result in Stylizer(STYLE, settings).video(frames):
             assert not torch.is_grad_enabled()  # the caller's mode is restored between frames
-            images.append(result.image)
-    expected = [result.image for result in VideoStylizer([STYLE], settings).video(frames)]
+            images.append(result)
+    expected = list(Stylizer(STYLE, settings).video(frames))
     np.testing.assert_array_equal(images, expected)

@@ -1,6 +1,10 @@
-"""Selection of the torch device."""
+"""Selection of the torch device, and isolation from the caller's torch state."""
 
 from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 
 import torch
 
@@ -18,14 +22,14 @@ def available_devices() -> list[str]:
 
 
 def resolve_device(name: str) -> torch.device:
-    """Returns the named device. `auto` is the first available of CUDA, MPS and CPU.
+    """Returns the named device. `auto` is `VIDSTYLE_DEVICE`, or else the first available one.
 
     Raises:
         UsageError: the device is not available.
     """
     available = available_devices()
     if name == "auto":
-        name = available[0]
+        name = os.getenv("VIDSTYLE_DEVICE") or available[0]
     try:
         return torch.empty(0, device=name).device
     except (RuntimeError, AssertionError, ImportError) as error:
@@ -33,3 +37,21 @@ def resolve_device(name: str) -> torch.device:
             f"{name} is not available; this machine has {' and '.join(available)}",
             setting="run.device",
         ) from error
+
+
+@contextmanager
+def default_torch_state() -> Iterator[None]:
+    """Enables gradients, disables autocast, and makes new tensors float32 on the CPU.
+
+    Use it at every entry point, as a context manager or as a decorator.
+    """
+    with torch.inference_mode(False), ExitStack() as stack:  # also enables gradients
+        for device_type in ("cpu", "cuda", "mps"):
+            stack.enter_context(torch.autocast(device_type, enabled=False))
+        default = torch.empty(0)
+        if not default.is_cpu:  # this context slows every operation down
+            stack.enter_context(torch.device("cpu"))
+        if default.dtype != torch.float32:  # all threads share this setting
+            stack.callback(torch.set_default_dtype, default.dtype)
+            torch.set_default_dtype(torch.float32)
+        yield

@@ -9,8 +9,6 @@ from dataclasses import replace
 from functools import cached_property
 from itertools import chain
 
-import torch
-
 from vidstyle.config.settings import Settings
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError
@@ -34,8 +32,8 @@ _MIN_FRAME_SIDE_PX = 4
 class VideoStylizer:
     """Stylizes images and videos. It holds no per-shot state, so it can serve several at once.
 
-    Images are (H, W, 3) RGB arrays of uint8 or uint16. Resizing and compositing are left to
-    the caller.
+    Images are (H, W, 3) RGB arrays of uint8 or uint16. Resizing, compositing and
+    `default_torch_state` are left to the caller.
 
     Args:
         styles: the style images. With none, only user keyframes and `optimize.init` change a video.
@@ -55,7 +53,10 @@ class VideoStylizer:
         self._on_step = on_step
         self._init_image = init_image
 
-    @torch.inference_mode(False)  # also enables gradients, which callers may have disabled
+    def __reduce__(self) -> tuple[object, ...]:
+        """Leaves out the networks and features, which a copy loads on first use."""
+        return VideoStylizer, (self._styles, self._settings, self._on_step, self._init_image)
+
     def video(
         self,
         frames: Iterable[Frame],
@@ -88,11 +89,10 @@ class VideoStylizer:
         if not (has_style or user_keyframes or settings.optimize.init != "content"):
             yield from (StylizedFrame(frame, frame.image) for frame in frames)
             return
-        device = str(self._style_bank.network.device)
         stylizer = ShotStylizer(
             settings,
             self._create_image_stylizer,
-            estimate_flow or create_flow_estimator(settings.flow.estimator, device),
+            estimate_flow or self._estimate_flow,
             schedule.at if schedule else self._uniform_blend,
             user_keyframes or {},
             self._on_step,
@@ -117,6 +117,11 @@ class VideoStylizer:
         device = resolve_device(run.device)
         logger.info("device: %s", device)
         return StyleBank(styles, self._settings, load_vgg(run.weights, device, run.model))
+
+    @cached_property
+    def _estimate_flow(self) -> FlowEstimator:
+        device = str(self._style_bank.network.device)
+        return create_flow_estimator(self._settings.flow.estimator, device)
 
     def _create_image_stylizer(self, reference_frame: FloatArray) -> ImageStylizer:
         bank = self._style_bank

@@ -39,18 +39,23 @@ def test_detects_face_but_not_helmet(network, exposure):
     assert confidence[9:].mean() < 0.02
 
 
-def test_animal_face_detection_is_contrast_invariant(vgg19):
-    """VGG-16 does not find this face."""
-    rabbit = read_style(Path(__file__).with_name("rabbit.jpg"))
-    sunny = resize(to_tensor(rabbit), (288, 512)).clamp(0, 1)
-    masks = []
-    foggy = 0.7 + 0.25 * sunny
-    for image in (sunny, foggy):
-        estimator = SaliencyEstimator(vgg19, image, 1.0)
-        _, faces = estimator.estimate(image, torch.ones_like(image[:, :1]))
-        masks.append(faces[0, 0])
-    assert masks[0][130:170, 150:185].max() > 0.8
-    np.testing.assert_allclose(masks[1], masks[0], atol=0.05)
+def face_mask(image, network):
+    estimator = SaliencyEstimator(network, image, 1.0)
+    return estimator.estimate(image, torch.ones_like(image[:, :1]))[1][0, 0]
+
+
+def test_face_detection_is_contrast_invariant(network):
+    clear = resize(to_tensor(read_style(OTHER_FACE)), (256, 256)).clamp(0, 1)
+    mask = face_mask(clear, network)
+    assert mask[80:144, 112:160].max() > 0.8
+    np.testing.assert_allclose(face_mask(0.7 + 0.25 * clear, network), mask, atol=0.05)
+
+
+@pytest.mark.xfail(reason="VGG-16 does not find this face", raises=AssertionError, strict=True)
+def test_detects_animal_face(network):
+    rabbit = to_tensor(read_style(Path(__file__).with_name("rabbit.jpg")))
+    mask = face_mask(resize(rabbit, (288, 512)).clamp(0, 1), network)
+    assert mask[130:170, 150:185].max() > 0.8
 
 
 def test_building_is_not_detected_as_face(network):

@@ -1,5 +1,6 @@
 """Tests for single-image stylization and its components."""
 
+import weakref
 from pathlib import Path
 
 import numpy as np
@@ -9,7 +10,7 @@ from PIL import Image, ImageDraw, ImageFont
 
 from benchmarks.styles import SAMPLES, contrast_over_style
 from tests.pipeline.helpers import stylize_still
-from vidstyle.config.settings import Settings
+from vidstyle.config.settings import MethodSettings, Settings
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError
 from vidstyle.media.images import read_style
@@ -41,9 +42,9 @@ OTHER_STYLE = smooth_noise(2, (48, 64), cell_size=16)
 SINGLE_STYLE = StyleBlend((1.0,))
 
 
-def make_stylizer(*styles, reference_frame=CONTENT, network=None, **sections):
+def make_stylizer(*styles, reference_frame=CONTENT, **sections):
     settings = Settings.from_mapping({"optimize": {"first_iterations": 4}}, sections)
-    bank = StyleBank(styles, settings, network or load_vgg())
+    bank = StyleBank(styles, settings, load_vgg())
     return ImageStylizer(bank, settings, reference_frame)
 
 
@@ -58,41 +59,34 @@ def style_error(network, image, style):
 
 
 @pytest.fixture(scope="module")
-def results_by_loss(vgg19):
-    """The content image, stylized with each style loss."""
+def results_by_loss():
+    """The content image after each style loss alone, on the layer that the tests measure."""
     return {
         loss: make_stylizer(
-            STYLE, network=vgg19, style={"loss": loss}, content={"weight": 0.1}
+            STYLE,
+            style={"loss": loss, "layers": ["relu3_1"]},
+            content={"weight": 0},
+            method=dict.fromkeys(MethodSettings.model_fields, False),
+            optimize={"first_iterations": 12},
         ).stylize(CONTENT, SINGLE_STYLE)
         for loss in STYLE_LOSSES
     }
 
 
-def test_every_style_loss_reduces_gram_error(results_by_loss, vgg19):
-    before = style_error(vgg19, CONTENT, STYLE)
+def test_every_style_loss_reduces_gram_error(results_by_loss, network):
+    before = style_error(network, CONTENT, STYLE)
     for loss, stylized in results_by_loss.items():
         assert stylized.shape == CONTENT.shape
         assert stylized.min() >= 0
         assert stylized.max() <= 1
-        assert style_error(vgg19, stylized, STYLE) < 0.95 * before, loss
+        assert style_error(network, stylized, STYLE) < 0.95 * before, loss
 
 
-def test_nearest_neighbor_loss_matches_local_features_better_than_gram(vgg19):
-    ones = torch.ones_like(CONTENT[:, :1])
-    masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones)
-    style_features = vgg19(STYLE, ["relu3_1"])["relu3_1"]
+def test_nearest_neighbor_loss_matches_local_features_better_than_gram(results_by_loss, network):
+    style_features = network(STYLE, ["relu3_1"])["relu3_1"]
     errors = {}
     for loss in ("nearest", "gram"):
-        stylizer = make_stylizer(
-            STYLE,
-            network=vgg19,
-            style={"loss": loss},
-            content={"weight": 0.1},
-            method={"patches": False},
-            optimize={"iterations": 12, "network_width": "full"},  # 4 steps at the last scale
-        )
-        stylized = stylizer.stylize_warm_start(CONTENT, CONTENT, masks, SINGLE_STYLE)
-        features = vgg19(stylized, ["relu3_1"])["relu3_1"]
+        features = network(results_by_loss[loss], ["relu3_1"])["relu3_1"]
         errors[loss] = float(relative_error(features, nearest_neighbors(features, style_features)))
     assert errors["nearest"] < 0.95 * errors["gram"]
 
@@ -105,12 +99,13 @@ def test_warm_start_stays_in_style_gamut():
     assert stylized.std(dim=1).max() < 0.005
 
 
-def test_high_content_weight_preserves_content(results_by_loss, vgg19):
-    faithful = make_stylizer(STYLE, network=vgg19, content={"weight": 10}).stylize(
-        CONTENT, SINGLE_STYLE
+def test_high_content_weight_preserves_content(network):
+    loose, faithful = (
+        make_stylizer(STYLE, content={"weight": weight}).stylize(CONTENT, SINGLE_STYLE)
+        for weight in (0.1, 10)
     )
-    error = content_error(vgg19, faithful, CONTENT, "relu4_2")
-    assert error < content_error(vgg19, results_by_loss["nearest"], CONTENT, "relu4_2")
+    error = content_error(network, faithful, CONTENT, "relu4_2")
+    assert error < content_error(network, loose, CONTENT, "relu4_2")
 
 
 def test_weights_and_masks_select_styles(network):
@@ -320,8 +315,27 @@ def test_building_is_more_salient_than_sky(network):
     assert pagoda.mean() > 3 * sky.mean()
 
 
+def test_style_features_are_kept_for_a_few_sizes_only(network):
+    bank = StyleBank([STYLE], Settings(), network)
+    references = []
+    for width in range(16, 56):
+        arguments = network, (16, width), ("relu1_1",)
+        (features,) = bank.features(*arguments)
+        assert bank.features(*arguments)[0] is features
+        references.append(weakref.ref(features.samples["relu1_1"]))
+        references.append(weakref.ref(bank.scaled((16, width))[0].image))
+    assert sum(reference() is not None for reference in references) <= 24
+
+
+def test_environment_selects_the_automatic_device(monkeypatch):
+    monkeypatch.setattr("vidstyle.device.available_devices", lambda: ["meta", "cpu"])
+    assert resolve_device("auto").type == "cpu"  # as in the whole suite
+    monkeypatch.delenv("VIDSTYLE_DEVICE")
+    assert resolve_device("auto").type == "meta"
+
+
 def test_unknown_device_raises():
-    available = r"this machine has (cuda and |mps and )?cpu$"
+    available = r"this machine has (\S+ and )*cpu$"
     with pytest.raises(UsageError, match=rf"^run.device: cud is not available; {available}"):
         resolve_device("cud")
 

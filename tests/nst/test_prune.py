@@ -9,7 +9,6 @@ from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend, UpdateMasks
-from vidstyle.nst.prune import prune
 from vidstyle.nst.style_targets import StyleBank
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
@@ -25,12 +24,13 @@ def make_stylizer(network, style, settings):
 
 
 def test_pruned_channels_follow_those_of_the_full_network(network):
-    pruned = prune(network, [STYLE], "relu3_1")
+    """The photo is not among the calibration images. Its median correlation is 0.69."""
+    pruned = StyleBank([STYLE], Settings(), network).pruned_network
     assert pruned.cost(["relu3_1"]) < network.cost(["relu3_1"]) / 12
-    narrow, wide = (one(STYLE, ["relu3_1"])["relu3_1"][0].flatten(1) for one in (pruned, network))
+    narrow, wide = (one(PHOTO, ["relu3_1"])["relu3_1"][0].flatten(1) for one in (pruned, network))
     assert len(narrow) == len(wide) // 4
     correlations = torch.corrcoef(torch.cat([narrow, wide]))[: len(narrow), len(narrow) :]
-    assert correlations.nan_to_num().amax(dim=1).median() > 0.8
+    assert correlations.nan_to_num().amax(dim=1).median() > 0.65
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,9 @@
 """Tests for the public `Stylizer`, and for keywords that are named like the flags."""
 
 import itertools
+import pickle
+import runpy
+from contextlib import contextmanager
 from pathlib import Path
 
 import numpy as np
@@ -12,6 +15,7 @@ from tests.pipeline.helpers import read_stack
 from tests.scenes import procedural_image
 from vidstyle import BatchError, Settings, Stylizer, UsageError, cli, stylize, stylize_batch
 from vidstyle.config.settings import flag_table
+from vidstyle.nst import weights
 from vidstyle.temporal.shots import split_shots
 
 STYLE, OTHER_STYLE = (procedural_image(32, 32, seed=seed) for seed in (3, 4))
@@ -246,10 +250,75 @@ def test_error_in_a_settings_file_names_its_key_despite_keywords():
         Stylizer(STYLE, preset="a.toml", size=32)
 
 
-def test_autocast_of_the_caller_does_not_change_the_result():
-    stylizer = Stylizer(STYLE, **FAST)
-    with torch.autocast("cpu"):
-        result = stylizer(PHOTO)
-        for _ in stylizer.video(FRAMES[:2]):
-            assert torch.is_autocast_enabled("cpu")
-    np.testing.assert_array_equal(result, stylizer(PHOTO))
+@contextmanager
+def default_dtype(dtype):
+    torch.set_default_dtype(dtype)
+    try:
+        yield
+    finally:
+        torch.set_default_dtype(torch.float32)
+
+
+@contextmanager
+def unusual_torch_state():
+    with (
+        torch.inference_mode(),
+        torch.autocast("cpu"),
+        torch.device("meta"),
+        default_dtype(torch.float64),
+    ):
+        yield
+
+
+def torch_state():
+    new = torch.empty(0)
+    modes = new.is_inference(), torch.is_grad_enabled(), torch.is_autocast_enabled("cpu")
+    return new.dtype, new.device, modes, torch.get_rng_state().tolist()
+
+
+@pytest.mark.parametrize("context", [torch.no_grad, unusual_torch_state])
+def test_torch_state_of_the_caller_is_ignored_and_preserved(context):
+    def run():
+        state = torch_state()
+        stylizer = Stylizer(STYLE, init="noise", **FAST)
+        results = [stylizer(PHOTO)]
+        for frame in stylizer.video(FRAMES[:3]):
+            assert torch_state() == state
+            results.append(frame)
+        output = stylize("photo.png", "style.png", "out.png", overwrite=True, **FAST)
+        assert torch_state() == state
+        return [*results, *read_stack(output)]
+
+    with context():
+        results = run()
+    np.testing.assert_array_equal(results, run())
+
+
+def test_first_pretrained_vgg_ignores_the_torch_state_of_the_caller(network):
+    with unusual_torch_state():
+        module = runpy.run_path(weights.__file__)  # a first import, with empty caches
+        first = module["pretrained_vgg"]()
+    image = torch.rand(1, 3, 16, 16, requires_grad=True)
+    for loaded in (first, module["load_vgg"]()):
+        features = loaded(image, ["relu1_2"])["relu1_2"]
+        features.sum().backward()
+        assert torch.equal(features, network(image, ["relu1_2"])["relu1_2"])
+
+
+def test_stylizer_is_pickled_without_its_network():
+    stylizer = Stylizer(STYLE, init="other.png", **FAST)
+    unused = pickle.dumps(stylizer)
+    expected = stylizer(PHOTO)
+    for pickled in (unused, pickle.dumps(stylizer)):
+        assert len(pickled) < 20_000
+        np.testing.assert_array_equal(pickle.loads(pickled)(PHOTO), expected)
+
+
+@pytest.mark.parametrize("function", [stylize, stylize_batch])
+@pytest.mark.parametrize("position", range(3))
+def test_image_in_place_of_a_path_is_refused(function, position):
+    arguments = ["frames", "style.png", "out/"]
+    for image in (Image.fromarray(STYLE), STYLE, [STYLE], torch.tensor(STYLE), None):
+        arguments[position] = image
+        with pytest.raises(UsageError, match=r"takes paths, .* use vidstyle\.Stylizer"):
+            function(*arguments)

@@ -99,7 +99,8 @@ class Raft:
                 setting="flow.estimator",
             ) from None
         try:
-            network = raft_large(weights=Raft_Large_Weights.DEFAULT, progress=False)
+            with torch.random.fork_rng(devices=[]):  # it initialises its layers randomly
+                network = raft_large(weights=Raft_Large_Weights.DEFAULT, progress=False)
         except OSError as error:
             raise WeightsError(
                 f"cannot download the weights of raft ({error}); use farneback",

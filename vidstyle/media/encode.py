@@ -40,6 +40,7 @@ from vidstyle.media.sequences import (
     check_sequence_output,
     existing_frames,
     is_sequence,
+    to_path,
     write_sequence,
 )
 from vidstyle.media.tracks import lost_in_time, lost_tracks, mux_with_tracks
@@ -90,7 +91,7 @@ def output_path(name: str | Path) -> Path:
     Raises:
         UsageError: the directory cannot be created.
     """
-    path = Path(name)
+    path = to_path(name)
     check_not_stream(path)
     if path.suffix and str(name).endswith(("/", os.sep)):
         try:

@@ -29,6 +29,8 @@ _MAX_STYLE_PIXELS = 1 << 20
 """Bounds memory: the shallow layers need half a kilobyte per pixel."""
 _SAMPLED_POSITIONS = 1 << 12
 """Approximate number of positions kept of each layer of a style; a quarter of it if pruned."""
+_MAX_CACHED_SIZES = 12
+"""More than the levels of one image, so that a video computes its style features once."""
 _CALIBRATION_SIDE_PX = 192
 """Longer side of the images to which the network is pruned."""
 _GUIDE_DETAIL_WEIGHT = 0.5
@@ -91,21 +93,26 @@ class StyleBank:
 
     def scaled(self, size: Size) -> list[ScaledStyle]:
         """Returns each style, shrunk to the area of `size`, then scaled by `style.scale`."""
-        if size not in self._scaled:
+        styles = self._scaled.get(size)
+        if styles is None:
+            if len(self._scaled) >= _MAX_CACHED_SIZES:
+                self._scaled.clear()
+                self._features.clear()
             images = [self._scale_to(image, size) for image in self.images]
-            self._scaled[size] = [ScaledStyle(image, Gamut(image)) for image in images]
-        return self._scaled[size]
+            styles = self._scaled[size] = [ScaledStyle(image, Gamut(image)) for image in images]
+        return styles
 
     def features(self, network: VGG, size: Size, layers: tuple[str, ...]) -> list[StyleFeatures]:
         """Returns the features of each style, scaled for an image of `size`."""
         key = network, size, layers
         positions = _SAMPLED_POSITIONS // (1 if network is self.network else 4)
-        if key not in self._features:
-            self._features[key] = [
+        features = self._features.get(key)
+        if features is None:
+            features = self._features[key] = [
                 self._extract(network(style.image, layers), positions)
                 for style in self.scaled(size)
             ]
-        return self._features[key]
+        return features
 
     def _extract(self, features: Features, positions: int) -> StyleFeatures:
         statistics = {name: self._statistic(values, None) for name, values in features.items()}

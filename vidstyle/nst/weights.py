@@ -14,6 +14,7 @@ import torch
 from safetensors import safe_open
 
 from vidstyle.config.settings import VGG_LAYERS
+from vidstyle.device import default_torch_state
 from vidstyle.errors import SettingName, UsageError, WeightsError
 from vidstyle.nst.vgg import VGG, Convolutions, block_of
 
@@ -33,9 +34,10 @@ _LAYERS = {
 }
 _CAFFE_BIASES = {"vgg19": (0.7302, 0.0649, 0.0343), "vgg16": (0.7343, 0.0934, 0.0678)}
 """First values of the first bias of the original weights, which expect BGR in [0, 255]."""
-_CAFFE_MEAN = torch.tensor([123.68, 116.779, 103.939]) / 255
-IMAGENET_MEAN = torch.tensor([0.485, 0.456, 0.406])
-IMAGENET_STD = torch.tensor([0.229, 0.224, 0.225])
+with default_torch_state():  # this module is imported on first use
+    _CAFFE_MEAN = torch.tensor([123.68, 116.779, 103.939]) / 255
+    IMAGENET_MEAN = torch.tensor([0.485, 0.456, 0.406])
+    IMAGENET_STD = torch.tensor([0.229, 0.224, 0.225])
 
 
 def load_vgg(
@@ -168,6 +170,7 @@ def describe_failure(error: BaseException | None) -> str:
 # Reading ------------------------------------------------------------------------------------------
 
 
+@default_torch_state()
 def pretrained_vgg(model: str | None = None, weights: str | Path | None = None) -> VGG:
     """Returns a new feature extractor on the CPU. Downloads its weights if necessary.
 

@@ -13,7 +13,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.errors import BatchError, MediaError, SettingName, UsageError, VidstyleError
 from vidstyle.media.encode import check_no_overlap, output_kind, output_path
 from vidstyle.media.images import READABLE_SUFFIXES, is_animated
-from vidstyle.media.sequences import check_not_stream, list_images
+from vidstyle.media.sequences import check_not_stream, list_images, to_path
 from vidstyle.media.source import VIDEO_SUFFIXES, open_source
 from vidstyle.pipeline.job import Job, PathLike, check_workers
 from vidstyle.pipeline.run import stylize
@@ -54,7 +54,7 @@ def stylize_batch(
     progress = progress or Progress()
     jobs = [
         Job.create(path, styles, _output_path(path, output_directory), settings)
-        for path in _list_inputs(Path(directory), output_directory)
+        for path in _list_inputs(to_path(directory), output_directory)
     ]
     _check_distinct_outputs(jobs)
     jobs[0].check_styles()

@@ -18,9 +18,8 @@ from PIL import Image, ImageOps
 
 from vidstyle.config.flags import keyword_labels, resolve_settings, with_keyword_labels
 from vidstyle.config.settings import Settings, flag_table
-from vidstyle.device import resolve_device
+from vidstyle.device import default_torch_state, resolve_device
 from vidstyle.errors import UsageError, translate_memory_errors
-from vidstyle.flow.estimators import create_flow_estimator
 from vidstyle.media.images import (
     check_format,
     read_image,
@@ -109,8 +108,7 @@ class Stylizer:
         self._styles: list[ImageArray] = [_load_style(one) for one in styles]
         check_init_image(settings)
         self._init_image = read_init_image(settings)
-        self._device = resolve_device(settings.run.device)
-        self._estimate_flow = create_flow_estimator(settings.flow.estimator, str(self._device))
+        resolve_device(settings.run.device)  # raises if it is not available
         self._stylizer = VideoStylizer(self._styles, settings, init_image=self._init_image)
 
     @overload
@@ -158,7 +156,7 @@ class Stylizer:
                 with (
                     keyword_labels(self._keywords),
                     translate_memory_errors(),
-                    torch.autocast(self._device.type, enabled=False),  # the optimiser needs float32
+                    default_torch_state(),
                 ):
                     result = next(results, None)
                 if result is None:
@@ -181,7 +179,7 @@ class Stylizer:
             del ahead  # or `tee` would keep every frame
             stylizer = VideoStylizer(styles, settings, init_image=self._init_image)
         for shot in split_shots(frames):
-            for result in stylizer.video(shot.frames, None, schedule, self._estimate_flow):
+            for result in stylizer.video(shot.frames, None, schedule):
                 frame = result.frame
                 masks = schedule.composite_masks(frame)
                 rgb = composite(result.image, frame, masks, settings.color, settings.mask.blend)

@@ -17,7 +17,7 @@ from vidstyle.config.settings import FLOW_ESTIMATORS, RunSettings, Settings, sch
 from vidstyle.errors import SettingName, UsageError, WorkspaceError
 from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_path
 from vidstyle.media.images import check_aspect_ratio, read_image_size, shorten_name
-from vidstyle.media.sequences import check_not_stream, frame_files, written_paths
+from vidstyle.media.sequences import check_not_stream, frame_files, to_path, written_paths
 from vidstyle.media.source import input_kind, open_source
 from vidstyle.pipeline.user_keyframes import check_keyframes, find_keyframe_files
 from vidstyle.pipeline.workspace import Workspace, read_manifest
@@ -57,9 +57,9 @@ class Job:
         Raises:
             UsageError: there is no style, or there are both styles and a schedule.
         """
-        if isinstance(styles, str | Path):
+        if isinstance(styles, str) or not isinstance(styles, Iterable):
             styles = [styles]
-        style_paths = [Path(style) for style in styles]
+        style_paths = [to_path(style) for style in styles]
         if settings.style.schedule is not None:
             if style_paths:
                 raise UsageError(
@@ -68,10 +68,10 @@ class Job:
                 )
             style_paths = [Path(style) for _, style in schedule_entries(settings.style.schedule)]
         if not style_paths and not settings.content.weight:
-            style_paths = [Path(source)]
+            style_paths = [to_path(source)]
         if settings.style.weight and not (style_paths or settings.style.keyframes):
             raise UsageError("no style image given; pass one after the input video or image")
-        return cls(Path(source), tuple(style_paths), output_path(output), settings)
+        return cls(to_path(source), tuple(style_paths), output_path(output), settings)
 
     @property
     def workspace_directory(self) -> Path:

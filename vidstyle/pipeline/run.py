@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -87,11 +87,13 @@ def stylize(
             log.step(step)
         progress.step(step)
 
-    with record_stage_times(), closing(progress):
+    with record_stage_times(), closing(progress), ExitStack() as stack:
         progress.stage("starting")
+        from vidstyle.device import default_torch_state
         from vidstyle.pipeline.masks import track_masks
         from vidstyle.pipeline.runner import JobRunner, decode_shots
 
+        stack.enter_context(default_torch_state())
         if not fresh:
             job = job.with_saved_model().with_kept_workspace()
         runner = JobRunner(job, on_step)
