@@ -125,7 +125,7 @@ class VideoStylizer:
 
     def _create_image_stylizer(self, reference_frame: FloatArray) -> ImageStylizer:
         bank = self._style_bank
-        reference = to_tensor(reference_frame, bank.network.device)
+        reference = to_tensor(reference_frame)
         init_image = None
         if self._init_image is not None:
             init_image = to_tensor(self._init_image)

@@ -14,7 +14,8 @@ from vidstyle.nst.inputs import StyleBlend
 from vidstyle.nst.style_targets import StyleBank
 from vidstyle.nst.vgg import VGG
 from vidstyle.ops.convert import to_tensor
-from vidstyle.temporal.analysis import FrameAnalyzer, ShotLayout
+from vidstyle.temporal.analysis import ShotLayout, add_flow, describe_frames
+from vidstyle.temporal.color_reference import ColorReference
 from vidstyle.types import Frame
 
 
@@ -27,13 +28,17 @@ def test_flash_is_not_mistaken_for_motion(network: VGG) -> None:
     reference_frame = frames[0].rgb / np.float32(255)
     settings = Settings()
     styles = StyleBank([to_tensor(procedural_image(40, 40))], settings, network)
-    analyzer = FrameAnalyzer(
-        ImageStylizer(styles, settings, to_tensor(reference_frame)).targets,
-        ShotLayout(np.s_[:, :], reference_frame),
-        create_flow_estimator("farneback"),
+    described = describe_frames(
+        frames,
+        ShotLayout(np.s_[:, :], ColorReference(reference_frame)),
+        None,
+        settings,
+        lambda reference: ImageStylizer(styles, settings, to_tensor(reference)),
         lambda frame: StyleBlend((1.0,)),
+        {},
     )
-    for analysis in analyzer.analyze(frames, {}, None):
+    for pair in described:
+        analysis = add_flow(create_flow_estimator("farneback"), False, pair)
         assert analysis.has_changed
         camera_motion = np.median(analysis.backward_flow, axis=(0, 1))
         assert np.abs(analysis.backward_flow - camera_motion).mean() < 3

@@ -181,7 +181,7 @@ class CoarseStage:
         if key not in self._energies:
             reference = resize(self._reference_frame, size)
             reference = self._styles.transfer_colors(reference, StyleBlend(blend.weights))
-            features = network(reference, layers)
+            features = network(reference.to(network.device), layers)
             self._energies[key] = {name: features[name].square().mean() for name in layers}
         return self._energies[key]
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 
+import numpy as np
 import torch
 from torch.nn import functional
 
@@ -16,8 +17,8 @@ from vidstyle.ops.filters import gaussian_blur, guided_blur
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
 
-_WHITE_PAGE_MEDIAN = 0.95
-"""Median luminance above which the content is a drawing or text on a white page."""
+_WHITE_PAGE_LUMINANCES = (0.8, 0.97)
+"""Mean luminances between which the content turns into a drawing or text on a white page."""
 _WHITE_PAGE_OFFSET = 0.4
 """Luminance added to such a page, so that it stays lighter than the style."""
 _ANALYSIS_SIDE_PX = 384
@@ -38,8 +39,8 @@ _LUT_SIZE = 17
 class ColorTransfer:
     """Maps the colours of a shot to those of one style.
 
-    The mapping is fitted once, to the reference frame, so that it is temporally consistent. Images
-    are (1, 3, H, W) in [0, 1], of any size.
+    The mapping is fitted on the CPU, to the reference frame, so that it is temporally consistent.
+    Images are (1, 3, H, W) in [0, 1], of any size.
 
     Attributes:
         contrast_gain: the factor on the standard deviation of the reference frame.
@@ -50,10 +51,11 @@ class ColorTransfer:
         self._gamut = Gamut(style)
         self._skin_gamut = Gamut(style, outlier_fraction=0.0)  # its warm colours may be rare
         self._color_map = fit_color_map(reference_frame, style)
-        self._is_white_page = bool(reference_frame.mean(dim=1).median() > _WHITE_PAGE_MEDIAN)
+        luminance = float(reference_frame.mean())
+        self._offset = float(np.interp(luminance, _WHITE_PAGE_LUMINANCES, (0, _WHITE_PAGE_OFFSET)))
         mapped = self._map_linear(reference_frame).clamp(0, 1)
         small = _boost_detail(_to_analysis_size(mapped))
-        self._palette = _fit_palette(_sample_colors(small), _sample_colors(style.cpu()))
+        self._palette = _fit_palette(_sample_colors(small), _sample_colors(style))
         self._mean_luminance = float(style.mean())
         shadow_depth = self._mean_luminance - _black_point(self._map_linear(reference_frame))
         style_depth = self._mean_luminance - _black_point(style)
@@ -81,7 +83,7 @@ class ColorTransfer:
         result = mapped + resize((target - small).to(image), size_of(image))
         skin = resize(skin.to(image), size_of(image), "bilinear")
         result = torch.lerp(self._gamut.clamp(result), self._skin_gamut.clamp(result), skin)
-        return (result + _WHITE_PAGE_OFFSET).clamp(0, 1) if self._is_white_page else result
+        return (result + self._offset).clamp(0, 1)
 
     def style_weights(self, content: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
         """Returns how much each part of the style contributes to a region of the content.
@@ -96,8 +98,8 @@ class ColorTransfer:
         Returns:
             Weights over a thumbnail of the style, (1, 1, h, w).
         """
-        assignment = self._style_assignment.soft_assignment(_thumbnail_pixels(content))
-        weights = _thumbnail_pixels(mask).T @ assignment
+        assignment = self._style_assignment.soft_assignment(_thumbnail_pixels(content).cpu())
+        weights = _thumbnail_pixels(mask).T @ assignment.to(mask)
         size = fit_size(size_of(self._style), _THUMBNAIL_SIDE_PX, min_side=1)
         return weights.view(1, 1, *size)
 
@@ -146,7 +148,7 @@ def inpaint_colors(
 
 def _black_point(image: torch.Tensor) -> float:
     """Returns the lowest luminance of a sparse sample, which ignores isolated pixels."""
-    return float(_sample_colors(image.cpu()).mean(dim=1).min())
+    return float(_sample_colors(image).mean(dim=1).min())
 
 
 def _fit_palette(colors: torch.Tensor, targets: torch.Tensor) -> torch.Tensor:

@@ -21,6 +21,7 @@ from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.patches import PatchSearch
 from vidstyle.nst.refine import RefinementStage
 from vidstyle.nst.saliency import SaliencyEstimator
+from vidstyle.nst.skin import SkinDetector
 from vidstyle.nst.style_targets import StyleBank, StyleTargets
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.progress import ProgressCallback, ignore_progress, sub_progress, timed
@@ -38,8 +39,8 @@ class ImageStylizer:
 
     Args:
         styles: shared between shots.
-        reference_frame: at the working resolution. It fixes the colour transfer and the scale of
-            the content loss for the whole shot.
+        reference_frame: at the working resolution, on the CPU. It fixes the colour transfer and
+            the scale of the content loss.
         init_image: the image that `optimize.init` names, if any.
 
     Raises:
@@ -64,6 +65,7 @@ class ImageStylizer:
         network = styles.network
         self.device = network.device
         self.targets = StyleTargets(styles, settings, reference_frame)
+        self.detect_skin = SkinDetector(reference_frame)
         self._style_images = styles.images
         self._settings = settings
         self._init_image = init_image
@@ -197,7 +199,7 @@ class ImageStylizer:
             return resize(self._init_image.to(self.device), size)
         if self._style_images and init == "style":
             dominant = blend.weights.index(max(blend.weights))
-            return resize(self._style_images[dominant], size)
+            return resize(self._style_images[dominant], size).to(self.device)
         return resize(content, size)
 
 

@@ -79,7 +79,7 @@ class SaliencyEstimator:
         """Returns the reference frame's mean squared activation per layer."""
         if size not in self._energies:
             image = self._normalize_exposure(resize(self._reference_frame, size))
-            features = self._network(image, self._layers)
+            features = self._network(image.to(self._network.device), self._layers)
             self._energies[size] = {name: one.square().mean() for name, one in features.items()}
         return self._energies[size]
 

@@ -59,7 +59,7 @@ class StyleBank:
     """Style images and their cached activations. It holds no per-shot state.
 
     Args:
-        images: (1, 3, H, W) in [0, 1], of any sizes.
+        images: (1, 3, H, W) in [0, 1], of any sizes, on the CPU.
 
     Raises:
         UsageError: the network lacks a layer that the settings name.
@@ -70,7 +70,7 @@ class StyleBank:
     """
 
     def __init__(self, images: Sequence[torch.Tensor], settings: Settings, network: VGG) -> None:
-        self.images = [image.to(network.device) for image in images]
+        self.images = images
         self.network = network
         self.layers: tuple[str, ...] = ()
         if images and settings.style.weight:
@@ -87,7 +87,7 @@ class StyleBank:
     @cached_property
     def pruned_network(self) -> VGG:
         """The network with the channels that matter for the styles, and for a photo."""
-        images = [*self.images, read_template().to(self.network.device)]
+        images = [one.to(self.network.device) for one in (*self.images, read_template())]
         small = [resize(one, fit_size(size_of(one), _CALIBRATION_SIDE_PX, 32)) for one in images]
         return prune(self.network, small, self._last_layer)
 
@@ -124,7 +124,7 @@ class StyleBank:
         max_scale = (_MAX_STYLE_PIXELS / (height * width)) ** 0.5
         scale = min(min(equal_area_scale, 1.0) * self._scale, max_scale)
         scaled_size = max(16, round(height * scale)), max(16, round(width * scale))
-        return resize(style, scaled_size).clamp(0, 1)
+        return resize(style, scaled_size).clamp(0, 1).to(self.network.device)
 
 
 class StyleTargets:

@@ -24,9 +24,10 @@ _BLEED_PX = 2
 """Lines of a bar into which compression can bleed."""
 
 
-def is_black(frame: Frame) -> bool:
-    """Returns whether a frame of a video is black apart from noise. A still image never is."""
-    return not frame.is_still and bool(frame.rgb.max() <= _MAX_BLACK_LEVEL)
+def style_opacity(frame: Frame) -> float:
+    """Returns 0 for a black frame, which stays as it is, and rises to 1 at twice that level."""
+    levels = _MAX_BLACK_LEVEL, 2 * _MAX_BLACK_LEVEL
+    return 1.0 if frame.is_still else float(np.interp(frame.rgb.max(), levels, (0, 1)))
 
 
 def fade_brightness(frame: FloatArray, reference: FloatArray) -> float:
@@ -73,7 +74,7 @@ def _lit_fractions(image: ImageUint8) -> tuple[FloatArray, FloatArray]:
 
 def _block_brightness(frame: FloatArray) -> FloatArray:
     """Returns the mean brightness of the blocks of an 8 × 8 grid. It is above 0."""
-    return np.asarray(resize(frame, (8, 8), "area").mean(axis=2) + 1e-6)
+    return np.asarray(resize(frame, (8, 8), "area").mean(axis=2).clip(0) + 1e-6)
 
 
 def _active_lines(lit_fractions: FloatArray) -> slice:

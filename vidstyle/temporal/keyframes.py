@@ -82,7 +82,8 @@ def split_into_intervals(
         if any(is_user_keyframe):
             length = 1 + is_user_keyframe.index(True)
         elif previous is None:  # a fade-in is propagated backwards from its end
-            length = 1 + int(np.argmax([one.brightness for one in pending[:max_length]]))
+            gains = [one.opacity * one.brightness for one in pending[:max_length]]
+            length = 1 + int(np.argmax(gains))
         else:
             length = _interval_length(pending[:max_length], previous)
         last_free = len(pending) - END_BLEND_FRAMES
@@ -125,7 +126,7 @@ class KeyframeStylizer:
 
     def adopt(self, analysis: FrameAnalysis, image: npt.NDArray[Any]) -> Keyframe:
         """Makes a keyframe of an image, (H, W, 3) uint8 or uint16, that is stylized already."""
-        unfaded = to_tensor(image) / (analysis.brightness or 1)
+        unfaded = to_tensor(image) / analysis.brightness
         return Keyframe.without_history(self._to_stylization(unfaded, analysis, keep_edges=False))
 
     def stylize_first(self, analysis: FrameAnalysis, progress: ProgressCallback) -> Keyframe:
@@ -202,7 +203,7 @@ class KeyframeStylizer:
         return to_tensor(image / np.float32(255), self._stylizer.device)
 
     def _remove_fade(self, analysis: FrameAnalysis) -> torch.Tensor:
-        image = to_tensor(analysis.frame.image[analysis.active_area], self._stylizer.device)
+        image = to_tensor(analysis.frame.image[analysis.layout.active_area], self._stylizer.device)
         return (image / analysis.brightness).clamp(0, 1)
 
     def _to_stylization(

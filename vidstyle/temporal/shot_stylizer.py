@@ -13,14 +13,15 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import accumulate, chain
+from itertools import accumulate, chain, takewhile
 from typing import Any, NamedTuple
 
+import cv2
 import numpy as np
 import numpy.typing as npt
 import torch
 
-from vidstyle.concurrency import TaskQueue, prefetch, thread_count
+from vidstyle.concurrency import TaskQueue, parallel_map, prefetch, thread_count
 from vidstyle.config.settings import FLOW_ESTIMATORS, Settings
 from vidstyle.flow.estimators import FlowEstimator
 from vidstyle.nst.image_stylizer import ImageStylizer
@@ -32,12 +33,14 @@ from vidstyle.progress import Step, timed
 from vidstyle.temporal.analysis import (
     MAX_LOOKAHEAD_FRAMES,
     FrameAnalysis,
-    FrameAnalyzer,
     FrameContent,
     ShotLayout,
+    add_flow,
     analyze_shot,
+    describe_frames,
 )
-from vidstyle.temporal.black_regions import is_black
+from vidstyle.temporal.black_regions import style_opacity
+from vidstyle.temporal.color_reference import ColorReference
 from vidstyle.temporal.keyframes import Keyframe, KeyframeStylizer, split_into_intervals
 from vidstyle.temporal.propagate import Propagation, Stylization, create_reference, propagate
 from vidstyle.types import FloatArray, Flow, Frame, ImageArray, Mask, to_uint8
@@ -112,7 +115,8 @@ class ShotStylizer:
             end = None  # a black frame has no strokes to blend into
         if checkpoint is not None:
             rows, columns = (slice(*bounds) for bounds in checkpoint["active_area"])
-            layout = ShotLayout((rows, columns), checkpoint["reference_frame"])
+            reference = ColorReference(checkpoint["reference_frame"], float(checkpoint["rate"]))
+            layout = ShotLayout((rows, columns), reference)
             yield from self._run(frames, layout, checkpoint, end)
             return
         for first in frames:
@@ -126,11 +130,11 @@ class ShotStylizer:
         find_bars = self.settings.method.keep_black and not has_flow_files
         options = self._lookahead, self.settings.run.working_size, find_bars
         if shot_frames is None:
-            layout, read_frames = analyze_shot(frames, *options)
-            frames = chain(iter(read_frames), frames)
-            del read_frames  # so that they are freed once they have been used
+            layout, frames = analyze_shot(frames, *options)
         else:
-            layout, _ = analyze_shot(filter(self._has_content, shot_frames), *options)
+            layout, earlier = analyze_shot(filter(self._has_content, shot_frames), *options)
+            for frame in takewhile(lambda frame: frame.index < first.index, earlier):
+                layout = layout.follow(frame)
         yield from self._run(frames, layout, None, end)
 
     @property
@@ -139,7 +143,7 @@ class ShotStylizer:
         return max(interval, MAX_LOOKAHEAD_FRAMES) if self.user_keyframes else interval
 
     def _has_content(self, frame: Frame) -> bool:
-        stays_black = self.settings.method.keep_black and is_black(frame)
+        stays_black = self.settings.method.keep_black and not style_opacity(frame)
         return frame.index in self.user_keyframes or not stays_black
 
     def _run(
@@ -149,22 +153,22 @@ class ShotStylizer:
         checkpoint: Checkpoint | None,
         end: EndKeyframe | None,
     ) -> Iterator[StylizedFrame]:
-        stylizer = self.create_stylizer(layout.reference_frame)
         is_draft = self.settings.optimize.network_width == "pruned"
         exact_forward = self.settings.temporal.keyframe_interval == 1 or not is_draft
-        analyzer = FrameAnalyzer(
-            stylizer.targets,
-            layout,
-            self.estimate_flow,
-            self.blend_at,
-            exact_forward,
-            find_fades=self.settings.method.keep_black,
-        )
         previous, content = (None, None) if checkpoint is None else _load_checkpoint(checkpoint)
         if end is not None:
             end = end._replace(frame=replace(end.frame))  # a loop has the same frame at its start
             frames = chain(frames, [end.frame])
-        analyses = analyzer.analyze(frames, self.user_keyframes, content)
+        described = describe_frames(
+            frames,
+            layout,
+            content,
+            self.settings,
+            self.create_stylizer,
+            self.blend_at,
+            self.user_keyframes,
+        )
+        analyses = parallel_map(partial(add_flow, self.estimate_flow, exact_forward), described)
         intervals = split_into_intervals(
             analyses,
             None if content is None else content.descriptor,
@@ -179,10 +183,11 @@ class ShotStylizer:
         ):
             for interval in prefetched:
                 last = interval[-1]
+                stylizer = last.stylizer
                 is_end = end is not None and last.frame is end.frame
                 if is_end or (previous is not None and last.user_keyframe is not None):
                     # Repeated frames must take part in the blend, or a static shot would jump.
-                    interval[:] = [one._replace(has_changed=one.brightness > 0) for one in interval]
+                    interval[:] = [one._replace(has_changed=one.opacity > 0) for one in interval]
                 if end is not None and is_end:
                     yield from chain.from_iterable(tasks.results())
                     image = end.read_image()[layout.active_area]
@@ -192,7 +197,7 @@ class ShotStylizer:
                     return
                 cost_before = stylizer.mpx_steps
                 keyframe = self._stylize_keyframe(stylizer, interval, previous)
-                checkpoint = _create_checkpoint(keyframe, last.content, layout)
+                checkpoint = _create_checkpoint(keyframe, last.content, last.layout)
                 cost = stylizer.mpx_steps - cost_before
                 tasks.submit(_propagate_interval, interval, previous, keyframe, checkpoint, cost)
                 yield from chain.from_iterable(tasks.results(_max_pending(interval)))
@@ -290,11 +295,10 @@ def _propagate_frames(
 def _render(analysis: FrameAnalysis, unfaded: npt.NDArray[Any]) -> ImageArray:
     """Gives an image in [0, 255] the fade, the bars and the bit depth of its frame."""
     image = analysis.frame.image.copy()
-    if analysis.brightness == 1 and unfaded.dtype == image.dtype:
-        image[analysis.active_area] = unfaded
-    elif analysis.brightness:
-        gain = np.float32(analysis.brightness * np.iinfo(image.dtype).max / 255)
-        image[analysis.active_area] = (gain * unfaded.clip(0, 255)).round()
+    active = image[analysis.layout.active_area]
+    gain = analysis.opacity * analysis.brightness * np.iinfo(image.dtype).max / 255
+    depth = cv2.CV_8U if image.dtype == np.uint8 else cv2.CV_16U
+    active[:] = cv2.addWeighted(unfaded, gain, active, 1 - analysis.opacity, 0, dtype=depth)
     return image
 
 
@@ -311,7 +315,8 @@ def _create_checkpoint(keyframe: Keyframe, content: FrameContent, layout: ShotLa
         "content_descriptor": content.descriptor,
         "content_detail": content.detail,
         "active_area": [(lines.start, lines.stop) for lines in layout.active_area],
-        "reference_frame": layout.reference_frame,
+        "reference_frame": layout.reference.image,
+        "rate": layout.reference.rate,
     }
 
 

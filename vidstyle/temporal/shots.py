@@ -31,6 +31,8 @@ _MIN_CORRELATION_RATIO = 2.5
 """Mean correlation of the neighbouring pairs over that at a cut. See docs/performance.md."""
 _MAX_BLANK_STD = 1.0
 """Standard deviation, in 8-bit levels, below which a frame is blank, as in a fade through black."""
+_MAX_FADE_STEP = 16
+"""Mean absolute difference, in 8-bit levels, between consecutive frames of a fade."""
 _MAX_DUPLICATE_DIFFERENCE = 0.5
 """Mean absolute difference, in 8-bit levels, up to which a frame is a duplicate."""
 _MAX_DUPLICATES = 7
@@ -124,8 +126,9 @@ def _thumbnail(image: ImageUint8) -> FloatArray:
 
 def _correlation(previous: FloatArray, current: FloatArray) -> float:
     """Returns the peak normalised cross-correlation of two high-pass filtered thumbnails."""
-    if previous.std() < _MAX_BLANK_STD:  # leading black frames belong to the first shot
-        return 1.0
+    if previous.std() < _MAX_BLANK_STD:  # a leading card ends with a cut, unless it fades
+        is_black = previous.mean() < _MAX_FADE_STEP
+        return float(is_black or np.abs(current - previous).mean() < _MAX_FADE_STEP)
     center = slice(_SEARCH_RADIUS_PX, -_SEARCH_RADIUS_PX)
     template = high_pass(previous, _HIGH_PASS_SIGMA_PX)[center, center]
     detail = high_pass(current, _HIGH_PASS_SIGMA_PX)

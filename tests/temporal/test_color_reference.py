@@ -1,0 +1,61 @@
+"""Tests for edited video: the colours follow lasting changes, and no rule has a cliff."""
+
+import numpy as np
+import pytest
+
+from tests.pipeline.helpers import stylize_still
+from tests.scenes import procedural_image
+from tests.temporal.test_stylizer import STYLE, make_stylizer, stack_images, to_frames
+from vidstyle.nst.color_transfer import ColorTransfer
+from vidstyle.ops.convert import to_tensor
+from vidstyle.temporal.color_reference import ColorReference
+from vidstyle.temporal.shots import split_shots
+
+PHOTO = procedural_image(32, 48)
+
+
+def dissolve(first, second, weights):
+    return to_frames([((1 - w) * first + w * second).astype(np.uint8) for w in weights])
+
+
+def test_colors_follow_a_walk_into_daylight_and_resume():
+    """The change begins beyond the lookahead for the reference frame."""
+    frames = dissolve(0.4 * PHOTO, PHOTO, np.interp(range(110), (66, 96), (0, 1)))
+    stylizer = make_stylizer()
+    results = list(stylizer.video(frames))
+    means = stack_images(results).mean(axis=(1, 2, 3))
+    assert means[-1] == pytest.approx(stylize_still(stylizer, PHOTO).mean(), abs=20)
+    assert np.abs(np.diff(means)).max() < 20
+    index = next(index for index in range(76, 109) if results[index].checkpoint)
+    resumed = stylizer.video(frames[index + 1 :], results[index].checkpoint)
+    np.testing.assert_array_equal(stack_images(resumed), stack_images(results[index + 1 :]))
+
+
+def test_fade_leaves_the_reference_unchanged():
+    image = PHOTO / np.float32(255)
+    reference = ColorReference(image)
+    for gain in np.linspace(1, 0, 50, dtype=np.float32):
+        reference = reference.follow(gain * image)
+    assert reference.image is image
+
+
+@pytest.mark.parametrize(("fade_frames", "starts"), [(1, [0, 70]), (12, [0])])
+def test_title_card_is_a_shot_unless_it_fades(fade_frames, starts):
+    card = np.full_like(PHOTO, (20, 40, 200))
+    frames = dissolve(card, PHOTO, np.interp(range(85), (69, 69 + fade_frames), (0, 1)))
+    assert [shot.first for shot in split_shots(frames)] == starts
+
+
+@pytest.mark.parametrize("sky_rows", [18, 28])
+def test_slightly_brighter_sky_gives_a_similar_content_target(sky_rows):
+    means = []
+    for level in (241, 243):
+        image = to_tensor(PHOTO)
+        image[..., :sky_rows, :] = level / 255
+        means.append(float(ColorTransfer(to_tensor(STYLE), image).apply(image).mean()))
+    assert means[1] == pytest.approx(means[0], abs=0.02)
+
+
+def test_nearly_black_video_stays_nearly_black():
+    image = (26 / PHOTO.max() * PHOTO).astype(np.uint8)
+    assert stack_images(make_stylizer().video(to_frames([image]))).mean() < image.mean() + 12
