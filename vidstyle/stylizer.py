@@ -19,7 +19,7 @@ from vidstyle.nst.style_targets import StyleBank
 from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.convert import to_tensor
 from vidstyle.progress import Step
-from vidstyle.temporal.shot_stylizer import Checkpoint, EndKeyframe, ShotStylizer, StylizedFrame
+from vidstyle.temporal.loop import Checkpoint, EndKeyframe, ShotContext, StylizedFrame, stylize_shot
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import FloatArray, Frame, ImageArray
 
@@ -89,7 +89,7 @@ class VideoStylizer:
         if not (has_style or user_keyframes or settings.optimize.init != "content"):
             yield from (StylizedFrame(frame, frame.image) for frame in frames)
             return
-        stylizer = ShotStylizer(
+        context = ShotContext(
             settings,
             self._create_image_stylizer,
             estimate_flow or self._estimate_flow,
@@ -100,9 +100,9 @@ class VideoStylizer:
         frames = map(_validate_frame, frames)
         results: Iterator[StylizedFrame]
         if not settings.temporal.weight:  # every frame is a shot of its own
-            results = chain.from_iterable(stylizer.stylize(iter([frame])) for frame in frames)
+            results = chain.from_iterable(stylize_shot(iter([frame]), context) for frame in frames)
         else:
-            results = stylizer.stylize(frames, checkpoint, end, shot_frames)
+            results = stylize_shot(frames, context, checkpoint, end, shot_frames)
 
         start = time.monotonic()
         for result in results:

@@ -8,7 +8,7 @@ import pytest
 
 from tests.scenes import Scene, procedural_image
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.warp import compose_flows, out_of_view_mask, warp
+from vidstyle.ops.warp import compose_flows, out_of_view_mask, sample, warp, warp_array
 from vidstyle.types import Flow
 
 
@@ -24,7 +24,7 @@ def warp_as_tensor(image: np.ndarray, flow: Flow) -> np.ndarray:
     return to_array(warp(to_tensor(image), to_tensor(flow)), np.float32).reshape(image.shape)
 
 
-arrays_and_tensors = pytest.mark.parametrize("warp", [warp, warp_as_tensor])
+arrays_and_tensors = pytest.mark.parametrize("warp", [warp_array, warp_as_tensor])
 
 
 @arrays_and_tensors
@@ -44,21 +44,20 @@ def test_pixels_with_zero_flow_are_bit_identical() -> None:
     flow = np.zeros((60, 80, 2), np.float32)
     flow[5:10, 5:10] = 0.4, 0.3
     flow[20:30, 50:60] = 4, -3
-    warped = warp(image, flow)
+    warped = warp_array(image, flow)
     np.testing.assert_allclose(warped[20:30, 50:60], image[17:27, 54:64], atol=1e-6)
     is_static = ~flow.any(axis=2)
     np.testing.assert_array_equal(warped[is_static], image[is_static])
 
 
-@arrays_and_tensors
-def test_repeated_lanczos_warping_preserves_detail(warp) -> None:
+def test_repeated_lanczos_warping_preserves_detail() -> None:
     """With a keyframe interval of 1, each frame is warped from the one before."""
     texture = procedural_image(120, 160).astype(np.float32) / 255
     image = cv2.GaussianBlur(texture, (0, 0), 0.6)  # band-limit it
     warped = image
     for dx, dy in np.random.default_rng(0).uniform(-1, 1, (10, 2)):
-        warped = warp(warped, constant_flow(dx, dy, (120, 160)))
-        warped = warp(warped, constant_flow(-dx, -dy, (120, 160)))
+        warped = warp_array(warped, constant_flow(dx, dy, (120, 160)))
+        warped = warp_array(warped, constant_flow(-dx, -dy, (120, 160)))
 
     def detail_std(array: np.ndarray) -> float:
         return float((array - cv2.GaussianBlur(array, (0, 0), 1))[24:-24, 24:-24].std())
@@ -76,7 +75,7 @@ def test_low_resolution_flow_is_scaled_to_image(warp) -> None:
 def test_tensors_and_arrays_are_warped_alike() -> None:
     image = noise(20, 30, 3)
     flow = np.round(256 * noise(20, 30, 2) - 128) / 32  # OpenCV rounds to 1/32 pixel
-    np.testing.assert_allclose(warp_as_tensor(image, flow), warp(image, flow), atol=1e-5)
+    np.testing.assert_allclose(warp_as_tensor(image, flow), sample(image, flow), atol=1e-5)
 
 
 def test_composed_flow_matches_direct_flow() -> None:

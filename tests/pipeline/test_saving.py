@@ -10,7 +10,7 @@ import pytest
 from vidstyle.errors import WorkspaceError
 from vidstyle.pipeline import saving, workspace
 from vidstyle.pipeline.saving import save_frames
-from vidstyle.temporal.shot_stylizer import StylizedFrame
+from vidstyle.temporal.loop import StylizedFrame
 from vidstyle.types import Frame
 
 

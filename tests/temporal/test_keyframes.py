@@ -22,7 +22,7 @@ from tests.temporal.test_stylizer import (
     to_frames,
 )
 from vidstyle.temporal.keyframes import END_BLEND_FRAMES
-from vidstyle.temporal.shot_stylizer import EndKeyframe
+from vidstyle.temporal.loop import EndKeyframe
 from vidstyle.types import Frame
 
 BLACK = np.zeros((*SIZE, 3), np.uint8)
@@ -147,7 +147,7 @@ def test_tiny_and_thin_frames_are_stylized(size: tuple[int, int], interval: int)
 
 
 def set_thread_count(monkeypatch: pytest.MonkeyPatch, threads: int) -> None:
-    for module in ("concurrency", "temporal.shot_stylizer"):
+    for module in ("concurrency", "temporal.loop"):
         monkeypatch.setattr(f"vidstyle.{module}.thread_count", lambda: threads)
 
 

@@ -16,7 +16,7 @@ from vidstyle.errors import UsageError
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.progress import Step
 from vidstyle.stylizer import VideoStylizer
-from vidstyle.temporal.shot_stylizer import EndKeyframe, StylizedFrame
+from vidstyle.temporal.loop import EndKeyframe, StylizedFrame
 from vidstyle.types import Frame, ImageArray
 
 SIZE = 64, 96

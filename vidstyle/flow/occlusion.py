@@ -14,10 +14,10 @@ import torch
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.warp import (
+    flow_to_grid,
     out_of_view_mask,
     sample,
-    sample_tensor,
-    tensor_positions,
+    warp,
     warp_distortion,
 )
 from vidstyle.types import FloatArray, Flow, Mask
@@ -61,12 +61,10 @@ def occlusion_mask(backward_flow: torch.Tensor, forward_flow: torch.Tensor) -> t
     def square(*fields: torch.Tensor) -> torch.Tensor:
         return torch.cat(fields, dim=1).square().sum(dim=1, keepdim=True)
 
-    backward, forward = backward_flow, sample_tensor(forward_flow, backward_flow)
+    backward, forward = backward_flow, warp(forward_flow, backward_flow)
     is_disoccluded = square(backward + forward) > 0.01 * square(backward, forward) + 0.5
     is_boundary = square(*torch.gradient(backward, dim=(2, 3))) > 0.01 * square(backward) + 0.002
-    height, width = size_of(backward)
-    x, y = tensor_positions(backward)
-    is_out_of_view = (x < -0.5) | (x > width - 0.5) | (y < -0.5) | (y > height - 0.5)
+    is_out_of_view = flow_to_grid(backward, size_of(backward)).abs().amax(dim=3)[:, None] > 1
     return (~(is_disoccluded | is_boundary | is_out_of_view)).to(backward.dtype)
 
 

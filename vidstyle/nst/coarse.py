@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 import torch
 
 from vidstyle.config.settings import Settings
@@ -20,9 +22,9 @@ from vidstyle.nst.patches import choose_patch_size
 from vidstyle.nst.style_targets import StyleTargets
 from vidstyle.nst.vgg import VGG, Features
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.ops.tiling import crop, feather_weights, split_into_tiles
-from vidstyle.progress import ProgressCallback, split_progress, sub_progress
-from vidstyle.types import Size
+from vidstyle.ops.tiling import crop, update_tiles
+from vidstyle.progress import ProgressCallback, split_progress
+from vidstyle.types import Region, Size
 
 _STEP_BLUR_SIGMA_PX = 3.0
 _PATCH_AMOUNT = 0.7
@@ -110,26 +112,15 @@ class CoarseStage:
     ) -> torch.Tensor:
         size = size_of(image)
         layers = (*self._styles.layers, *self._content_layers)
-        tiles = split_into_tiles(inputs.update_mask)
-        result = image.clone()
-        for index, tile in enumerate(tiles):
-            tile_inputs = inputs.crop(tile)
-            before = crop(result, tile)
-            losses = self._build_losses(network, tile_inputs, size)
-            tile_progress = sub_progress(progress, index / len(tiles), 1 / len(tiles))
+
+        def optimize(tile: Region, before: torch.Tensor, report: ProgressCallback) -> torch.Tensor:
+            losses = self._build_losses(network, inputs.crop(tile), size)
             after = self._minimize(
-                network,
-                losses,
-                self._weights,
-                layers,
-                before,
-                steps,
-                _STEP_BLUR_SIGMA_PX,
-                tile_progress,
+                network, losses, self._weights, layers, before, steps, _STEP_BLUR_SIGMA_PX, report
             )
-            alpha = tile_inputs.update_mask * feather_weights(tile, size).to(after)
-            result[(..., *tile)] = torch.lerp(before, after, alpha)
-        return result
+            return torch.lerp(before, after, crop(inputs.update_mask, tile))
+
+        return update_tiles(image, inputs.update_mask, optimize, progress, math.inf)
 
     def _build_losses(
         self, network: VGG, inputs: StylizationInputs, size: Size

@@ -20,9 +20,9 @@ from vidstyle.nst.patches import choose_patch_size
 from vidstyle.nst.style_targets import StyleFeatures, StyleTargets
 from vidstyle.nst.vgg import Features, block_of
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.ops.tiling import MAX_TILE_PIXELS, crop, feather_weights, split_into_tiles
-from vidstyle.progress import ProgressCallback, split_progress, sub_progress
-from vidstyle.types import Size
+from vidstyle.ops.tiling import crop, feather_weights, update_tiles
+from vidstyle.progress import ProgressCallback, split_progress
+from vidstyle.types import Region, Size
 
 _MAX_BLOCK = 3
 """The deepest VGG block that is cheap enough to evaluate at the output size."""
@@ -118,19 +118,14 @@ class RefinementStage:
         size = size_of(image)
         network = self._styles.select_network(budget, size)
         styles = self._styles.bank.features(network, size, self._layers)
-        tiles = split_into_tiles(inputs.update_mask, MAX_TILE_PIXELS)
-        result = image.clone()
-        for index, tile in enumerate(tiles):
+
+        def optimize(tile: Region, before: torch.Tensor, report: ProgressCallback) -> torch.Tensor:
             tile_inputs = inputs.crop(tile)
             feather = feather_weights(tile, size).to(image.device)
             mask = feather * (_CONTEXT_WEIGHT + (1 - _CONTEXT_WEIGHT) * tile_inputs.update_mask)
-            before = crop(result, tile)  # includes the overlap with finished tiles
-            tile_progress = sub_progress(
-                progress, index / len(tiles), 1 / len(tiles), pass_image=len(tiles) == 1
-            )
             losses = self._build_losses(crop(image, tile), tile_inputs, mask, styles)
             if not losses:
-                continue
+                return before
             after = self._minimize(
                 network,
                 losses,
@@ -139,10 +134,11 @@ class RefinementStage:
                 before,
                 budget.refine_steps,
                 _STEP_BLUR_SIGMA_PX,
-                tile_progress,
+                report,
             )
-            result[(..., *tile)] = torch.lerp(before, after, feather * tile_inputs.update_mask)
-        return result
+            return torch.lerp(before, after, tile_inputs.update_mask)
+
+        return update_tiles(image, inputs.update_mask, optimize, progress)
 
     def _build_losses(
         self,

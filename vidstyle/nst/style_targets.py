@@ -21,8 +21,8 @@ from vidstyle.nst.vgg import VGG, Features, block_of, layer_size
 from vidstyle.ops.color import Gamut
 from vidstyle.ops.filters import luminance_detail
 from vidstyle.ops.resize import fit_size, resize, size_of
-from vidstyle.ops.tiling import MAX_TILE_PIXELS, crop, feather_weights, split_into_tiles
-from vidstyle.types import Size
+from vidstyle.ops.tiling import crop, update_tiles
+from vidstyle.types import Region, Size
 
 _NEAREST_NEIGHBOR_BLOCKS = (3, 4)
 _MAX_STYLE_PIXELS = 1 << 20
@@ -183,8 +183,8 @@ class StyleTargets:
             patch_size: in pixels.
         """
         size = size_of(image)
-        result = image.clone()
-        for tile in split_into_tiles(inputs.reinitialize_mask, MAX_TILE_PIXELS):
+
+        def replace(tile: Region, *_: object) -> torch.Tensor:
             tile_inputs = inputs.crop(tile)
             before = crop(image, tile)
             masks = tile_inputs.blend.weight_maps(before) * tile_inputs.reinitialize_mask
@@ -199,8 +199,9 @@ class StyleTargets:
                     # Faces keep the rare colours that the colour transfer has left them.
                     after = torch.lerp(style.gamut.clamp(after), after, tile_inputs.face_mask)
                     change += self._strength * mask * (after - before)
-            crop(result, tile).lerp_(before + change, feather_weights(tile, size).to(before))
-        return result
+            return before + change
+
+        return update_tiles(image, inputs.reinitialize_mask, replace)
 
     def build_style_loss(
         self, styles: Sequence[StyleFeatures], inputs: StylizationInputs, mask: torch.Tensor

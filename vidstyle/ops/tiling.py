@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import cv2
 import numpy as np
@@ -11,6 +11,7 @@ import numpy.typing as npt
 import torch
 
 from vidstyle.ops.resize import size_of
+from vidstyle.progress import ProgressCallback, ignore_progress, sub_progress
 from vidstyle.types import Region, Size
 
 MAX_TILE_PIXELS = 300_000
@@ -26,6 +27,27 @@ def split_into_tiles(mask: torch.Tensor, max_pixels: float = math.inf) -> list[R
     height, width = size_of(mask)
     binary = (mask[0, 0] > 0).byte().cpu().numpy()
     return _cover((slice(0, height), slice(0, width)), binary, max_pixels)
+
+
+def update_tiles(
+    image: torch.Tensor,
+    mask: torch.Tensor,
+    update: Callable[[Region, torch.Tensor, ProgressCallback], torch.Tensor],
+    progress: ProgressCallback = ignore_progress,
+    max_pixels: float = MAX_TILE_PIXELS,
+) -> torch.Tensor:
+    """Returns a copy of (1, C, H, W) in which the tiles that cover a mask are blended with updates.
+
+    `update` gets a tile, its pixels, which include the overlap with finished tiles, and its share
+    of the progress. It returns the new pixels.
+    """
+    result = image.clone()
+    tiles = split_into_tiles(mask, max_pixels)
+    for index, tile in enumerate(tiles):
+        share = sub_progress(progress, index / len(tiles), 1 / len(tiles), len(tiles) == 1)
+        pixels = crop(result, tile)
+        pixels.lerp_(update(tile, pixels, share), feather_weights(tile, size_of(image)).to(image))
+    return result
 
 
 def crop(image: torch.Tensor, tile: Region) -> torch.Tensor:

@@ -8,7 +8,7 @@ import cv2
 import numpy as np
 
 from vidstyle.media.images import write_image
-from vidstyle.temporal.shot_stylizer import StylizedFrame
+from vidstyle.temporal.loop import StylizedFrame
 from vidstyle.types import FloatArray, Flow
 
 _FULL_SATURATION_PX = 8

@@ -22,7 +22,7 @@ from vidstyle.progress import Progress
 from vidstyle.types import ImageArray, MediaInfo, to_uint8
 
 if TYPE_CHECKING:
-    from vidstyle.temporal.shot_stylizer import StylizedFrame
+    from vidstyle.temporal.loop import StylizedFrame
 
 _MAX_THUMBNAIL_SIDE_PX = 320
 _MARGIN_PX = 24

@@ -34,7 +34,7 @@ from vidstyle.pipeline.user_keyframes import read_keyframes
 from vidstyle.pipeline.workspace import Workspace, read_stylized_frame
 from vidstyle.progress import Progress, Step, timed, timed_iterator
 from vidstyle.stylizer import VideoStylizer
-from vidstyle.temporal.shot_stylizer import Checkpoint, EndKeyframe, StylizedFrame
+from vidstyle.temporal.loop import Checkpoint, EndKeyframe, StylizedFrame
 from vidstyle.temporal.shots import split_shots
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame, ImageArray, Shot

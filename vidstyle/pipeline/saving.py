@@ -9,7 +9,7 @@ from pathlib import Path
 from vidstyle.concurrency import TaskQueue, thread_count
 from vidstyle.pipeline.workspace import ShotWorkspace
 from vidstyle.progress import timed
-from vidstyle.temporal.shot_stylizer import Checkpoint, StylizedFrame
+from vidstyle.temporal.loop import Checkpoint, StylizedFrame
 from vidstyle.types import ImageArray
 
 FrameCallback = Callable[[int, Path], object]

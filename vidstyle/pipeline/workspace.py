@@ -33,7 +33,7 @@ from vidstyle.media.images import atomic_write, read_image
 from vidstyle.types import ImageArray, MediaInfo
 
 if TYPE_CHECKING:
-    from vidstyle.temporal.shot_stylizer import Checkpoint
+    from vidstyle.temporal.loop import Checkpoint
 
 logger = logging.getLogger(__name__)
 

@@ -17,7 +17,7 @@ from vidstyle.pipeline.run import stylize
 from vidstyle.pipeline.runner import JobRunner
 from vidstyle.progress import Step
 from vidstyle.studio.parameters import Parameters
-from vidstyle.temporal.shot_stylizer import StylizedFrame
+from vidstyle.temporal.loop import StylizedFrame
 from vidstyle.types import Frame, ImageArray, to_uint8
 
 _PREVIEW_SIDE_PX = 512

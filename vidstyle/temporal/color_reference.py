@@ -9,7 +9,6 @@ import numpy as np
 
 from vidstyle.ops.color import apply_color_map, fit_color_map
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.temporal.black_regions import fade_brightness
 from vidstyle.types import FloatArray, ImageUint8
 
 _COLOR_TOLERANCE = 0.5
@@ -36,7 +35,8 @@ class ColorReference(NamedTuple):
         The colours move along the optimal transport map (McCann 1997, displacement interpolation).
         """
         # A fade starts no adaptation, but one that has started goes on into a darker scene.
-        unfaded = frame if self.rate else frame / fade_brightness(frame, self.image)
+        gain = np.clip((frame.mean() + 1e-6) / (self.image.mean() + 1e-6), 0, 1)
+        unfaded = frame if self.rate else frame / gain
         tensor = to_tensor(unfaded)
         color_map = fit_color_map(tensor, to_tensor(self.image))
         matched = to_array(apply_color_map(tensor, color_map), np.float32)

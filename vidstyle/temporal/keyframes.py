@@ -16,12 +16,11 @@ from vidstyle.flow.occlusion import (
     occlusion_mask,
     warp_confidence,
 )
-from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import UpdateMasks
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import grow_mask
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.ops.warp import compose_flows, log_magnification, sample, warp
+from vidstyle.ops.warp import compose_flows, log_magnification, sample, warp_array
 from vidstyle.progress import ProgressCallback, timed
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.detail import replace_detail, thin_edge_mask
@@ -113,107 +112,108 @@ def _interval_length(frames: Sequence[FrameAnalysis], keyframe: FloatArray) -> i
     return len(frames)
 
 
-class KeyframeStylizer:
-    """Stylizes the keyframes of one shot.
+def adopt(dtype: npt.DTypeLike, analysis: FrameAnalysis, image: npt.NDArray[Any]) -> Keyframe:
+    """Makes a keyframe of an image, (H, W, 3) uint8 or uint16, that is stylized already."""
+    unfaded = to_tensor(image) / analysis.brightness
+    return Keyframe.without_history(_to_stylization(dtype, unfaded, analysis, keep_edges=False))
 
-    Args:
-        dtype: of the stylized images; see `Stylization`.
-    """
 
-    def __init__(self, stylizer: ImageStylizer, dtype: npt.DTypeLike) -> None:
-        self._stylizer = stylizer
-        self._dtype = dtype
+def stylize_first(
+    dtype: npt.DTypeLike, analysis: FrameAnalysis, progress: ProgressCallback
+) -> Keyframe:
+    """Stylizes a frame by itself."""
+    image = analysis.stylizer.stylize(_remove_fade(analysis), analysis.blend, progress)
+    return Keyframe.without_history(_to_stylization(dtype, image, analysis))
 
-    def adopt(self, analysis: FrameAnalysis, image: npt.NDArray[Any]) -> Keyframe:
-        """Makes a keyframe of an image, (H, W, 3) uint8 or uint16, that is stylized already."""
-        unfaded = to_tensor(image) / analysis.brightness
-        return Keyframe.without_history(self._to_stylization(unfaded, analysis, keep_edges=False))
 
-    def stylize_first(self, analysis: FrameAnalysis, progress: ProgressCallback) -> Keyframe:
-        """Stylizes a frame by itself."""
-        image = self._stylizer.stylize(self._remove_fade(analysis), analysis.blend, progress)
-        return Keyframe.without_history(self._to_stylization(image, analysis))
+def stylize_whole_frame(
+    dtype: npt.DTypeLike, analysis: FrameAnalysis, previous: Keyframe, progress: ProgressCallback
+) -> Keyframe:
+    """Optimises a whole frame, warm-started from the previous frame (Ruder et al. 2016)."""
+    flow = analysis.backward_flow
+    before = previous.stylization
+    confidence = warp_confidence(analysis.content.descriptor, before.descriptor, flow)
+    disoccluded = disocclusion_mask(confidence)
+    backward = to_tensor(flow, analysis.stylizer.device)
+    valid = occlusion_mask(backward, to_tensor(analysis.forward_flow, backward.device))
+    temporal = to_array(valid, np.float32)[..., 0] * (1 - disoccluded)
+    warped = _to_tensor(analysis, warp_array(before.image, flow, always_lanczos=True)[..., :3])
+    update = np.ones_like(temporal)
+    result = _warm_start(dtype, analysis, warped, update, disoccluded, temporal, progress)
+    return Keyframe(result, previous.log_magnification, temporal, disoccluded)
 
-    def stylize_whole_frame(
-        self, analysis: FrameAnalysis, previous: Keyframe, progress: ProgressCallback
-    ) -> Keyframe:
-        """Optimises a whole frame, warm-started from the previous frame (Ruder et al. 2016)."""
-        flow = analysis.backward_flow
-        before = previous.stylization
-        confidence = warp_confidence(analysis.content.descriptor, before.descriptor, flow)
-        disoccluded = disocclusion_mask(confidence)
-        backward = to_tensor(flow, self._stylizer.device)
-        valid = occlusion_mask(backward, to_tensor(analysis.forward_flow, backward.device))
-        temporal = to_array(valid, np.float32)[..., 0] * (1 - disoccluded)
-        warped = warp(self._to_tensor(before.image[..., :3]), backward)
-        update = np.ones_like(temporal)
-        result = self._warm_start(analysis, warped, update, disoccluded, temporal, progress)
-        return Keyframe(result, previous.log_magnification, temporal, disoccluded)
 
-    def stylize_new_regions(
-        self, interval: Sequence[FrameAnalysis], previous: Keyframe, progress: ProgressCallback
-    ) -> Keyframe:
-        """Propagates a keyframe to the end of an interval, and optimises what is new there."""
-        analysis = interval[-1]
-        descriptor = analysis.content.descriptor
-        flow = np.zeros_like(analysis.backward_flow)
-        for step in interval:
-            flow = compose_flows(step.backward_flow, flow)
-        is_static = all(step.is_camera_static for step in interval)
-        with timed("propagation"):
-            reference = create_reference(
-                analysis, previous.stylization, flow, 1, is_static, always_lanczos=True
-            )
-            result, confidence, _ = propagate(analysis, [reference])
-
-        magnification = sample(previous.log_magnification, reference.flow)
-        magnification += log_magnification(reference.flow)
-        if not is_static:
-            magnification += _RESAMPLING_LOG_MAGNIFICATION
-        is_stale = np.abs(magnification) > _MAX_LOG_MAGNIFICATION
-        is_stale |= missing_style_weight(descriptor, result.descriptor) > _MAX_MISSING_STYLE_WEIGHT
-        confidence = confidence * ~is_stale
-        changed = resize(result.changed_detail(analysis.content), size_of(flow), "nearest")
-        new = np.maximum(disocclusion_mask(confidence), grow_mask(changed // 255, 1))
-        if new.any():
-            update = grow_mask(new, _TRANSITION_PX)
-            warped = self._to_tensor(result.render(analysis.content))
-            temporal = confidence * (1 - new)
-            optimized = self._warm_start(analysis, warped, update, new, temporal, progress)
-            result = result.blend(optimized, update)
-        return Keyframe(result, magnification * (1 - new), confidence, new)
-
-    def _warm_start(
-        self,
-        analysis: FrameAnalysis,
-        warped: torch.Tensor,
-        update: Mask,
-        reinitialize: Mask,
-        temporal: Mask,
-        progress: ProgressCallback,
-    ) -> Stylization:
-        masks = (to_tensor(mask, warped.device) for mask in (update, reinitialize, temporal))
-        content = self._remove_fade(analysis)
-        image = self._stylizer.stylize_warm_start(
-            warped.clamp(0, 1), content, UpdateMasks(*masks), analysis.blend, progress
+def stylize_new_regions(
+    dtype: npt.DTypeLike,
+    interval: Sequence[FrameAnalysis],
+    previous: Keyframe,
+    progress: ProgressCallback,
+) -> Keyframe:
+    """Propagates a keyframe to the end of an interval, and optimises what is new there."""
+    analysis = interval[-1]
+    descriptor = analysis.content.descriptor
+    flow = np.zeros_like(analysis.backward_flow)
+    for step in interval:
+        flow = compose_flows(step.backward_flow, flow)
+    is_static = all(step.is_camera_static for step in interval)
+    with timed("propagation"):
+        reference = create_reference(
+            analysis, previous.stylization, flow, 1, is_static, always_lanczos=True
         )
-        return self._to_stylization(image, analysis)
+        result, confidence, _ = propagate(analysis, [reference])
 
-    def _to_tensor(self, image: npt.NDArray[Any]) -> torch.Tensor:
-        return to_tensor(image / np.float32(255), self._stylizer.device)
+    magnification = sample(previous.log_magnification, reference.flow)
+    magnification += log_magnification(reference.flow)
+    if not is_static:
+        magnification += _RESAMPLING_LOG_MAGNIFICATION
+    is_stale = np.abs(magnification) > _MAX_LOG_MAGNIFICATION
+    is_stale |= missing_style_weight(descriptor, result.descriptor) > _MAX_MISSING_STYLE_WEIGHT
+    confidence = confidence * ~is_stale
+    changed = resize(result.changed_detail(analysis.content), size_of(flow), "nearest")
+    new = np.maximum(disocclusion_mask(confidence), grow_mask(changed // 255, 1))
+    if new.any():
+        update = grow_mask(new, _TRANSITION_PX)
+        warped = _to_tensor(analysis, result.render(analysis.content))
+        temporal = confidence * (1 - new)
+        optimized = _warm_start(dtype, analysis, warped, update, new, temporal, progress)
+        result = result.blend(optimized, update)
+    return Keyframe(result, magnification * (1 - new), confidence, new)
 
-    def _remove_fade(self, analysis: FrameAnalysis) -> torch.Tensor:
-        image = to_tensor(analysis.frame.image[analysis.layout.active_area], self._stylizer.device)
-        return (image / analysis.brightness).clamp(0, 1)
 
-    def _to_stylization(
-        self, image: torch.Tensor, analysis: FrameAnalysis, keep_edges: bool = True
-    ) -> Stylization:
-        scale = 1 if self._dtype == np.uint8 else 255  # `to_array` scales integers only
-        array = to_array(scale * image.clamp(0, 1), self._dtype)
-        _, descriptor, detail = analysis.content
-        size = size_of(descriptor)
-        if keep_edges and self._stylizer.needs_edges(size_of(array)):
-            strokes = np.dstack([array, np.full_like(detail, 128)])
-            array = replace_detail(array, strokes, detail, thin_edge_mask(detail, size), size)
-        return Stylization(np.dstack([array, detail]), descriptor)
+def _warm_start(
+    dtype: npt.DTypeLike,
+    analysis: FrameAnalysis,
+    warped: torch.Tensor,
+    update: Mask,
+    reinitialize: Mask,
+    temporal: Mask,
+    progress: ProgressCallback,
+) -> Stylization:
+    masks = (to_tensor(mask, warped.device) for mask in (update, reinitialize, temporal))
+    content = _remove_fade(analysis)
+    image = analysis.stylizer.stylize_warm_start(
+        warped.clamp(0, 1), content, UpdateMasks(*masks), analysis.blend, progress
+    )
+    return _to_stylization(dtype, image, analysis)
+
+
+def _to_tensor(analysis: FrameAnalysis, image: npt.NDArray[Any]) -> torch.Tensor:
+    return to_tensor(image / np.float32(255), analysis.stylizer.device)
+
+
+def _remove_fade(analysis: FrameAnalysis) -> torch.Tensor:
+    image = to_tensor(analysis.frame.image[analysis.layout.active_area], analysis.stylizer.device)
+    return (image / analysis.brightness).clamp(0, 1)
+
+
+def _to_stylization(
+    dtype: npt.DTypeLike, image: torch.Tensor, analysis: FrameAnalysis, keep_edges: bool = True
+) -> Stylization:
+    scale = 1 if dtype == np.uint8 else 255  # `to_array` scales integers only
+    array = to_array(scale * image.clamp(0, 1), dtype)
+    _, descriptor, detail = analysis.content
+    size = size_of(descriptor)
+    if keep_edges and analysis.stylizer.needs_edges(size_of(array)):
+        strokes = np.dstack([array, np.full_like(detail, 128)])
+        array = replace_detail(array, strokes, detail, thin_edge_mask(detail, size), size)
+    return Stylization(np.dstack([array, detail]), descriptor)

@@ -27,7 +27,7 @@ from vidstyle.ops.filters import (
     soft_threshold,
 )
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.ops.warp import sample, warp
+from vidstyle.ops.warp import sample, warp_array
 from vidstyle.temporal.analysis import FrameAnalysis, FrameContent
 from vidstyle.temporal.detail import detail_change_mask, replace_detail
 from vidstyle.temporal.patch_synthesis import PatchIndex, synthesize_patches
@@ -113,7 +113,7 @@ def create_reference(
     is_camera_static: bool = False,
     always_lanczos: bool = False,
 ) -> Reference:
-    """Warps a stylized frame to the current one, and rates the flow. For the last flag, see `warp`.
+    """Warps a stylized frame to the current one, and rates the flow.
 
     With a static camera, the flow is zeroed wherever that matches as well. Otherwise passing
     objects, shadows and snow would drag the strokes of a flat background along.
@@ -125,7 +125,7 @@ def create_reference(
         flow = flow * ~is_static[..., None]
         confidence = np.where(is_static, unwarped, confidence)
     descriptor = sample(stylization.descriptor, flow, cv2.INTER_CUBIC)
-    warped = Stylization(warp(stylization.image, flow, always_lanczos), descriptor)
+    warped = Stylization(warp_array(stylization.image, flow, always_lanczos), descriptor)
     return Reference(stylization, flow, warped, confidence, weight)
 
 

@@ -41,7 +41,14 @@ from vidstyle.temporal.analysis import (
 )
 from vidstyle.temporal.black_regions import style_opacity
 from vidstyle.temporal.color_reference import ColorReference
-from vidstyle.temporal.keyframes import Keyframe, KeyframeStylizer, split_into_intervals
+from vidstyle.temporal.keyframes import (
+    Keyframe,
+    adopt,
+    split_into_intervals,
+    stylize_first,
+    stylize_new_regions,
+    stylize_whole_frame,
+)
 from vidstyle.temporal.propagate import Propagation, Stylization, create_reference, propagate
 from vidstyle.types import FloatArray, Flow, Frame, ImageArray, Mask, to_uint8
 
@@ -92,8 +99,8 @@ class EndKeyframe(NamedTuple):
 
 
 @dataclass(frozen=True)
-class ShotStylizer:
-    """Stylizes shots. It keeps no state between calls."""
+class ShotContext:
+    """What the shots of a video share."""
 
     settings: Settings
     create_stylizer: Callable[[FloatArray], ImageStylizer]
@@ -103,132 +110,141 @@ class ShotStylizer:
     user_keyframes: Mapping[int, ImageArray]
     on_step: Callable[[Step], object] | None
 
-    def stylize(
-        self,
-        frames: Iterator[Frame],
-        checkpoint: Checkpoint | None = None,
-        end: EndKeyframe | None = None,
-        shot_frames: Iterable[Frame] | None = None,
-    ) -> Iterator[StylizedFrame]:
-        """Stylizes the frames of one shot; see `VideoStylizer.video`."""
-        if end is not None and not self._has_content(end.frame):
-            end = None  # a black frame has no strokes to blend into
-        if checkpoint is not None:
-            rows, columns = (slice(*bounds) for bounds in checkpoint["active_area"])
-            reference = ColorReference(checkpoint["reference_frame"], float(checkpoint["rate"]))
-            layout = ShotLayout((rows, columns), reference)
-            yield from self._run(frames, layout, checkpoint, end)
-            return
-        for first in frames:
-            if self._has_content(first):
-                break
-            yield StylizedFrame(first, first.image)
-        else:
-            return
-        frames = chain([first], frames)
-        has_flow_files = self.settings.flow.estimator not in FLOW_ESTIMATORS  # they include bars
-        find_bars = self.settings.method.keep_black and not has_flow_files
-        options = self._lookahead, self.settings.run.working_size, find_bars
-        if shot_frames is None:
-            layout, frames = analyze_shot(frames, *options)
-        else:
-            layout, earlier = analyze_shot(filter(self._has_content, shot_frames), *options)
-            for frame in takewhile(lambda frame: frame.index < first.index, earlier):
-                layout = layout.follow(frame)
-        yield from self._run(frames, layout, None, end)
 
-    @property
-    def _lookahead(self) -> int:
-        interval = self.settings.temporal.keyframe_interval
-        return max(interval, MAX_LOOKAHEAD_FRAMES) if self.user_keyframes else interval
-
-    def _has_content(self, frame: Frame) -> bool:
-        stays_black = self.settings.method.keep_black and not style_opacity(frame)
-        return frame.index in self.user_keyframes or not stays_black
-
-    def _run(
-        self,
-        frames: Iterator[Frame],
-        layout: ShotLayout,
-        checkpoint: Checkpoint | None,
-        end: EndKeyframe | None,
-    ) -> Iterator[StylizedFrame]:
-        is_draft = self.settings.optimize.network_width == "pruned"
-        exact_forward = self.settings.temporal.keyframe_interval == 1 or not is_draft
-        previous, content = (None, None) if checkpoint is None else _load_checkpoint(checkpoint)
-        if end is not None:
-            end = end._replace(frame=replace(end.frame))  # a loop has the same frame at its start
-            frames = chain(frames, [end.frame])
-        described = describe_frames(
-            frames,
-            layout,
-            content,
-            self.settings,
-            self.create_stylizer,
-            self.blend_at,
-            self.user_keyframes,
+def stylize_shot(
+    frames: Iterator[Frame],
+    context: ShotContext,
+    checkpoint: Checkpoint | None = None,
+    end: EndKeyframe | None = None,
+    shot_frames: Iterable[Frame] | None = None,
+) -> Iterator[StylizedFrame]:
+    """Stylizes the frames of one shot; see `VideoStylizer.video`."""
+    if end is not None and not _has_content(context, end.frame):
+        end = None  # a black frame has no strokes to blend into
+    if checkpoint is not None:
+        rows, columns = (slice(*bounds) for bounds in checkpoint["active_area"])
+        reference = ColorReference(checkpoint["reference_frame"], float(checkpoint["rate"]))
+        layout = ShotLayout((rows, columns), reference)
+        yield from _run(context, frames, layout, checkpoint, end)
+        return
+    for first in frames:
+        if _has_content(context, first):
+            break
+        yield StylizedFrame(first, first.image)
+    else:
+        return
+    frames = chain([first], frames)
+    has_flow_files = context.settings.flow.estimator not in FLOW_ESTIMATORS  # they include bars
+    find_bars = context.settings.method.keep_black and not has_flow_files
+    options = _lookahead(context), context.settings.run.working_size, find_bars
+    if shot_frames is None:
+        layout, frames = analyze_shot(frames, *options)
+    else:
+        layout, earlier = analyze_shot(
+            filter(partial(_has_content, context), shot_frames), *options
         )
-        analyses = parallel_map(partial(add_flow, self.estimate_flow, exact_forward), described)
-        intervals = split_into_intervals(
-            analyses,
-            None if content is None else content.descriptor,
-            self.settings.temporal.keyframe_interval,
-            self._lookahead,
-            has_given_end=end is not None,
-        )
-        with (
-            closing(analyses),
-            closing(prefetch(intervals)) as prefetched,
-            TaskQueue[list[StylizedFrame]](thread_count()) as tasks,
-        ):
-            for interval in prefetched:
-                last = interval[-1]
-                stylizer = last.stylizer
-                is_end = end is not None and last.frame is end.frame
-                if is_end or (previous is not None and last.user_keyframe is not None):
-                    # Repeated frames must take part in the blend, or a static shot would jump.
-                    interval[:] = [one._replace(has_changed=one.opacity > 0) for one in interval]
-                if end is not None and is_end:
-                    yield from chain.from_iterable(tasks.results())
-                    image = end.read_image()[layout.active_area]
-                    interval[-1] = last._replace(user_keyframe=image, has_changed=True)
-                    keyframe = self._stylize_keyframe(stylizer, interval, previous)
-                    yield from _propagate_interval(interval, previous, keyframe)[:-1]
-                    return
-                cost_before = stylizer.mpx_steps
-                keyframe = self._stylize_keyframe(stylizer, interval, previous)
-                checkpoint = _create_checkpoint(keyframe, last.content, last.layout)
-                cost = stylizer.mpx_steps - cost_before
-                tasks.submit(_propagate_interval, interval, previous, keyframe, checkpoint, cost)
-                yield from chain.from_iterable(tasks.results(_max_pending(interval)))
-                previous = keyframe
-            yield from chain.from_iterable(tasks.results())
+        for frame in takewhile(lambda frame: frame.index < first.index, earlier):
+            layout = layout.follow(frame)
+    yield from _run(context, frames, layout, None, end)
 
-    def _stylize_keyframe(
-        self, stylizer: ImageStylizer, interval: Sequence[FrameAnalysis], previous: Keyframe | None
-    ) -> Keyframe:
-        changed = [analysis for analysis in interval if analysis.has_changed]
-        if previous is not None and not changed:
-            return previous
-        analysis = changed[-1]  # later frames repeat it
-        logger.debug("keyframe at %s", analysis.frame.name or analysis.frame.index)
 
-        def progress(fraction: float, image: torch.Tensor | None) -> None:
-            if self.on_step is not None:
-                preview = None if image is None else partial(_render_step, analysis, image)
-                self.on_step(Step(analysis.frame.index, fraction, preview, stylizer.losses))
+def _lookahead(context: ShotContext) -> int:
+    interval = context.settings.temporal.keyframe_interval
+    return max(interval, MAX_LOOKAHEAD_FRAMES) if context.user_keyframes else interval
 
-        is_every_frame = self.settings.temporal.keyframe_interval == 1
-        # Rounding errors would accumulate if every frame were warped from the one before.
-        needs_precision = is_every_frame or analysis.frame.image.dtype == np.uint16
-        keyframes = KeyframeStylizer(stylizer, np.float32 if needs_precision else np.uint8)
-        if analysis.user_keyframe is not None:
-            return keyframes.adopt(analysis, analysis.user_keyframe)
-        if previous is None:  # in a fade-in, the last frame is the brightest
-            return keyframes.stylize_first(interval[-1], progress)
-        if is_every_frame and len(changed) == 1:
-            return keyframes.stylize_whole_frame(analysis, previous, progress)
-        return keyframes.stylize_new_regions(changed, previous, progress)
+
+def _has_content(context: ShotContext, frame: Frame) -> bool:
+    stays_black = context.settings.method.keep_black and not style_opacity(frame)
+    return frame.index in context.user_keyframes or not stays_black
+
+
+def _run(
+    context: ShotContext,
+    frames: Iterator[Frame],
+    layout: ShotLayout,
+    checkpoint: Checkpoint | None,
+    end: EndKeyframe | None,
+) -> Iterator[StylizedFrame]:
+    is_draft = context.settings.optimize.network_width == "pruned"
+    exact_forward = context.settings.temporal.keyframe_interval == 1 or not is_draft
+    previous, content = (None, None) if checkpoint is None else _load_checkpoint(checkpoint)
+    if end is not None:
+        end = end._replace(frame=replace(end.frame))  # a loop has the same frame at its start
+        frames = chain(frames, [end.frame])
+    described = describe_frames(
+        frames,
+        layout,
+        content,
+        context.settings,
+        context.create_stylizer,
+        context.blend_at,
+        context.user_keyframes,
+    )
+    analyses = parallel_map(partial(add_flow, context.estimate_flow, exact_forward), described)
+    intervals = split_into_intervals(
+        analyses,
+        None if content is None else content.descriptor,
+        context.settings.temporal.keyframe_interval,
+        _lookahead(context),
+        has_given_end=end is not None,
+    )
+    with (
+        closing(analyses),
+        closing(prefetch(intervals)) as prefetched,
+        TaskQueue[list[StylizedFrame]](thread_count()) as tasks,
+    ):
+        for interval in prefetched:
+            last = interval[-1]
+            stylizer = last.stylizer
+            is_end = end is not None and last.frame is end.frame
+            if is_end or (previous is not None and last.user_keyframe is not None):
+                # Repeated frames must take part in the blend, or a static shot would jump.
+                interval[:] = [one._replace(has_changed=one.opacity > 0) for one in interval]
+            if end is not None and is_end:
+                yield from chain.from_iterable(tasks.results())
+                image = end.read_image()[layout.active_area]
+                interval[-1] = last._replace(user_keyframe=image, has_changed=True)
+                keyframe = _stylize_keyframe(context, stylizer, interval, previous)
+                yield from _propagate_interval(interval, previous, keyframe)[:-1]
+                return
+            cost_before = stylizer.mpx_steps
+            keyframe = _stylize_keyframe(context, stylizer, interval, previous)
+            checkpoint = _create_checkpoint(keyframe, last.content, last.layout)
+            cost = stylizer.mpx_steps - cost_before
+            tasks.submit(_propagate_interval, interval, previous, keyframe, checkpoint, cost)
+            yield from chain.from_iterable(tasks.results(_max_pending(interval)))
+            previous = keyframe
+        yield from chain.from_iterable(tasks.results())
+
+
+def _stylize_keyframe(
+    context: ShotContext,
+    stylizer: ImageStylizer,
+    interval: Sequence[FrameAnalysis],
+    previous: Keyframe | None,
+) -> Keyframe:
+    changed = [analysis for analysis in interval if analysis.has_changed]
+    if previous is not None and not changed:
+        return previous
+    analysis = changed[-1]  # later frames repeat it
+    logger.debug("keyframe at %s", analysis.frame.name or analysis.frame.index)
+
+    def progress(fraction: float, image: torch.Tensor | None) -> None:
+        if context.on_step is not None:
+            preview = None if image is None else partial(_render_step, analysis, image)
+            context.on_step(Step(analysis.frame.index, fraction, preview, stylizer.losses))
+
+    is_every_frame = context.settings.temporal.keyframe_interval == 1
+    # Rounding errors would accumulate if every frame were warped from the one before.
+    needs_precision = is_every_frame or analysis.frame.image.dtype == np.uint16
+    dtype = np.float32 if needs_precision else np.uint8
+    if analysis.user_keyframe is not None:
+        return adopt(dtype, analysis, analysis.user_keyframe)
+    if previous is None:  # in a fade-in, the last frame is the brightest
+        return stylize_first(dtype, interval[-1], progress)
+    if is_every_frame and len(changed) == 1:
+        return stylize_whole_frame(dtype, analysis, previous, progress)
+    return stylize_new_regions(dtype, changed, previous, progress)
 
 
 def _max_pending(interval: Sequence[FrameAnalysis]) -> int:
