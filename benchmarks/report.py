@@ -29,7 +29,6 @@ import numpy as np
 from vidstyle import VidstyleError, cli
 from vidstyle.concurrency import thread_count
 from vidstyle.config.settings import RunSettings
-from vidstyle.console import flag_labels
 from vidstyle.media.images import read_image
 from vidstyle.media.source import open_source
 
@@ -165,4 +164,4 @@ if __name__ == "__main__":
     try:
         sys.exit(main())
     except VidstyleError as error:
-        sys.exit(f"error: {error.describe(flag_labels())}")
+        sys.exit(f"error: {error}")

@@ -17,12 +17,12 @@ from vidstyle.errors import UsageError
     [
         ({"style": {"wieght": 1}}, "unknown setting style.wieght; did you mean style.weight?"),
         ({"scale": 2}, "unknown setting scale; did you mean style.scale?"),
-        ({"style": {"scale": 0}}, "style.scale: must be greater than 0, not 0"),
-        ({"style": {"layers": ["conv4_1"]}}, "style.layers: must be 'relu1_1', "),
+        ({"style": {"scale": 0}}, "--style-scale: must be greater than 0, not 0"),
+        ({"style": {"layers": ["conv4_1"]}}, "--style-layers: must be 'relu1_1', "),
         ({"style": {"schedule": "a.jpg, 3s: b.jpg"}}, "'a.jpg' is not of the form TIME: IMAGE"),
         ({"style": {"schedule": "1s: a.jpg"}}, "the first style of a schedule must start at 0s"),
-        ({"color": {"preserve": 1.5}}, "color.preserve: must be at most 1, not 1.5"),
-        ({"color": {"preserve": -1}}, "color.preserve: must be at least 0, not -1"),
+        ({"color": {"preserve": 1.5}}, "--preserve-color: must be at most 1, not 1.5"),
+        ({"color": {"preserve": -1}}, "--preserve-color: must be at least 0, not -1"),
         ({"run": {"start": "later"}}, "'later' is not a time"),
     ],
 )
@@ -32,12 +32,6 @@ def test_invalid_settings_give_a_one_line_error(values, expected):
     message = str(caught.value)
     assert expected in message
     assert "\n" not in message
-
-
-def test_validation_error_carries_its_setting():
-    with pytest.raises(UsageError) as caught:
-        Settings.from_mapping({"style": {"scale": 0}})
-    assert caught.value.setting == "style.scale"
 
 
 def test_style_weights_are_normalised():
@@ -64,7 +58,7 @@ def test_frame_values_omit_settings_that_do_not_affect_the_frames():
     unrelated = {"color": {"strength": 0.5}, "encode": {"crf": 20}, "run": {"device": "cpu"}}
     assert Settings.from_mapping(unrelated).frame_values() == defaults
     changed = Settings.from_mapping({"style": {"weight": 2}}).frame_values()
-    assert changed == {**defaults, "style.weight": "2.0"}
+    assert changed == {**defaults, "--style-weight": "2.0"}
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])

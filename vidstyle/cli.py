@@ -29,7 +29,6 @@ from vidstyle.config.flags import add_setting_flags, expand_bare_flags, flag_val
 from vidstyle.config.settings import RunSettings, Settings, preset_values, presets, settings_files
 from vidstyle.console import (
     ProgressBar,
-    flag_labels,
     format_duration,
     log_to_terminal,
     print_message,
@@ -201,7 +200,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         print_message(_INTERRUPTED_MESSAGE)
         return 128 + (signal.SIGTERM if isinstance(interrupt, _Terminated) else signal.SIGINT)
     except VidstyleError as error:
-        print_message(f"error: {error.describe(flag_labels())}")
+        print_message(f"error: {error}")
         return error.exit_code
     except OSError as error:  # any access to a path can fail, even a test for its existence
         if error.filename is None:
@@ -232,7 +231,7 @@ def _dispatch(arguments: argparse.Namespace, progress: Progress) -> str:
     """Runs the action that the flags select, and returns a summary for the user."""
     if arguments.loss_log and (arguments.batch or arguments.preview):
         flag = "--batch" if arguments.batch else "--preview"
-        raise UsageError(f"cannot be combined with {flag}", setting="loss_log")
+        raise UsageError(f"--loss-log: cannot be combined with {flag}")
     if arguments.preview:
         return _run_preview(arguments, progress)
     settings = settings_of(arguments, arguments.preset)

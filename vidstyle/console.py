@@ -11,8 +11,6 @@ from typing import Any
 
 from tqdm.auto import tqdm
 
-from vidstyle.config.settings import flag_table
-from vidstyle.errors import format_message
 from vidstyle.progress import Progress, Step
 
 _LATER_FRAME_COST = 0.025
@@ -44,32 +42,18 @@ def print_message(text: str) -> None:
     tqdm.write(" ".join(text.splitlines()), file=sys.stderr)
 
 
-def flag_labels() -> dict[str, str]:
-    """Maps the Python names of settings and arguments to their flags; see `errors.SettingName`."""
-    return {info.name: info.flag for info in flag_table()} | {
-        "overwrite=True": "-y",
-        "fresh=True": "--fresh",
-        "workers": "--workers",
-        "loss_log": "--loss-log",
-        "stylize_batch": "--batch",
-        "export_keyframes": "--export-keyframes",
-    }
-
-
 class _TerminalHandler(logging.Handler):
-    """Prints log records, with flags in place of the Python names of settings.
+    """Prints log records.
 
     Repeated warnings are dropped, because a job opens its input several times.
     """
 
     def __init__(self) -> None:
         super().__init__()
-        self._labels = flag_labels()
         self._seen_warnings: set[str] = set()
 
     def emit(self, record: logging.LogRecord) -> None:
-        message = format_message(str(record.msg), record.args or (), self._labels)
-        line = f"{record.levelname.lower()}: {message}"
+        line = f"{record.levelname.lower()}: {record.getMessage()}"
         if record.levelno >= logging.WARNING:
             if line in self._seen_warnings:
                 return

@@ -34,8 +34,7 @@ def resolve_device(name: str) -> torch.device:
         return torch.empty(0, device=name).device
     except (RuntimeError, AssertionError, ImportError) as error:
         raise UsageError(
-            f"{name} is not available; this machine has {' and '.join(available)}",
-            setting="run.device",
+            f"--device: {name} is not available; this machine has {' and '.join(available)}"
         ) from error
 
 

@@ -39,7 +39,7 @@ def common_inputs() -> list[Any]:
         ),
         io.Mask.Input(
             "mask",
-            INPUT_LABELS["mask.paths"],
+            INPUT_LABELS["--mask"],
             optional=True,
             tooltip="White regions are stylized. Black ones are kept, or get the second style.",
         ),
@@ -51,7 +51,7 @@ def common_inputs() -> list[Any]:
         ),
         io.Float.Input(
             "weight",
-            INPUT_LABELS["style.weight"],
+            INPUT_LABELS["--style-weight"],
             default=1,
             min=0.2,
             max=4,
@@ -60,7 +60,7 @@ def common_inputs() -> list[Any]:
         ),
         io.Float.Input(
             "scale",
-            INPUT_LABELS["style.scale"],
+            INPUT_LABELS["--style-scale"],
             default=1,
             min=0.3,
             max=2.5,
@@ -69,7 +69,7 @@ def common_inputs() -> list[Any]:
         ),
         io.Float.Input(
             "strength",
-            INPUT_LABELS["color.strength"],
+            INPUT_LABELS["--strength"],
             default=1,
             min=0.05,
             max=1,
@@ -78,7 +78,7 @@ def common_inputs() -> list[Any]:
         ),
         io.Float.Input(
             "preserve_color",
-            INPUT_LABELS["color.preserve"],
+            INPUT_LABELS["--preserve-color"],
             default=0,
             min=0,
             max=1,
@@ -87,7 +87,7 @@ def common_inputs() -> list[Any]:
         ),
         io.Int.Input(
             "size",
-            INPUT_LABELS["run.size"],
+            INPUT_LABELS["--size"],
             default=0,
             min=0,
             max=8192,
@@ -102,7 +102,7 @@ def device_input() -> Any:
     return io.Combo.Input(
         "device",
         ["auto", *available_devices()],
-        INPUT_LABELS["run.device"],
+        INPUT_LABELS["--device"],
         optional=True,
         tooltip="auto uses a GPU if there is one. Choose cpu if it runs out of memory.",
     )

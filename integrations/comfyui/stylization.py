@@ -7,6 +7,7 @@ Tensors are written to files and passed to `vidstyle.stylize`. IMAGE, (B, H, W, 
 from __future__ import annotations
 
 import hashlib
+import re
 from pathlib import Path
 from typing import Any
 
@@ -22,13 +23,13 @@ from vidstyle.pipeline.job import Job
 from vidstyle.progress import ProgressCallback, Step
 
 INPUT_LABELS = {
-    "color.preserve": "preserve colours",
-    "color.strength": "strength",
-    "mask.paths": "mask",
-    "run.device": "device",
-    "run.size": "output size",
-    "style.scale": "style scale",
-    "style.weight": "style weight",
+    "--preserve-color": "preserve colours",
+    "--strength": "strength",
+    "--mask": "mask",
+    "--device": "device",
+    "--size": "output size",
+    "--style-scale": "style scale",
+    "--style-weight": "style weight",
 }
 """The label of the node input that controls each setting."""
 
@@ -124,7 +125,7 @@ def stylize(
     mask_settings: dict[str, Any] = {}
     if mask is not None and not _is_placeholder_mask(mask):
         if len(second_styles) > 1:
-            raise UsageError("must be a single image when a mask is given", setting="second style")
+            raise UsageError("second style: must be a single image when a mask is given")
         mask_path = save_batch(mask, root, "mask")
         mask_settings["paths"] = [str(mask_path)] * len(first_styles)
         mask_settings["track"] = as_video and len(mask) == 1
@@ -147,9 +148,10 @@ def stylize(
             source, styles, output, settings, device=device, overwrite=True, progress=progress
         )
     except VidstyleError as error:
-        message = error.describe(INPUT_LABELS)
-        if error.setting == "mask.paths":  # the user has never seen the temporary path
+        message = str(error)
+        if message.startswith("--mask:"):  # the user has never seen the temporary path
             message = message.replace(f"{mask_path}: ", "").replace(str(mask_path), "the mask")
+        message = re.sub(r"--[a-z-]+", lambda flag: INPUT_LABELS.get(flag[0], flag[0]), message)
         raise type(error)(message) from None
     on_progress(1.0, None)
     return output

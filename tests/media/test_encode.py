@@ -213,7 +213,7 @@ def test_trailing_slash_selects_a_directory(tmp_path: Path, name: str) -> None:
         ("a.mp4", {"codec": "libx2644"}, "change .*codec"),
         ("a.webm", {"codec": "libx264"}, "change .*codec"),
         ("a.mp4", {"pix_fmt": "yuv42op"}, "change .*codec, .*pix.fmt"),
-        ("existing.mp4", {}, "pass overwrite=True to replace it"),
+        ("existing.mp4", {}, "pass --overwrite to replace it"),
     ],
 )
 def test_invalid_output_raises_usage_error(

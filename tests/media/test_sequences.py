@@ -92,7 +92,7 @@ def test_only_frames_with_the_same_names_are_replaced(tmp_path: Path) -> None:
     out = make_sequence(tmp_path / "out", "s.0008.png", "s.0009.png")
     (out / "unrelated.txt").write_text("must not be deleted")
     for target in (out, out / "s.%04d.png"):
-        with pytest.raises(UsageError, match="overwrite=True to replace frames with the same"):
+        with pytest.raises(UsageError, match="--overwrite to replace frames with the same"):
             convert(source / "s.%04d.png", target)
         convert(source / "s.%04d.png", target, overwrite=True)
         assert list_names(out) == ["s.0007.png", "s.0008.png", "s.0009.png", "unrelated.txt"]

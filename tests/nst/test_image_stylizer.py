@@ -336,7 +336,7 @@ def test_environment_selects_the_automatic_device(monkeypatch):
 
 def test_unknown_device_raises():
     available = r"this machine has (\S+ and )*cpu$"
-    with pytest.raises(UsageError, match=rf"^run.device: cud is not available; {available}"):
+    with pytest.raises(UsageError, match=rf"^--device: cud is not available; {available}"):
         resolve_device("cud")
 
 

@@ -60,7 +60,7 @@ def test_invalid_weights_are_rejected(tmp_path):
 def test_file_must_match_the_named_model(network):
     assert load_vgg(weights_file(), model="vgg16") is network
     assert load_vgg(weights_file(), model="prefer-vgg19") is network
-    with pytest.raises(UsageError, match=r"contains VGG-16, but run\.model is vgg19"):
+    with pytest.raises(UsageError, match=r"contains VGG-16, but --model is vgg19"):
         load_vgg(weights_file(), model="vgg19")
 
 

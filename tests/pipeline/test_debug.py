@@ -23,5 +23,5 @@ def test_debug_images_show_flow_confidence_renewal_and_keyframes(tmp_path):
     assert np.median(flow[1], axis=(0, 1)) == pytest.approx((255, 128, 128), abs=12)
     assert confidence[3, :, :70].mean() > 200 > 20 > confidence[3, :, 88:].mean()
     assert renewed[3, :, :70].mean() < 20 < 200 < renewed[3, :, 88:].mean()
-    with pytest.raises(UsageError, match=r"run.debug: cannot write to .*pan.mkv"):
+    with pytest.raises(UsageError, match=r"--debug: cannot write to .*pan.mkv"):
         stylize(video, style, tmp_path / "other.mp4", fast_settings(run={"debug": video}))

@@ -40,7 +40,7 @@ def test_init_image_and_flow_files_are_hashed() -> None:
     Path("flow/backward_2_1.flo").write_bytes(b"other flow")
     make_style(Path("init.png"), seed=4)
     changed = {name for name, _ in fingerprint(**sections).items() - before.items()}
-    assert changed == {"optimize.init", "flow.estimator"}
+    assert changed == {"--init", "--flow"}
 
 
 def test_only_the_version_identifies_the_code() -> None:

@@ -185,7 +185,7 @@ def test_every_setting_is_applied_or_refused(info, loaded_models):
     if name in REFUSED:
         with pytest.raises(UsageError) as error:
             Stylizer(STYLE, **{name: REFUSED[name]})
-        assert error.value.setting == info.name
+        assert str(error.value).startswith(f"{info.flag}: ")
         return
 
     def run(keywords):
@@ -215,10 +215,10 @@ def test_keywords_override_settings_in_stylize_and_stylize_batch():
         ({"prest": "draft"}, "did you mean preset"),
         ({"preset": "draft", "settings": Settings()}, "cannot be combined"),
         ({"settings": "draft"}, "preset="),
-        ({"style_scale": -1}, "^style_scale: must be greater than 0"),
-        ({"style_blend": (1, 2)}, "^style_blend: got 2 weights"),
-        ({"size": (32, 32)}, "^size: must be an integer"),
-        ({"init": PHOTO}, "^init: must be a string, not ndarray$"),
+        ({"style_scale": -1}, "^--style-scale: must be greater than 0"),
+        ({"style_blend": (1, 2)}, "^--style-blend: got 2 weights"),
+        ({"size": (32, 32)}, "^--size: must be an integer"),
+        ({"init": PHOTO}, "^--init: must be a string, not ndarray$"),
     ],
 )
 def test_invalid_keywords_are_refused(keywords, message):
@@ -229,19 +229,17 @@ def test_invalid_keywords_are_refused(keywords, message):
             function("frames", "style.png", "out/", **keywords)
 
 
-def test_error_during_stylization_names_the_keyword():
-    with pytest.raises(UsageError, match=r"^style_layers: VGG-16 has no relu4_4"):
+def test_error_during_stylization_names_the_flag():
+    with pytest.raises(UsageError, match=r"^--style-layers: VGG-16 has no relu4_4"):
         Stylizer(STYLE, style_layers="relu4_4")(PHOTO)
 
 
-def test_warnings_and_batch_errors_name_the_keyword(caplog):
+def test_warnings_and_batch_errors_name_the_flag(caplog):
     stylize("frames", [], "out.mkv", style_weight=0, codec="ffv1", crf=1)
-    assert "out.mkv: ffv1 ignores crf" in caplog.messages
+    assert "out.mkv: ffv1 ignores --crf" in caplog.messages
     with pytest.raises(BatchError):
         stylize_batch("frames", "style.png", "batch", style_layers="relu4_4")
-    assert caplog.messages[-1].startswith("5.png: style_layers: VGG-16 has no relu4_4")
-    with pytest.raises(UsageError, match=r"^style\.scale: "):  # only during those calls
-        Settings.from_mapping({"style": {"scale": 0}})
+    assert caplog.messages[-1].startswith("5.png: --style-layers: VGG-16 has no relu4_4")
 
 
 def test_error_in_a_settings_file_names_its_key_despite_keywords():

@@ -75,7 +75,7 @@ def test_command_replaces_the_log_with_overwrite():
         ("a.csv --workers 2", "--loss-log: cannot be combined with --workers"),
         ("a.csv --batch", "--loss-log: cannot be combined with --batch"),
         ("a.csv --preview", "--loss-log: cannot be combined with --preview"),
-        ("old.csv", "old.csv already exists; pass -y"),
+        ("old.csv", "old.csv already exists; pass --overwrite"),
         ("old.csv/a.csv", "cannot write to"),
         (". -y", "is a directory"),
         ("clip.mkv -y", "is also an input"),

@@ -78,7 +78,7 @@ def test_point_in_input_pixels_selects_object_up_to_the_cut(
     assert iou(masks[2], SCENE.on_disc(2)) > 0.85
     assert not masks[3:].any()
     (message,) = caplog.messages
-    assert message.startswith("mask.select: the object of 38,54 is absent from frames 3-5;")
+    assert message.startswith("--select: the object of 38,54 is absent from frames 3-5;")
 
 
 def test_warning_names_frames_from_which_object_is_absent(
@@ -89,7 +89,7 @@ def test_warning_names_frames_from_which_object_is_absent(
     masks = track(video, mask=mask_settings(tmp_path / "mask.png", scene.on_disc(12)))
     assert iou(masks[6], scene.on_disc(18)) > 0.9
     (message,) = caplog.messages
-    assert message.startswith(f"mask.track: the object of {tmp_path / 'mask.png'} is absent from")
+    assert message.startswith(f"--mask-track: the object of {tmp_path / 'mask.png'} is absent from")
 
 
 def test_black_mask_is_rejected(tmp_path: Path) -> None:

@@ -103,7 +103,7 @@ def test_job_resumes_with_earlier_end_but_not_with_different_style_scale(
     with pytest.raises(Interrupted):
         stylize(video, style, output, fast_settings(), progress=stopped)
     assert stopped.is_closed  # otherwise a notebook keeps a stale progress bar
-    with pytest.raises(UsageError, match=r"stylized with a different style\.scale"):
+    with pytest.raises(UsageError, match=r"stylized with a different --style-scale"):
         stylize(video, style, output, fast_settings(style={"scale": 2.0}))
     progress = Recorder()
     stylize(

@@ -67,7 +67,7 @@ def test_earlier_end_reuses_frames_and_keeps_later_ones(directory: Path) -> None
         assert not workspace.is_complete
         assert set(workspace.files()) == {0, 1, 2, 3}
     with (
-        pytest.raises(UsageError, match=r"a different run\.end"),
+        pytest.raises(UsageError, match=r"a different --end"),
         Workspace(directory, FINGERPRINT, frames=9),
     ):
         pass
@@ -137,9 +137,7 @@ def test_full_disk_error_explains_how_to_resume(
     with Workspace(directory, FINGERPRINT) as workspace:
         shot = workspace.shot(0)
         monkeypatch.setattr("vidstyle.pipeline.workspace._write_png", write)
-        with pytest.raises(
-            WorkspaceError, match=r"No space left on device.* resume.*run.workspace"
-        ):
+        with pytest.raises(WorkspaceError, match=r"No space left on device.* resume.*--workspace"):
             shot.save_frame(0, random_image(0))
 
 

@@ -192,7 +192,7 @@ def test_mismatched_weights_and_masks_are_rejected(left_mask: str) -> None:
         (
             2,
             {"mask": {"paths": [left_mask]}, "style": {"blend": [1, 1]}},
-            "mask.paths: cannot be combined with style.blend",
+            "--mask: cannot be combined with --style-blend",
         ),
         (1, {"mask": {"paths": ["gone.png"]}}, r"gone\.png"),
     ):

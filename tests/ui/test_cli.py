@@ -176,7 +176,9 @@ USAGE_ERRORS = {
     "clip.mp4 style.jpg -o a.mp4 --start 2f --end 1f": "no frame between --start and --end",
     "clip.mp4 style.jpg -o a.mp4 --style-blend 1 2": "--style-blend: got 2 weights for 1 styles",
     "clip.mp4 style.jpg -o a.mp4 --style-schedule 0s:style.jpg": "--style-schedule: already",
-    "clip.mp4 style.jpg -o clips/one.mp4": "clips/one.mp4 already exists; pass -y to replace it",
+    "clip.mp4 style.jpg -o clips/one.mp4": (
+        "clips/one.mp4 already exists; pass --overwrite to replace it"
+    ),
     "clips style.jpg -o clips --batch": "clips: the output of a batch must be a separate",
     "clips gone.jpg -o stylized --batch --fresh": "gone.jpg: no such file or directory",
 }

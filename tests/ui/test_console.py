@@ -8,7 +8,6 @@ from types import SimpleNamespace
 import pytest
 
 from vidstyle import console
-from vidstyle.errors import SettingName
 from vidstyle.progress import Step
 
 
@@ -32,12 +31,6 @@ def test_repeated_info_is_printed_every_time(capsys):
     for _ in range(2):
         logging.getLogger("vidstyle.pipeline").info("encoding: %.1f s", 0.5)
     assert capsys.readouterr().err == "info: encoding: 0.5 s\n" * 2
-
-
-def test_log_shows_flags_for_setting_names_but_leaves_paths_unchanged(capsys):
-    console.log_to_terminal()
-    logging.getLogger("vidstyle").warning("%s: lower %s", "run.size", SettingName("run.size"))
-    assert capsys.readouterr().err == "warning: run.size: lower --size\n"
 
 
 @pytest.fixture

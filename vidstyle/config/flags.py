@@ -8,18 +8,13 @@ import inspect
 import shlex
 import subprocess
 import sys
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from functools import wraps
+from collections.abc import Callable, Container, Mapping, Sequence
 from itertools import pairwise
 from pathlib import Path
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from vidstyle.config.settings import FlagInfo, Settings, flag_table
-from vidstyle.errors import UsageError, setting_labels
-
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
+from vidstyle.errors import UsageError
 
 
 def add_setting_flags(
@@ -99,7 +94,7 @@ def resolve_settings(
     if not isinstance(settings, Settings | None):
         raise UsageError(f"expected Settings, got {settings!r}; name a preset with preset=")
     if settings is not None and preset is not None:
-        raise UsageError("cannot be combined with settings; use only one of them", setting="preset")
+        raise UsageError("preset cannot be combined with settings; use only one of them")
     settings = settings or (Settings() if preset is None else Settings.preset(str(preset)))
     if not keywords:
         return settings
@@ -122,31 +117,6 @@ def _to_plain_value(value: object) -> object:
         return [_to_plain_value(item) for item in value]
     is_device = type(value).__name__ == "device"  # importing torch would take seconds
     return str(value) if is_device or isinstance(value, Path) else value
-
-
-@contextmanager
-def keyword_labels(keywords: Container[str]) -> Iterator[None]:
-    """Makes messages name settings as keywords, such as `style_scale`, if the caller used any."""
-    labels = {info.name: info.keyword for info in flag_table()}
-    if not any(keyword in keywords for keyword in labels.values()):
-        yield
-        return
-    token = setting_labels.set(labels)
-    try:
-        yield
-    finally:
-        setting_labels.reset(token)
-
-
-def with_keyword_labels(function: Callable[_P, _T]) -> Callable[_P, _T]:
-    """Applies `keyword_labels` to each call of a function."""
-
-    @wraps(function)
-    def wrapper(*arguments: _P.args, **keywords: _P.kwargs) -> _T:
-        with keyword_labels(keywords):
-            return function(*arguments, **keywords)
-
-    return wrapper
 
 
 def format_command(source: Path, styles: Sequence[Path], output: Path, settings: Settings) -> str:

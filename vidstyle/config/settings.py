@@ -29,7 +29,7 @@ from pydantic import (
     ValidationError,
 )
 
-from vidstyle.errors import SettingName, UsageError
+from vidstyle.errors import UsageError
 
 VggLayer = Literal[
     "relu1_1",
@@ -592,7 +592,8 @@ class Settings(_Section):
         try:
             return cls.model_validate(merged)
         except ValidationError as error:
-            raise _to_usage_error(error) from None
+            flags = {info.name: info.flag for info in flag_table()}
+            raise UsageError(_describe_error(error, flags)) from None
 
     @classmethod
     def preset(cls, name: str, *overrides: Mapping[str, Mapping[str, Any]]) -> Self:
@@ -612,37 +613,29 @@ class Settings(_Section):
         """
         weights = self.style.blend or (1.0,) * num_styles
         num_masks = self.mask.count
-        mask_setting = "mask.select" if self.mask.select else "mask.paths"
+        mask_setting = "--select" if self.mask.select else "--mask"
         if self.mask.select and self.mask.paths:
-            raise UsageError(
-                "cannot be combined with %s; use only one of them",
-                SettingName("mask.paths"),
-                setting="mask.select",
-            )
+            raise UsageError("--select: cannot be combined with --mask; use only one of them")
         if len(weights) != num_styles or (num_styles and not sum(weights)):
             raise UsageError(
-                f"got {len(weights)} weights for {num_styles} styles; "
-                "give one per style, at least one of them above 0",
-                setting="style.blend",
+                f"--style-blend: got {len(weights)} weights for {num_styles} styles; "
+                "give one per style, at least one of them above 0"
             )
         if num_masks and num_masks not in (num_styles, num_styles - 1):
             raise UsageError(
-                f"got {num_masks} masks for {num_styles} styles; "
-                "give one per style, or one fewer to let the last style fill the rest",
-                setting=mask_setting,
+                f"{mask_setting}: got {num_masks} masks for {num_styles} styles; "
+                "give one per style, or one fewer to let the last style fill the rest"
             )
         if num_masks and (self.style.blend or self.style.schedule):
             raise UsageError(
-                "cannot be combined with %s or %s; use only one of them",
-                SettingName("style.blend"),
-                SettingName("style.schedule"),
-                setting=mask_setting,
+                f"{mask_setting}: cannot be combined with --style-blend or --style-schedule; "
+                "use only one of them"
             )
         return tuple(weight / sum(weights) for weight in weights)
 
     def frame_values(self) -> dict[str, str]:
-        """Returns the names and values of the settings that affect the stylized frames."""
-        return {info.name: str(info.value_in(self)) for info in flag_table() if info.affects_frames}
+        """Returns the flags and values of the settings that affect the stylized frames."""
+        return {info.flag: str(info.value_in(self)) for info in flag_table() if info.affects_frames}
 
 
 _REQUIREMENTS = {
@@ -665,21 +658,22 @@ _REQUIREMENTS = {
 """What a value must be, for each of pydantic's error types."""
 
 
-def _to_usage_error(error: ValidationError) -> UsageError:
-    """Converts the first validation error: `run.size: must be an integer, not 'big'`."""
+def _describe_error(error: ValidationError, flags: Mapping[str, str]) -> str:
+    """Describes the first validation error: `--size: must be an integer, not 'big'`."""
     first = error.errors()[0]
     name = ".".join(str(part) for part in first["loc"][:2])
+    name = flags.get(name, name)
     context = first.get("ctx", {})
     if first["type"] == "extra_forbidden":
         known = [info.name for info in flag_table()]
         closest = difflib.get_close_matches(name, known, n=1, cutoff=0.0)[0]
-        return UsageError("unknown setting %s; did you mean %s?", name, SettingName(closest))
+        return f"unknown setting {name}; did you mean {closest}?"
     if first["type"] == "value_error":
-        return UsageError(str(context["error"]), setting=name)
+        return f"{name}: {context['error']}"
     requirement = _REQUIREMENTS.get(first["type"], "of another type").format(**context)
     value = first["input"]
     given = type(value).__name__ if "\n" in repr(value) else repr(value)  # such as an array
-    return UsageError(f"must be {requirement}, not {given}", setting=name)
+    return f"{name}: must be {requirement}, not {given}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -697,7 +691,7 @@ class FlagInfo:
 
     @property
     def name(self) -> str:
-        """The dotted name used in `Settings` and in its errors, such as `style.scale`."""
+        """The dotted name used in `Settings` and in settings files, such as `style.scale`."""
         return f"{self.section}.{self.key}"
 
     @property
@@ -752,9 +746,9 @@ def preset_values(name: str) -> dict[str, Any]:
     values = _read_toml(path)
     values.pop("description", None)
     try:
-        Settings.from_mapping(values)
-    except UsageError as error:  # keeps the name used in the file, rather than the flag
-        raise UsageError(f"{path}: {error.describe({})}") from None
+        Settings.model_validate(values)
+    except ValidationError as error:  # keeps the name used in the file, rather than the flag
+        raise UsageError(f"{path}: {_describe_error(error, flags={})}") from None
     return values
 
 

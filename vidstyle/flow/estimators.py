@@ -95,16 +95,15 @@ class Raft:
             from torchvision.models.optical_flow import Raft_Large_Weights, raft_large
         except (ImportError, RuntimeError) as error:
             raise UsageError(
-                f"raft needs torchvision ({error}); pip install torchvision, or use farneback",
-                setting="flow.estimator",
+                f"--flow: raft needs torchvision ({error}); "
+                "pip install torchvision, or use farneback"
             ) from None
         try:
             with torch.random.fork_rng(devices=[]):  # it initialises its layers randomly
                 network = raft_large(weights=Raft_Large_Weights.DEFAULT, progress=False)
         except OSError as error:
             raise WeightsError(
-                f"cannot download the weights of raft ({error}); use farneback",
-                setting="flow.estimator",
+                f"--flow: cannot download the weights of raft ({error}); use farneback"
             ) from None
         # It runs in other threads than the optimiser, which MPS does not support.
         self._device = "cpu" if device.startswith("mps") else device

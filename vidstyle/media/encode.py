@@ -22,7 +22,7 @@ from av.container import OutputContainer
 from av.video.stream import VideoStream
 
 from vidstyle.config.settings import EncodeSettings
-from vidstyle.errors import SettingName, UsageError
+from vidstyle.errors import UsageError
 from vidstyle.media.color import BT709, from_rgb, has_alpha
 from vidstyle.media.decode import lost_in_decoding, open_video
 from vidstyle.media.diagnostics import capture_ffmpeg_log
@@ -140,10 +140,9 @@ def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: Medi
         check_sequence_output(path, overwrite)
         if _has_variable_rate(info):
             logger.warning(
-                "%s: images cannot keep the variable frame rate of %s; to stay in sync, set %s",
+                "%s: images cannot keep the variable frame rate of %s; to stay in sync, set --fps",
                 path,
                 info.path,
-                SettingName("run.fps"),
             )
     else:
         check_file(path, overwrite)
@@ -199,9 +198,7 @@ def check_file(path: Path, overwrite: bool) -> None:
     """Raises UsageError if the file exists and `overwrite` is false."""
     if path.exists() and not overwrite:
         raise UsageError(
-            "%s already exists; pass %s to replace it, or choose another name",
-            path,
-            SettingName("overwrite=True"),
+            f"{path} already exists; pass --overwrite to replace it, or choose another name"
         )
 
 
@@ -272,7 +269,7 @@ def _check_video(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
             )
         context = stream.codec_context
         if "crf" in context.options:  # the options that the encoder has not taken
-            logger.warning("%s: %s ignores %s", path, context.name, SettingName("encode.crf"))
+            logger.warning("%s: %s ignores --crf", path, context.name)
         if not _has_container(info):
             return
         try:
@@ -298,12 +295,9 @@ def _try_encoder(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
             trial.mux(list(_encode_frames([frame], stream, info)))
     except (av.FFmpegError, ValueError) as error:
         reason = " ".join(word for *_, message in log[:2] for word in message.split())
-        settings = "encode.codec", "encode.codec_profile", "encode.pix_fmt", "encode.crf"
         raise UsageError(
-            "cannot encode %s: %s; change %s, %s, %s, %s, %s or the extension",
-            path,
-            reason.rstrip(".") or str(error),
-            *map(SettingName, (*settings, "run.size")),
+            f"cannot encode {path}: {reason.rstrip('.') or error}; "
+            "change --codec, --codec-profile, --pix-fmt, --crf, --size or the extension"
         ) from None
 
 

@@ -301,12 +301,11 @@ def to_style(image: ImageArray, max_pixels: int = MAX_STYLE_PIXELS) -> ImageUint
     return to_uint8(image)
 
 
-def check_aspect_ratio(name: str, size: Size, frame_size: Size, setting: str | None = None) -> None:
+def check_aspect_ratio(name: str, size: Size, frame_size: Size) -> None:
     """Checks that a mask or keyframe has the aspect ratio of the frames, within 3 %.
 
     Args:
         name: identifies the image in the error message.
-        setting: the setting that supplied the image, if any.
 
     Raises:
         UsageError: the aspect ratios differ.
@@ -317,8 +316,7 @@ def check_aspect_ratio(name: str, size: Size, frame_size: Size, setting: str | N
     if abs(relative_aspect - 1) > _MAX_ASPECT_RATIO_ERROR:
         raise UsageError(
             f"{name} has a different aspect ratio ({width}×{height}) from the frames"
-            f" ({frame_width}×{frame_height}); create it from an uncropped frame",
-            setting=setting,
+            f" ({frame_width}×{frame_height}); create it from an uncropped frame"
         )
 
 

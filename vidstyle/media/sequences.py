@@ -10,7 +10,7 @@ from itertools import pairwise
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from vidstyle.errors import MediaError, SettingName, UsageError
+from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.diagnostics import collect_diagnostics
 from vidstyle.media.exr import read_exr_display
 from vidstyle.media.images import (
@@ -159,10 +159,8 @@ def check_sequence_output(path: Path, overwrite: bool) -> None:
         raise UsageError(f"{path} is a file; choose a directory for the frames")
     if not overwrite and (existing_frames(path) or any(path.glob("[!.]*"))):
         raise UsageError(
-            "%s already contains files;"
-            " pass %s to replace frames with the same names, or choose another name",
-            path,
-            SettingName("overwrite=True"),
+            f"{path} already contains files;"
+            " pass --overwrite to replace frames with the same names, or choose another name"
         )
 
 

@@ -17,7 +17,7 @@ import numpy.typing as npt
 from PIL import ImageSequence
 
 from vidstyle.config.settings import RunSettings
-from vidstyle.errors import MediaError, SettingName, UsageError
+from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.decode import VideoDecoder
 from vidstyle.media.images import (
     READABLE_SUFFIXES,
@@ -122,11 +122,8 @@ class Source:
         if not timeline:
             length = f"{len(reader.times) - 1} frames, {float(reader.times[-1]):.2f} s"
             raise UsageError(
-                "%s: no frame between %s and %s (the input has %s); choose another range",
-                path,
-                SettingName("run.start"),
-                SettingName("run.end"),
-                length,
+                f"{path}: no frame between --start and --end (the input has {length}); "
+                "choose another range"
             )
         self._timeline = timeline
         cuts = cut_times(reader.times, run)
@@ -218,17 +215,9 @@ class ImageSequenceReader:
     def __init__(self, path: Path, run: RunSettings) -> None:
         files = frame_files(path)
         if not files:
-            raise MediaError(
-                "%s contains no images; to stylize the videos in it, use %s",
-                path,
-                SettingName("stylize_batch"),
-            )
+            raise MediaError(f"{path} contains no images; to stylize the videos in it, use --batch")
         if path.is_dir() and any(file.suffix.lower() in VIDEO_SUFFIXES for file in path.iterdir()):
-            logger.warning(
-                "%s also contains videos; to stylize them, use %s",
-                path,
-                SettingName("stylize_batch"),
-            )
+            logger.warning("%s also contains videos; to stylize them, use --batch", path)
         self.paths = list(files.values())
         self.first_number = min(files)
         self.rate = exact_rate(run.fps or DEFAULT_FPS)
@@ -237,12 +226,9 @@ class ImageSequenceReader:
         if len(sizes) > 1:
             first, second, *_ = sizes.values()
             raise MediaError(
-                "%s: %s and %s have different sizes; resize all frames to one size,"
-                " or stylize them separately with %s",
-                path,
-                first,
-                second,
-                SettingName("stylize_batch"),
+                f"{path}: {first} and {second} have different sizes; "
+                "resize all frames to one size,"
+                " or stylize them separately with --batch"
             )
         warn_about_gaps(self.paths)
         warn_about_header(self.paths[0])

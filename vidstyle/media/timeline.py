@@ -54,9 +54,8 @@ def cut_times(times: Sequence[Fraction], run: RunSettings) -> list[Fraction]:
     for cut in run.cuts:
         if _to_seconds(cut, times) > times[-2]:
             raise UsageError(
-                f"{cut} is after the last frame, which is {len(times) - 2}f, "
-                f"at {float(times[-2]):.2f} s; give seconds, or a frame such as 48f",
-                setting="run.cuts",
+                f"--cuts: {cut} is after the last frame, which is {len(times) - 2}f, "
+                f"at {float(times[-2]):.2f} s; give seconds, or a frame such as 48f"
             )
     return sorted(_to_seconds(cut, times) for cut in run.cuts)
 

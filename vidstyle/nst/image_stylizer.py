@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import torch
 
 from vidstyle.config.settings import MethodSettings, Settings
-from vidstyle.errors import SettingName, UsageError
+from vidstyle.errors import UsageError
 from vidstyle.nst.coarse import CoarseStage, remove_detail
 from vidstyle.nst.color_transfer import inpaint_colors
 from vidstyle.nst.inputs import (
@@ -56,8 +56,8 @@ class ImageStylizer:
     ) -> None:
         if not (settings.content.weight or styles.layers):
             raise UsageError(
-                "there is neither a style nor a content loss; give a style image, or raise %s",
-                SettingName("content.weight"),
+                "there is neither a style nor a content loss; "
+                "give a style image, or raise --content-weight"
             )
         if not styles.layers:  # content reconstruction: the additions all serve a style
             disabled = MethodSettings(**dict.fromkeys(MethodSettings.model_fields, False))

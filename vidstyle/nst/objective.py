@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Mapping
 
 import torch
 
-from vidstyle.errors import SettingName, VidstyleError
+from vidstyle.errors import VidstyleError
 from vidstyle.nst.vgg import VGG, Features
 
 Loss = Callable[[Features], torch.Tensor]
@@ -62,9 +62,8 @@ class Objective:
         loss = sum(self.losses.values())
         if not math.isfinite(loss + float(gradient.square().sum())):
             raise VidstyleError(
-                "the loss is not finite; lower the loss weights, check %s, or set %s to cpu",
-                SettingName("run.weights"),
-                SettingName("run.device"),
+                "the loss is not finite; "
+                "lower the loss weights, check --weights, or set --device to cpu"
             )
         height, width = image.shape[-2:]
         self.mpx_steps += self._cost * height * width / 1e6

@@ -75,8 +75,8 @@ class StyleBank:
         self.layers: tuple[str, ...] = ()
         if images and settings.style.weight:
             self.layers = settings.style.layers
-        _check_layers(self.layers, network, "style.layers")
-        _check_layers(settings.content.layers, network, "content.layers")
+        _check_layers(self.layers, network, "--style-layers")
+        _check_layers(settings.content.layers, network, "--content-layers")
         self.gamuts = [Gamut(image, outlier_fraction=0.0) for image in self.images]
         self._last_layer = max(*self.layers, *settings.content.layers, "relu1_1")
         self._scale = settings.style.scale
@@ -322,7 +322,7 @@ class StyleTargets:
 def _check_layers(layers: Sequence[str], network: VGG, setting: str) -> None:
     for layer in layers:
         if layer not in network.convolutions:
-            raise UsageError(f"VGG-16 has no {layer}; use {layer[:-1]}3", setting=setting)
+            raise UsageError(f"{setting}: VGG-16 has no {layer}; use {layer[:-1]}3")
 
 
 def _blend_neighbors(

@@ -15,7 +15,7 @@ from safetensors import safe_open
 
 from vidstyle.config.settings import VGG_LAYERS
 from vidstyle.device import default_torch_state
-from vidstyle.errors import SettingName, UsageError, WeightsError
+from vidstyle.errors import UsageError, WeightsError
 from vidstyle.nst.vgg import VGG, Convolutions, block_of
 
 logger = logging.getLogger(__name__)
@@ -53,12 +53,8 @@ def load_vgg(
     architecture, network = _load_file(path, torch.device(device))
     if model in HUB_MODELS and model != architecture:
         raise UsageError(
-            "%s contains %s, but %s is %s; remove one of the two",
-            path,
-            _NAMES[architecture],
-            SettingName("run.model"),
-            model,
-            setting="run.weights",
+            f"--weights: {path} contains {_NAMES[architecture]}, but --model is {model}; "
+            "remove one of the two"
         )
     return network
 
@@ -94,9 +90,8 @@ def _prefer_vgg19() -> str:
         except WeightsError:
             raise error from error.__cause__
         logger.warning(
-            "cannot download VGG-19: %s; using VGG-16 (set %s to vgg16 to hide this warning)",
+            "cannot download VGG-19: %s; using VGG-16 (set --model to vgg16 to hide this warning)",
             describe_failure(error.__cause__),
-            SettingName("run.model"),
         )
         return "vgg16"
     return "vgg19"
@@ -109,11 +104,8 @@ def _download(model: str) -> Path:
         return download_file(repository, HUB_FILE, revision)
     except Exception as error:  # errors can come from several libraries
         raise WeightsError(
-            "cannot download %s (%s): %s; fix that, or give a file with %s",
-            _NAMES[model],
-            repository,
-            describe_failure(error),
-            SettingName("run.weights"),
+            f"cannot download {_NAMES[model]} ({repository}): {describe_failure(error)}; "
+            "fix that, or give a file with --weights"
         ) from error
 
 
@@ -206,9 +198,8 @@ def _load_file(path: Path, device: torch.device) -> tuple[str, VGG]:
         convolutions["relu1_1"] = _fold_normalization(*convolutions["relu1_1"], model)
     except Exception as error:  # damaged files raise errors of many kinds
         raise WeightsError(
-            f"{path} is damaged, or not the weights of VGG-19 or VGG-16 (.safetensors, .pth); "
-            "give another file",
-            setting="run.weights",
+            f"--weights: {path} is damaged, or not the weights of VGG-19 or VGG-16 "
+            "(.safetensors, .pth); give another file"
         ) from error
     logger.info("model: %s from %s", _NAMES[model], path)
     return model, VGG(convolutions, device)

@@ -8,9 +8,9 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
-from vidstyle.config.flags import resolve_settings, with_keyword_labels
+from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings
-from vidstyle.errors import BatchError, MediaError, SettingName, UsageError, VidstyleError
+from vidstyle.errors import BatchError, MediaError, UsageError, VidstyleError
 from vidstyle.media.encode import check_no_overlap, output_kind, output_path
 from vidstyle.media.images import READABLE_SUFFIXES, is_animated
 from vidstyle.media.sequences import check_not_stream, list_images, to_path
@@ -22,7 +22,6 @@ from vidstyle.progress import Progress
 logger = logging.getLogger(__name__)
 
 
-@with_keyword_labels
 def stylize_batch(
     directory: PathLike,
     styles: PathLike | Sequence[PathLike],
@@ -64,11 +63,10 @@ def stylize_batch(
     pending = [job for job in jobs if overwrite or not _is_finished(job)]
     if len(pending) < len(jobs):
         logger.warning(
-            "%s: skipping %d of %d outputs, which already exist; use %s to replace them",
+            "%s: skipping %d of %d outputs, which already exist; use --overwrite to replace them",
             output_directory,
             len(jobs) - len(pending),
             len(jobs),
-            SettingName("overwrite=True"),
         )
     if fresh:
         for job in pending:

@@ -16,7 +16,7 @@ import numpy.typing as npt
 import torch
 from PIL import Image, ImageOps
 
-from vidstyle.config.flags import keyword_labels, resolve_settings, with_keyword_labels
+from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings, flag_table
 from vidstyle.device import default_torch_state, resolve_device
 from vidstyle.errors import UsageError, translate_memory_errors
@@ -44,21 +44,21 @@ _Restorer = Callable[[ImageArray], Any]
 """Converts a result to the type, dtype and device of its input."""
 
 _FILE_SETTINGS = (
-    "style.schedule",
-    "style.fade",
-    "style.keyframes",
-    "mask.select",
-    "mask.track",
-    "temporal.loop",
-    "encode.codec",
-    "encode.codec_profile",
-    "encode.crf",
-    "encode.pix_fmt",
-    "run.start",
-    "run.end",
-    "run.fps",
-    "run.workspace",
-    "run.debug",
+    "--style-schedule",
+    "--style-fade",
+    "--keyframes",
+    "--select",
+    "--mask-track",
+    "--loop",
+    "--codec",
+    "--codec-profile",
+    "--crf",
+    "--pix-fmt",
+    "--start",
+    "--end",
+    "--fps",
+    "--workspace",
+    "--debug",
 )
 """The settings that need timestamps, a second pass over the input, or an output file."""
 _RANGE_TOLERANCE = 1e-3
@@ -83,7 +83,6 @@ class Stylizer:
         MediaError: a file cannot be read.
     """
 
-    @with_keyword_labels
     def __init__(
         self,
         style: ImageLike | Sequence[ImageLike],
@@ -93,12 +92,11 @@ class Stylizer:
         **keywords: Any,
     ) -> None:
         self._settings = settings = resolve_settings(Stylizer, settings, preset, keywords)
-        self._keywords = keywords
         for info in flag_table():
-            if info.name in _FILE_SETTINGS and info.value_in(settings) != info.default:
-                raise UsageError("applies only to files; use vidstyle.stylize", setting=info.name)
+            if info.flag in _FILE_SETTINGS and info.value_in(settings) != info.default:
+                raise UsageError(f"{info.flag}: applies only to files; use vidstyle.stylize")
         if any(cut.frames is None for cut in settings.run.cuts):
-            raise UsageError("frames in memory have no times; use '48f'", setting="run.cuts")
+            raise UsageError("--cuts: frames in memory have no times; use '48f'")
         for path in settings.mask.paths:
             _check_is_image(Path(path))
         styles: Any = style if isinstance(style, list | tuple) else [style]
@@ -153,11 +151,7 @@ class Stylizer:
         """Computes each result in our own context. Between results, the caller's applies again."""
         with closing(results):
             while True:
-                with (
-                    keyword_labels(self._keywords),
-                    translate_memory_errors(),
-                    default_torch_state(),
-                ):
+                with translate_memory_errors(), default_torch_state():
                     result = next(results, None)
                 if result is None:
                     return

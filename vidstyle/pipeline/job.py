@@ -14,7 +14,7 @@ from typing import Self
 
 from vidstyle._version import __version__
 from vidstyle.config.settings import FLOW_ESTIMATORS, RunSettings, Settings, schedule_entries
-from vidstyle.errors import SettingName, UsageError, WorkspaceError
+from vidstyle.errors import UsageError, WorkspaceError
 from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_path
 from vidstyle.media.images import check_aspect_ratio, read_image_size, shorten_name
 from vidstyle.media.sequences import check_not_stream, frame_files, to_path, written_paths
@@ -63,8 +63,8 @@ class Job:
         if settings.style.schedule is not None:
             if style_paths:
                 raise UsageError(
-                    f"already names the styles; remove either {style_paths[0]} or the schedule",
-                    setting="style.schedule",
+                    "--style-schedule: already names the styles; "
+                    f"remove either {style_paths[0]} or the schedule"
                 )
             style_paths = [Path(style) for _, style in schedule_entries(settings.style.schedule)]
         if not style_paths and not settings.content.weight:
@@ -120,13 +120,13 @@ class Job:
         check_no_overlap(self.outputs, self.inputs)
         check_output(self.output, self.settings.encode, overwrite, info)
         run = self.settings.run
-        for setting, directory in (("run.workspace", run.workspace), ("run.debug", run.debug)):
+        for setting, directory in (("--workspace", run.workspace), ("--debug", run.debug)):
             try:
                 if directory is not None:
                     check_parent_writable(directory / self.output.name)
             except UsageError:
                 raise UsageError(
-                    f"cannot write to {directory}; choose a writable directory", setting=setting
+                    f"{setting}: cannot write to {directory}; choose a writable directory"
                 ) from None
 
     def check_inputs(self) -> MediaInfo:
@@ -154,10 +154,7 @@ class Job:
             self.settings.style_weights(len(self.styles))
         if self.settings.mask.track and not self.settings.mask.count:
             raise UsageError(
-                "no mask to track; pass one with %s, or a point with %s",
-                SettingName("mask.paths"),
-                SettingName("mask.select"),
-                setting="mask.track",
+                "--mask-track: no mask to track; pass one with --mask, or a point with --select"
             )
         if self.settings.mask.tracks_objects:
             check_installed()
@@ -168,9 +165,8 @@ class Job:
         for point in self.settings.mask.select:
             if point.x >= info.width or point.y >= info.height:
                 raise UsageError(
-                    f"{point} is outside {self.source} ({info.width}×{info.height}); "
-                    "give X,Y in pixels from the top left corner",
-                    setting="mask.select",
+                    f"--select: {point} is outside {self.source} ({info.width}×{info.height}); "
+                    "give X,Y in pixels from the top left corner"
                 )
 
     @cached_property
@@ -187,22 +183,22 @@ class Job:
         settings = self.settings
         values = settings.frame_values()
         if not settings.temporal.loop:  # only a loop's frames depend on where it ends
-            del values["run.end"]
-        values["mask.paths"] = _hash_files(settings.mask.paths)
+            del values["--end"]
+        values["--mask"] = _hash_files(settings.mask.paths)
         if settings.optimize.init_image:
-            values["optimize.init"] = _hash_files([settings.optimize.init_image])
+            values["--init"] = _hash_files([settings.optimize.init_image])
         if settings.style.schedule:
             times = [time for time, _ in schedule_entries(settings.style.schedule)]
-            values["style.schedule"] = str(times)
+            values["--style-schedule"] = str(times)
         if settings.style.keyframes:
             source = open_source(self.source, settings.run.model_copy(update={"end": None}))
             files = find_keyframe_files(settings.style.keyframes, source)
-            values["style.keyframes"] = str({i: _hash_files(files[i]) for i in sorted(files)})
+            values["--keyframes"] = str({i: _hash_files(files[i]) for i in sorted(files)})
         if flows := self._flow_files:
-            values["flow.estimator"] = _hash_files(flows) + str([file.stem for file in flows])
-        del values["run.weights"]  # only the file's content matters, not how it was selected
+            values["--flow"] = _hash_files(flows) + str([file.stem for file in flows])
+        del values["--weights"]  # only the file's content matters, not how it was selected
         with weights_file(settings.run.weights, settings.run.model).open("rb") as weights:
-            values["run.model"] = hashlib.sha256(weights.read(_HASHED_WEIGHTS_BYTES)).hexdigest()
+            values["--model"] = hashlib.sha256(weights.read(_HASHED_WEIGHTS_BYTES)).hexdigest()
         return {
             "input": _hash_files([self.source]),
             "style": _hash_files(self.styles),
@@ -246,7 +242,7 @@ class Job:
 def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
     """Raises UsageError if a mask has the wrong aspect ratio or is empty in every frame."""
     mask = open_source(path, RunSettings())
-    check_aspect_ratio(str(path), mask.info.size, frame_size, setting="mask.paths")
+    check_aspect_ratio(f"--mask: {path}", mask.info.size, frame_size)
     background = 255 if invert else 0
     for frame in mask.frames():
         values: ImageArray = frame.rgb
@@ -256,9 +252,7 @@ def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
         if (values != background).any():
             return
     color = "white" if invert else "black or transparent"
-    raise UsageError(
-        f"{path} is entirely {color}; mark the region to stylize", setting="mask.paths"
-    )
+    raise UsageError(f"--mask: {path} is entirely {color}; mark the region to stylize")
 
 
 def check_init_image(settings: Settings) -> None:
@@ -270,8 +264,7 @@ def check_init_image(settings: Settings) -> None:
     if not (path.is_file() and input_kind(path) == "image"):
         problem = "not an image" if path.exists() else "no such file or directory"
         raise UsageError(
-            f"{path}: {problem}; choose content, noise, style or the path of an image",
-            setting="optimize.init",
+            f"--init: {path}: {problem}; choose content, noise, style or the path of an image"
         )
     read_image_size(path)  # raises if the file is not an image, despite its suffix
 
@@ -281,7 +274,7 @@ def check_workers(workers: int | None) -> None:
     if workers is None:
         return
     if workers < 1:
-        raise UsageError(f"must be at least 1, got {workers}", setting="workers")
+        raise UsageError(f"--workers: must be at least 1, got {workers}")
     if find_spec("ray") is None:
         raise UsageError("parallel stylization requires Ray: pip install ray")
 

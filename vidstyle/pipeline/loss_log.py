@@ -38,7 +38,7 @@ class LossLog:
     def __init__(self, path: Path, job: Job, overwrite: bool, resume: bool) -> None:
         check_parent_writable(path)
         if path.is_dir():
-            raise UsageError(f"{path} is a directory; give a file name", setting="loss_log")
+            raise UsageError(f"--loss-log: {path} is a directory; give a file name")
         self._path = path
         self._first_number = open_source(job.source, job.settings.run).info.number
         self._steps: Counter[int] = Counter()
@@ -68,7 +68,7 @@ class LossLog:
                 file.write(text)
         except OSError as error:
             raise MediaError(
-                f"cannot write to {self._path}: {error.strerror}", setting="loss_log"
+                f"--loss-log: cannot write to {self._path}: {error.strerror}"
             ) from error
 
 

@@ -13,7 +13,7 @@ import torch
 
 from vidstyle.config.settings import RunSettings
 from vidstyle.device import resolve_device
-from vidstyle.errors import SettingName, UsageError
+from vidstyle.errors import UsageError
 from vidstyle.media.images import read_image, write_image
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import Source, open_source
@@ -76,27 +76,26 @@ def track_masks(job: Job, progress: Progress) -> None:
             if len(masks.absent) == source.info.frames:
                 shutil.rmtree(masks.path)  # or the next run would accept them
                 problem = "is on no object" if settings.mask.select else "is black"
+                flag = "--select" if settings.mask.select else "--mask"
                 raise UsageError(
-                    f"{name} {problem} in its first frame; mark the object to track",
-                    setting="mask.select" if settings.mask.select else "mask.paths",
+                    f"{flag}: {name} {problem} in its first frame; mark the object to track"
                 )
             is_reapplied = shot_starts[1:] and settings.mask.paths
             if is_reapplied and open_source(Path(name), RunSettings()).info.frames == 1:
                 logger.warning(
-                    "%s: %s was applied anew after a cut, at %s, and may select something else "
-                    "there; check it, or give a mask video, or select the object in the studio",
-                    SettingName("mask.track"),
+                    "--mask-track: %s was applied anew after a cut, at %s, and may select "
+                    "something else there; check it, or give a mask video, "
+                    "or select the object in the studio",
                     name,
                     format_frames(shot_starts[1:]),
                 )
             if masks.absent:
                 logger.warning(
                     "%s: the object of %s is absent from %s; if it is visible there, "
-                    "select it again in the studio, or start at that frame (%s)",
-                    SettingName("mask.select" if settings.mask.select else "mask.track"),
+                    "select it again in the studio, or start at that frame (--start)",
+                    "--select" if settings.mask.select else "--mask-track",
                     name,
                     format_frames(source.info.number + index for index in masks.absent),
-                    SettingName("run.start"),
                 )
 
 

@@ -7,9 +7,9 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
-from vidstyle.config.flags import resolve_settings, with_keyword_labels
+from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings, settings_files
-from vidstyle.errors import SettingName, UsageError, translate_memory_errors
+from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.media.encode import check_no_overlap
 from vidstyle.pipeline.job import Job, PathLike, check_workers
 from vidstyle.pipeline.loss_log import LossLog
@@ -18,7 +18,6 @@ from vidstyle.progress import Progress, Step, record_stage_times
 # torch takes seconds to load, so modules that need it are imported after validation.
 
 
-@with_keyword_labels
 @translate_memory_errors()
 def stylize(
     source: PathLike,
@@ -75,9 +74,7 @@ def stylize(
     log = None
     if loss_log is not None:
         if workers is not None:
-            raise UsageError(
-                "cannot be combined with %s", SettingName("workers"), setting="loss_log"
-            )
+            raise UsageError("--loss-log: cannot be combined with --workers")
         check_no_overlap([*job.outputs, Path(loss_log)], job.inputs + settings_files(preset))
         log = LossLog(Path(loss_log), job, overwrite, resume=not fresh)
     progress = progress or Progress()

@@ -90,8 +90,8 @@ class JobRunner:
             self._user_keyframes = {index: keyframe.image for index, keyframe in keyframes.items()}
             if not keyframes:
                 raise UsageError(
-                    "no keyframe was edited; paint over one and save it under the same name",
-                    setting="style.keyframes",
+                    "--keyframes: no keyframe was edited; "
+                    "paint over one and save it under the same name"
                 )
         self._styles: list[ImageArray] = [read_style(path) for path in job.styles]
         if not self._styles:

@@ -10,7 +10,7 @@ import cv2
 import numpy as np
 
 from vidstyle.config.settings import Settings
-from vidstyle.errors import SettingName, UsageError
+from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_no_overlap
 from vidstyle.media.images import check_aspect_ratio, read_image, write_image
 from vidstyle.media.sequences import check_sequence_output, frame_files, warn_about_stale_frames
@@ -100,10 +100,7 @@ def find_keyframe_files(paths: Iterable[str], source: Source) -> dict[int, list[
     for path in map(Path, paths):
         if not path.exists():
             raise UsageError(
-                "%s does not exist; create it with %s",
-                path,
-                SettingName("export_keyframes"),
-                setting="style.keyframes",
+                f"--keyframes: {path} does not exist; create it with --export-keyframes"
             )
         files += frame_files(path).values()
     indices = {Path(name).stem: index for index, name in enumerate(source.names)}

@@ -28,7 +28,7 @@ import cv2
 import numpy as np
 from filelock import FileLock, Timeout
 
-from vidstyle.errors import MediaError, SettingName, UsageError, WorkspaceError
+from vidstyle.errors import MediaError, UsageError, WorkspaceError
 from vidstyle.media.images import atomic_write, read_image
 from vidstyle.types import ImageArray, MediaInfo
 
@@ -114,16 +114,12 @@ class Workspace:
         changed = [name for name, value in self._fingerprint.items() if manifest.get(name) != value]
         # A job cannot be extended: its last frame was stylized as the end of a shot.
         if len(self._frame_indices) > manifest["frames"]:
-            changed.append("run.end")
+            changed.append("--end")
         if changed:
-            placeholders = " and ".join(["%s"] * len(changed))
             raise UsageError(
-                f"%s: contains %d frames stylized with a different {placeholders}; "
-                "use %s to delete them, or choose another output",
-                self.directory,
-                len(self.files()),
-                *map(SettingName, changed),
-                SettingName("fresh=True"),
+                f"{self.directory}: contains {len(self.files())} frames "
+                f"stylized with a different {' and '.join(changed)}; "
+                "use --fresh to delete them, or choose another output"
             )
 
     def files(self) -> dict[int, Path]:
@@ -166,9 +162,8 @@ class Workspace:
         """Deletes the workspace, unless it has frames past this job's end."""
         if self._has_extra_frames():
             logger.warning(
-                "keeping %s, which contains later frames; run without %s to resume from them",
+                "keeping %s, which contains later frames; run without --end to resume from them",
                 self.directory,
-                SettingName("run.end"),
             )
         else:
             self._delete()
@@ -187,11 +182,10 @@ class Workspace:
         if required_bytes > free_bytes:
             logger.warning(
                 "%s: needs about %.1f GB of temporary disk space, but only %.1f GB are free; "
-                "free some, or choose another disk with %s",
+                "free some, or choose another disk with --workspace",
                 self.directory,
                 required_bytes / 1e9,
                 free_bytes / 1e9,
-                SettingName("run.workspace"),
             )
 
 
@@ -289,9 +283,7 @@ def translate_write_errors(path: Path) -> Iterator[None]:
         cause = error.__cause__ or error
         reason = getattr(cause, "strerror", cause)
         raise WorkspaceError(
-            "cannot write to %s: %s; saved frames are kept, so fix the problem and run the same "
-            "command again to resume, or start over on another disk with %s",
-            path,
-            str(reason),
-            SettingName("run.workspace"),
+            f"cannot write to {path}: {reason}; "
+            "saved frames are kept, so fix the problem and run the same "
+            "command again to resume, or start over on another disk with --workspace"
         ) from None

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from vidstyle.config.settings import RunSettings
-from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
+from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import open_source
@@ -21,11 +21,6 @@ from vidstyle.studio.tasks import FramePreview, VideoJob
 
 _MIN_HISTORY_FRACTION = 0.2
 """Completed fraction above which a preview is kept in the history."""
-_SETTING_LABELS = {
-    "run.device": "--device",
-    "run.size": "output size",
-    "run.working_size": "--working-size (outside the studio)",
-}
 
 
 class Studio:
@@ -171,7 +166,7 @@ class Studio:
         check_keyframes(paths, source)
         added = {index: keyframe.file for index, keyframe in read_keyframes(paths, source).items()}
         if not added:
-            raise UsageError("%s is identical to the exported frame; edit it first", paths[0])
+            raise UsageError(f"{paths[0]} is identical to the exported frame; edit it first")
         user_keyframes = {**self.parameters.user_keyframes, **added}
         self.update(user_keyframes=dict(sorted(user_keyframes.items())), frame=max(added))
 
@@ -231,5 +226,5 @@ class Studio:
 
 def format_error(error: Exception) -> str:
     """Returns an error's message without the hashed directories of Gradio's upload cache."""
-    message = error.describe(_SETTING_LABELS) if isinstance(error, VidstyleError) else str(error)
+    message = str(error).replace("--size", "output size")
     return re.sub(r"\S*[/\\][0-9a-f]{64}[/\\]", "", message or repr(error))

@@ -14,7 +14,6 @@ import torch
 
 from vidstyle.config.settings import Position, RunSettings, Settings, schedule_entries
 from vidstyle.device import resolve_device
-from vidstyle.errors import SettingName
 from vidstyle.media.source import input_kind, open_matching, open_source
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.ops.resize import resize, size_of
@@ -167,8 +166,7 @@ class MaskSequence:
         num_masks = self._source.info.frames
         if 1 < num_masks < reference.frames - 1:
             logger.warning(
-                "%s: %s has only %d frames, but the input has %d; repeating the last mask",
-                SettingName("mask.paths"),
+                "--mask: %s has only %d frames, but the input has %d; repeating the last mask",
                 path,
                 num_masks,
                 reference.frames,
