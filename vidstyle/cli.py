@@ -26,7 +26,14 @@ from pathlib import Path
 
 from vidstyle._version import __version__
 from vidstyle.config.flags import add_setting_flags, expand_bare_flags, flag_values
-from vidstyle.config.settings import RunSettings, Settings, preset_values, presets, settings_files
+from vidstyle.config.settings import (
+    RunSettings,
+    Settings,
+    flag_table,
+    preset_values,
+    presets,
+    settings_files,
+)
 from vidstyle.console import (
     ProgressBar,
     format_duration,
@@ -67,7 +74,7 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     )
     add = parser.add_argument
     add_boolean = partial(add, action=argparse.BooleanOptionalAction, default=False)
-    add("source", metavar="INPUT", type=Path, help="video, image or directory of frames")
+    add("source", metavar="INPUT", type=Path, nargs="?", help="video, image or directory of frames")
     add("styles", metavar="STYLE", type=Path, nargs="*", help="style image")
     add("-o", "--output", metavar="FILE", help="output path: .mp4, .png, …")
     add_boolean("-y", "--overwrite", help="replace the output if it exists")
@@ -110,15 +117,32 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
     """Parses a command line without the program name. Settings are validated by `settings_of`.
 
     Raises:
-        UsageError: a flag is unknown. The message suggests the closest one.
+        UsageError: a flag is unknown or has taken the files after it, or there is no input.
     """
     parser = build_parser()
     arguments, unknown = parser.parse_known_intermixed_args(expand_bare_flags(argv))
     if unknown:
+        if unknown[0].partition("=")[0] in ("-i", "--input", "--content", "-s", "--style"):
+            raise UsageError(f"{unknown[0]}: input and style need no flag; use {parser.usage}")
         flags = {_sort_words(flag): flag for flag in parser._option_string_actions}
         closest = flags[difflib.get_close_matches(_sort_words(unknown[0]), flags, cutoff=0)[0]]
         raise UsageError(f"unknown flag {unknown[0]}; did you mean {closest}? See --help-all")
+    _check_files_not_taken(arguments)
+    if arguments.source is None:
+        raise UsageError(f"no input given; use {parser.usage}")
     return arguments
+
+
+def _check_files_not_taken(arguments: argparse.Namespace) -> None:
+    """Raises UsageError if a flag with several values has taken the input or a style."""
+    has_style = arguments.styles or getattr(arguments, "style.keyframes")
+    for info in flag_table():
+        values = getattr(arguments, info.name)
+        takes_files = info.key in ("paths", "keyframes")
+        if not isinstance(values, list) or (takes_files and has_style and arguments.source):
+            continue
+        for file in filter(os.path.isfile, values[1:]):
+            raise UsageError(f"{info.flag} took {file} as a value; put INPUT and STYLE first")
 
 
 def _sort_words(flag: str) -> str:

@@ -70,6 +70,8 @@ class Frame:
     """Whether this is a single image rather than a frame of a video."""
     section: int = 0
     """How many of `run.cuts` precede the frame. Frames of different sections share no shot."""
+    detect_cuts: bool = True
+    """Whether a detected cut may start a shot at this frame."""
 
     @cached_property
     def rgb(self) -> ImageUint8:

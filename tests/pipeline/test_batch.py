@@ -81,3 +81,15 @@ def test_inputs_with_the_same_output_are_rejected(inputs: Path, tmp_path: Path) 
     shutil.copytree(inputs / "shot_1", inputs / "shot.1")
     with pytest.raises(UsageError, match=r"shot\.1 and .*shot_1 would both be written to"):
         stylize_batch(inputs, [], tmp_path / "out", fast_settings(**NO_STYLE), overwrite=True)
+
+
+def test_subdirectories_are_mirrored(inputs: Path) -> None:
+    day = inputs / "trip" / "day.2"
+    day.mkdir(parents=True)
+    make_clip(day / "b.mp4", 1)
+    write_png(day / "tall.png", procedural_image(48, 32))
+    write_png(day / "wide.png", procedural_image(32, 48))
+    batch = inputs, [], inputs / "out", fast_settings(**NO_STYLE)
+    names = ["shot_1", "trip/day.2/b.mp4", "trip/day.2/tall.png", "trip/day.2/wide.png"]
+    assert stylize_batch(*batch) == [inputs / "out" / name for name in names]
+    assert stylize_batch(*batch) == []

@@ -17,7 +17,7 @@ from tests.pipeline.helpers import (
     read_stack,
     write_png,
 )
-from vidstyle.config.settings import Settings
+from vidstyle.config.settings import RunSettings, Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
@@ -118,3 +118,29 @@ def test_invalid_keyframes_are_rejected(video, keyframes, tmp_path):
         stylize_from_keyframes(video, keyframes, tmp_path)
     with pytest.raises(UsageError, match="none does not exist; create it with"):
         stylize_from_keyframes(video, keyframes / "none", tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("run", "expected"),
+    [({"end": "3f"}, [0]), ({"start": "2f"}, [1]), ({"fps": 12.5}, [0, 2]), ({"fps": 50}, [0, 6])],
+)
+def test_keyframes_are_numbered_in_the_whole_input(run, expected, video, keyframes):
+    for file in keyframes.iterdir():
+        write_png(file, 255 - np.array(Image.open(file)))
+    assert list(read_keyframes([keyframes], open_source(video, RunSettings(**run)))) == expected
+
+
+def test_export_at_another_rate_keeps_the_input_numbers(video, keyframes, tmp_path):
+    export_keyframes(video, tmp_path / "fast", fast_settings(run={"fps": 50}), overwrite=False)
+    assert max((tmp_path / "fast").iterdir()).name == max(keyframes.iterdir()).name
+
+
+@pytest.mark.parametrize(
+    ("name", "message"), [("11", "outside the range"), ("12", "such as 0.png")]
+)
+def test_part_of_a_number_matches_no_frame(name, message, tmp_path):
+    for number in range(12):
+        make_style(tmp_path / f"{number}.png")
+    source = open_source(tmp_path, RunSettings(end="3f"))
+    with pytest.raises(UsageError, match=message):
+        read_keyframes([make_style(tmp_path / f"{name}.jpg")], source)

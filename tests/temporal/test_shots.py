@@ -11,10 +11,13 @@ import numpy as np
 import pytest
 
 from tests.clips import make_clip, read_frames
+from tests.pipeline.helpers import fast_settings
 from tests.scenes import Scene, procedural_image
+from vidstyle import Stylizer
 from vidstyle.config.settings import RunSettings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
+from vidstyle.temporal.analysis import analyze_shot
 from vidstyle.temporal.shots import split_shots
 from vidstyle.types import Frame
 
@@ -92,7 +95,8 @@ def test_shot_ends_where_letterbox_bars_come_or_go() -> None:
     assert cuts(boxed[:4] + PAN[4:8] + boxed[8:12]) == [4, 8]
     assert cuts([*boxed[:4], PAN[4], *boxed[5:8]]) == [], "a flash"
     sliding = [np.pad(PAN[t][8 - t : 64 + t], ((8 - t, 8 - t), (0, 0), (0, 0))) for t in range(9)]
-    assert cuts(sliding)
+    assert cuts(sliding) == []
+    assert cuts(sliding[:1] * 40 + sliding)[0] == 43, "the cropped bars go"
     assert cuts([(image * (t / 12)).astype(np.uint8) for t, image in enumerate(boxed[:12])]) == []
 
 
@@ -167,3 +171,31 @@ def test_shots_partition_the_frames_and_are_read_lazily() -> None:
     shot = next(split_shots(unread))
     next(shot.frames)
     assert next(unread).index <= 7
+
+
+@pytest.mark.parametrize("margins", [range(20, 0, -1), range(20), range(0, 21, 4)])
+@pytest.mark.parametrize("times", [1, 5])
+def test_zoom_on_black_is_one_uncropped_shot(margins: range, times: int) -> None:
+    zoom = [
+        np.pad(cv2.resize(PAN[0], (320 - 2 * px, 180 - 2 * px)), ((px, px), (px, px), (0, 0)))
+        for px in margins
+    ]
+    images = repeat_frames(zoom, times)
+    assert cuts(images) == []
+    layout, _ = analyze_shot(to_frames(images), 2, 32, find_bars=True)
+    assert layout.active_area == (slice(0, 180), slice(0, 320))
+
+
+def test_cuts_none_leaves_only_named_cuts(tmp_path: Path) -> None:
+    clip = make_clip(tmp_path / "clip.mkv", PAN[:8] + OTHER[:4])
+    for named, expected in ([], [0, 8]), (["none"], [0]), (["none", "3f"], [0, 3]):
+        frames = open_source(clip, RunSettings(cuts=named)).frames()
+        assert [shot.first for shot in split_shots(frames)] == expected
+
+
+def test_cuts_none_applies_in_memory() -> None:
+    def last_frame(**keywords: str) -> np.ndarray:
+        stylizer = Stylizer(PAN[0], settings=fast_settings(), size=48, **keywords)
+        return [*stylizer.video(PAN[:2] + OTHER[:2])][-1]
+
+    assert not np.array_equal(last_frame(), last_frame(cuts="none"))

@@ -8,6 +8,7 @@ from pathlib import Path
 import cv2
 import numpy as np
 import pytest
+from PIL import Image
 
 from tests.clips import make_clip
 from tests.scenes import Scene
@@ -198,3 +199,22 @@ def test_mismatched_weights_and_masks_are_rejected(left_mask: str) -> None:
     ):
         with pytest.raises(UsageError, match=message):
             make_schedule(styles, **sections)  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("kind", ["8-bit", "16-bit", "palette"])
+def test_label_map_selects_all_labels(kind: str, tmp_path: Path) -> None:
+    labels = np.zeros(SIZE, np.uint16 if kind == "16-bit" else np.uint8)
+    labels[:8], labels[-8:] = 1, 2
+    image = Image.fromarray(labels)
+    if kind == "palette":
+        image.putpalette([0, 0, 0, 128, 0, 0, 224, 224, 192])
+    image.save(tmp_path / "mask.png")
+    schedule = make_schedule(1, mask={"paths": [str(tmp_path / "mask.png")]})
+    np.testing.assert_array_equal(masks_at(schedule, frame(0))[0], labels > 0)
+
+
+def test_start_of_a_fade_is_not_a_label_map(tmp_path: Path) -> None:
+    for level in (1, 255):
+        Image.fromarray(level * np.eye(*SIZE, dtype=np.uint8)).save(tmp_path / f"{level}.png")
+    schedule = make_schedule(1, mask={"paths": [str(tmp_path)]}, run={"end": "1f"})
+    assert masks_at(schedule, frame(0)).max() < 0.01

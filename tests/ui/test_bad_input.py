@@ -11,7 +11,9 @@ from PIL import Image
 
 from tests.clips import moving
 from vidstyle import cli
+from vidstyle.config.settings import RunSettings
 from vidstyle.media.images import write_image
+from vidstyle.media.source import open_source
 
 
 @pytest.fixture(autouse=True)
@@ -122,3 +124,37 @@ def test_unreadable_settings_file(capfd):
 def test_output_that_links_to_itself():
     Path("out.mp4").symlink_to("out.mp4")
     assert run("photo.png") == 0
+
+
+@pytest.mark.parametrize(
+    ("words", "expected"),
+    [
+        ("--mask mask.png photo.png photo.png", "--mask took photo.png"),
+        ("photo.png --mask mask.png photo.png", "--mask took photo.png"),
+        ("--cuts 2f photo.png photo.png", "--cuts took photo.png"),
+        ("photo.png photo.png --style-blend 1 2 photo.png", "--style-blend took photo.png"),
+        ("-i photo.png photo.png", "need no flag"),
+        ("--loop", "no input given"),
+    ],
+)
+def test_misplaced_files(words, expected, capfd):
+    assert cli.main([*words.split(), "-o", "out.png"]) == 2
+    assert expected in capfd.readouterr().err
+
+
+def test_mask_without_white(capfd):
+    write_image(Path("mask.png"), moving(0) // 3)
+    cli.main(["photo.png", "photo.png", "--style-weight", "0", "--mask", "mask.png", "-o", "a.png"])
+    assert capfd.readouterr().err.count("mask.png has no white") == 1
+
+
+@pytest.mark.parametrize("name", ["a.mov", "a.webm", "a.apng", "a.webp", "a.gif"])
+def test_transparency_after_an_opaque_frame(name):
+    image = np.dstack([moving(0), np.full_like(moving(0)[..., 0], 255)])
+    write_image(Path("wipe/0.png"), image)
+    image[:, :20, 3] = 0
+    write_image(Path("wipe/1.png"), image)
+    assert run("wipe", "-o", name) == 0
+    first, last = open_source(Path(name), RunSettings()).frames()
+    assert first.alpha is None or first.alpha.min() > 250
+    assert last.alpha[:, :16].max() < 5

@@ -160,10 +160,15 @@ def _check_path(path: Path) -> Path:
     return path
 
 
+def _parse_cut(value: object) -> Position | str:
+    return "none" if value == "none" else Position.parse(value)
+
+
 NewPath = Annotated[Path, AfterValidator(_check_path)]
 FlowName = Annotated[str, AfterValidator(_check_flow)]
 Layers = Annotated[tuple[VggLayer, ...], Field(min_length=1)]
 Timestamp = Annotated[Position, PlainValidator(Position.parse)]
+Cut = Annotated[Position | Literal["none"], PlainValidator(_parse_cut)]
 ScheduleText = Annotated[str, AfterValidator(_check_schedule)]
 Weight = Annotated[float, Field(ge=0)]
 
@@ -505,11 +510,11 @@ class RunSettings(_Section):
         "--end",
         "end time (exclusive), in the same formats",
     )
-    cuts: tuple[Timestamp, ...] = _setting(
+    cuts: tuple[Cut, ...] = _setting(
         (),
         "--cuts",
         "cuts to add to those that are detected: the first frame of each new shot, in the formats "
-        "of --start",
+        "of --start; none turns detection off",
     )
     fps: float | None = _setting(
         None,

@@ -115,6 +115,8 @@ class Source:
     """Properties of the selected range, at the requested size and frame rate."""
     names: list[str]
     """File name of each frame. Video frames get numbered names."""
+    numbers: list[int]
+    """Position of each frame in the whole input. `run.fps` drops or repeats some."""
 
     def __init__(self, path: Path, kind: MediaKind, run: RunSettings) -> None:
         self._reader = reader = _open_reader(path, kind, run)
@@ -128,7 +130,9 @@ class Source:
         self._timeline = timeline
         cuts = cut_times(reader.times, run)
         self._sections = [bisect_right(cuts, reader.times[entry.number]) for entry in timeline]
-        number = timeline[0].number
+        self._detect_cuts = "none" not in run.cuts
+        self.numbers = [entry.number for entry in timeline]
+        number = self.numbers[0]
         self.names = [frame_name(number + index) for index in range(len(timeline))]
         file_offset = 0
         if isinstance(reader, ImageSequenceReader):
@@ -157,10 +161,7 @@ class Source:
         Raises:
             MediaError: a frame cannot be decoded.
         """
-        timeline = self._timeline[first:]
-        images = self._reader.read([entry.number for entry in timeline])
-        for index, image in enumerate(images, first):
-            scaled = self._fit(fill_transparent_pixels(image))
+        for index, scaled in enumerate(self.read(self.numbers[first:]), first):
             yield Frame(
                 index,
                 self._timeline[index].start,
@@ -168,8 +169,25 @@ class Source:
                 is_still=self.info.kind == "image",
                 name=self.names[index],
                 section=self._sections[index],
+                detect_cuts=self._detect_cuts,
                 alpha=scaled[..., 3] if scaled.shape[2] == 4 else None,
             )
+
+    def read(self, numbers: list[int]) -> Iterator[npt.NDArray[Any]]:
+        """Yields frames of the whole input as (H, W, 3 or 4), at the requested size."""
+        return map(self._fit, map(fill_transparent_pixels, self._reader.read(numbers)))
+
+    def input_names(self) -> list[str]:
+        """Returns the file name of each frame of the whole input, whatever the range and rate."""
+        if isinstance(self._reader, ImageSequenceReader):
+            return [path.name for path in self._reader.paths]
+        return [*map(frame_name, range(len(self._reader.times) - 1))]
+
+    def has_transparency(self) -> bool:
+        """Returns whether any frame has alpha. `info.has_alpha` describes only the first."""
+        if isinstance(self._reader, VideoDecoder):  # its pixel format tells
+            return self.info.has_alpha
+        return any(image.shape[2] == 4 for image in self._reader.read(self.numbers))
 
     def _fit(self, image: ImageArray) -> npt.NDArray[Any]:
         """Scales an image to the frame size, with black bars if its shape is not the first's."""

@@ -51,13 +51,14 @@ def build_timeline(
 
 def cut_times(times: Sequence[Fraction], run: RunSettings) -> list[Fraction]:
     """Returns `run.cuts` in seconds, ascending. Raises UsageError if no frame follows one."""
-    for cut in run.cuts:
+    cuts = [cut for cut in run.cuts if cut != "none"]
+    for cut in cuts:
         if _to_seconds(cut, times) > times[-2]:
             raise UsageError(
                 f"--cuts: {cut} is after the last frame, which is {len(times) - 2}f, "
                 f"at {float(times[-2]):.2f} s; give seconds, or a frame such as 48f"
             )
-    return sorted(_to_seconds(cut, times) for cut in run.cuts)
+    return sorted(_to_seconds(cut, times) for cut in cuts)
 
 
 def _to_seconds(position: Position, times: Sequence[Fraction]) -> Fraction:

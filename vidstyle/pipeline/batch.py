@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Generator, Iterable, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
@@ -12,7 +12,7 @@ from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings
 from vidstyle.errors import BatchError, MediaError, UsageError, VidstyleError
 from vidstyle.media.encode import check_no_overlap, output_kind, output_path
-from vidstyle.media.images import READABLE_SUFFIXES, is_animated
+from vidstyle.media.images import READABLE_SUFFIXES, is_animated, read_image_size
 from vidstyle.media.sequences import check_not_stream, list_images, to_path
 from vidstyle.media.source import VIDEO_SUFFIXES, open_source
 from vidstyle.pipeline.job import Job, PathLike, check_workers
@@ -36,7 +36,7 @@ def stylize_batch(
     workers: int | None = None,
     **keywords: Any,
 ) -> list[Path]:
-    """Stylizes every video, image and directory of frames in a directory.
+    """Stylizes every video, image and directory of frames in a directory and its subdirectories.
 
     Outputs are named after their inputs. Complete outputs are skipped unless `overwrite` is set.
     `workers` are shared by the shots of all videos. For the other arguments, see `stylize`.
@@ -52,8 +52,8 @@ def stylize_batch(
     output_directory = output_path(output_directory)
     progress = progress or Progress()
     jobs = [
-        Job.create(path, styles, _output_path(path, output_directory), settings)
-        for path in _list_inputs(to_path(directory), output_directory)
+        Job.create(path, styles, output, settings)
+        for path, output in _list_inputs(to_path(directory), output_directory)
     ]
     _check_distinct_outputs(jobs)
     jobs[0].check_styles()
@@ -129,8 +129,8 @@ def _is_finished(job: Job) -> bool:
     return False
 
 
-def _list_inputs(directory: Path, output_directory: Path) -> list[Path]:
-    """Returns the videos, images and directories of frames in a directory, sorted by name.
+def _list_inputs(directory: Path, output_directory: Path) -> list[tuple[Path, Path]]:
+    """Returns the videos, images and directories of frames below a directory, with their outputs.
 
     Raises:
         UsageError: there are none, or the output is not a separate directory.
@@ -147,8 +147,7 @@ def _list_inputs(directory: Path, output_directory: Path) -> list[Path]:
             f"{output_directory}: the output of a batch must be a separate directory, "
             "such as stylized/"
         )
-    names = {path.name for path in directory.iterdir()}
-    inputs = [path for path in sorted(directory.iterdir()) if _is_input(path, names)]
+    inputs = [*_walk(directory, output_directory, {output_directory.resolve()})]
     if not inputs:
         raise UsageError(
             f"{directory}: contains no videos, images or directories of frames; "
@@ -157,19 +156,35 @@ def _list_inputs(directory: Path, output_directory: Path) -> list[Path]:
     return inputs
 
 
-def _is_input(path: Path, sibling_names: set[str]) -> bool:
-    """Returns whether a directory entry should be stylized."""
-    if path.name.startswith("."):
-        return False
-    if path.is_dir():  # skip the output of an earlier batch, whose files are named after inputs
-        return not all({file.name, file.stem} & sibling_names for file in list_images(path))
-    return path.is_file() and path.suffix.lower() in READABLE_SUFFIXES | VIDEO_SUFFIXES
+def _walk(
+    directory: Path, output: Path, excluded: set[Path], is_frames: bool = False
+) -> Iterator[tuple[Path, Path]]:
+    """Yields the inputs and outputs of a directory tree, sorted by name."""
+    excluded = excluded | {directory.resolve()}  # a link may lead back
+    if is_frames:
+        yield directory, output.with_name(output.name.replace(".", "_"))
+    suffixes = VIDEO_SUFFIXES if is_frames else VIDEO_SUFFIXES | READABLE_SUFFIXES
+    entries = sorted(directory.glob("[!.]*"))
+    names = {path.name for path in entries if path.is_file()}
+    for path in entries:
+        if path.is_file() and path.suffix.lower() in suffixes:
+            yield path, _output_path(path, output)
+        elif path.is_dir() and path.suffix != ".vidstyle" and path.resolve() not in excluded:
+            images = list_images(path)
+            if images and all({file.name, file.stem} & names for file in images):
+                logger.warning("skipping %s as an earlier output; if it is not, run it alone", path)
+            else:
+                yield from _walk(path, output / path.name, excluded, _have_one_size(images))
+
+
+def _have_one_size(images: list[Path]) -> bool:
+    with suppress(MediaError):  # the job reports it
+        return len(set(map(read_image_size, images))) == 1
+    return True
 
 
 def _output_path(path: Path, directory: Path) -> Path:
     """Returns an input's name in `directory`, with another suffix if its format is unsuitable."""
-    if path.is_dir():
-        return directory / path.name.replace(".", "_")
     suffix = path.suffix.lower()
     try:
         is_video = suffix not in READABLE_SUFFIXES or is_animated(path)

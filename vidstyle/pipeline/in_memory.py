@@ -95,7 +95,8 @@ class Stylizer:
         for info in flag_table():
             if info.flag in _FILE_SETTINGS and info.value_in(settings) != info.default:
                 raise UsageError(f"{info.flag}: applies only to files; use vidstyle.stylize")
-        if any(cut.frames is None for cut in settings.run.cuts):
+        self._cuts = [cut.frames for cut in settings.run.cuts if cut != "none"]
+        if None in self._cuts:
             raise UsageError("--cuts: frames in memory have no times; use '48f'")
         for path in settings.mask.paths:
             _check_is_image(Path(path))
@@ -203,7 +204,8 @@ class Stylizer:
                 np.ascontiguousarray(scaled[..., :3]),
                 alpha=scaled[..., 3] if scaled.shape[2] == 4 else None,
                 is_still=is_still,
-                section=sum(index >= (cut.frames or 0) for cut in self._settings.run.cuts),
+                section=sum(index >= (cut or 0) for cut in self._cuts),
+                detect_cuts="none" not in self._settings.run.cuts,
             )
 
     def _create_schedule(self, first: Frame) -> StyleSchedule:

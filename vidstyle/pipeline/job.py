@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import logging
 import os
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -17,15 +18,19 @@ from vidstyle.config.settings import FLOW_ESTIMATORS, RunSettings, Settings, sch
 from vidstyle.errors import UsageError, WorkspaceError
 from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_path
 from vidstyle.media.images import check_aspect_ratio, read_image_size, shorten_name
+from vidstyle.media.masks import is_label_map, to_mask
 from vidstyle.media.sequences import check_not_stream, frame_files, to_path, written_paths
 from vidstyle.media.source import input_kind, open_source
 from vidstyle.pipeline.user_keyframes import check_keyframes, find_keyframe_files
 from vidstyle.pipeline.workspace import Workspace, read_manifest
 from vidstyle.tracking import check_installed
-from vidstyle.types import ImageArray, MediaInfo, Size, to_uint8
+from vidstyle.types import MediaInfo, Size
+
+logger = logging.getLogger(__name__)
 
 PathLike = str | Path
 
+_MIN_MASK_WHITE = 0.9
 _HASHED_WEIGHTS_BYTES = 2**20
 """Length of the hashed prefix of the weights file. Hashing all of it would take a second."""
 
@@ -191,9 +196,10 @@ class Job:
             times = [time for time, _ in schedule_entries(settings.style.schedule)]
             values["--style-schedule"] = str(times)
         if settings.style.keyframes:
-            source = open_source(self.source, settings.run.model_copy(update={"end": None}))
-            files = find_keyframe_files(settings.style.keyframes, source)
-            values["--keyframes"] = str({i: _hash_files(files[i]) for i in sorted(files)})
+            source = open_source(self.source, settings.run)
+            files = sorted(find_keyframe_files(settings.style.keyframes, source))
+            used = [(n, _hash_files([file])) for n, file in files if n <= source.numbers[-1]]
+            values["--keyframes"] = str(used)
         if flows := self._flow_files:
             values["--flow"] = _hash_files(flows) + str([file.stem for file in flows])
         del values["--weights"]  # only the file's content matters, not how it was selected
@@ -243,16 +249,18 @@ def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
     """Raises UsageError if a mask has the wrong aspect ratio or is empty in every frame."""
     mask = open_source(path, RunSettings())
     check_aspect_ratio(f"--mask: {path}", mask.info.size, frame_size)
-    background = 255 if invert else 0
+    has_labels = is_label_map(path)
+    darkest, brightest = 1.0, 0.0
     for frame in mask.frames():
-        values: ImageArray = frame.rgb
-        alpha = None if frame.alpha is None else to_uint8(frame.alpha)
-        if alpha is not None and alpha.min() < 255:  # the alpha channel is the mask
-            values = alpha
-        if (values != background).any():
+        values = to_mask(frame, has_labels)
+        darkest, brightest = min(darkest, values.min()), max(brightest, values.max())
+        is_empty = darkest == 1 if invert else brightest == 0
+        if brightest > _MIN_MASK_WHITE and not is_empty:
             return
-    color = "white" if invert else "black or transparent"
-    raise UsageError(f"--mask: {path} is entirely {color}; mark the region to stylize")
+    if is_empty:
+        color = "white" if invert else "black or transparent"
+        raise UsageError(f"--mask: {path} is entirely {color}; mark the region to stylize")
+    logger.warning("%s has no white, so it selects nothing fully; paint the region white", path)
 
 
 def check_init_image(settings: Settings) -> None:

@@ -165,7 +165,8 @@ class JobRunner:
         job = self.job
         with timed("encoding"):
             frames = self._composite_frames(workspace.files(), progress)
-            write_frames(job.output, frames, self.source.info, job.settings.encode)
+            info = replace(self.source.info, has_alpha=self.source.has_transparency())
+            write_frames(job.output, frames, info, job.settings.encode)
         if job.settings.run.debug is not None:
             directory = job.settings.run.debug / job.output.name / "flow"
             files = (directory / f"{Path(name).stem}.png" for name in self.source.names)

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import logging
+import re
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator
+from itertools import accumulate
 from pathlib import Path
 from typing import NamedTuple
 
@@ -18,6 +22,8 @@ from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.temporal.shots import split_shots
 from vidstyle.types import ImageArray, ImageUint8, to_uint8
+
+logger = logging.getLogger(__name__)
 
 _EXPORT_INTERVAL_SECONDS = 2
 _EDIT_BLUR_SIGMA_PX = 2
@@ -41,8 +47,9 @@ def export_keyframes(source: Path, directory: Path, settings: Settings, overwrit
         MediaError: the source cannot be read, or a frame cannot be written.
     """
     video = open_source(source, settings.run)
-    files = [directory / f"{Path(name).stem}.png" for name in video.names]
-    check_no_overlap([directory, *files], [source, *map(Path, settings.style.keyframes)])
+    names = video.input_names()
+    files = [directory / f"{Path(names[number]).stem}.png" for number in video.numbers]
+    check_no_overlap([directory, *set(files)], [source, *map(Path, settings.style.keyframes)])
     check_sequence_output(directory, overwrite)
     written = []
     interval = round(_EXPORT_INTERVAL_SECONDS * video.info.rate) or 1
@@ -61,23 +68,37 @@ def check_keyframes(paths: Iterable[str], source: Source) -> None:
         UsageError: a keyframe is missing, matches no frame, or has the wrong aspect ratio.
         MediaError: a keyframe cannot be read.
     """
-    for files in find_keyframe_files(paths, source).values():
-        for file in files:
-            check_aspect_ratio(file.name, size_of(read_image(file)), source.info.size)
+    for _, file in find_keyframe_files(paths, source):
+        check_aspect_ratio(file.name, size_of(read_image(file)), source.info.size)
 
 
 def read_keyframes(paths: Iterable[str], source: Source) -> dict[int, UserKeyframe]:
-    """Returns the keyframes that differ from their frames, by frame index.
+    """Returns the keyframes in the selected range that differ from their frames, by frame index.
 
+    If `run.fps` drops a keyframe's frame, the next frame takes its place.
     `paths` must have passed `check_keyframes`.
+
+    Raises:
+        UsageError: there are none, and some files are outside the range.
     """
-    files = find_keyframe_files(paths, source)
     keyframes = {}
-    for frame in source.frames_at(sorted(files)):
-        for path in files[frame.index]:
-            image = _read_keyframe(path, frame.rgb)
-            if _is_edited(image, frame.rgb):
-                keyframes[frame.index] = UserKeyframe(path, image)
+    outside = []
+    first, last = source.numbers[0], source.numbers[-1]
+    for number, path in sorted(find_keyframe_files(paths, source)):
+        if not first <= number <= last:
+            outside.append(path.name)
+            continue
+        content = to_uint8(next(source.read([number]))[..., :3])
+        image = _read_keyframe(path, content)
+        if _is_edited(image, content):
+            keyframes[bisect_left(source.numbers, number)] = UserKeyframe(path, image)
+    if outside:
+        problem = f"{outside[0]} is outside the range, frames {first} to {last}"
+        if not keyframes:
+            raise UsageError(
+                f"--keyframes: {problem}, which has no edited keyframe; choose another range"
+            )
+        logger.warning("%s; skipping all such keyframes", problem)
     return keyframes
 
 
@@ -88,8 +109,8 @@ def _is_edited(keyframe: ImageArray, content: ImageUint8) -> bool:
     return bool(np.abs(blurred).max() > _MAX_JPEG_DIFFERENCE)
 
 
-def find_keyframe_files(paths: Iterable[str], source: Source) -> dict[int, list[Path]]:
-    """Groups keyframe files by frame index. A file's name starts with the name of its frame.
+def find_keyframe_files(paths: Iterable[str], source: Source) -> Iterator[tuple[int, Path]]:
+    """Yields (frame number in the whole input, file). A file's name starts with its frame's.
 
     A frame can have several files, since an editor may save a JPEG next to the exported PNG.
 
@@ -103,17 +124,18 @@ def find_keyframe_files(paths: Iterable[str], source: Source) -> dict[int, list[
                 f"--keyframes: {path} does not exist; create it with --export-keyframes"
             )
         files += frame_files(path).values()
-    indices = {Path(name).stem: index for index, name in enumerate(source.names)}
-    files_by_index: dict[int, list[Path]] = {}
+    if not files:
+        return
+    numbers = {Path(name).stem: number for number, name in enumerate(source.input_names())}
     for file in files:
-        matches = [name for name in indices if file.stem.startswith(name)]
+        prefixes = accumulate(re.findall(r"\d+|.", file.stem))  # 12 does not start with 1
+        matches = [numbers[prefix] for prefix in prefixes if prefix in numbers]
         if not matches:
             raise UsageError(
                 f"{file.name}: {source.info.path.name} has no frame with this name; "
-                "keep the name of the exported file"
+                f"keep the name of the frame, such as {source.names[0]}"
             )
-        files_by_index.setdefault(indices[max(matches, key=len)], []).append(file)
-    return files_by_index
+        yield matches[-1], file
 
 
 def _read_keyframe(path: Path, content: ImageUint8) -> ImageArray:

@@ -20,7 +20,13 @@ from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.tiling import crop
 from vidstyle.ops.warp import invert_flow, sample
 from vidstyle.progress import timed
-from vidstyle.temporal.black_regions import fade_brightness, find_active_area, style_opacity
+from vidstyle.temporal.black_regions import (
+    STABLE_BAR_FRAMES,
+    do_bars_move,
+    fade_brightness,
+    find_active_area,
+    style_opacity,
+)
 from vidstyle.temporal.color_reference import ColorReference, measure_contrast
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
 from vidstyle.types import FloatArray, Flow, Frame, ImageArray, ImageUint8, Region
@@ -213,7 +219,10 @@ def analyze_shot(
     height, width = size_of(candidates[0].rgb)
     area = slice(0, height), slice(0, width)
     if find_bars:
-        area = find_active_area(frame.rgb for frame in candidates)
+        inside = find_active_area(frame.rgb for frame in candidates)
+        if inside != area:
+            candidates += islice(frames, max(STABLE_BAR_FRAMES - len(candidates), 0))
+            area = area if do_bars_move(candidates) else inside
     reference = candidates[has_full_contrast.argmax()].rgb[area]
     small = resize(reference, fit_size(size_of(reference), max_side)) / np.float32(255)
     all_frames = chain(iter(candidates), frames)  # `iter` frees the list once it has been used

@@ -22,6 +22,8 @@ _MIN_LIT_FRACTION = 0.5
 _MIN_ACTIVE_PX = 16
 _BLEED_PX = 2
 """Lines of a bar into which compression can bleed."""
+STABLE_BAR_FRAMES = 32
+"""Number of frames over which bars must not move."""
 
 
 def style_opacity(frame: Frame) -> float:
@@ -54,6 +56,13 @@ def find_active_area(images: Iterable[ImageUint8]) -> Region:
         np.quantile(lines, 0.75, axis=0) for lines in zip(*map(_lit_fractions, images), strict=True)
     )
     return _active_lines(rows), _active_lines(columns)
+
+
+def do_bars_move(frames: Iterable[Frame]) -> bool:
+    """Returns whether bars take more thicknesses than compression explains, as in a zoom."""
+    areas = (map(_active_lines, _lit_fractions(frame.rgb)) for frame in frames)
+    thicknesses = ({lines.start for lines in axis} - {0} for axis in zip(*areas, strict=True))
+    return max(map(len, thicknesses)) > _BLEED_PX + 1
 
 
 def fills_bars(image: ImageUint8, area: Region) -> bool:

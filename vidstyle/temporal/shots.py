@@ -3,14 +3,14 @@
 There is a cut between two frames if they are uncorrelated, and much less correlated than the pairs
 before and after them. This rejects fast action, in which no pair is correlated, but not its ends.
 Frames are high-pass filtered first, so that flashes, fades and lighting have no effect.
-A shot also ends where letterbox bars come or go for good, since they are found once per shot.
+A shot also ends where stable letterbox bars come or go, since they are found once per shot.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from itertools import chain, groupby, pairwise
+from itertools import chain, groupby, islice
 from statistics import fmean
 
 import cv2
@@ -18,7 +18,12 @@ import numpy as np
 
 from vidstyle.ops.filters import high_pass
 from vidstyle.ops.resize import resize
-from vidstyle.temporal.black_regions import fills_bars, find_active_area
+from vidstyle.temporal.black_regions import (
+    STABLE_BAR_FRAMES,
+    do_bars_move,
+    fills_bars,
+    find_active_area,
+)
 from vidstyle.types import FloatArray, Frame, ImageUint8, Shot
 
 _THUMBNAIL_SIZE = (64, 64)
@@ -52,8 +57,8 @@ class _FrameGroup:
 def split_shots(frames: Iterable[Frame]) -> Iterator[Shot]:
     """Splits a video at its cuts, and where `Frame.section` changes. Dissolves are not detected.
 
-    Frames are read lazily, with a lookahead of up to 16. Advancing to the next shot discards the
-    unread frames of the current one.
+    Frames are read lazily, with a lookahead of up to 16, or 40 where bars begin.
+    Advancing to the next shot discards the unread frames of the current one.
     """
     shots = groupby(_assign_shot_indices(frames), key=lambda pair: (pair[0], pair[1].section))
     for index, (_, members) in enumerate(shots):
@@ -66,20 +71,31 @@ def _assign_shot_indices(frames: Iterable[Frame]) -> Iterator[tuple[int, Frame]]
     """Yields every frame with the number of cuts that were detected before it."""
     shot_index = 0
     previous = None
-    area = None
-    for group, next_group in pairwise(chain(_group_duplicates(frames), [None])):
-        assert group is not None
-        is_cut = previous is not None and _is_cut(previous, group, next_group)
+    area = None  # between the shot's bars, if it has any
+    has_moving_bars = False
+    groups = _group_duplicates(frames)
+    ahead = [*islice(groups, 1)]
+    while ahead:
+        group = ahead.pop(0)
+        ahead = ahead or [*islice(groups, 1)]
+        next_group = ahead[0] if ahead else None
         image, following = group.frames[0].rgb, (next_group or group).frames[0].rgb
+        is_cut = previous is not None and _is_cut(previous, group, next_group)
+        if is_cut or (area and fills_bars(image, area) and fills_bars(following, area)):
+            is_cut, area, has_moving_bars = True, None, False
         own_area = find_active_area([image, following])
-        if previous is not None and area is not None:
-            bars_go = fills_bars(image, area) and fills_bars(following, area)
-            bars_come = own_area != area and fills_bars(previous.frames[0].rgb, own_area)
-            is_cut = is_cut or bars_go or bars_come
-        if is_cut or area is None or image[area].shape == image.shape:
-            area = own_area
+        if not has_moving_bars and own_area != area and image[own_area].shape != image.shape:
+            bars_come = previous is not None and fills_bars(previous.frames[0].rgb, own_area)
+            if bars_come or area is None:
+                window = [frame for one in (group, *ahead) for frame in one.frames]
+                while len(window) < STABLE_BAR_FRAMES and (later := next(groups, None)):
+                    ahead.append(later)
+                    window += later.frames
+                has_moving_bars = do_bars_move(window[:STABLE_BAR_FRAMES])
+                if not has_moving_bars:
+                    is_cut, area = is_cut or bars_come, own_area
         previous = group
-        if is_cut:
+        if is_cut and group.frames[0].detect_cuts:
             shot_index += 1
         for frame in group.frames:
             yield shot_index, frame

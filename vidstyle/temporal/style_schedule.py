@@ -14,6 +14,7 @@ import torch
 
 from vidstyle.config.settings import Position, RunSettings, Settings, schedule_entries
 from vidstyle.device import resolve_device
+from vidstyle.media.masks import is_label_map, to_mask
 from vidstyle.media.source import input_kind, open_matching, open_source
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.ops.resize import resize, size_of
@@ -162,7 +163,8 @@ class MaskSequence:
         self._masks_per_frame = reference.rate / info.rate
         selection = RunSettings(start=run.start, end=run.end, fps=run.fps)
         self._source = open_matching(path, selection, reference)
-        self._size = (info.height, info.width)
+        self._has_labels = is_label_map(path)
+        self._size = info.size
         num_masks = self._source.info.frames
         if 1 < num_masks < reference.frames - 1:
             logger.warning(
@@ -184,7 +186,7 @@ class MaskSequence:
             return self._cached_mask
         if mask_index != self._cached_index + 1:
             self._frames = self._source.frames(mask_index)
-        self._cached_mask = resize(_to_mask(next(self._frames)), self._size)
+        self._cached_mask = resize(to_mask(next(self._frames), self._has_labels), self._size)
         self._cached_index = mask_index
         return self._cached_mask
 
@@ -195,12 +197,3 @@ def _feather(masks: FloatArray, width: float) -> FloatArray:
     return np.stack(
         [cv2.GaussianBlur(mask, (0, 0), sigma, borderType=cv2.BORDER_REPLICATE) for mask in masks]
     )
-
-
-def _to_mask(frame: Frame) -> Mask:
-    """Returns the alpha channel if the frame has transparency, otherwise its mean over RGB."""
-    if frame.alpha is not None:
-        alpha = np.asarray(frame.alpha / np.iinfo(frame.alpha.dtype).max, np.float32)
-        if alpha.min() < 1:
-            return alpha
-    return frame.rgb.mean(axis=2, dtype=np.float32) / 255
