@@ -441,6 +441,12 @@ def _write_animation(path: Path, frames: list[Frame], end: Fraction) -> None:
     options: dict[str, Any] = {"quality": 90, "kmax": 1}  # without kmax, WebP loses transparency
     if path.suffix.lower() == ".gif":
         options = {"disposal": 2}  # clear the canvas between frames
+        if {image.mode for image in images} == {"RGB", "RGBA"}:
+            options["optimize"] = False  # decoders need a transparent index in opaque frames too
+            for index, image in enumerate(images):
+                if image.mode == "RGB":
+                    images[index] = image.quantize(255)
+                    images[index].info["transparency"] = 255
     images[0].save(
         path, save_all=True, append_images=images[1:], duration=durations_ms, loop=0, **options
     )
