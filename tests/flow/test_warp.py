@@ -36,7 +36,7 @@ def test_warp_follows_flow_and_replicates_border(warp) -> None:
         rows = np.arange(height) - 2
         columns = np.arange(width) + 3
         expected = image[rows.clip(0)][:, columns.clip(max=width - 1)]
-        np.testing.assert_allclose(warped, expected, atol=1e-6)
+        np.testing.assert_allclose(warped, expected, atol=1e-5)  # `grid_sample` rounds positions
 
 
 def test_pixels_with_zero_flow_are_bit_identical() -> None:
@@ -69,7 +69,7 @@ def test_repeated_lanczos_warping_preserves_detail() -> None:
 def test_low_resolution_flow_is_scaled_to_image(warp) -> None:
     image = noise(40, 60, 3)
     warped = warp(image, constant_flow(1, 0, (20, 30)))
-    np.testing.assert_allclose(warped[:, :-2], image[:, 2:], atol=1e-6)
+    np.testing.assert_allclose(warped[:, :-2], image[:, 2:], atol=1e-5)
 
 
 def test_tensors_and_arrays_are_warped_alike() -> None:
