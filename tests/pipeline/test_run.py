@@ -167,7 +167,7 @@ def test_color_settings_reuse_frames_of_kept_workspace(
     assert np.abs(recomposite(preserve=0.25) - (0.75 * stylized + 0.25 * preserved)).max() <= 1
 
 
-def test_other_outputs_encode_kept_frames_only_of_the_same_job(
+def test_another_output_encodes_kept_frames_only_after_they_are_renamed(
     video: Path, style: Path, tmp_path: Path
 ) -> None:
     def is_optimised(name: str, **options: Any) -> bool:
@@ -176,12 +176,10 @@ def test_other_outputs_encode_kept_frames_only_of_the_same_job(
         return bool(progress.steps)
 
     assert is_optimised("a.mp4", end="2f", keep_workspace=True)
-    assert not is_optimised("a.mov", end="2f")
-    assert not is_optimised("b.mp4", end="2f", strength=0.5)
-    assert is_optimised("a.mkv", end="2f", seed=1)
-    assert is_optimised("c.mp4", end="1f")
-    assert is_optimised("d.mp4", end="2f", fresh=True)
-    assert [path.name for path in tmp_path.glob("*.vidstyle")] == ["a.mp4.vidstyle"]
+    assert is_optimised("b.mp4", end="2f")
+    (tmp_path / "a.mp4.vidstyle").rename(tmp_path / "a.mov.vidstyle")
+    assert not is_optimised("a.mov", end="2f", strength=0.5)
+    assert not any(tmp_path.glob("*.vidstyle"))
 
 
 def test_only_masked_region_is_stylized(video: Path, style: Path, tmp_path: Path) -> None:

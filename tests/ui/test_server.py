@@ -90,7 +90,7 @@ def test_workspace_flag_moves_frames_and_masks_and_cleans_up(monkeypatch, sam):
     Path("disk").mkdir()
     Path("disk/other.txt").touch()
     command = [*COMMAND, "--workspace", "disk", "--mask", "mask.png", "--mask-track"]
-    outputs = {"a/out.mp4": "1", "b/out.mp4": "2"}  # equal seeds would share their frames
+    outputs = {"a/out.mp4": "1", "b/out.mp4": "2"}
     for output, seed in outputs.items():
         assert cli.main([*command, "-o", output, "--seed", seed, "--keep-workspace"]) == 0
     assert os.listdir("a") == ["out.mp4"]

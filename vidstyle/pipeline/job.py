@@ -6,7 +6,6 @@ import hashlib
 import logging
 import os
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from importlib.util import find_spec
@@ -15,7 +14,7 @@ from typing import Self
 
 from vidstyle._version import __version__
 from vidstyle.config.settings import FLOW_ESTIMATORS, RunSettings, Settings, schedule_entries
-from vidstyle.errors import UsageError, WorkspaceError
+from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_path
 from vidstyle.media.images import check_aspect_ratio, read_image_size, shorten_name
 from vidstyle.media.masks import is_label_map, to_mask
@@ -43,8 +42,6 @@ class Job:
     styles: tuple[Path, ...]
     output: Path
     settings: Settings
-    kept_workspace: Path | None = None
-    """The workspace of another output, whose frames this job encodes."""
 
     @classmethod
     def create(
@@ -81,8 +78,6 @@ class Job:
     @property
     def workspace_directory(self) -> Path:
         """`OUTPUT.vidstyle`, beside the output or in `run.workspace`. The path is absolute."""
-        if self.kept_workspace is not None:
-            return self.kept_workspace
         stem = self.output.absolute()
         if self.settings.run.workspace is not None:
             # Outputs of the same name in different directories must not share a workspace.
@@ -228,21 +223,6 @@ class Job:
         model = read_manifest(self.workspace_directory).get("model") or run.model
         run = run.model_copy(update={"model": model})
         return replace(self, settings=self.settings.model_copy(update={"run": run}))
-
-    def with_kept_workspace(self) -> Self:
-        """Returns the job on a workspace that was kept beside its own and has all its frames.
-
-        The fingerprint decides, not the name. A job that has frames of its own is unchanged.
-        """
-        markers = sorted(self.workspace_directory.parent.glob("*.vidstyle/kept"))
-        if not markers or self.workspace().files():
-            return self
-        frames = self.check_inputs().frames
-        for marker in markers:
-            with suppress(WorkspaceError):  # a damaged one is reported by its own job
-                if Workspace(marker.parent, self.fingerprint, frames).is_reusable:
-                    return replace(self, kept_workspace=marker.parent)
-        return self
 
 
 def check_mask(path: Path, frame_size: Size, invert: bool) -> None:

@@ -50,7 +50,7 @@ def stylize(
         overwrite: replace an existing output.
         fresh: delete the workspace of an earlier run instead of resuming.
         keep_workspace: keep the workspace when the job has finished. A later job with the same
-            frames and an output in the same directory then only composites and encodes them.
+            frames and output then only composites and encodes them.
         progress: receives progress events and intermediate images.
         workers: the number of shots, or segments of long shots, to stylize in parallel. Requires
             Ray.
@@ -92,7 +92,7 @@ def stylize(
 
         stack.enter_context(default_torch_state())
         if not fresh:
-            job = job.with_saved_model().with_kept_workspace()
+            job = job.with_saved_model()
         runner = JobRunner(job, on_step)
         info = runner.source.info
         workspace = job.workspace(info.frames)
@@ -114,8 +114,6 @@ def stylize(
                 for shot in decode_shots(runner.source):
                     runner.stylize_shot(shot, workspace, progress.frame)
             runner.encode(workspace, progress)
-            if keep_workspace:
-                workspace.mark_kept()
-            elif job.kept_workspace is None:  # that of another output is not this job's to delete
+            if not keep_workspace:
                 workspace.remove()
     return job.output

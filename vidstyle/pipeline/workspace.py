@@ -2,7 +2,6 @@
 
     OUTPUT.vidstyle/
       job.json            the job's fingerprint, frame count and model
-      kept                marks a finished job, whose frames other outputs may encode
       00003/              one directory per shot
         0000012.png       a stylized frame, before compositing
         split.json        if the shot is split, the first frames of its segments 1, 2, …
@@ -134,18 +133,6 @@ class Workspace:
     def is_complete(self) -> bool:
         """Whether every frame of the job has been saved."""
         return self.files().keys() >= self._frame_indices
-
-    @property
-    def is_reusable(self) -> bool:
-        """Whether it has exactly the frames that this job would compute."""
-        saved = read_manifest(self.directory)
-        expected = {"frames": len(self._frame_indices), **self._fingerprint}
-        return expected.items() <= saved.items() and self.is_complete
-
-    def mark_kept(self) -> None:
-        """Offers the frames to other outputs; see `Job.with_kept_workspace`."""
-        with translate_write_errors(self.directory):
-            (self.directory / "kept").touch()
 
     def _has_extra_frames(self) -> bool:
         """Returns whether the workspace is complete and also has frames past this job's end."""
