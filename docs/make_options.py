@@ -11,7 +11,7 @@ HEADER = """\
 Every flag below has a key in the TOML files that `--config FILE` reads: `--style-scale 2` is
 `scale = 2` under `[style]`. In Python, it is the keyword `style_scale`, or `Settings.style.scale`.
 Flags override `--config`, which overrides `--preset`, which overrides the defaults.
-Every boolean flag has a negation: `--no-loop` turns off `loop = true` from a preset or a file.
+Every boolean setting has a negation: `--no-loop` turns off `loop = true` from a preset or a file.
 For the flags that are not settings, such as `--batch` and `--workers`, run `vidstyle --help-all`.
 """
 

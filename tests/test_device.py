@@ -174,7 +174,7 @@ def stylize_video(device, loss):
 stylize_video_cached = cache(stylize_video)
 
 
-@pytest.mark.parametrize("loss", ["nearest", "wasserstein", "histogram"])
+@pytest.mark.parametrize("loss", ["nearest", "histogram"])
 def test_video_matches_cpu_result(device, loss):
     error = np.abs(stylize_video(device, loss) - stylize_video_cached("cpu", loss)) / 257
     assert error.mean() < 0.1

@@ -73,7 +73,7 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
         allow_abbrev=False,
     )
     add = parser.add_argument
-    add_boolean = partial(add, action=argparse.BooleanOptionalAction, default=False)
+    add_boolean = partial(add, action="store_true")
     add("source", metavar="INPUT", type=Path, nargs="?", help="video, image or directory of frames")
     add("styles", metavar="STYLE", type=Path, nargs="*", help="style image")
     add("-o", "--output", metavar="FILE", help="output path: .mp4, .png, …")
@@ -97,7 +97,7 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     )
     add_boolean("-q", "--quiet", help="print errors only")
     add_boolean("-v", "--verbose", help="log the device, the model, the shots and stage times")
-    add("--help-all", action="store_true", help="show all settings")
+    add_boolean("--help-all", help="show all settings")
     add(
         "--version",
         action="version",

@@ -10,7 +10,6 @@ from vidstyle.nst.losses import (
     moments,
     nearest_neighbors,
     relative_error,
-    wasserstein,
 )
 
 
@@ -45,16 +44,6 @@ def test_style_loss_respects_mask_and_decreases_along_gradient(name):
     updated = image - 1e-2 * gradient / gradient.norm()
     after = loss.distance(loss.statistic(updated, None), target)
     assert float(after.detach()) < float(before.detach())
-
-
-def test_wasserstein_matches_closed_form_for_diagonal_covariances():
-    """The squared distance is |Δμ|² + |Δσ|²."""
-    stds, means = torch.tensor([1.0, 2.0, 3.0]), torch.tensor([0.0, 1.0, 2.0])
-    value = torch.cat([torch.diag(stds**2), means[:, None]], dim=1)
-    target = torch.cat([torch.diag((2 * stds) ** 2), means[:, None] + 1], dim=1)
-    energy = (means + 1).square().sum() + (2 * stds).square().sum()
-    expected = (3 + stds.square().sum()) / energy
-    assert float(wasserstein(value, target)) == pytest.approx(float(expected), rel=1e-3)
 
 
 def test_nearest_neighbors_and_relative_error_are_scale_invariant():

@@ -12,6 +12,7 @@ from tests.clips import make_clip, read_frames
 from vidstyle import cli
 from vidstyle.config.flags import format_command
 from vidstyle.config.settings import Settings, flag_table
+from vidstyle.errors import UsageError
 
 FEW_STEPS = ["--iterations", "1", "--first-iterations", "1"]
 
@@ -48,13 +49,14 @@ def test_negated_flag_overrides_a_preset(info, tmp_path):
 @pytest.mark.parametrize(
     "name", ["overwrite", "preview", "batch", "fresh", "keep-workspace", "quiet", "verbose"]
 )
-def test_boolean_flags_of_the_command_can_be_negated(name):
+def test_boolean_flags_of_the_command_have_no_negation(name):
     def value(*flags):
         return getattr(cli.parse(["clip.mp4", *flags]), name.replace("-", "_"))
 
     assert value() is False
     assert value(f"--{name}") is True
-    assert value(f"--{name}", f"--no-{name}") is False
+    with pytest.raises(UsageError, match="unknown flag"):
+        value(f"--no-{name}")
 
 
 def test_flags_and_paths_can_be_interleaved():

@@ -35,7 +35,7 @@ def contents():
     return {path: path.is_file() and path.read_bytes() for path in Path().rglob("*")}
 
 
-@pytest.mark.parametrize("overwrite", ["-y", "--no-overwrite"])
+@pytest.mark.parametrize("overwrite", [["-y"], []])
 @pytest.mark.parametrize(
     "command",
     [
@@ -61,7 +61,7 @@ def contents():
 )
 def test_input_is_never_overwritten(command, overwrite, capsys):
     before = contents()
-    assert cli.main([*command.split(), overwrite]) == 2
+    assert cli.main([*command.split(), *overwrite]) == 2
     assert "is also an input" in capsys.readouterr().err
     assert contents() == before
 

@@ -196,12 +196,12 @@ class StyleSettings(_Section):
         "--style-weight",
         "weight of the style loss: 0.3 is subtle, 3 is very strong",
     )
-    loss: Literal["nearest", "gram", "gatys", "wasserstein", "histogram"] = _setting(
+    loss: Literal["nearest", "gram", "gatys", "histogram"] = _setting(
         "nearest",
         "--style-loss",
         "style loss: nearest (matches each feature with its nearest neighbour in the style "
         "image), or one of the feature statistics gram, gatys (the original Gram loss), "
-        "wasserstein, histogram",
+        "histogram",
     )
     layers: Layers = _setting(
         ("relu1_1", "relu2_1", "relu3_1", "relu4_1", "relu5_1"),

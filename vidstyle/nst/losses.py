@@ -112,19 +112,6 @@ def gram_loss(matrices: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
     return relative_error(matrices, target)
 
 
-def moments(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.Tensor:
-    """Covariance of the channels, with their means as the last column: (C, C + 1).
-
-    For the `mask`, see `gram`.
-    """
-    flat = activations.flatten(2)[0]
-    weights = _position_weights(activations, mask)[0, 0]
-    mean = (flat * weights).sum(dim=1, keepdim=True)
-    centred = flat - mean
-    covariance = (centred * weights) @ centred.T
-    return torch.cat([covariance, mean], dim=1)
-
-
 def sorted_activations(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.Tensor:
     """Quantiles of each channel, (1, C, 1024), which define its histogram.
 
@@ -134,32 +121,6 @@ def sorted_activations(activations: torch.Tensor, mask: torch.Tensor | None = No
     weights = _position_weights(activations, mask)[0, 0]
     ordered = flat[:, weights >= 0.5 * weights.max()].sort(dim=1).values
     return functional.interpolate(ordered[None], _QUANTILE_COUNT, mode="linear", align_corners=True)
-
-
-def wasserstein(value: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
-    """Squared 2-Wasserstein distance of two normal distributions, over the target's mean square.
-
-    The distributions are given by their `moments`. The distance is
-    |μ₁ − μ₂|² + tr Σ₁ + tr Σ₂ − 2 tr (Σ₂^½ Σ₁ Σ₂^½)^½.
-    """
-    mean = value[:, -1]
-    target_mean = target[:, -1]
-    covariance = _regularize(value[:, :-1])
-    target_covariance = _regularize(target[:, :-1])
-    # On the CPU, since MPS has no `eigh`.
-    variances, axes = torch.linalg.eigh(target_covariance.cpu())
-    root = (axes * variances.clamp_min(0).sqrt()) @ axes.T
-    cross_term = torch.linalg.eigvalsh(root @ covariance.cpu() @ root)
-    cross_term = (
-        cross_term.clamp_min(1e-8 * cross_term.detach().max()).sqrt().sum().to(value.device)
-    )
-    distance = (
-        (mean - target_mean).square().sum()
-        + covariance.trace()
-        + target_covariance.trace()
-        - 2 * cross_term
-    )
-    return distance / (target_mean.square().sum() + target_covariance.trace())
 
 
 def nearest_neighbors(activations: torch.Tensor, style: torch.Tensor) -> torch.Tensor:
@@ -243,7 +204,6 @@ STYLE_LOSSES = {
     "nearest": StyleLoss(gram, gram_loss, matches_neighbors=True),
     "gram": StyleLoss(gram, gram_loss),
     "gatys": StyleLoss(gram, gram_loss, weights_by_energy=True),
-    "wasserstein": StyleLoss(moments, wasserstein),
     "histogram": StyleLoss(sorted_activations, relative_error),
 }
 """Value of `--style-loss` → loss."""
@@ -255,9 +215,3 @@ def _position_weights(activations: torch.Tensor, mask: torch.Tensor | None) -> t
         mask = torch.ones_like(activations[:, :1])
     weights = resize(mask.to(activations.dtype), size_of(activations), "bilinear").flatten(2)
     return weights / weights.sum(dim=2, keepdim=True).clamp_min(_EPSILON)
-
-
-def _regularize(covariance: torch.Tensor) -> torch.Tensor:
-    """Adds a little to the variances, so that the root is differentiable."""
-    variance = covariance.diagonal().mean()
-    return covariance + (1e-4 * variance + _EPSILON) * torch.eye(len(covariance)).to(covariance)
