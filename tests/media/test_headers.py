@@ -54,10 +54,10 @@ def test_crop_of_the_container_is_applied(tmp_path, start):
 @pytest.mark.parametrize(
     ("contents", "lost"),
     [
-        ({"rotation": 30}, "the rotation by"),
+        ({"rotation": 30}, "the oblique rotation"),
         ({"transfer": 9}, "the colour space"),
-        ({"audio": "aac", "seconds": 1.16}, "1.0 s of audio after the last frame"),
-        ({"audio": "aac", "pts": [25, 26, 27, 28]}, "1.0 s of audio before the first frame"),
+        ({"audio": "aac", "seconds": 1.16}, "audio beyond the frames"),
+        ({"audio": "aac", "pts": [25, 26, 27, 28]}, "audio beyond the frames"),
     ],
 )
 def test_what_is_not_applied_is_named(tmp_path, caplog, contents, lost):
@@ -81,7 +81,7 @@ def test_icc_profile_of_a_video_is_named(tmp_path, caplog):
         packet.duration = 1
         container.mux(packet)
     check(tmp_path / "a.mov")
-    assert "the ICC profile (not applied)" in caplog.text
+    assert "the ICC profile" in caplog.text
 
 
 def test_stream_that_begins_mid_file_is_named(tmp_path, caplog):
@@ -91,7 +91,7 @@ def test_stream_that_begins_mid_file_is_named(tmp_path, caplog):
     parts = first.read_bytes(), second.read_bytes(), padding, first.read_bytes()
     (tmp_path / "a.ts").write_bytes(b"".join(parts))
     check(tmp_path / "a.ts")
-    assert "audio that begins mid-file (aac" in caplog.text
+    assert "tracks that begin mid-file" in caplog.text
 
 
 def test_gaps_and_pixel_aspect_of_a_directory_are_named(tmp_path, caplog):
@@ -99,7 +99,7 @@ def test_gaps_and_pixel_aspect_of_a_directory_are_named(tmp_path, caplog):
         Image.fromarray(moving(0)).save(tmp_path / f"v2_{number}.png", dpi=(72, 144))
     open_source(tmp_path, RunSettings())
     assert f"missing after {tmp_path / 'v2_2.png'}" in caplog.text
-    assert "pixel aspect ratio of 2" in caplog.text
+    assert "pixel aspect ratio" in caplog.text
 
 
 def test_ordinary_headers_cause_no_warning(tmp_path, caplog):

@@ -119,14 +119,14 @@ TIMECODE = {"timecode": "01:02:03:04"}
             {"subtitles": SUBTITLES, "font": FONT},
             "a.mp4",
             None,
-            "subtitles (deu, subrip), attachment (font/ttf); .mkv keeps more",
+            "attachment tracks, subtitle tracks",
         ),
         (
             "in.mp4",
             {"audio": ["aac", "aac"], "chapters": CHAPTERS},
             "a.gif",
             None,
-            "2 × audio (fra, aac), chapters; .mp4 keeps more",
+            "audio tracks, chapters",
         ),
         ("in.mov", {"metadata": TIMECODE}, "a.mov", "1f", "the timecode"),
         (

@@ -140,21 +140,21 @@ class VideoDecoder:
                 yield frame, ratio
 
 
-def lost_in_decoding(container: InputContainer, stream: VideoStream) -> list[str]:
+def lost_in_decoding(container: InputContainer, stream: VideoStream) -> Iterator[str]:
     """Names what a video stream has, but the images of `VideoDecoder` do not."""
-    primaries, transfer = stream.codec_context.color_primaries, stream.codec_context.color_trc
-    lost = ["HDR (tone-mapped to SDR)"] if transfer in (PQ, HLG) else []
-    if primaries in UNSUPPORTED_PRIMARIES or transfer in UNSUPPORTED_TRANSFERS:
-        lost.append("the colour space (read as BT.709)")
+    codec = stream.codec_context
+    if codec.color_trc in (PQ, HLG):
+        yield "HDR (tone-mapped to SDR)"
+    if codec.color_primaries in UNSUPPORTED_PRIMARIES or codec.color_trc in UNSUPPORTED_TRANSFERS:
+        yield "the colour space"
     with _translate_errors(_path_of(container)):
         first = list(islice(_decode_valid_frames(container, stream), 1))
         if any(_apply_filters(first, _SELECT_WITH_ICC_PROFILE)):
-            lost.append("the ICC profile (not applied)")
+            yield "the ICC profile"
         for frame, _ in _apply_filters(first, _DELETE_ICC_PROFILE):
-            lost += [name for key, name in _SIDE_DATA_NAMES.items() if key in frame.side_data]
+            yield from (name for key, name in _SIDE_DATA_NAMES.items() if key in frame.side_data)
             if 1 < frame.rotation % 90 < 89:
-                lost.append(f"the rotation by {frame.rotation}° (rounded to a right angle)")
-    return lost
+                yield "the oblique rotation"
 
 
 def describe_streams(container: InputContainer) -> dict[int, str]:
@@ -215,7 +215,7 @@ class VideoIndex:
         is_counted: whether frames had to be counted, because they lack timestamps.
         audio_start, audio_end: the extent of all audio. It is empty if there is none.
         interleave_delta: the most by which a packet is earlier than one that precedes it.
-        late_streams: FFmpeg's description of the streams that begin mid-file.
+        has_late_streams: whether audio, video or subtitles begin mid-file.
     """
 
     def __init__(self, container: InputContainer, stream: VideoStream) -> None:
@@ -223,8 +223,10 @@ class VideoIndex:
         self.audio_start, self.audio_end = math.inf, -math.inf
         self.interleave_delta = Fraction(0)
         self.times, self.is_counted = self._scan(container, stream)
-        self.late_streams = "\n".join(
-            text for i, text in describe_streams(container).items() if i >= len(container.streams)
+        self.has_late_streams = any(
+            re.match(r"\S*: (Audio|Video|Subtitle)", text)
+            for index, text in describe_streams(container).items()
+            if index >= len(container.streams)
         )
 
     def seek(self, container: InputContainer, time: Fraction) -> None:

@@ -43,7 +43,7 @@ from vidstyle.media.sequences import (
     to_path,
     write_sequence,
 )
-from vidstyle.media.tracks import lost_in_time, lost_tracks, mux_with_tracks
+from vidstyle.media.tracks import lost_tracks, mux_with_tracks
 from vidstyle.types import Frame, MediaInfo, MediaKind
 
 logger = logging.getLogger(__name__)
@@ -167,21 +167,13 @@ def _has_variable_rate(info: MediaInfo) -> bool:
 
 
 def _warn_about_losses(path: Path, info: MediaInfo) -> None:
-    """Names what `path` will lack of the source, and the format that keeps most, if any."""
+    """Names the kinds of things that `path` will lack of the source."""
     container = _container_format(path) if output_kind(path) == "video" else None
     with open_video(info.path) as (source, video):
-        lost = lost_tracks(source, video, container, info)
-        counts = {
-            suffix: len(lost_tracks(source, video, other, info))
-            for suffix, (other, _) in _CONTAINERS.items()
-        }
-        best = min(counts, key=counts.__getitem__)
-        advice = f"; {best} keeps more" if counts[best] < len(lost) else ""
-        lost = lost_in_decoding(source, video) + lost_in_time(info) + lost
+        lost = {*lost_tracks(source, video, container, info), *lost_in_decoding(source, video)}
     if lost:
-        logger.warning(
-            "%s will lack these parts of %s: %s%s", path, info.path, ", ".join(lost), advice
-        )
+        kinds = ", ".join(sorted(lost))
+        logger.warning("%s will lack these parts of %s: %s", path, info.path, kinds)
 
 
 def check_parent_writable(path: Path) -> None:

@@ -126,12 +126,12 @@ def warn_about_header(file: Path) -> None:
             has_profile = "icc_profile" in tags or "srgb" in tags
             # sRGB declares 0.45, and frames that FFmpeg extracts from a BT.709 video 0.51.
             is_supported = has_profile or 0.4 < tags.get("gamma", 0.45) < 0.52
-    if abs(ratio - 1) > 0.01:
+    if abs(ratio - 1) > 0.01 or not is_supported:
         logger.warning(
-            "%s: ignoring the pixel aspect ratio of %.3g; export it with square pixels", file, ratio
+            "%s: ignoring its pixel aspect ratio, gamma or primaries; "
+            "export it as sRGB with square pixels",
+            file,
         )
-    if not is_supported:
-        logger.warning("%s: ignoring its gamma or primaries; export it as sRGB", file)
 
 
 def _numbered_files(path: Path) -> dict[int, Path]:

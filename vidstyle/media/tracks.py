@@ -20,7 +20,7 @@ from typing import Any
 
 import av
 from av.container import InputContainer, OutputContainer
-from av.stream import Discard, Disposition, Stream
+from av.stream import Discard, Stream
 
 from vidstyle.media.decode import (
     decode_time,
@@ -76,60 +76,35 @@ _STANDARD_MP4_TAGS = {
 
 def lost_tracks(
     source: InputContainer, video: Stream, container: str | None, info: MediaInfo
-) -> list[str]:
-    """Names the parts of a source that an output cannot hold.
+) -> Iterator[str]:
+    """Names the kinds of things in a source that an output cannot hold.
 
     Args:
         video: the stream that is stylized.
         container: FFmpeg's name of the output format, or None for images.
         info: the selected range of the source.
     """
-    lost = []
-    streams: list[Any] = list(source.streams)
-    for stream in streams:
+    stream: Any
+    for stream in source.streams:
         if stream is video or _is_metadata_track(stream):
             continue
         if container is None or not _is_kept(stream, container):
-            lost.append(_describe(stream))
+            yield "other video tracks" if stream.type == "video" else f"{stream.type} tracks"
         elif _is_transcoded(stream, container) and stream.channels not in _LAYOUTS:
-            lost.append(f"the {stream.channels} separate channels of {_describe(stream)}")
+            yield "audio channels"
     if container is None and _chapters(source, info):
-        lost.append("chapters")
+        yield "chapters"
     if _timecode(source) and not (container and _has_same_clock(source, video, info)):
-        lost.append("the timecode")
+        yield "the timecode"
     if container and any(map(_LOCATION_TAG.search, source.metadata)):
-        lost.append("the location (for privacy)")
-    return [name if n == 1 else f"{n} × {name}" for name, n in Counter(lost).items()]
-
-
-def lost_in_time(info: MediaInfo) -> list[str]:
-    """Names the streams that begin mid-file, and the audio that no frame accompanies."""
+        yield "the location (for privacy)"
     index = index_video(info.path)
-    late = re.findall(r"(?m)^\S*: (Audio|Video|Subtitle): (\w+)", index.late_streams)
-    lost = [f"{kind.lower()} that begins mid-file ({codec})" for kind, codec in late]
-    # What lies beyond a range that the user has selected is no loss.
-    end, step = info.start + info.duration, 1 / info.rate
-    before = info.start - index.audio_start if info.start < index.times[0] + step else 0
-    after = index.audio_end - end if end > index.times[-1] - step else 0
-    for seconds, position in ((before, "before the first"), (after, "after the last")):
-        if seconds > _MAX_AUDIO_OVERHANG_SECONDS:
-            lost.append(f"{float(seconds):.1f} s of audio {position} frame")
-    return lost
-
-
-def _describe(stream: Stream) -> str:
-    """Returns a name such as `subtitles (deu, subrip)`."""
-    if stream.disposition & Disposition.attached_pic:
-        return "cover art"
-    if stream.type == "attachment":
-        return f"attachment ({stream.metadata.get('mimetype')})"
-    kind = {"subtitle": "subtitles", "video": "additional video"}.get(stream.type, stream.type)
-    codec = stream.codec_context.codec.canonical_name if stream.codec_context else None
-    details = [
-        stream.language if stream.language != "und" else None,
-        codec or getattr(stream, "name", None) or stream.metadata.get("handler_name"),
-    ]
-    return f"{kind} ({', '.join(filter(None, details)) or 'unknown format'})"
+    if index.has_late_streams:
+        yield "tracks that begin mid-file"
+    is_trimmed = info.duration < index.times[-1] - index.times[0] - 1 / info.rate
+    overhang = max(index.times[0] - index.audio_start, index.audio_end - index.times[-1])
+    if overhang > _MAX_AUDIO_OVERHANG_SECONDS and not is_trimmed:
+        yield "audio beyond the frames"
 
 
 def _is_metadata_track(stream: Stream) -> bool:
