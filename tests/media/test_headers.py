@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import struct
+import sys
 from fractions import Fraction
 
 import av
@@ -169,6 +170,15 @@ def test_refusal_gives_the_reason(tmp_path, source, settings, reason):
     for _ in range(2):  # PyAV would omit a repeated message
         with pytest.raises(UsageError, match=reason):
             check_output(tmp_path / "a.mov", EncodeSettings(**settings), False, source.info)
+
+
+def test_exr_without_openexr_is_refused_before_the_work(tmp_path, source, monkeypatch):
+    monkeypatch.setitem(sys.modules, "OpenEXR", None)
+    with pytest.raises(UsageError, match="pip install openexr"):
+        check_output(tmp_path / "%04d.exr", EncodeSettings(), False, source.info)
+    (tmp_path / "a.exr").touch()
+    with pytest.raises(UsageError, match="pip install openexr"):
+        open_source(tmp_path / "a.exr", RunSettings())
 
 
 def test_ignored_crf_is_named(tmp_path, source, caplog):

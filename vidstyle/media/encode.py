@@ -26,6 +26,7 @@ from vidstyle.errors import UsageError
 from vidstyle.media.color import BT709, from_rgb, has_alpha
 from vidstyle.media.decode import lost_in_decoding, open_video
 from vidstyle.media.diagnostics import capture_ffmpeg_log
+from vidstyle.media.exr import import_openexr
 from vidstyle.media.images import (
     ANIMATED_SUFFIXES,
     READABLE_SUFFIXES,
@@ -136,6 +137,8 @@ def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: Medi
     """
     kind = output_kind(path)
     check_parent_writable(path)
+    if path.suffix.lower() == ".exr":
+        import_openexr()
     if kind == "frames":
         check_sequence_output(path, overwrite)
         if _has_variable_rate(info):

@@ -9,11 +9,19 @@ from typing import Any
 import cv2
 import numpy as np
 import numpy.typing as npt
-import OpenEXR
 
-from vidstyle.errors import MediaError
+from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.color import linear_to_srgb, srgb_to_linear
 from vidstyle.types import ImageArray, Size, to_uint16
+
+
+def import_openexr() -> Any:
+    """Returns the optional module `OpenEXR`, or raises UsageError."""
+    try:
+        import OpenEXR
+    except ImportError:
+        raise UsageError("EXR images require OpenEXR: pip install openexr") from None
+    return OpenEXR
 
 
 def read_exr_size(path: Path) -> Size:
@@ -80,14 +88,16 @@ def write_exr(path: Path, image: ImageArray) -> None:
     if pixels.shape[2] == 4:
         alpha = pixels[..., 3:] / np.float32(65535)
         linear = np.dstack([linear * alpha, alpha])
-    header = {"compression": OpenEXR.ZIP_COMPRESSION, "type": OpenEXR.scanlineimage}
-    file = OpenEXR.File(header, {"RGBA"[: linear.shape[2]]: linear.astype(np.float16)})
+    openexr = import_openexr()
+    header = {"compression": openexr.ZIP_COMPRESSION, "type": openexr.scanlineimage}
+    file = openexr.File(header, {"RGBA"[: linear.shape[2]]: linear.astype(np.float16)})
     file.write(os.fsencode(path))
 
 
 def _open_exr(path: Path, header_only: bool = False) -> Any:
+    openexr = import_openexr()
     try:
-        file = OpenEXR.File(os.fsencode(path), separate_channels=True, header_only=header_only)
+        file = openexr.File(os.fsencode(path), separate_channels=True, header_only=header_only)
         if not file.parts:
             raise ValueError("its pixel data is corrupt")
         return file
