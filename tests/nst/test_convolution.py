@@ -23,3 +23,11 @@ def test_winograd_equals_direct_convolution(size):
     torch.testing.assert_close(result, expected, atol=1e-3, rtol=0)
     gradients = [torch.autograd.grad(output, image, upstream) for output in (result, expected)]
     torch.testing.assert_close(*gradients, atol=1e-3, rtol=0)
+
+
+def test_falls_back_to_conv2d_without_the_private_function(monkeypatch):
+    monkeypatch.delattr(torch, "_nnpack_spatial_convolution", raising=False)
+    monkeypatch.setattr("vidstyle.ops.convolution._has_winograd", _has_winograd.__wrapped__)
+    convolution = FrozenConvolution(torch.ones(64, 64, 3, 3), torch.zeros(64))
+    result = convolution(torch.ones(1, 64, 32, 32))
+    torch.testing.assert_close(result, torch.full((1, 64, 32, 32), 64 * 9.0))

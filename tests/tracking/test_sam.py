@@ -91,6 +91,6 @@ def test_missing_package_is_reported_before_the_job_starts(tmp_path, monkeypatch
 
 def test_failed_download_is_reported_in_one_line():
     with pytest.raises(
-        WeightsError, match=r"^cannot download SAM 2 .* offline mode is on .*frame$"
+        WeightsError, match=r"^cannot download SAM 2 .* offline mode is enabled.*frame$"
     ):
         load_model(DEVICE, side=64)  # a size that is not cached

@@ -84,19 +84,14 @@ def adam(
 
     The image is clamped to [0, 1] after every step.
     """
-    image = start
-    mean = torch.zeros_like(start)
-    square = torch.zeros_like(start)
+    image = start.detach().clone()
+    optimizer = torch.optim.Adam([image], betas=(0.9, 0.99), eps=1e-12)
     for step in range(1, steps + 1):
-        _, gradient = objective(image)
-        mean = 0.9 * mean + 0.1 * gradient
-        square = 0.99 * square + 0.01 * gradient.square()
-        unbiased_mean = mean / (1 - 0.9**step)
-        unbiased_square = square / (1 - 0.99**step)
-        rate = _ADAM_LEARNING_RATE * 0.1 ** (step / steps)
-        image = image - rate * unbiased_mean / (unbiased_square.sqrt() + 1e-12)
-        image = image.clamp(0, 1)
-        on_step(image)
+        _, image.grad = objective(image)
+        optimizer.param_groups[0]["lr"] = _ADAM_LEARNING_RATE * 0.1 ** (step / steps)
+        optimizer.step()
+        image.clamp_(0, 1)
+        on_step(image.clone())  # the next step works in place
     return image
 
 

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import errno
 import logging
-import os
 from copy import deepcopy
 from functools import cache
 from pathlib import Path
-from urllib.request import getproxies
 
 import torch
 from safetensors import safe_open
@@ -123,40 +120,8 @@ def download_file(repository: str, name: str, revision: str) -> Path:
 
 
 def describe_failure(error: BaseException | None) -> str:
-    """Returns the cause of a failed download, from the chain of its exceptions.
-
-    Matches class names and messages, since the HTTP client depends on the version of
-    huggingface_hub, and its Xet client reports system errors only as text.
-    """
-    from huggingface_hub import constants
-
-    chain: list[BaseException] = []
-    while error is not None and error not in chain:
-        chain.append(error)
-        error = error.__cause__ or error.__context__
-    types = " ".join(type(link).__name__ for link in chain)
-    messages = " ".join(map(str, chain))
-
-    def mentions(*codes: int) -> bool:
-        return any(os.strerror(code) in messages for code in codes)
-
-    if "OfflineMode" in types:
-        return "offline mode is on (HF_HUB_OFFLINE)"
-    if "Proxy" in types:
-        return "the proxy refused the connection (HTTPS_PROXY)"
-    if "SSLCert" in types:
-        return f"the TLS certificate of {constants.ENDPOINT} is not trusted"
-    if "Connect" in types or "Timeout" in types:
-        route = " through the proxy (HTTPS_PROXY)" if getproxies().keys() & {"https", "all"} else ""
-        return f"no connection to {constants.ENDPOINT}{route}"
-    if mentions(errno.ENOSPC, errno.EDQUOT):
-        return f"the disk of the cache {constants.HF_HUB_CACHE} is full (HF_HUB_CACHE)"
-    if mentions(errno.EROFS, errno.EACCES, errno.EPERM, errno.ENOTDIR):
-        return f"the cache {constants.HF_HUB_CACHE} is not writable (HF_HUB_CACHE)"
-    for link in chain:
-        if status := getattr(getattr(link, "response", None), "status_code", None):
-            return f"{constants.ENDPOINT} returned HTTP status {status}"
-    return " ".join(f"{type(chain[-1]).__name__}: {chain[-1]}".split())
+    """Returns a library's own message, in one line."""
+    return " ".join(f"{type(error).__name__}: {error}".split()).rstrip(".")
 
 
 # Reading ------------------------------------------------------------------------------------------

@@ -64,5 +64,7 @@ class _Winograd(torch.autograd.Function):
 @cache
 def _has_winograd() -> bool:
     """NNPACK needs AVX2 here, and prints a warning if it is probed without."""
+    if not hasattr(torch, "_nnpack_spatial_convolution"):  # private, so any release may drop it
+        return False
     has_avx2 = torch.backends.cpu.get_cpu_capability() in ("AVX2", "AVX512")
     return has_avx2 and bool(torch.backends.nnpack.is_available())  # type: ignore[no-untyped-call, unused-ignore]
