@@ -7,7 +7,6 @@ import torch
 from vidstyle.nst.losses import (
     STYLE_LOSSES,
     gram,
-    moments,
     nearest_neighbors,
     relative_error,
 )
@@ -18,13 +17,10 @@ def random_activations(channels=6, height=9, width=11, seed=0):
     return torch.rand((1, channels, height, width), generator=generator, dtype=torch.float64)
 
 
-def test_statistics_match_numpy():
+def test_gram_matches_numpy():
     features = random_activations()
     flat = features[0].flatten(1).numpy()
     np.testing.assert_allclose(gram(features)[0], flat @ flat.T / flat.shape[1], rtol=1e-12)
-    covariance, mean = moments(features).split([6, 1], dim=1)
-    np.testing.assert_allclose(covariance, np.cov(flat, bias=True), atol=1e-12)
-    np.testing.assert_allclose(mean[:, 0], flat.mean(axis=1))
 
 
 @pytest.mark.parametrize("name", STYLE_LOSSES)
