@@ -130,8 +130,7 @@ def to_srgb(image: ImageArray, primaries: int, transfer: int) -> ImageArray:
     if transfer == ColorTrc.IEC61966_2_1:
         encoded = linear_to_srgb(linear)
     else:
-        power = linear.clip(0, 1) ** np.float32(1 / _DISPLAY_GAMMA)
-        encoded = (power * 65535).round().astype(np.uint16)
+        encoded = quantize(linear.clip(0, 1) ** np.float32(1 / _DISPLAY_GAMMA))
     result = image.copy()
     result[..., :3] = encoded if image.dtype == np.uint16 else to_uint8(encoded)
     return result
@@ -177,7 +176,12 @@ def linear_to_srgb(linear: FloatArray) -> npt.NDArray[np.uint16]:
     clipped = np.nan_to_num(linear).clip(0, 1)
     power_segment = 1.055 * clipped ** np.float32(1 / 2.4) - 0.055
     encoded = np.where(clipped <= 0.0031308, 12.92 * clipped, power_segment)
-    return (encoded * 65535).round().astype(np.uint16)
+    return quantize(encoded)
+
+
+def quantize(values: npt.NDArray[Any]) -> npt.NDArray[np.uint16]:
+    """Converts [0, 1] to 16 bits."""
+    return (values * 65535).round().astype(np.uint16)
 
 
 def srgb_to_linear(image: npt.NDArray[np.uint16]) -> FloatArray:

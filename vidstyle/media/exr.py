@@ -11,7 +11,7 @@ import numpy as np
 import numpy.typing as npt
 
 from vidstyle.errors import MediaError, UsageError
-from vidstyle.media.color import linear_to_srgb, srgb_to_linear
+from vidstyle.media.color import linear_to_srgb, quantize, srgb_to_linear
 from vidstyle.types import ImageArray, Size, to_uint16
 
 
@@ -60,8 +60,7 @@ def read_exr(path: Path) -> npt.NDArray[np.uint16]:
         return linear_to_srgb(linear)
     alpha = np.nan_to_num(linear[..., 3:]).clip(0, 1)
     colors = np.divide(linear[..., :3], alpha, where=alpha > 0, out=linear[..., :3])
-    alpha_uint16 = (alpha * 65535).round().astype(np.uint16)
-    return np.dstack([linear_to_srgb(colors), alpha_uint16])
+    return np.dstack([linear_to_srgb(colors), quantize(alpha)])
 
 
 def _select_channels(path: Path, channels: dict[str, Any]) -> list[Any]:

@@ -371,18 +371,18 @@ def write_image(path: Path, image: ImageArray, metadata: Mapping[str, Any] | Non
         if suffix == ".exr":
             write_exr(temporary, pixels)
         elif pixels.dtype == np.uint16 and suffix in _16_BIT_SUFFIXES:
-            _write_16_bit(temporary, pixels)
+            write_with_opencv(temporary, pixels)
         else:
             # PNG compression level 1 is five times faster than the default, for 10 % more bytes.
             options: dict[str, Any] = {"quality": 95, "subsampling": 0, "compress_level": 1}
             _to_pillow(pixels, suffix).save(temporary, **options, **(metadata or {}))
 
 
-def _write_16_bit(path: Path, image: ImageArray) -> None:
-    """Writes a PNG or TIFF with 16 bits per channel."""
-    order = [2, 1, 0, 3][: image.shape[2]]  # OpenCV expects BGR(A)
-    _, data = cv2.imencode(path.suffix, np.ascontiguousarray(image[..., order]))
-    path.write_bytes(data.tobytes())
+def write_with_opencv(path: Path, image: ImageArray) -> None:
+    """Writes a PNG or TIFF with 8 or 16 bits per channel."""
+    conversion = cv2.COLOR_RGBA2BGRA if image.shape[2] == 4 else cv2.COLOR_RGB2BGR
+    _, data = cv2.imencode(path.suffix, cv2.cvtColor(image, conversion))
+    path.write_bytes(data.data)
 
 
 def _to_pillow(image: ImageArray, suffix: str) -> Image.Image:

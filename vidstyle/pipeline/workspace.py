@@ -23,12 +23,11 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
-import cv2
 import numpy as np
 from filelock import FileLock, Timeout
 
 from vidstyle.errors import MediaError, UsageError, WorkspaceError
-from vidstyle.media.images import atomic_write, read_image
+from vidstyle.media.images import atomic_write, read_image, write_with_opencv
 from vidstyle.types import ImageArray, MediaInfo
 
 if TYPE_CHECKING:
@@ -237,9 +236,8 @@ class ShotWorkspace:
 
 def _write_png(path: Path, image: ImageArray) -> None:
     """OpenCV's default, run-length coding, is several times faster than Pillow's lowest level."""
-    _, data = cv2.imencode(".png", cv2.cvtColor(image, cv2.COLOR_RGB2BGR))
     with atomic_write(path) as temporary:
-        temporary.write_bytes(data.data)
+        write_with_opencv(temporary, image)
 
 
 def read_stylized_frame(file: Path) -> ImageArray:
