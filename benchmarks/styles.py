@@ -19,7 +19,9 @@ import numpy as np
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style, write_image
 from vidstyle.ops.resize import fit_size, resize
-from vidstyle.stylizer import VideoStylizer
+from vidstyle.stylizer import Stylizer
+from vidstyle.temporal.loop import stylize_shot
+from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame
 
 SAMPLES = Path(__file__).parent.parent / "sample_media"
@@ -56,7 +58,8 @@ def stylize_with_caption(image: np.ndarray, style_path: Path, settings: Settings
     """Stylizes an image and adds a caption with its cost and contrast."""
     style = read_style(style_path)
     start = time.monotonic()
-    (stylized,) = VideoStylizer([style], settings).video([Frame(0, Fraction(0), image)])
+    context = Stylizer(style, settings).shot_context(StyleSchedule(settings, 1), {}, None)
+    (stylized,) = stylize_shot(iter([Frame(0, Fraction(0), image)]), context)
     seconds = time.monotonic() - start
     ratios = contrast_over_style(stylized.image, style)
     summary = " ".join(f"{ratio:.2f}" for ratio in ratios)

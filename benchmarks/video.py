@@ -23,7 +23,9 @@ from vidstyle.config.settings import RunSettings, Settings
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.source import open_source
 from vidstyle.ops.resize import fit_size, resize
-from vidstyle.stylizer import VideoStylizer
+from vidstyle.stylizer import Stylizer
+from vidstyle.temporal.loop import stylize_shot
+from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame
 
 Images = Iterator[np.ndarray]
@@ -116,8 +118,9 @@ def render_strip(
     for index, image in enumerate(islice(images, arguments.frames)):
         small = resize(image, fit_size(image.shape[:2], arguments.size))
         frames.append(Frame(index, Fraction(index, 24), small))
-    stylizer = VideoStylizer([read_style(style)], Settings.preset(arguments.preset))
-    first, *later = stylizer.video(frames)
+    settings = Settings.preset(arguments.preset)
+    context = Stylizer(style, settings).shot_context(StyleSchedule(settings, 1), {}, None)
+    first, *later = stylize_shot(iter(frames), context)
     stylized = [first, *later]
 
     cost = np.mean([frame.mpx_steps for frame in later])

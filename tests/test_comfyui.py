@@ -3,7 +3,7 @@
 import av
 import pytest
 import torch
-from stylization import load_batch, save_batch, stylize
+from stylization import stylize, stylize_images
 
 from tests.clips import make_clip, moving
 from vidstyle.errors import OutOfMemoryError, UsageError
@@ -47,17 +47,13 @@ def test_cancelled_job_resumes(tmp_path, options):
 
 
 @pytest.mark.parametrize("as_video", [True, False])
-def test_images_are_stylized_only_inside_mask(tmp_path, options, as_video, sam):
+def test_images_are_stylized_only_inside_mask(options, as_video, sam):
     images = torch.stack([torch.from_numpy(moving(index) / 255).float() for index in range(2)])
     mask = torch.zeros(1, 48, 64)
     mask[..., :32] = 1
     options["style"] = torch.cat([options["style"]] * 2)  # the mask applies to the whole batch
-    source = save_batch(images, tmp_path, "images")
-    assert torch.allclose(load_batch(source), images, atol=1e-4)
-    output = stylize(
-        source, "out", tmp_path, ignore_progress, mask=mask, as_video=as_video, **options
-    )
-    column_differences = (load_batch(output) - images).abs().mean(dim=(0, 1, 3))
+    output = stylize_images(images, ignore_progress, mask=mask, as_video=as_video, **options)
+    column_differences = (output - images).abs().mean(dim=(0, 1, 3))
     assert column_differences[:30].min() > 0.001
     assert column_differences[40:].max() < 0.001
 
@@ -77,15 +73,12 @@ def test_job_resumes_on_cpu_after_running_out_of_memory(tmp_path, options):
         stylize(*arguments, ignore_progress, device="cuda:99", **options)
 
 
-def test_placeholder_mask_is_ignored(tmp_path, options):
+def test_placeholder_mask_is_ignored(options):
     """ComfyUI's "Load Image" outputs an empty 64×64 mask for opaque images."""
     images = torch.from_numpy(moving(0)[None] / 255).float()
-    source = save_batch(images, tmp_path, "images")
     placeholder = torch.zeros(1, 64, 64)
-    output = stylize(
-        source, "out", tmp_path, ignore_progress, mask=placeholder, as_video=False, **options
-    )
-    assert (load_batch(output) - images).abs().mean() > 0.001
+    output = stylize_images(images, ignore_progress, mask=placeholder, as_video=False, **options)
+    assert (output - images).abs().mean() > 0.001
 
 
 def test_errors_use_node_input_labels(tmp_path, options):

@@ -15,11 +15,11 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_iter, tree_map
 from torch.utils.backend_registration import _setup_privateuseone_for_python_backend
 
+from tests.engine import Engine
 from tests.pipeline.helpers import stylize_still
 from tests.scenes import Scene, procedural_image
 from vidstyle import Settings, occlusion_mask, warp
 from vidstyle.ops.resize import _MAX_SHRINK_FACTORS, resize
-from vidstyle.stylizer import VideoStylizer
 from vidstyle.types import Frame
 
 aten = torch.ops.aten
@@ -167,7 +167,7 @@ def stylize_video(device, loss):
     )
     scene = Scene(size=(64, 96))
     frames = [Frame(t, Fraction(t, 24), scene.frame(t).astype(np.uint16) * 257) for t in range(3)]
-    results = VideoStylizer([procedural_image(40, 40, seed=3)], settings).video(frames)
+    results = Engine([procedural_image(40, 40, seed=3)], settings).video(frames)
     return np.stack([frame.image for frame in results]).astype(int)
 
 
@@ -208,7 +208,7 @@ def stylize_image(device, preset, content_size, style_size):
     )
     style = resize(procedural_image(40, 40, seed=3), style_size)
     content = resize(procedural_image(32, 48, seed=2), content_size)
-    return stylize_still(VideoStylizer([style], settings), content).astype(int)
+    return stylize_still(Engine([style], settings), content).astype(int)
 
 
 def test_gatys_preset_matches_cpu_result(device):

@@ -14,8 +14,7 @@ LEVELS = [
     {"_version", "errors", "types", "progress", "concurrency"},
     {"device", "config", "ops"},
     {"console", "nst", "flow", "media"},
-    {"tracking"},
-    {"temporal"},
+    {"tracking", "temporal"},
     {"stylizer"},
     {"pipeline"},
     {"studio"},
@@ -81,6 +80,12 @@ def test_confined_dependencies_are_imported_nowhere_else(graph):
         for target in targets:
             allowed = CONFINED_DEPENDENCIES.get(target.split(".")[0], "")
             assert module.startswith(allowed), f"{module} imports {target}"
+
+
+def test_temporal_does_not_import_file_handling(graph):
+    for module, targets in graph.items():
+        if subpackage_of(module) == "temporal":
+            assert "media" not in map(subpackage_of, targets & graph.keys()), module
 
 
 def test_modules_have_no_import_cycle(graph):

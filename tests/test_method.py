@@ -11,13 +11,13 @@ from torch.nn import functional
 
 from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES
+from tests.engine import Engine
 from tests.pipeline.helpers import stylize_still
 from vidstyle import Settings, Stylizer, cli
 from vidstyle.config.settings import MethodSettings
 from vidstyle.media.images import read_style
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
-from vidstyle.stylizer import VideoStylizer
 from vidstyle.types import Frame
 
 SIZE = 32, 48
@@ -35,7 +35,7 @@ def mean_difference(image, other):
 def record_losses(settings, init_image=None):
     """Stylizes the photo, and returns the loss terms of every step."""
     steps = []
-    stylize_still(VideoStylizer([STYLE], settings, steps.append, init_image), PHOTO)
+    stylize_still(Engine([STYLE], settings, steps.append, init_image), PHOTO)
     return [step.losses for step in steps]
 
 
@@ -51,7 +51,7 @@ def pans(request):
             "temporal": {"weight": weight, "keyframe_interval": 1},
             "run": {"model": "vgg16"},
         }
-        stylizer = VideoStylizer([STYLE], Settings.preset(request.param, overrides))
+        stylizer = Engine([STYLE], Settings.preset(request.param, overrides))
         videos.append([result.image for result in stylizer.video(frames)])
     return frames, videos
 
@@ -93,10 +93,8 @@ def test_style_with_zero_weight_pastes_nothing():
     """After one step, the result is still the initial noise, whatever the content."""
     overrides = {"style": {"weight": 0}, "optimize": {"init": "noise"}}
     settings = Settings.from_mapping(ONE_STEP, overrides)
-    face, photo = (
-        stylize_still(VideoStylizer([STYLE], settings), image) for image in (FACE, PHOTO)
-    )
-    np.testing.assert_array_equal(face, stylize_still(VideoStylizer([], settings), FACE))
+    face, photo = (stylize_still(Engine([STYLE], settings), image) for image in (FACE, PHOTO))
+    np.testing.assert_array_equal(face, stylize_still(Engine([], settings), FACE))
     difference = np.abs(face.astype(float) - photo)
     assert difference.reshape(4, 8, 6, 8, 3).mean(axis=(1, 3, 4)).max() < 15
 
@@ -116,7 +114,7 @@ def test_black_frames_and_bars_are_stylized_without_keep_black(keep_black):
         "style": {"layers": ["relu1_1"]},
         "content": {"layers": ["relu1_1"]},
     }
-    stylizer = VideoStylizer([STYLE], Settings.from_mapping(ONE_STEP, overrides))
+    stylizer = Engine([STYLE], Settings.from_mapping(ONE_STEP, overrides))
     first, lit, _, last = (result.image for result in stylizer.video(frames))
     assert [not image.any() for image in (first, lit[:4], last)] == 3 * [keep_black]
 
@@ -185,7 +183,7 @@ def test_gray_photo_in_gray_style_stays_gray(style_name):
         np.asarray(Image.open(path).convert("L").resize((96, 64)).convert("RGB"))
         for path in (SAMPLES / "photo.jpg", SAMPLES / "styles" / f"{style_name}.jpg")
     )
-    stylized = stylize_still(VideoStylizer([style], Settings()), photo)
+    stylized = stylize_still(Engine([style], Settings()), photo)
     chroma = np.ptp(stylized, axis=2)
     assert chroma.mean() <= 2
     assert chroma.max() <= 8

@@ -32,8 +32,8 @@ if TYPE_CHECKING:
     from vidstyle.nst.weights import pretrained_vgg
     from vidstyle.ops.warp import warp
     from vidstyle.pipeline.batch import stylize_batch
-    from vidstyle.pipeline.in_memory import Stylizer
     from vidstyle.pipeline.run import stylize
+    from vidstyle.stylizer import Stylizer
 
 __all__ = [
     "VGG",
@@ -70,7 +70,7 @@ _LAZY_IMPORTS = {
     "temporal_loss": "vidstyle.nst.losses",
     "total_variation": "vidstyle.nst.losses",
     "warp": "vidstyle.ops.warp",
-    "Stylizer": "vidstyle.pipeline.in_memory",
+    "Stylizer": "vidstyle.stylizer",
     "stylize": "vidstyle.pipeline.run",
     "stylize_batch": "vidstyle.pipeline.batch",
 }

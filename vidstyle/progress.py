@@ -40,6 +40,9 @@ class Step:
     """The weighted value of each loss term before the step, by name."""
 
 
+StepCallback = Callable[[Step], object]
+
+
 class Progress:
     """Receives the events of a job. This base class ignores them."""
 

@@ -1,142 +1,345 @@
-"""Stylizes the frames of one shot, for jobs on files and for `vidstyle.Stylizer`."""
+"""`Stylizer`, which builds the engine for frames in memory and for jobs on files."""
 
 from __future__ import annotations
 
 import logging
-import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections import deque
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
+from contextlib import closing
 from dataclasses import replace
+from fractions import Fraction
 from functools import cached_property
-from itertools import chain
+from itertools import chain, tee
+from pathlib import Path
+from typing import Any, Self, TypeVar, overload
 
-from vidstyle.config.settings import Settings
-from vidstyle.device import resolve_device
-from vidstyle.errors import UsageError
-from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator
+import numpy as np
+import numpy.typing as npt
+import torch
+from PIL import Image
+
+from vidstyle.config.flags import resolve_settings
+from vidstyle.config.settings import RunSettings, Settings, flag_table
+from vidstyle.device import default_torch_state, resolve_device
+from vidstyle.errors import UsageError, translate_memory_errors
+from vidstyle.flow.estimators import create_flow_estimator
+from vidstyle.media.arrays import (
+    ImageLike,
+    MaskLike,
+    Restorer,
+    check_is_image,
+    load_style,
+    mask_reader,
+    to_pixels,
+)
+from vidstyle.media.images import (
+    MAX_INIT_PIXELS,
+    check_aspect_ratio,
+    overlay_keyframe,
+    read_style,
+    stack_alpha,
+)
+from vidstyle.media.masks import check_mask, is_label_map, to_mask
+from vidstyle.media.source import (
+    DEFAULT_FPS,
+    check_init_image,
+    fill_transparent_pixels,
+    open_source,
+    scale_size,
+)
 from vidstyle.nst.image_stylizer import ImageStylizer
-from vidstyle.nst.inputs import StyleBlend
 from vidstyle.nst.style_targets import StyleBank
 from vidstyle.nst.weights import load_vgg
-from vidstyle.ops.convert import to_tensor
-from vidstyle.progress import Step
-from vidstyle.temporal.loop import Checkpoint, EndKeyframe, ShotContext, StylizedFrame, stylize_shot
+from vidstyle.ops.color import match_colors
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.progress import StepCallback
+from vidstyle.temporal.composite import composite
+from vidstyle.temporal.loop import ShotContext, stylize_shot
+from vidstyle.temporal.shots import split_shots
 from vidstyle.temporal.style_schedule import StyleSchedule
-from vidstyle.types import FloatArray, Frame, ImageArray
+from vidstyle.types import (
+    FloatArray,
+    Frame,
+    ImageArray,
+    MaskReader,
+    PathLike,
+    Size,
+    to_uint8,
+)
 
 logger = logging.getLogger(__name__)
 
-_MIN_FRAME_SIDE_PX = 4
-"""The layers of the refinement stage halve the size twice."""
+Masks = MaskLike | Sequence[MaskLike]
+ImageT = TypeVar("ImageT", Image.Image, npt.NDArray[Any], torch.Tensor)
+
+_FILE_SETTINGS = (
+    "--style-schedule",
+    "--style-fade",
+    "--keyframes",
+    "--select",
+    "--mask-track",
+    "--loop",
+    "--codec",
+    "--codec-profile",
+    "--crf",
+    "--pix-fmt",
+    "--start",
+    "--end",
+    "--fps",
+    "--workspace",
+    "--debug",
+)
+"""The settings that need timestamps, a second pass over the input, or an output file."""
+_MAX_BLANK_STD = 10
+"""Standard deviation, in 8-bit levels, up to which a frame is too flat as a colour reference."""
 
 
-class VideoStylizer:
-    """Stylizes images and videos. It holds no per-shot state, so it can serve several at once.
+class Stylizer:
+    """Stylizes images and videos in memory, with the same result as the command.
 
-    Images are (H, W, 3) RGB arrays of uint8 or uint16. Resizing, compositing and
-    `default_torch_state` are left to the caller.
+    An image is a path, a Pillow image, an array (H, W, C), or a tensor (C, H, W) or (1, C, H, W).
+    It is RGB or RGBA, and uint8, uint16, or float in [0, 1]. A result has the type, dtype and
+    device of its input, and no gradient. For a path, it is a Pillow image, which has 8 bits.
 
     Args:
-        styles: the style images. With none, only user keyframes and `optimize.init` change a video.
-        on_step: called after every optimiser step.
-        init_image: the image that `settings.optimize.init` names, if any.
+        style: an image, or a list of images.
+        settings: a whole configuration, instead of `preset`.
+        preset: the name of a preset, or the path of a settings file.
+        **keywords: settings, named like the flags: `style_scale=2` for `--style-scale 2`.
+
+    Raises:
+        UsageError: a style, keyword or value is invalid, or a setting needs `stylize`.
+        MediaError: a file cannot be read.
     """
 
     def __init__(
         self,
-        styles: Sequence[ImageArray],
-        settings: Settings,
-        on_step: Callable[[Step], object] | None = None,
-        init_image: ImageArray | None = None,
+        style: ImageLike | Sequence[ImageLike],
+        settings: Settings | None = None,
+        *,
+        preset: PathLike | None = None,
+        **keywords: Any,
     ) -> None:
-        self._styles = styles
-        self._settings = settings
-        self._on_step = on_step
-        self._init_image = init_image
+        settings = resolve_settings(Stylizer, settings, preset, keywords)
+        for info in flag_table():
+            if info.flag in _FILE_SETTINGS and info.value_in(settings) != info.default:
+                raise UsageError(f"{info.flag}: applies only to files; use vidstyle.stylize")
+        if None in _cut_indices(settings):
+            raise UsageError("--cuts: frames in memory have no times; use '48f'")
+        for path in settings.mask.paths:
+            check_is_image(Path(path))
+        styles: Any = style if isinstance(style, list | tuple) else [style]
+        if not styles:
+            raise UsageError("no style image given; pass at least one")
+        settings.style_weights(len(styles), settings.mask.count)  # raises if they do not match
+        check_init_image(settings)
+        self._build([load_style(one) for one in styles], settings)
 
-    def __reduce__(self) -> tuple[object, ...]:
-        """Leaves out the networks and features, which a copy loads on first use."""
-        return VideoStylizer, (self._styles, self._settings, self._on_step, self._init_image)
+    @overload
+    def __call__(self, image: PathLike, **options: Any) -> Image.Image: ...
+    @overload
+    def __call__(self, image: ImageT, **options: Any) -> ImageT: ...
+    def __call__(self, image: Any, **options: Any) -> Any:
+        """Stylizes an image, or each image of a batch (N, C, H, W) independently.
+
+        Args:
+            **options: `mask`, (H, W), and `on_step`, as for `video`.
+
+        Raises:
+            UsageError: the image has the wrong type, shape or range.
+            MediaError: a file cannot be read.
+            WeightsError: the model cannot be loaded.
+            OutOfMemoryError: the GPU or the main memory is full.
+        """
+        if isinstance(image, torch.Tensor) and image.ndim == 4 and len(image) > 1:
+            return torch.stack([self(one, **options) for one in image])
+        (result,) = _isolate(self._stylize([image], is_still=True, **options))
+        return result
 
     def video(
         self,
-        frames: Iterable[Frame],
-        checkpoint: Checkpoint | None = None,
-        schedule: StyleSchedule | None = None,
-        estimate_flow: FlowEstimator | None = None,
-        user_keyframes: Mapping[int, ImageArray] | None = None,
-        end: EndKeyframe | None = None,
-        shot_frames: Iterable[Frame] | None = None,
-    ) -> Iterator[StylizedFrame]:
-        """Stylizes the frames of one shot, in order. Another thread reads `frames` ahead.
+        frames: Iterable[ImageLike],
+        *,
+        mask: Masks = (),
+        keyframes: Mapping[int, ImageLike] | None = None,
+        on_step: StepCallback | None = None,
+    ) -> Generator[Any]:
+        """Lazily yields the stylized frames of a video, which may have cuts.
+
+        Another thread reads `frames` ahead, and results arrive one keyframe interval at a time.
+        To stop early, close the generator. For the errors, see `__call__`.
 
         Args:
-            frames: all of one size. With a `checkpoint`, those after its frame.
-            checkpoint: the `StylizedFrame.checkpoint` to resume from.
-            schedule: style weights over space and time. Default: equal weights everywhere.
-            estimate_flow: default: the estimator of `settings.flow`.
-            user_keyframes: frame index → hand-painted image of the frame's size. It is
-                propagated in both directions.
-            end: the keyframe that the last frames blend into, such as the first of a loop.
-            shot_frames: if `frames` begin in the middle of a shot, the shot's frames from its
-                start. They determine the colour transfer.
-
-        Raises:
-            UsageError: a frame is too small, or the device is not available.
-            WeightsError: the model cannot be loaded.
+            frames: images of one size and bit depth, such as a tensor (T, C, H, W).
+            mask: (H, W), or (T, H, W) with one per frame, bool or in [0, 1]. It is 1 where the
+                style applies. A list has one mask per style, or one fewer, in which case the last
+                style fills the rest. It replaces the mask files of the settings.
+            keyframes: frame index → hand-painted image, which is propagated through its shot.
+                Transparent parts show the frame.
+            on_step: receives a `vidstyle.progress.Step` after every optimiser step. An exception
+                that it raises ends the stylization.
         """
-        settings = self._settings
-        has_style = self._styles and settings.style.weight
-        if not (has_style or user_keyframes or settings.optimize.init != "content"):
-            yield from (StylizedFrame(frame, frame.image) for frame in frames)
-            return
-        context = ShotContext(
-            settings,
-            self._create_image_stylizer,
-            estimate_flow or self._estimate_flow,
-            schedule.at if schedule else self._uniform_blend,
-            user_keyframes or {},
-            self._on_step,
-        )
-        frames = map(_validate_frame, frames)
-        results: Iterator[StylizedFrame]
-        if not settings.temporal.weight:  # every frame is a shot of its own
-            results = chain.from_iterable(stylize_shot(iter([frame]), context) for frame in frames)
-        else:
-            results = stylize_shot(frames, context, checkpoint, end, shot_frames)
+        if isinstance(frames, str) or not isinstance(frames, Iterable):
+            raise UsageError(
+                f"expected an iterable of frames, got {type(frames).__name__}; "
+                "for a video file, use vidstyle.stylize"
+            )
+        return _isolate(self._stylize(frames, mask, keyframes, on_step))
 
-        start = time.monotonic()
-        for result in results:
-            yield replace(result, seconds=time.monotonic() - start)
-            start = time.monotonic()
+    def _stylize(
+        self,
+        images: Iterable[ImageLike],
+        mask: Masks = (),
+        keyframes: Mapping[int, ImageLike] | None = None,
+        on_step: StepCallback | None = None,
+        is_still: bool = False,
+    ) -> Generator[Any]:
+        restorers: deque[Restorer] = deque()
+        user_keyframes = {index: to_pixels(image)[0] for index, image in (keyframes or {}).items()}
+        frames, ahead = tee(self._read_frames(images, is_still, restorers, user_keyframes))
+        first = next(ahead, None)
+        if first is None:
+            return
+        stylizer = self.recolored(chain([first], ahead))
+        del ahead  # or `tee` would keep every frame
+        masks = self._open_masks(mask, size_of(first.image))
+        schedule = StyleSchedule(self._settings, len(self._styles), masks)
+        context = stylizer.shot_context(schedule, user_keyframes, on_step)
+        for shot in split_shots(frames):
+            for result in stylize_shot(shot.frames, context):
+                frame = result.frame
+                coverage = schedule.composite_masks(frame)
+                rgb = composite(result.image, frame, coverage, self._settings)
+                yield restorers.popleft()(stack_alpha(replace(frame, image=rgb)))
+
+    @classmethod
+    def for_job(cls, styles: Sequence[ImageArray], settings: Settings) -> Self:
+        """Takes any number of styles, (H, W, 3), as they are, and the settings of a valid `Job`.
+
+        :meta private:
+        """
+        stylizer = cls.__new__(cls)
+        stylizer._build(styles, settings)
+        return stylizer
+
+    def recolored(self, frames: Iterable[Frame]) -> Self:
+        """Applies `style.recolor`: the styles take the colours of the first non-blank frame.
+
+        :meta private:
+        """
+        if not self._settings.style.recolor:
+            return self
+        for frame in frames:
+            if frame.rgb.std() > _MAX_BLANK_STD:
+                reference = to_tensor(frame.rgb)
+                styles = [to_array(match_colors(to_tensor(one), reference)) for one in self._styles]
+                return self.for_job(styles, self._settings)
+        return self
+
+    def shot_context(
+        self,
+        schedule: StyleSchedule,
+        user_keyframes: Mapping[int, ImageArray],
+        on_step: StepCallback | None,
+    ) -> ShotContext:
+        """Returns what `stylize_shot` needs. User keyframes are (H, W, 3), like their frames.
+
+        :meta private:
+        """
+        return ShotContext(
+            self._settings,
+            self._create_image_stylizer,
+            self._estimate_flow,
+            schedule.at,
+            user_keyframes,
+            on_step,
+        )
+
+    def __reduce__(self) -> tuple[object, ...]:
+        """Leaves out the network and features, which a copy loads on first use."""
+        return self.for_job, (self._styles, self._settings)
+
+    @translate_memory_errors()
+    @default_torch_state()
+    def _build(self, styles: Sequence[ImageArray], settings: Settings) -> None:
+        self._styles = styles
+        self._settings = settings
+        self._device = resolve_device(settings.run.device)
+        self._estimate_flow = create_flow_estimator(settings.flow.estimator, str(self._device))
+        path = settings.optimize.init_image
+        self._init_image = None if path is None else to_tensor(read_style(path, MAX_INIT_PIXELS))
 
     @cached_property
     def _style_bank(self) -> StyleBank:
         """Loaded on first use, since a job without a style needs no network."""
         styles = [to_tensor(style) for style in self._styles]
         run = self._settings.run
-        device = resolve_device(run.device)
-        logger.info("device: %s", device)
-        return StyleBank(styles, self._settings, load_vgg(run.weights, device, run.model))
-
-    @cached_property
-    def _estimate_flow(self) -> FlowEstimator:
-        device = str(self._style_bank.network.device)
-        return create_flow_estimator(self._settings.flow.estimator, device)
+        logger.info("device: %s", self._device)
+        return StyleBank(styles, self._settings, load_vgg(run.weights, self._device, run.model))
 
     def _create_image_stylizer(self, reference_frame: FloatArray) -> ImageStylizer:
-        bank = self._style_bank
         reference = to_tensor(reference_frame)
-        init_image = None
-        if self._init_image is not None:
-            init_image = to_tensor(self._init_image)
-        return ImageStylizer(bank, self._settings, reference, init_image)
+        return ImageStylizer(self._style_bank, self._settings, reference, self._init_image)
 
-    def _uniform_blend(self, _: Frame) -> StyleBlend:
-        return StyleBlend(tuple(1 / len(self._styles) for _ in self._styles))
+    def _read_frames(
+        self,
+        images: Iterable[ImageLike],
+        is_still: bool,
+        restorers: deque[Restorer],
+        keyframes: dict[int, ImageArray],
+    ) -> Iterator[Frame]:
+        """Yields frames of the output size, and appends the restorer of each to `restorers`.
+
+        Each of `keyframes` is composited over its frame, in place, before that is yielded.
+        """
+        first_format = None
+        for index, image in enumerate(images):
+            pixels, restore = to_pixels(image)
+            size = size_of(pixels)
+            frame_format = f"{size[1]}×{size[0]} with {8 * pixels.itemsize} bits"
+            first_format = first_format or frame_format
+            if frame_format != first_format:
+                raise UsageError(
+                    f"frame {index} is {frame_format}, but frame 0 is {first_format}; "
+                    "convert all frames to one size and dtype"
+                )
+            restorers.append(restore)
+            size = scale_size(size, self._settings.run.size or max(size))
+            scaled = resize(fill_transparent_pixels(pixels), size)
+            if index in keyframes:
+                check_aspect_ratio(f"keyframe {index}", size_of(keyframes[index]), size)
+                keyframes[index] = overlay_keyframe(keyframes[index], to_uint8(scaled[..., :3]))
+            yield Frame(
+                index,
+                index / Fraction(DEFAULT_FPS),
+                np.ascontiguousarray(scaled[..., :3]),
+                alpha=scaled[..., 3] if scaled.shape[2] == 4 else None,
+                is_still=is_still,
+                section=sum(index >= (cut or 0) for cut in _cut_indices(self._settings)),
+                detect_cuts="none" not in self._settings.run.cuts,
+            )
+
+    def _open_masks(self, mask: Masks, size: Size) -> list[MaskReader]:
+        masks: list[Any] = [*mask] if isinstance(mask, list | tuple) else [mask]
+        if not masks:
+            for path in map(Path, self._settings.mask.paths):
+                check_mask(path, size, self._settings.mask.invert)
+                (image,) = open_source(path, RunSettings()).frames()
+                masks.append(to_mask(image, is_label_map(path)))
+        return [mask_reader(one) for one in masks]
 
 
-def _validate_frame(frame: Frame) -> Frame:
-    height, width = frame.image.shape[:2]
-    if min(height, width) < _MIN_FRAME_SIDE_PX:
-        raise UsageError(f"an image of {width}×{height} pixels is too small to stylize")
-    return frame
+def _cut_indices(settings: Settings) -> list[int | None]:
+    return [cut.frames for cut in settings.run.cuts if cut != "none"]
+
+
+def _isolate(results: Generator[Any]) -> Generator[Any]:
+    """Computes each result in our own context. Between results, the caller's applies again."""
+    with closing(results):
+        while True:
+            with translate_memory_errors(), default_torch_state():
+                result = next(results, None)
+            if result is None:
+                return
+            yield result

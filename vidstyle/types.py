@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from fractions import Fraction
 from functools import cached_property
@@ -11,6 +11,8 @@ from typing import Literal
 
 import numpy as np
 import numpy.typing as npt
+
+PathLike = str | Path
 
 MediaKind = Literal["video", "image", "frames"]
 
@@ -115,3 +117,7 @@ class Shot:
     first: int
     """`Frame.index` of the shot's first frame."""
     frames: Iterator[Frame]
+
+
+MaskReader = Callable[[Frame], Mask]
+"""Returns the mask of a frame, at the frame's size."""

@@ -14,8 +14,9 @@ from PIL import Image
 
 from vidstyle.device import available_devices
 from vidstyle.ops.convert import to_array
+from vidstyle.progress import ProgressCallback
 
-from .stylization import INPUT_LABELS, load_batch, save_batch, stylize
+from .stylization import INPUT_LABELS, stylize, stylize_images
 
 PRESETS = ["balanced", "draft", "fine", "bold", "broad-strokes", "mosaic"]
 SEARCH_ALIASES = ["style transfer", "stylize", "painting", "artistic style", "vidstyle"]
@@ -108,8 +109,8 @@ def device_input() -> Any:
     )
 
 
-def run_with_progress(source: Path, output_name: str, inputs: dict[str, Any]) -> Path:
-    """Runs `stylize` with a progress bar and live preview on the node, and returns the output.
+def start_node() -> ProgressCallback:
+    """Frees GPU memory, and returns a callback that shows progress and a preview on the node.
 
     When the user cancels, ComfyUI's progress bar raises an exception, which ends the job.
     """
@@ -121,8 +122,8 @@ def run_with_progress(source: Path, output_name: str, inputs: dict[str, Any]) ->
             preview = ("JPEG", Image.fromarray(to_array(image)), _PREVIEW_SIDE_PX)
         bar.update_absolute(100 * fraction, preview=preview)
 
-    model_management.unload_all_models()  # frees GPU memory for the optimisation
-    return stylize(source, output_name, temp_directory(), on_progress, **inputs)
+    model_management.unload_all_models()
+    return on_progress
 
 
 def temp_directory() -> Path:
@@ -167,7 +168,8 @@ class StylizeVideo(io.ComfyNode):
     @classmethod
     def execute(cls, video: Any, **inputs: Any) -> io.NodeOutput:
         """Stylizes the video."""
-        output = run_with_progress(to_video_file(video), "stylized.mp4", inputs)
+        source = to_video_file(video)
+        output = stylize(source, "stylized.mp4", temp_directory(), start_node(), **inputs)
         return io.NodeOutput(InputImpl.VideoFromFile(str(output)))
 
 
@@ -200,12 +202,7 @@ class StylizeImages(io.ComfyNode):
     @classmethod
     def execute(cls, images: Any, **inputs: Any) -> io.NodeOutput:
         """Stylizes the images."""
-        source = save_batch(images, temp_directory(), "images")
-        output = run_with_progress(source, "stylized", inputs)
-        stylized = load_batch(output)
-        shutil.rmtree(output.parent)
-        shutil.rmtree(source.parent)
-        return io.NodeOutput(stylized)
+        return io.NodeOutput(stylize_images(images, start_node(), **inputs))
 
 
 class Vidstyle(ComfyExtension):

@@ -1,13 +1,16 @@
 """The nodes' implementation, importable without ComfyUI.
 
-Tensors are written to files and passed to `vidstyle.stylize`. IMAGE, (B, H, W, 3), and MASK,
-(B, H, W), are ComfyUI's tensor types, both float32 in [0, 1].
+Images go to a `vidstyle.Stylizer`, and videos to `vidstyle.stylize`, which takes files.
+IMAGE, (B, H, W, 3), and MASK, (B, H, W), are ComfyUI's tensor types, both float32 in [0, 1].
 """
 
 from __future__ import annotations
 
 import hashlib
 import re
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from fractions import Fraction
 from pathlib import Path
 from typing import Any
 
@@ -16,11 +19,18 @@ import numpy as np
 import torch
 
 import vidstyle
-from vidstyle.errors import UsageError, VidstyleError
+from vidstyle.config.flags import resolve_settings
+from vidstyle.device import default_torch_state, resolve_device
+from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
+from vidstyle.media.arrays import mask_reader, to_pixels
 from vidstyle.media.images import read_image
 from vidstyle.ops.convert import to_tensor
 from vidstyle.pipeline.job import Job
 from vidstyle.progress import ProgressCallback, Step
+from vidstyle.temporal.shots import split_shots
+from vidstyle.tracking.segment import matte, refine_mask
+from vidstyle.tracking.track import track
+from vidstyle.types import Frame, Mask
 
 INPUT_LABELS = {
     "--preserve-color": "preserve colours",
@@ -48,12 +58,6 @@ def save_batch(batch: torch.Tensor, root: Path, name: str) -> Path:
     return directory
 
 
-def load_batch(directory: Path) -> torch.Tensor:
-    """Reads a directory of 16-bit PNGs as an IMAGE."""
-    images = [read_image(path) / np.float32(65535) for path in sorted(directory.iterdir())]
-    return torch.from_numpy(np.stack(images))
-
-
 class NodeProgress(vidstyle.ProgressBar):
     """Shows progress in the terminal, and forwards it to a callback."""
 
@@ -78,12 +82,87 @@ class NodeProgress(vidstyle.ProgressBar):
         self._callback(self.stylized_fraction, to_tensor(read_image(file)))
 
 
+@contextmanager
+def _use_input_labels() -> Iterator[None]:
+    """Makes errors name the node's inputs instead of flags and temporary files."""
+    try:
+        yield
+    except VidstyleError as error:
+        message = re.sub(r"^--mask: .*[/\\]mask\b", "--mask: the mask", str(error))
+        message = re.sub(r"--[a-z-]+", lambda flag: INPUT_LABELS.get(flag[0], flag[0]), message)
+        raise type(error)(message) from None
+
+
+@_use_input_labels()
 def stylize(
     source: Path,
     output_name: str,
     root: Path,
     on_progress: ProgressCallback,
-    *,
+    device: str = "auto",
+    **inputs: Any,
+) -> Path:
+    """Stylizes a video file, and returns the path of the output.
+
+    The output's directory is named after a hash of the inputs and settings, so repeating a
+    cancelled call resumes it.
+
+    Args:
+        output_name: a file name such as `stylized.mp4`.
+        root: the directory under which all files are written.
+        on_progress: receives the completed fraction of the whole job, and the current image if
+            there is a new one. An exception raised by it cancels the job.
+        device: not part of the hash, so a job can be resumed on another device.
+        **inputs: see `_parse_inputs`.
+
+    Raises:
+        VidstyleError: the job is invalid or failed. The message uses the node's input labels.
+    """
+    images, masks, settings = _parse_inputs(**inputs)
+    styles = [save_batch(image[None], root, "style") / "000000.png" for image in images]
+    if masks:
+        paths = [save_batch(masks[0], root, "mask")] * len(masks)
+        keywords = {"mask": paths, "mask_track": len(masks[0]) == 1}
+        settings = resolve_settings(stylize, settings, None, keywords)
+    job = Job.create(source, styles, output_name, settings)
+    job.check_inputs()  # fail before `fingerprint` downloads the weights
+    fingerprint = repr((job.fingerprint, settings))
+    output = root / hashlib.sha256(fingerprint.encode()).hexdigest()[:16] / output_name
+    progress = NodeProgress(on_progress)
+    vidstyle.stylize(
+        source, styles, output, settings, device=device, overwrite=True, progress=progress
+    )
+    on_progress(1.0, None)
+    return output
+
+
+@_use_input_labels()
+def stylize_images(
+    images: torch.Tensor,
+    on_progress: ProgressCallback,
+    as_video: bool = True,
+    device: str = "auto",
+    **inputs: Any,
+) -> torch.Tensor:
+    """Like `stylize`, from IMAGE to IMAGE in memory. Without `as_video`, images are independent."""
+    styles, masks, settings = _parse_inputs(**inputs)
+    styles = [_to_rgb(style) for style in styles]
+    stylizer = vidstyle.Stylizer(styles, settings, device=device, temporal_weight=float(as_video))
+    if as_video and masks and len(masks[0]) == 1:
+        tracked = []
+        with translate_memory_errors(), default_torch_state():
+            for mask in _track_mask(images, masks[0], resolve_device(device)):
+                on_progress(0.0, None)
+                tracked.append(torch.from_numpy(mask))
+        masks = [torch.stack(tracked)] * len(masks)
+    with closing(NodeProgress(on_progress)) as progress:
+        progress.start(Path("images"), len(images), 0)
+        results = [*stylizer.video(map(_to_rgb, images), mask=masks, on_step=progress.step)]
+    on_progress(1.0, results[-1][None])
+    return torch.stack([result.permute(1, 2, 0) for result in results])
+
+
+def _parse_inputs(
     style: torch.Tensor,
     second_style: torch.Tensor | None = None,
     mask: torch.Tensor | None = None,
@@ -93,72 +172,49 @@ def stylize(
     strength: float = 1,
     preserve_color: float = 0,
     size: int = 0,
-    as_video: bool = True,
-    device: str = "auto",
-) -> Path:
-    """Stylizes a video or a directory of images, and returns the path of the output.
-
-    The output's directory is named after a hash of the inputs and settings, so repeating a
-    cancelled call resumes it.
+) -> tuple[list[torch.Tensor], list[torch.Tensor], vidstyle.Settings]:
+    """Returns the styles, (H, W, 3), the MASK of each style that has one, and the settings.
 
     Args:
-        output_name: a file name such as `stylized.mp4`, or a name without suffix for a directory.
-        root: the directory under which all files are written.
-        on_progress: receives the completed fraction of the whole job, and the current image if
-            there is a new one. An exception raised by it cancels the job.
         style: an IMAGE. Each image of the batch is one style.
         second_style: an IMAGE that is blended with `style`, or applied where `mask` is 0.
         mask: a MASK that is 1 where `style` applies. Either one per frame, or one for the first
             frame, which is then tracked.
         weight, scale: factors applied to the preset's `style.weight` and `style.scale`.
         size: longest side of the output in pixels. 0 keeps the input size.
-        as_video: False stylizes each image independently.
-        device: not part of the hash, so a job can be resumed on another device.
-
-    Raises:
-        VidstyleError: the job is invalid or failed. The message uses the node's input labels.
     """
-    first_styles = _save_styles(style, root)
-    second_styles = [] if second_style is None else _save_styles(second_style, root)
-    styles = first_styles + second_styles
-    mask_path = None
-    mask_settings: dict[str, Any] = {}
+    second_styles = [] if second_style is None else [*second_style]
+    masks = []
     if mask is not None and not _is_placeholder_mask(mask):
         if len(second_styles) > 1:
             raise UsageError("second style: must be a single image when a mask is given")
-        mask_path = save_batch(mask, root, "mask")
-        mask_settings["paths"] = [str(mask_path)] * len(first_styles)
-        mask_settings["track"] = as_video and len(mask) == 1
+        if not mask.any():
+            raise UsageError("mask: the mask is entirely black; mark the region to stylize")
+        masks = [mask.clamp(0, 1)] * len(style)
     base = vidstyle.Settings.preset(preset)
     overrides: dict[str, dict[str, Any]] = {
         "style": {"weight": weight * base.style.weight, "scale": scale * base.style.scale},
-        "mask": mask_settings,
-        "temporal": {"weight": float(as_video)},
         "color": {"strength": strength, "preserve": preserve_color},
         "run": {"size": size or None},
     }
-    try:
-        settings = vidstyle.Settings.preset(preset, overrides)
-        job = Job.create(source, styles, output_name, settings)
-        job.check_inputs()  # fail before `fingerprint` downloads the weights
-        fingerprint = repr((job.fingerprint, settings))
-        output = root / hashlib.sha256(fingerprint.encode()).hexdigest()[:16] / output_name
-        progress = NodeProgress(on_progress)
-        vidstyle.stylize(
-            source, styles, output, settings, device=device, overwrite=True, progress=progress
-        )
-    except VidstyleError as error:
-        message = str(error)
-        if message.startswith("--mask:"):  # the user has never seen the temporary path
-            message = message.replace(f"{mask_path}: ", "").replace(str(mask_path), "the mask")
-        message = re.sub(r"--[a-z-]+", lambda flag: INPUT_LABELS.get(flag[0], flag[0]), message)
-        raise type(error)(message) from None
-    on_progress(1.0, None)
-    return output
+    return [*style, *second_styles], masks, vidstyle.Settings.preset(preset, overrides)
 
 
-def _save_styles(batch: torch.Tensor, root: Path) -> list[Path]:
-    return sorted(save_batch(batch, root, "style").iterdir())
+def _to_rgb(image: torch.Tensor) -> torch.Tensor:
+    """Converts one image of an IMAGE to (3, H, W). Other nodes can overshoot [0, 1]."""
+    return image.permute(2, 0, 1)[:3].clamp(0, 1)
+
+
+def _track_mask(images: torch.Tensor, mask: torch.Tensor, device: torch.device) -> Iterator[Mask]:
+    """Yields the mattes of the object that a mask selects in the first frame of each shot."""
+    pixels = (to_pixels(_to_rgb(image))[0] for image in images)
+    frames = (Frame(index, Fraction(index), image) for index, image in enumerate(pixels))
+    for shot in split_shots(frames):
+        first = next(shot.frames)
+        prompt = refine_mask(first.rgb, mask_reader(mask)(first), device)
+        yield matte(first.rgb, prompt)
+        for frame, tracked in track(first, prompt, shot.frames, device):
+            yield matte(frame.rgb, tracked)
 
 
 def _is_placeholder_mask(mask: torch.Tensor) -> bool:

@@ -9,6 +9,7 @@ import torch
 from PIL import Image, ImageDraw, ImageFont
 
 from benchmarks.styles import SAMPLES, contrast_over_style
+from tests.engine import Engine
 from tests.pipeline.helpers import stylize_still
 from vidstyle.config.settings import MethodSettings, Settings
 from vidstyle.device import resolve_device
@@ -26,7 +27,6 @@ from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.ops.tiling import feather_weights, split_into_tiles
-from vidstyle.stylizer import VideoStylizer
 
 
 def smooth_noise(seed, size=(32, 48), cell_size=8):
@@ -130,7 +130,7 @@ def test_style_order_does_not_matter():
 def test_linocut_contrast_is_reproduced():
     photo = resize(read_style(SAMPLES / "photo.jpg"), (96, 144))
     linocut = read_style(SAMPLES / "styles" / "linocut.jpg")
-    stylized = stylize_still(VideoStylizer([linocut], Settings.preset("draft")), photo)
+    stylized = stylize_still(Engine([linocut], Settings.preset("draft")), photo)
     assert contrast_over_style(stylized, linocut).min() > 0.7
 
 
@@ -348,7 +348,7 @@ def test_subtitle_stays_legible():
     )
     titled = np.array(photo)
     linocut = read_style(SAMPLES / "styles" / "linocut.jpg")
-    stylized = stylize_still(VideoStylizer([linocut], Settings()), titled)
+    stylized = stylize_still(Engine([linocut], Settings()), titled)
     line = np.s_[82:98, 20:130]
     edges = [np.diff(image[line].mean(axis=2)).ravel() for image in (stylized, titled)]
     assert np.corrcoef(edges)[0, 1] > 0.8

@@ -18,7 +18,7 @@ from vidstyle.progress import Progress, Step
 from vidstyle.types import Frame, ImageArray
 
 if TYPE_CHECKING:
-    from vidstyle.stylizer import VideoStylizer
+    from tests.engine import Engine
 
 FRAMES = 3
 """Length of each of the two shots of `make_video`."""
@@ -56,7 +56,7 @@ def fast_settings(**sections: dict[str, Any]) -> Settings:
     return Settings.from_mapping(shallow, one_step, sections)
 
 
-def stylize_still(stylizer: VideoStylizer, image: ImageArray) -> ImageArray:
+def stylize_still(stylizer: Engine, image: ImageArray) -> ImageArray:
     """Stylizes one image, without resizing or compositing it."""
     return next(stylizer.video([Frame(0, Fraction(0), image, is_still=True)])).image
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -20,7 +22,7 @@ from tests.pipeline.helpers import (
     write_png,
 )
 from tests.scenes import procedural_image
-from vidstyle.errors import BatchError, WorkspaceError
+from vidstyle.errors import BatchError, UsageError, WorkspaceError
 from vidstyle.pipeline.batch import stylize_batch
 from vidstyle.pipeline.cluster import task_resources
 from vidstyle.pipeline.job import Job
@@ -124,3 +126,25 @@ def test_parallel_batch_survives_killed_node_and_corrupt_input(
     stylize(inputs / "frames", style, tmp_path / "sequential", fast_settings())
     assert sorted(path.name for path in (tmp_path / "out").iterdir()) == ["frames", "photo.png"]
     assert read_files(tmp_path / "out" / "frames") == read_files(tmp_path / "sequential")
+
+
+def test_head_and_workers_resolve_their_own_device(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The simulated cluster runs its tasks in this process, which lacks the named GPU."""
+    pytest.importorskip("ray")
+    resources = {"CPU": 1}
+    ray = Mock(
+        nodes=lambda: [{"Alive": True, "Resources": resources}],
+        remote=lambda function: Mock(options=lambda **_: Mock(remote=function)),
+        wait=lambda tasks, timeout: (tasks, []),
+    )
+    monkeypatch.setattr("vidstyle.pipeline.cluster._connect_ray", lambda: nullcontext(ray))
+    style = make_style(tmp_path / "style.png")
+    job = style, style, tmp_path / "out.png", fast_settings(run={"device": "cuda:99"})
+    with pytest.raises(UsageError, match="cuda:99 is not available"):
+        stylize(*job, workers=1)
+    resources["GPU"] = 1
+    progress = Recorder()
+    assert stylize(*job, workers=1, progress=progress).exists()
+    assert progress.steps == []

@@ -5,7 +5,7 @@ import torch
 
 from tests.scenes import procedural_image
 from vidstyle.ops.convert import to_tensor
-from vidstyle.pipeline.composite import blend_poisson
+from vidstyle.temporal.composite import blend_poisson
 
 
 def test_poisson_blending_removes_brightness_offset_in_any_region():

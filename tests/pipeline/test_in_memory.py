@@ -56,7 +56,7 @@ def test_image_and_video_with_a_cut_match_the_command(monkeypatch):
     np.testing.assert_array_equal(stylizer(PHOTO), read_stack(Path("out.png"))[0])
     shots = []
     monkeypatch.setattr(
-        "vidstyle.pipeline.in_memory.split_shots",
+        "vidstyle.stylizer.split_shots",
         lambda frames: (shots.append(shot.first) or shot for shot in split_shots(frames)),
     )
     np.testing.assert_array_equal(list(stylizer.video(iter(FRAMES))), read_stack(Path("out")))
@@ -81,6 +81,32 @@ def test_result_has_the_kind_of_the_input():
         assert np.abs(result.float().movedim(-3, -1).numpy() * scale - expected).mean() < 2
     rgba = np.dstack([PHOTO, PHOTO[..., 0]])
     np.testing.assert_array_equal(stylizer(rgba)[..., 3], rgba[..., 3])
+
+
+def test_mask_in_memory_matches_mask_file():
+    mask = np.array(Image.open("mask.png"))[..., 0] > 0
+    expected = Stylizer(STYLE, mask="mask.png", **FAST)(PHOTO)
+    stylizer = Stylizer(STYLE, **FAST)
+    for given in (mask, [mask], torch.tensor(mask).half()):
+        np.testing.assert_array_equal(stylizer(PHOTO, mask=given), expected)
+    first, second = stylizer.video(FRAMES[:2], mask=np.stack([mask, ~mask]))
+    np.testing.assert_array_equal(first[~mask], FRAMES[0][~mask])
+    np.testing.assert_array_equal(second[mask], FRAMES[1][mask])
+    invalid = {"0, 1": 255 * mask, "aspect": mask.T, "2 masks": [mask, mask], "array": "mask.png"}
+    for message, given in invalid.items():
+        with pytest.raises(UsageError, match=message):
+            stylizer(PHOTO, mask=given)
+
+
+def test_keyframe_in_memory_matches_keyframe_file():
+    overlay = np.zeros((40, 48, 4), np.uint8)
+    overlay[8:32, 8:32] = 255, 0, 0, 255
+    Image.fromarray(overlay).save("1.png")
+    output = stylize("frames", "style.png", "out/", keyframes="1.png", **FAST)
+    steps = []
+    results = Stylizer(STYLE, **FAST).video(FRAMES, keyframes={1: overlay}, on_step=steps.append)
+    np.testing.assert_array_equal(list(results), read_stack(output))
+    assert 3 in {step.frame for step in steps}  # the second shot has no user keyframe
 
 
 def test_video_is_lazy():

@@ -8,6 +8,7 @@ import pytest
 from PIL import Image
 
 from tests.clips import make_clip
+from tests.engine import Engine
 from tests.pipeline.helpers import fast_settings, make_style, write_png
 from tests.scenes import Scene
 from vidstyle.config.settings import Settings
@@ -16,7 +17,6 @@ from vidstyle.media.source import open_source
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.preview import preview, relative_cost
 from vidstyle.progress import Progress
-from vidstyle.stylizer import VideoStylizer
 
 PRESETS = {"one": fast_settings(), "two": fast_settings(color={"preserve": 1.0})}
 
@@ -69,7 +69,7 @@ def test_estimated_cost_is_close_to_actual_cost(tmp_path):
     source = open_source(clip, settings.run)
     frame = next(source.frames())
     downscaled = replace(frame, image=resize(frame.rgb, (48, 64)))
-    stylizer = VideoStylizer([read_style(style)], settings)
+    stylizer = Engine([read_style(style)], settings)
     single_frame = next(stylizer.video([downscaled]))
     actual = sum(stylized.mpx_steps for stylized in stylizer.video(source.frames()))
     estimate = single_frame.mpx_steps * relative_cost(single_frame, source.info, settings)

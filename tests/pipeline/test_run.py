@@ -28,8 +28,8 @@ from tests.pipeline.helpers import (
 )
 from tests.scenes import procedural_image
 from vidstyle.errors import UsageError
-from vidstyle.pipeline.in_memory import Stylizer
 from vidstyle.pipeline.run import stylize
+from vidstyle.stylizer import Stylizer
 
 
 @pytest.fixture(scope="module")

@@ -18,10 +18,10 @@ from tests.pipeline.helpers import (
 from tests.scenes import Scene
 from vidstyle.config.settings import TemporalSettings
 from vidstyle.pipeline.cluster import plan_segments
+from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.run import stylize
-from vidstyle.pipeline.runner import JobRunner
-from vidstyle.pipeline.segments import split_evenly
+from vidstyle.pipeline.segments import split_evenly, stylize_segment
 
 LENGTH = 48
 SEAM = 24
@@ -55,7 +55,7 @@ def split_output(take, style, tmp_path_factory):
 
 
 def plan(job, workers):
-    source = JobRunner(job).source
+    source = JobInputs(job).source
     with job.workspace(source.info.frames) as workspace:
         return [*plan_segments(job, source, workspace, source.info.frames / workers)]
 
@@ -63,7 +63,7 @@ def plan(job, workers):
 def run_segments(job, segments, stop_after=None):
     """Does what workers do."""
     for segment in segments:
-        JobRunner(job).stylize_segment(segment, job.workspace(), Recorder(stop_after).frame)
+        stylize_segment(JobInputs(job), segment, job.workspace(), Recorder(stop_after).frame)
 
 
 def run(job, stop_after=None):
@@ -98,7 +98,7 @@ def test_change_at_seam_is_no_larger_than_elsewhere(
     elsewhere = np.delete(blended, SEAM - 1).max()
     assert blended[SEAM - 1] <= elsewhere
 
-    monkeypatch.setattr(JobRunner, "_end_keyframe", lambda *_: None)
+    monkeypatch.setattr("vidstyle.pipeline.segments._end_keyframe", lambda *_: None)
     job = Job.create(take, style, tmp_path / "out", make_settings())
     run_segments(job, plan(job, workers=2))
     run(job)

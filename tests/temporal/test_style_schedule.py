@@ -15,6 +15,8 @@ from tests.scenes import Scene
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
+from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.masks import open_masks
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame, MediaInfo
 
@@ -35,7 +37,12 @@ def make_schedule(
         Fraction(100, 24),
         Fraction(start, 24),
     )
-    return StyleSchedule(Settings.from_mapping(sections), styles, info)
+    return open_schedule(Settings.from_mapping(sections), styles, info)
+
+
+def open_schedule(settings: Settings, styles: int, info: MediaInfo) -> StyleSchedule:
+    masks = open_masks(Job(info.path, (), Path("out"), settings), info)
+    return StyleSchedule(settings, styles, masks, info.rate, info.start)
 
 
 def frame(t: int, scene: Scene = SCENE, pts: int | None = None) -> Frame:
@@ -182,7 +189,7 @@ def test_mask_directory_stays_in_sync_at_another_frame_rate(tmp_path: Path) -> N
         {"mask": {"paths": [str(tmp_path)]}, "run": {"fps": 12, "start": "2f"}}
     )
     info = open_source(make_clip(tmp_path / "video.mp4", 8, rate=24), settings.run).info
-    schedule = StyleSchedule(settings, 1, info)
+    schedule = open_schedule(settings, 1, info)
     assert [round(8 * masks_at(schedule, frame(t)).mean()) for t in range(3)] == [2, 4, 6]
 
 

@@ -1,4 +1,4 @@
-"""Tests for video stylization with `VideoStylizer`."""
+"""Tests for video stylization with `stylize_shot`."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ import cv2
 import numpy as np
 import pytest
 
+from tests.engine import Engine
 from tests.pipeline.helpers import stylize_still
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.progress import Step
-from vidstyle.stylizer import VideoStylizer
 from vidstyle.temporal.loop import EndKeyframe, StylizedFrame
 from vidstyle.types import Frame, ImageArray
 
@@ -47,11 +47,11 @@ def panning(count: int, speed: int = 2) -> list[Frame]:
     return to_frames([PANORAMA[:, speed * index : speed * index + 96] for index in range(count)])
 
 
-def make_stylizer(*styles: ImageArray, **sections: dict[str, Any]) -> VideoStylizer:
+def make_stylizer(*styles: ImageArray, **sections: dict[str, Any]) -> Engine:
     """Returns a fast stylizer: few steps and shallow layers."""
     few_steps = {"optimize": {"first_iterations": 3, "iterations": 2}}
     shallow = {"style": {"layers": ["relu1_1", "relu2_1"]}, "content": {"layers": ["relu2_1"]}}
-    return VideoStylizer(styles or [STYLE], Settings.from_mapping(few_steps, shallow, sections))
+    return Engine(styles or [STYLE], Settings.from_mapping(few_steps, shallow, sections))
 
 
 def stack_images(results: Iterable[StylizedFrame]) -> Any:
@@ -238,9 +238,7 @@ def test_static_video_follows_style_schedule() -> None:
     assert last.mean() < first.mean() - 10
 
 
-def stylize_loop(
-    stylizer: VideoStylizer, frames: list[Frame], **options: Any
-) -> list[StylizedFrame]:
+def stylize_loop(stylizer: Engine, frames: list[Frame], **options: Any) -> list[StylizedFrame]:
     """Stylizes a shot that blends into its first frame, as a job with `temporal.loop` does."""
     end = EndKeyframe(frames[0], lambda: first.image)
     results = stylizer.video(frames, end=end, **options)
@@ -298,7 +296,7 @@ def test_image_keeps_16_bits_and_reports_every_step() -> None:
     steps: list[Step] = []
     settings = Settings.from_mapping({"optimize": {"first_iterations": 3}})
     image = PANORAMA[:, :96].astype(np.uint16) * 257
-    stylized = stylize_still(VideoStylizer([STYLE], settings, steps.append), image)
+    stylized = stylize_still(Engine([STYLE], settings, steps.append), image)
     assert stylized.dtype == np.uint16
     assert stylized.shape == image.shape
     fractions = [step.fraction for step in steps]

@@ -15,7 +15,7 @@ from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, WeightsError
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
-from vidstyle.temporal.style_schedule import object_selectors
+from vidstyle.pipeline.masks import object_selectors
 from vidstyle.tracking.model import load_model
 from vidstyle.tracking.segment import Point, iou, refine_mask, segment
 from vidstyle.tracking.track import Tracker, track

@@ -115,7 +115,7 @@ def test_second_interrupt_does_not_break_the_cleanup():
 def test_full_disk_during_tracking_names_the_workspace_flag(monkeypatch, capsys):
     pytest.importorskip("transformers")
     full = Mock(side_effect=OSError(errno.ENOSPC, "No space left on device"))
-    monkeypatch.setattr("vidstyle.pipeline.masks.MaskDirectory.write", full)
+    monkeypatch.setattr("vidstyle.pipeline.masks.matte", full)
     monkeypatch.setattr("vidstyle.pipeline.masks.object_selectors", lambda *_: [Mock()])
     assert cli.main(["a.png", "a.png", "-o", "o.png", "--mask", "a.png", "--mask-track"]) == 1
     assert "another disk with --workspace" in capsys.readouterr().err

@@ -44,7 +44,7 @@ def test_sigterm_stops_a_job_that_then_resumes(monkeypatch, capsys):
     previous = signal.signal(signal.SIGTERM, signal.SIG_IGN)  # as for process 1
     try:
         with monkeypatch.context() as patch:
-            patch.setattr("vidstyle.pipeline.runner.composite", terminate)
+            patch.setattr("vidstyle.temporal.composite.composite", terminate)
             assert cli.main([*COMMAND, "-o", "a.mp4"]) == 143
         assert signal.getsignal(signal.SIGTERM) == signal.SIG_IGN
     finally:

@@ -609,7 +609,7 @@ class Settings(_Section):
         """
         return cls.from_mapping(preset_values(name), *overrides)
 
-    def style_weights(self, num_styles: int) -> tuple[float, ...]:
+    def style_weights(self, num_styles: int, num_masks: int = 0) -> tuple[float, ...]:
         """Returns the blend weight of each style, normalised to sum to 1.
 
         Raises:
@@ -617,7 +617,6 @@ class Settings(_Section):
                 0, or masks are combined with blend weights or a schedule.
         """
         weights = self.style.blend or (1.0,) * num_styles
-        num_masks = self.mask.count
         mask_setting = "--select" if self.mask.select else "--mask"
         if self.mask.select and self.mask.paths:
             raise UsageError("--select: cannot be combined with --mask; use only one of them")

@@ -24,7 +24,7 @@ from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.color import to_rgb
 from vidstyle.media.diagnostics import collect_diagnostics
 from vidstyle.media.exr import read_exr, read_exr_size, write_exr
-from vidstyle.ops.resize import resize
+from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import Frame, ImageArray, ImageUint8, MediaInfo, Size, to_uint8, to_uint16
 
 with suppress(ImportError):  # optional dependency
@@ -299,6 +299,16 @@ def to_style(image: ImageArray, max_pixels: int = MAX_STYLE_PIXELS) -> ImageUint
     if scale < 1:
         image = resize(image, (math.ceil(height * scale), math.ceil(width * scale)), "area")
     return to_uint8(image)
+
+
+def overlay_keyframe(keyframe: ImageArray, content: ImageUint8) -> ImageArray:
+    """Resizes a keyframe, (h, w, 3 or 4), to its content frame and composites it over that."""
+    image = resize(keyframe, size_of(content))
+    if image.shape[2] == 3:
+        return image
+    alpha = image[..., 3:] / np.iinfo(image.dtype).max
+    blended = alpha * to_uint8(image[..., :3]) + (1 - alpha) * content
+    return np.asarray(blended.round(), np.uint8)
 
 
 def check_aspect_ratio(name: str, size: Size, frame_size: Size) -> None:

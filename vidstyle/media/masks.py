@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import logging
+from fractions import Fraction
 from pathlib import Path
 from typing import Any
 
@@ -9,10 +11,16 @@ import numpy as np
 from PIL import Image
 
 from vidstyle.config.settings import RunSettings
-from vidstyle.media.source import input_kind, open_source
-from vidstyle.types import Frame, Mask
+from vidstyle.errors import UsageError
+from vidstyle.media.images import check_aspect_ratio
+from vidstyle.media.source import input_kind, open_matching, open_source
+from vidstyle.ops.resize import resize
+from vidstyle.types import Frame, Mask, MediaInfo, Size
+
+logger = logging.getLogger(__name__)
 
 _MAX_LABELS = 32
+_MIN_MASK_WHITE = 0.9
 
 
 def is_label_map(path: Path) -> bool:
@@ -40,3 +48,72 @@ def to_mask(frame: Frame, has_labels: bool) -> Mask:
     if has_labels:
         return np.asarray(frame.image.any(axis=2), np.float32)
     return frame.rgb.mean(axis=2, dtype=np.float32) / 255
+
+
+def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
+    """Raises UsageError if a mask has the wrong aspect ratio or is empty in every frame."""
+    mask = open_source(path, RunSettings())
+    check_aspect_ratio(f"--mask: {path}", mask.info.size, frame_size)
+    has_labels = is_label_map(path)
+    darkest, brightest = 1.0, 0.0
+    for frame in mask.frames():
+        values = to_mask(frame, has_labels)
+        darkest, brightest = min(darkest, values.min()), max(brightest, values.max())
+        is_empty = darkest == 1 if invert else brightest == 0
+        if brightest > _MIN_MASK_WHITE and not is_empty:
+            return
+    if is_empty:
+        color = "white" if invert else "black or transparent"
+        raise UsageError(f"--mask: {path} is entirely {color}; mark the region to stylize")
+    logger.warning("%s has no white, so it selects nothing fully; paint the region white", path)
+
+
+class MaskSequence:
+    """Reads masks from an image, a video or an image sequence, synchronised with the input.
+
+    If there are fewer masks than frames, the last one is repeated.
+
+    Args:
+        path: white, or opaque in an image with transparency, selects a pixel.
+        run: its start, end and frame rate select the same range as they do of the input.
+        info: properties of the input.
+
+    Raises:
+        UsageError: the path does not exist or has an unsupported format.
+        MediaError: the masks cannot be read.
+    """
+
+    def __init__(self, path: Path, run: RunSettings, info: MediaInfo) -> None:
+        reference = info
+        if run.fps and info.kind == "video" and input_kind(path) == "frames":
+            # An image sequence has a mask for every input frame, including those run.fps drops.
+            reference = open_source(info.path, run.model_copy(update={"fps": None})).info
+        self._masks_per_frame = reference.rate / info.rate
+        selection = RunSettings(start=run.start, end=run.end, fps=run.fps)
+        self._source = open_matching(path, selection, reference)
+        self._has_labels = is_label_map(path)
+        self._size = info.size
+        num_masks = self._source.info.frames
+        if 1 < num_masks < reference.frames - 1:
+            logger.warning(
+                "--mask: %s has only %d frames, but the input has %d; repeating the last mask",
+                path,
+                num_masks,
+                reference.frames,
+            )
+        self._frames = self._source.frames()
+        self._cached_index = -1
+        self._cached_mask = np.zeros(self._size, np.float32)
+
+    def at(self, frame: Frame) -> Mask:
+        """Returns the mask for a frame, at the frame's size."""
+        tolerance = min(self._masks_per_frame, Fraction(1)) / 4  # same rounding as run.fps
+        last_index = self._source.info.frames - 1
+        mask_index = min(int(frame.index * self._masks_per_frame + tolerance), last_index)
+        if mask_index == self._cached_index:
+            return self._cached_mask
+        if mask_index != self._cached_index + 1:
+            self._frames = self._source.frames(mask_index)
+        self._cached_mask = resize(to_mask(next(self._frames), self._has_labels), self._size)
+        self._cached_index = mask_index
+        return self._cached_mask

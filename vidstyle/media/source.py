@@ -16,7 +16,7 @@ import numpy as np
 import numpy.typing as npt
 from PIL import ImageSequence
 
-from vidstyle.config.settings import RunSettings
+from vidstyle.config.settings import RunSettings, Settings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.decode import VideoDecoder
 from vidstyle.media.images import (
@@ -302,3 +302,17 @@ def fill_transparent_pixels(image: ImageArray) -> ImageArray:
     filled = image.copy()
     filled[~is_visible, :3] = image[is_visible, :3].mean(axis=0)
     return filled
+
+
+def check_init_image(settings: Settings) -> None:
+    """Raises UsageError if `optimize.init` is a path, but not that of an image."""
+    path = settings.optimize.init_image
+    if path is None:
+        return
+    check_not_stream(path)
+    if not (path.is_file() and input_kind(path) == "image"):
+        problem = "not an image" if path.exists() else "no such file or directory"
+        raise UsageError(
+            f"--init: {path}: {problem}; choose content, noise, style or the path of an image"
+        )
+    read_image_size(path)  # raises if the file is not an image, despite its suffix

@@ -13,7 +13,7 @@ from torch.nn import functional
 
 from vidstyle.nst.skin import SkinDetector, limit_skin_colors
 from vidstyle.ops.color import Gamut, apply_color_map, fit_color_map
-from vidstyle.ops.filters import gaussian_blur, guided_blur
+from vidstyle.ops.filters import gaussian_blur, guided_filter
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
 
@@ -173,7 +173,7 @@ def _boost_detail(image: torch.Tensor) -> torch.Tensor:
     """
     luminance = image[0].mean(dim=0).numpy()
     radius = _DETAIL_RADIUS_FRACTION * max(luminance.shape)
-    detail = luminance - guided_blur(luminance, math.ceil(radius), _EDGE_CONTRAST)
+    detail = luminance - guided_filter(luminance, luminance, math.ceil(radius), _EDGE_CONTRAST**2)
     denoised = gaussian_blur(detail, radius / 12)
     return (image + torch.from_numpy(denoised)).clamp(0, 1)
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import cv2
 import numpy as np
 import numpy.typing as npt
 
+from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import FloatArray, Mask
 
 if TYPE_CHECKING:
@@ -54,14 +56,35 @@ def soft_threshold(array: FloatArray, threshold: float) -> FloatArray:
     return array - array.clip(-threshold, threshold)
 
 
-def guided_blur(array: FloatArray, radius: int, edge_contrast: float) -> FloatArray:
-    """Blurs (H, W), but preserves edges above `edge_contrast` (He et al. 2010, guided filter)."""
-    window = 2 * radius + 1, 2 * radius + 1
-    mean = cv2.blur(array, window)
-    variance = cv2.blur(array * array, window) - mean * mean
-    slope = variance / (variance + edge_contrast**2)
-    offset = mean - slope * mean
-    return np.asarray(cv2.blur(slope, window) * array + cv2.blur(offset, window), np.float32)
+def guided_filter(
+    array: FloatArray, guide: npt.NDArray[Any], radius: int, epsilon: float
+) -> FloatArray:
+    """Fits a locally linear function of a guide (He et al. 2010, "Guided Image Filtering").
+
+    Args:
+        array: (h, w).
+        guide: (H, W) or (H, W, C). The result is (H, W), so a larger guide upsamples the array.
+        radius: of the window, in pixels of the array.
+        epsilon: the variance of the guide below which its edges are blurred.
+    """
+    blur = partial(cv2.blur, ksize=(2 * radius + 1,) * 2)
+    channels = cv2.split(resize(guide, size_of(array), "area").astype(np.float32))
+    planes = [*channels, array]
+    means = np.array([blur(plane) for plane in planes])
+    moments = np.array([[blur(channel * plane) for plane in planes] for channel in channels])
+    equations = moments - means[:-1, None] * means
+    # Gauss-Jordan elimination on whole planes is much faster than a solver call per pixel.
+    for index, row in enumerate(equations):
+        row[index] += epsilon
+        pivot_row = row / row[index]
+        equations -= equations[:, index, None] * pivot_row
+        row[:] = pivot_row
+    slopes = equations[:, -1]
+    offset = means[-1] - (slopes * means[:-1]).sum(axis=0)
+    result = resize(blur(offset), size_of(guide), "bilinear")
+    for slope, channel in zip(slopes, cv2.split(guide), strict=True):
+        result += resize(blur(slope), size_of(guide), "bilinear") * channel
+    return np.asarray(result, np.float32)
 
 
 def grow_mask(mask: Mask, radius: int) -> Mask:

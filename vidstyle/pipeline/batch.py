@@ -15,9 +15,10 @@ from vidstyle.media.encode import check_no_overlap, output_kind, output_path
 from vidstyle.media.images import READABLE_SUFFIXES, is_animated, read_image_size
 from vidstyle.media.sequences import check_not_stream, list_images, to_path
 from vidstyle.media.source import VIDEO_SUFFIXES, open_source
-from vidstyle.pipeline.job import Job, PathLike, check_workers
+from vidstyle.pipeline.job import Job, check_workers
 from vidstyle.pipeline.run import stylize
 from vidstyle.progress import Progress
+from vidstyle.types import PathLike
 
 logger = logging.getLogger(__name__)
 
@@ -75,9 +76,10 @@ def stylize_batch(
 
     ready: Generator[tuple[Job, Exception | None], None, None] = ((job, None) for job in pending)
     if workers is not None and pending:
-        from vidstyle.pipeline.cluster import stylize_on_ray  # loads torch
+        from vidstyle.pipeline.cluster import on_local_device, stylize_on_ray  # loads torch
 
         ready = stylize_on_ray(pending, workers, progress)
+        settings = on_local_device(jobs[0]).settings
     outputs = []
     with closing(ready):
         for job, submission_error in ready:

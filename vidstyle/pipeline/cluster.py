@@ -20,12 +20,20 @@ from typing import Any
 import cv2
 import torch
 
+from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.media.source import Source, open_source
+from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import track_masks
-from vidstyle.pipeline.runner import JobRunner, decode_shots
-from vidstyle.pipeline.segments import Segment, frame_range, load_segments, split_evenly
+from vidstyle.pipeline.segments import (
+    Segment,
+    decode_shots,
+    frame_range,
+    load_segments,
+    split_evenly,
+    stylize_segment,
+)
 from vidstyle.pipeline.user_keyframes import read_keyframes
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Progress
@@ -66,10 +74,13 @@ def stylize_on_ray(
     for the duration of the call.
 
     Raises:
-        UsageError: the cluster does not respond, or has no CPUs.
+        UsageError: the cluster does not respond, or lacks CPUs or the device.
     """
     with _connect_ray() as ray, ExitStack() as locks:
-        resources = task_resources(_live_nodes(ray), workers, jobs[0].settings.run.device)
+        device = jobs[0].settings.run.device
+        resources = task_resources(_live_nodes(ray), workers, device)
+        if not resources["GPU"]:
+            resolve_device(device)  # raises, rather than let every worker fall back to its CPU
         submissions = [_count_frames(job) for job in jobs]
         frames_per_worker = sum(submission.frame_count for submission in submissions) / workers
         unsubmitted = deque(submissions)
@@ -81,6 +92,18 @@ def stylize_on_ray(
                 if submission.tasks:
                     _wait(submission, ray, resources, progress)
             yield submission.job, submission.error
+
+
+def on_local_device(job: Job) -> Job:
+    """Returns the job with the device `auto` if this process lacks the one that it names.
+
+    The head node may have no GPU, and Ray shows each worker its own GPU as `cuda:0`.
+    """
+    try:
+        resolve_device(job.settings.run.device)
+    except UsageError:
+        return job.with_run(device="auto")
+    return job
 
 
 def task_resources(nodes: Sequence[Resources], workers: int, device: str) -> Resources:
@@ -155,7 +178,7 @@ def _submit(
             if not workspace.is_complete:
                 source = open_source(job.source, job.settings.run)
                 workspace.check_disk_space(source.info)
-                track_masks(job, Progress())
+                track_masks(on_local_device(job), Progress())
                 for segment in plan_segments(job, source, workspace, frames_per_worker):
                     task = remote_function.remote(job, segment, os.getcwd(), threads)
                     submission.tasks.append(task)
@@ -219,13 +242,12 @@ def _stylize_segment(job: Job, segment: Segment, working_directory: str, threads
     torch.set_num_threads(threads)
     cv2.setNumThreads(threads)
     job = job.with_saved_model()  # this machine may be able to download another model
-    _cached_runner(job).stylize_segment(segment, job.workspace(), lambda index, file: None)
+    inputs = _cached_inputs(on_local_device(job))
+    stylize_segment(inputs, segment, job.workspace(), Progress().frame)
 
 
-@lru_cache(maxsize=1)
-def _cached_runner(job: Job) -> JobRunner:
-    """Returns the job's runner, so that a worker loads the network once for all its segments."""
-    return JobRunner(job)
+_cached_inputs = lru_cache(maxsize=1)(JobInputs)
+"""Lets a worker load the network once for all its segments of a job."""
 
 
 @contextmanager

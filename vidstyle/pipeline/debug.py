@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import cv2
 import numpy as np
 
 from vidstyle.media.images import write_image
+from vidstyle.pipeline.job import Job
 from vidstyle.temporal.loop import StylizedFrame
 from vidstyle.types import FloatArray, Flow
 
@@ -15,14 +17,21 @@ _FULL_SATURATION_PX = 8
 """Length of a flow vector that is shown fully saturated."""
 
 
-def write_debug_images(directory: Path, result: StylizedFrame) -> StylizedFrame:
-    """Writes a frame's flow, warp confidence, renewed region and keyframe flag, and returns it.
+def write_debug_images(job: Job, results: Iterable[StylizedFrame]) -> Iterator[StylizedFrame]:
+    """Writes each frame's flow, warp confidence, renewed region and keyframe flag, and yields it.
 
     Black and repeated frames are copies, and get no images.
 
     Raises:
         MediaError: an image cannot be written.
     """
+    for result in results:
+        if job.debug_directory is not None:
+            _write_maps(job.debug_directory, result)
+        yield result
+
+
+def _write_maps(directory: Path, result: StylizedFrame) -> None:
     if result.debug_maps is not None:
         flow, confidence, renewed = result.debug_maps
         images = {
@@ -34,7 +43,6 @@ def write_debug_images(directory: Path, result: StylizedFrame) -> StylizedFrame:
         for kind, image in images.items():
             path = directory / kind / f"{Path(result.frame.name).stem}.png"
             write_image(path, (255 * image).round().astype(np.uint8))
-    return result
 
 
 def _flow_to_rgb(flow: Flow) -> FloatArray:

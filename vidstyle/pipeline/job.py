@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import logging
 import os
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -16,20 +15,15 @@ from vidstyle._version import __version__
 from vidstyle.config.settings import FLOW_ESTIMATORS, RunSettings, Settings, schedule_entries
 from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_path
-from vidstyle.media.images import check_aspect_ratio, read_image_size, shorten_name
-from vidstyle.media.masks import is_label_map, to_mask
-from vidstyle.media.sequences import check_not_stream, frame_files, to_path, written_paths
-from vidstyle.media.source import input_kind, open_source
+from vidstyle.media.images import read_image_size, shorten_name
+from vidstyle.media.masks import check_mask
+from vidstyle.media.sequences import frame_files, to_path, written_paths
+from vidstyle.media.source import check_init_image, input_kind, open_source
 from vidstyle.pipeline.user_keyframes import check_keyframes, find_keyframe_files
 from vidstyle.pipeline.workspace import Workspace, read_manifest
 from vidstyle.tracking import check_installed
-from vidstyle.types import MediaInfo, Size
+from vidstyle.types import MediaInfo, PathLike
 
-logger = logging.getLogger(__name__)
-
-PathLike = str | Path
-
-_MIN_MASK_WHITE = 0.9
 _HASHED_WEIGHTS_BYTES = 2**20
 """Length of the hashed prefix of the weights file. Hashing all of it would take a second."""
 
@@ -87,6 +81,12 @@ class Job:
         return stem.parent / f"{shorten_name(stem.name)}.vidstyle"
 
     @property
+    def debug_directory(self) -> Path | None:
+        """The job's own part of `run.debug`, which the jobs of a batch share."""
+        debug = self.settings.run.debug
+        return debug and debug / self.output.name
+
+    @property
     def inputs(self) -> list[Path]:
         """The files, directories of frames and numbered sequences that the job reads."""
         settings = self.settings
@@ -99,8 +99,7 @@ class Job:
         """The paths that the job can write, replace or delete."""
         paths = written_paths(self.output, self.source)
         paths += [self.workspace_directory, *self.workspace_directory.rglob("*")]
-        if self.settings.run.debug is not None:
-            debug = self.settings.run.debug / self.output.name
+        if debug := self.debug_directory:
             paths += [debug, *debug.glob("*/*.png")]
         return paths
 
@@ -151,7 +150,7 @@ class Job:
             read_image_size(path)  # raises if the file is not an image, despite its suffix
         if self.styles:
             # Raises if the number of weights or masks does not match.
-            self.settings.style_weights(len(self.styles))
+            self.settings.style_weights(len(self.styles), self.settings.mask.count)
         if self.settings.mask.track and not self.settings.mask.count:
             raise UsageError(
                 "--mask-track: no mask to track; pass one with --mask, or a point with --select"
@@ -221,40 +220,12 @@ class Job:
         if run.model != "prefer-vgg19" or run.weights:
             return self
         model = read_manifest(self.workspace_directory).get("model") or run.model
-        run = run.model_copy(update={"model": model})
+        return self.with_run(model=model)
+
+    def with_run(self, **changes: object) -> Self:
+        """Returns the job with other values in the `run` section of its settings."""
+        run = self.settings.run.model_copy(update=changes)
         return replace(self, settings=self.settings.model_copy(update={"run": run}))
-
-
-def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
-    """Raises UsageError if a mask has the wrong aspect ratio or is empty in every frame."""
-    mask = open_source(path, RunSettings())
-    check_aspect_ratio(f"--mask: {path}", mask.info.size, frame_size)
-    has_labels = is_label_map(path)
-    darkest, brightest = 1.0, 0.0
-    for frame in mask.frames():
-        values = to_mask(frame, has_labels)
-        darkest, brightest = min(darkest, values.min()), max(brightest, values.max())
-        is_empty = darkest == 1 if invert else brightest == 0
-        if brightest > _MIN_MASK_WHITE and not is_empty:
-            return
-    if is_empty:
-        color = "white" if invert else "black or transparent"
-        raise UsageError(f"--mask: {path} is entirely {color}; mark the region to stylize")
-    logger.warning("%s has no white, so it selects nothing fully; paint the region white", path)
-
-
-def check_init_image(settings: Settings) -> None:
-    """Raises UsageError if `optimize.init` is a path, but not that of an image."""
-    path = settings.optimize.init_image
-    if path is None:
-        return
-    check_not_stream(path)
-    if not (path.is_file() and input_kind(path) == "image"):
-        problem = "not an image" if path.exists() else "no such file or directory"
-        raise UsageError(
-            f"--init: {path}: {problem}; choose content, noise, style or the path of an image"
-        )
-    read_image_size(path)  # raises if the file is not an image, despite its suffix
 
 
 def check_workers(workers: int | None) -> None:

@@ -4,33 +4,33 @@ from __future__ import annotations
 
 import logging
 import shutil
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from itertools import chain, groupby, islice, takewhile
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from itertools import chain, groupby
 from pathlib import Path
 
 import numpy as np
 import torch
 
-from vidstyle.config.settings import RunSettings
+from vidstyle.config.settings import RunSettings, Settings
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError
 from vidstyle.media.images import read_image, write_image
+from vidstyle.media.masks import MaskSequence
 from vidstyle.media.sequences import frame_name
-from vidstyle.media.source import Source, open_source
+from vidstyle.media.source import open_source
+from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.workspace import MASKS_DIRECTORY, translate_write_errors
 from vidstyle.progress import Progress, timed
 from vidstyle.temporal.shots import split_shots
-from vidstyle.temporal.style_schedule import object_selectors
-from vidstyle.tracking.matting import matte
+from vidstyle.tracking.segment import Point, coarse_size, matte, refine_mask, segment
 from vidstyle.tracking.track import track
-from vidstyle.types import BoolMask, Frame, Mask
+from vidstyle.types import BoolMask, Frame, Mask, MaskReader, MediaInfo
 
 logger = logging.getLogger(__name__)
 
 MAX_MASK_SIDE_PX = 1920
-_REVERSE_CHUNK_FRAMES = 16
-"""Number of frames decoded per seek when reading a video backwards."""
 
 
 def tracked_masks_path(job: Job) -> Path:
@@ -71,7 +71,8 @@ def track_masks(job: Job, progress: Progress) -> None:
             shot_starts = []
             for shot in split_shots(source.frames()):
                 shot_starts.append(source.info.number + shot.first)
-                for index in _track_shot(shot.frames, select, masks, device):
+                first = next(shot.frames)
+                for index in masks.track(first, select(first), shot.frames, device):
                     progress.stage("tracking masks", index / source.info.frames)
             if len(masks.absent) == source.info.frames:
                 shutil.rmtree(masks.path)  # or the next run would accept them
@@ -99,37 +100,51 @@ def track_masks(job: Job, progress: Progress) -> None:
                 )
 
 
-def _track_shot(
-    frames: Iterator[Frame],
-    select: Callable[[Frame], BoolMask],
-    masks: MaskDirectory,
-    device: torch.device,
-) -> Iterator[int]:
-    """Writes the missing masks of a shot, from the last one that shows the object.
+def open_masks(job: Job, info: MediaInfo) -> list[MaskReader]:
+    """Opens the masks of a job, for frames of the size and rate in `info`.
 
-    Yields the index of each tracked frame.
+    Before `track_masks`, the objects to track are selected in each frame independently.
+
+    Raises:
+        MediaError: a mask cannot be read.
     """
-    prompt = None
-    for frame in frames:
-        saved = masks.read(frame.index)
-        if saved is None:
-            break
-        mask = saved > 0.5
-        if not mask.any():
-            masks.absent.add(frame.index)
-        if prompt is None or mask.any():
-            prompt = frame, mask
-    else:
-        return
-    if prompt is None:
-        prompt = frame, select(frame)
-        tracked: Iterator[tuple[Frame, BoolMask]] = chain([prompt], track(*prompt, frames, device))
-    else:
-        tracked = track(*prompt, chain([frame], frames), device)
-    for frame, mask in tracked:
-        with translate_write_errors(masks.path):
-            masks.write(frame, mask)
-        yield frame.index
+    settings = job.settings
+    if not settings.mask.tracks_objects:
+        return [MaskSequence(Path(path), settings.run, info).at for path in settings.mask.paths]
+    directory = tracked_masks_path(job)
+    if not directory.is_dir():
+        return [partial(_select_matte, select) for select in object_selectors(settings, info)]
+    # Tracked masks exist only for the selected frames, so no range applies.
+    paths = [directory / str(number) for number in range(settings.mask.count)]
+    return [MaskSequence(path, RunSettings(), info).at for path in paths]
+
+
+def object_selectors(settings: Settings, info: MediaInfo) -> list[Callable[[Frame], BoolMask]]:
+    """Returns one function per mask, from the first frame of a shot to the object's coarse mask.
+
+    The points of `mask.select` refer to frame 0, so they select nothing in other frames.
+    """
+    device = resolve_device(settings.run.device)
+
+    def from_mask(sequence: MaskSequence, frame: Frame) -> BoolMask:
+        return refine_mask(frame.rgb, sequence.at(frame), device)
+
+    def from_points(frame: Frame) -> BoolMask:
+        if frame.index:
+            return np.zeros(coarse_size(size_of(frame.rgb)), np.bool_)
+        unscaled = open_source(info.path, RunSettings()).info
+        points = [Point(p.x / unscaled.width, p.y / unscaled.height) for p in settings.mask.select]
+        # One prompt per point, since a joint one fails for points on different objects.
+        return np.logical_or.reduce([segment(frame.rgb, [point], device) for point in points])
+
+    if settings.mask.select:
+        return [from_points]
+    sequences = [MaskSequence(Path(path), settings.run, info) for path in settings.mask.paths]
+    return [partial(from_mask, sequence) for sequence in sequences]
+
+
+def _select_matte(select: Callable[[Frame], BoolMask], frame: Frame) -> Mask:
+    return matte(frame.rgb, select(frame))
 
 
 def format_frames(numbers: Iterable[int]) -> str:
@@ -162,45 +177,39 @@ class MaskDirectory:
         return np.asarray(read_image(self.file(index))[..., 0] / np.float32(255), np.float32)
 
     def write(self, frame: Frame, coarse_mask: BoolMask) -> None:
-        """Writes the alpha matte of a coarse mask."""
+        """Writes the alpha matte of a coarse mask, unless the frame has one."""
         if not coarse_mask.any():
             self.absent.add(frame.index)
-        write_mask(self.file(frame.index), matte(frame.rgb, coarse_mask))
+        file = self.file(frame.index)
+        if not file.exists():
+            with translate_write_errors(self.path):
+                write_mask(file, matte(frame.rgb, coarse_mask))
+
+    def track(
+        self, first: Frame, mask: BoolMask, frames: Iterator[Frame], device: torch.device
+    ) -> Iterator[int]:
+        """Writes the missing masks of consecutive frames, and yields the index of each.
+
+        Continues from the last saved mask that shows the object. For the arguments and errors,
+        see `tracking.track.track`.
+        """
+        self.write(first, mask)
+        for frame in frames:
+            saved = self.read(frame.index)
+            if saved is None:
+                break
+            if saved.max() > 0.5:
+                first, mask = frame, saved > 0.5
+            else:
+                self.absent.add(frame.index)
+        else:
+            return
+        missing = chain([frame], frames)
+        for frame, tracked in track(first, mask, missing, device):
+            self.write(frame, tracked)
+            yield frame.index
 
 
 def write_mask(path: Path, mask: Mask) -> None:
     """Writes a mask as a grey image."""
     write_image(path, np.dstack([(255 * mask).round().astype(np.uint8)] * 3))
-
-
-def track_from_prompts(
-    source: Source, prompts: Mapping[int, BoolMask], device: torch.device
-) -> Iterator[tuple[Frame, BoolMask]]:
-    """Yields every frame without a prompt once, with its coarse mask.
-
-    A prompt is tracked forwards up to the next one, and the first prompt of a shot also backwards.
-    In a shot without a prompt, the masks are empty.
-
-    Args:
-        prompts: coarse masks of one object by frame index, at least one. The last is tracked first.
-    """
-    done = set(prompts)
-    for read in (Source.frames, _read_backwards):
-        for start, mask in reversed([*prompts.items()]):
-            shot = next(split_shots(read(source, start))).frames
-            first = next(shot)
-            missing = takewhile(lambda frame: frame.index not in done, shot)
-            for frame, tracked in track(first, mask, missing, device):
-                done.add(frame.index)
-                yield frame, tracked
-    if len(done) < source.info.frames:
-        for frame in source.frames():
-            if frame.index not in done:
-                yield frame, np.zeros_like(mask)
-
-
-def _read_backwards(source: Source, start: int) -> Iterator[Frame]:
-    """Yields the frames from index `start` down to 0."""
-    for end in range(start + 1, 0, -_REVERSE_CHUNK_FRAMES):
-        first = max(end - _REVERSE_CHUNK_FRAMES, 0)
-        yield from reversed([*islice(source.frames(first), end - first)])

@@ -65,26 +65,26 @@ def preview(
         check_no_overlap(job.outputs, job.inputs)
     check_file(sheet, overwrite)
 
-    from vidstyle.pipeline.runner import JobRunner  # after validation: torch takes seconds to load
+    from vidstyle.pipeline.inputs import JobInputs  # after validation: torch takes seconds to load
 
     cache: dict[str, StylizedFrame] = {}
     cells: list[tuple[ImageArray, str]] = []
     for name, job in jobs.items():
         progress.stage(f"stylizing {name}", len(cells) / len(jobs))
-        runner = JobRunner(
+        inputs = JobInputs(
             replace(job, settings=preview_settings(job.settings)), max_side=_MAX_THUMBNAIL_SIDE_PX
         )
         cache_key = str(job.settings.frame_values())
         if cache_key not in cache:  # presets that differ only in compositing share one result
-            cache[cache_key] = runner.stylize_frame(_preview_index(job.settings, info))
+            cache[cache_key] = inputs.stylize_frame(_preview_index(job.settings, info))
         stylized = cache[cache_key]
         seconds = stylized.seconds * relative_cost(stylized, info, job.settings)
-        image = runner.composite_frame(stylized.image, stylized.frame)
+        image = inputs.composite_frame(stylized.image, stylized.frame, job.settings)
         cells.append((image, f"{name}\nabout {format_duration(seconds)}"))
 
-    inputs = [(stylized.frame.image, f"source\nat {float(stylized.frame.time):.1f} s")]
-    inputs += [(read_style(path), "style") for path in styles[:1]]
-    write_image(sheet, _draw_contact_sheet(inputs + cells))
+    originals = [(stylized.frame.image, f"source\nat {float(stylized.frame.time):.1f} s")]
+    originals += [(read_style(path), "style") for path in styles[:1]]
+    write_image(sheet, _draw_contact_sheet(originals + cells))
 
 
 def preview_settings(settings: Settings) -> Settings:

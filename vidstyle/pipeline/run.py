@@ -2,18 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+from vidstyle.concurrency import parallel_map
 from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings, settings_files
 from vidstyle.errors import UsageError, translate_memory_errors
-from vidstyle.media.encode import check_no_overlap
-from vidstyle.pipeline.job import Job, PathLike, check_workers
+from vidstyle.media.encode import check_no_overlap, write_frames
+from vidstyle.media.sequences import warn_about_stale_frames
+from vidstyle.pipeline.job import Job, check_workers
 from vidstyle.pipeline.loss_log import LossLog
-from vidstyle.progress import Progress, Step, record_stage_times
+from vidstyle.pipeline.workspace import Workspace, read_stylized_frame
+from vidstyle.progress import Progress, Step, record_stage_times, timed
+from vidstyle.types import Frame, PathLike
+
+if TYPE_CHECKING:
+    import torch
+
+    from vidstyle.pipeline.inputs import JobInputs
 
 # torch takes seconds to load, so modules that need it are imported after validation.
 
@@ -87,20 +97,20 @@ def stylize(
     with record_stage_times(), closing(progress), ExitStack() as stack:
         progress.stage("starting")
         from vidstyle.device import default_torch_state
+        from vidstyle.pipeline.cluster import on_local_device, stylize_on_ray
+        from vidstyle.pipeline.inputs import JobInputs
         from vidstyle.pipeline.masks import track_masks
-        from vidstyle.pipeline.runner import JobRunner, decode_shots
+        from vidstyle.pipeline.segments import stylize_shots
 
         stack.enter_context(default_torch_state())
         if not fresh:
             job = job.with_saved_model()
-        runner = JobRunner(job, on_step)
-        info = runner.source.info
+        inputs = JobInputs(on_local_device(job) if workers else job, on_step)
+        info = inputs.source.info
         workspace = job.workspace(info.frames)
         if fresh:
             workspace.clear()
         if workers is not None and not workspace.is_complete:
-            from vidstyle.pipeline.cluster import stylize_on_ray
-
             [(_, error)] = stylize_on_ray([job], workers, progress)
             if error is not None:
                 raise error
@@ -109,11 +119,47 @@ def stylize(
                 log.start()
             if not workspace.is_complete:
                 workspace.check_disk_space(info)
-                track_masks(job, progress)
+                track_masks(inputs.job, progress)
                 progress.start(job.source, info.frames, len(workspace.files()))
-                for shot in decode_shots(runner.source):
-                    runner.stylize_shot(shot, workspace, progress.frame)
-            runner.encode(workspace, progress)
+                stylize_shots(inputs, workspace, progress.frame)
+            _encode(inputs, workspace, progress)
             if not keep_workspace:
                 workspace.remove()
     return job.output
+
+
+def _encode(inputs: JobInputs, workspace: Workspace, progress: Progress) -> None:
+    """Composites the frames of a complete workspace and writes the output.
+
+    Raises:
+        MediaError: the output cannot be written.
+        WorkspaceError: a saved frame is corrupt.
+    """
+    job = inputs.job
+    with timed("encoding"):
+        frames = _composite_frames(inputs, workspace.files(), progress)
+        info = replace(inputs.source.info, has_alpha=inputs.source.has_transparency())
+        write_frames(job.output, frames, info, job.settings.encode)
+    if job.debug_directory is not None:
+        directory = job.debug_directory / "flow"
+        files = (directory / f"{Path(name).stem}.png" for name in inputs.source.names)
+        warn_about_stale_frames(directory, files)
+
+
+def _composite_frames(
+    inputs: JobInputs, files: Mapping[int, Path], progress: Progress
+) -> Iterator[Frame]:
+    """Yields the output frames, given the files of the stylized frames by index."""
+    from vidstyle.temporal.composite import composite
+
+    def read_and_composite(item: tuple[Frame, torch.Tensor | None]) -> Frame:
+        frame, masks = item
+        stylized = read_stylized_frame(files[frame.index])
+        image = composite(stylized, frame, masks, inputs.job.settings)
+        return replace(frame, image=image)
+
+    # The schedule is stateful, so the masks are read on this thread.
+    items = ((frame, inputs.schedule.composite_masks(frame)) for frame in inputs.source.frames())
+    for frame in parallel_map(read_and_composite, items):
+        progress.stage("encoding", frame.index / inputs.source.info.frames)
+        yield frame

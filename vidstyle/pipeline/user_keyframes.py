@@ -16,10 +16,10 @@ import numpy as np
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_no_overlap
-from vidstyle.media.images import check_aspect_ratio, read_image, write_image
+from vidstyle.media.images import check_aspect_ratio, overlay_keyframe, read_image, write_image
 from vidstyle.media.sequences import check_sequence_output, frame_files, warn_about_stale_frames
 from vidstyle.media.source import Source, open_source
-from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.resize import size_of
 from vidstyle.temporal.shots import split_shots
 from vidstyle.types import ImageArray, ImageUint8, to_uint8
 
@@ -89,7 +89,7 @@ def read_keyframes(paths: Iterable[str], source: Source) -> dict[int, UserKeyfra
             outside.append(path.name)
             continue
         content = to_uint8(next(source.read([number]))[..., :3])
-        image = _read_keyframe(path, content)
+        image = overlay_keyframe(read_image(path), content)
         if _is_edited(image, content):
             keyframes[bisect_left(source.numbers, number)] = UserKeyframe(path, image)
     if outside:
@@ -136,13 +136,3 @@ def find_keyframe_files(paths: Iterable[str], source: Source) -> Iterator[tuple[
                 f"keep the name of the frame, such as {source.names[0]}"
             )
         yield matches[-1], file
-
-
-def _read_keyframe(path: Path, content: ImageUint8) -> ImageArray:
-    """Reads a keyframe, resizes it to its content frame and alpha-composites it over that."""
-    image = resize(read_image(path), size_of(content))
-    if image.shape[2] == 3:
-        return image
-    alpha = image[..., 3:] / np.iinfo(image.dtype).max
-    blended = alpha * to_uint8(image[..., :3]) + (1 - alpha) * content
-    return np.asarray(blended.round(), np.uint8)

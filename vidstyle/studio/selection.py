@@ -6,6 +6,7 @@ import math
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import islice, takewhile
 from pathlib import Path
 from typing import NamedTuple
 
@@ -18,10 +19,13 @@ from vidstyle.errors import UsageError
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import Source
 from vidstyle.ops.resize import size_of
-from vidstyle.pipeline.masks import MAX_MASK_SIDE_PX, MaskDirectory, track_from_prompts, write_mask
+from vidstyle.pipeline.masks import MAX_MASK_SIDE_PX, MaskDirectory, write_mask
+from vidstyle.temporal.shots import split_shots
 from vidstyle.tracking.segment import NEGATIVE, POSITIVE, Point, segment
 from vidstyle.types import BoolMask, Frame, Mask
 
+_REVERSE_CHUNK_FRAMES = 16
+"""Number of frames decoded per seek when reading a video backwards."""
 _MAX_CLICK_LENGTH = 0.02
 """Extent, relative to the frame, up to which a stroke is a click."""
 _STROKE_SAMPLES = (0.1, 0.5, 0.9)
@@ -43,35 +47,42 @@ class TrackedObject:
         self.masks = MaskDirectory(_make_directory(source))
         self._source = source
         self._device = device
-        self._pending: Iterator[tuple[Frame, BoolMask]] | None = None
-        self._is_complete = False
+        self._pending = self._track_prompts()
         for frame in source.frames_at(prompts):
             self.masks.write(frame, prompts[frame.index].mask)
 
     def track(self, until: int | None = None) -> Iterator[int]:
         """Writes masks until that of frame `until` exists, or all do. Yields each frame index.
 
-        A later call resumes tracking, or restarts it after an error.
+        A later call resumes tracking, after an error too.
         """
-        if self._is_complete or (until is not None and self.masks.file(until).exists()):
+        if until is not None and self.masks.file(until).exists():
             return
-        masks = {index: prompt.mask for index, prompt in self.prompts.items()}
-        pending = self._pending or track_from_prompts(self._source, masks, self._device)
-        self._pending = pending
         try:
-            for frame, mask in pending:
-                self.masks.write(frame, mask)
-                yield frame.index
-                if frame.index == until:
+            for index in self._pending:
+                yield index
+                if index == until:
                     return
         except Exception:
             self.release_tracker()
             raise
-        self._is_complete = True
 
     def release_tracker(self) -> None:
-        """Frees the memory and the decoder of unfinished tracking, which `track` then restarts."""
-        self._pending = None
+        """Frees the tracker's memory and decoder. `track` then continues from the saved masks."""
+        self._pending = self._track_prompts()
+
+    def _track_prompts(self) -> Iterator[int]:
+        """Tracks each prompt forwards up to the next one, and the first of a shot backwards too."""
+        for read in (Source.frames, _read_backwards):
+            for start, prompt in reversed([*self.prompts.items()]):
+                shot = next(split_shots(read(self._source, start))).frames
+                first = next(shot)
+                frames = takewhile(lambda frame: frame.index not in self.prompts, shot)
+                yield from self.masks.track(first, prompt.mask, frames, self._device)
+        for index in range(self._source.info.frames):
+            if not self.masks.file(index).exists():  # its shot has no prompt
+                self.masks.write(replace(first, index=index), np.zeros_like(prompt.mask))
+                yield index
 
 
 @dataclass(frozen=True, eq=False)
@@ -211,3 +222,10 @@ def _anchor(mask: Mask, corrections: Sequence[Point]) -> Point:
 
 def _make_directory(source: Source) -> Path:
     return Path(tempfile.mkdtemp(prefix="object-", dir=source.info.path.parent))
+
+
+def _read_backwards(source: Source, start: int) -> Iterator[Frame]:
+    """Yields the frames from index `start` down to 0."""
+    for end in range(start + 1, 0, -_REVERSE_CHUNK_FRAMES):
+        first = max(end - _REVERSE_CHUNK_FRAMES, 0)
+        yield from reversed([*islice(source.frames(first), end - first)])

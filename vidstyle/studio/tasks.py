@@ -13,8 +13,8 @@ from vidstyle.console import ProgressBar
 from vidstyle.media.images import read_image
 from vidstyle.media.source import Source
 from vidstyle.pipeline.compare import compare
+from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.run import stylize
-from vidstyle.pipeline.runner import JobRunner
 from vidstyle.progress import Step
 from vidstyle.studio.parameters import Parameters
 from vidstyle.temporal.loop import StylizedFrame
@@ -46,15 +46,15 @@ class FramePreview:
         self.images = _to_image_pair(self.frame, self.frame.image)
         self.fraction = 0.0
         self.timing_sample: StylizedFrame | None = None
-        self._runner: JobRunner | None = None
+        self._inputs: JobInputs | None = None
         self._stylized: ImageArray | None = None  # before compositing
 
     def composite(self, parameters: Parameters) -> None:
         """Updates `images` without optimising. `parameters` must have the same preview job."""
         self.parameters = parameters
-        if self._runner is not None and self._stylized is not None:
-            color = parameters.job().settings.color
-            image = self._runner.composite_frame(self._stylized, self.frame, color)
+        if self._inputs is not None and self._stylized is not None:
+            settings = parameters.job().settings
+            image = self._inputs.composite_frame(self._stylized, self.frame, settings)
             self.images = _to_image_pair(self.frame, image)
 
     def run(self, check_cancelled: CancelCheck) -> None:
@@ -73,8 +73,8 @@ class FramePreview:
         for _ in selection.track(until=index):
             check_cancelled()
         if self.fraction < 1:
-            self._runner = JobRunner(self.job, on_step, _PREVIEW_SIDE_PX)
-            stylized = self._runner.stylize_frame(index)
+            self._inputs = JobInputs(self.job, on_step, _PREVIEW_SIDE_PX)
+            stylized = self._inputs.stylize_frame(index)
             if stylized.mpx_steps:  # black frames are skipped, so their time says nothing
                 self.timing_sample = stylized
             self._stylized = stylized.image
@@ -107,12 +107,12 @@ class VideoJob(ProgressBar):
         self._check_cancelled: CancelCheck = lambda: None
 
     @cached_property
-    def _preview_runner(self) -> JobRunner:
-        return JobRunner(self.job, None, _PREVIEW_SIDE_PX)
+    def _preview_inputs(self) -> JobInputs:
+        return JobInputs(self.job, None, _PREVIEW_SIDE_PX)
 
     @cached_property
     def _preview_frames(self) -> Iterator[Frame]:
-        return self._preview_runner.source.frames()
+        return self._preview_inputs.source.frames()
 
     def run(self, check_cancelled: CancelCheck) -> None:
         """Runs the job, resuming an earlier run with the same fingerprint."""
@@ -143,7 +143,7 @@ class VideoJob(ProgressBar):
         """Composites the completed frame at preview size."""
         super().frame(index, file)
         frame = next(frame for frame in self._preview_frames if frame.index == index)
-        image = self._preview_runner.composite_frame(read_image(file), frame)
+        image = self._preview_inputs.composite_frame(read_image(file), frame, self.job.settings)
         self.images = _to_image_pair(frame, image)
 
     def stage(self, name: str, fraction: float = 0.0) -> None:

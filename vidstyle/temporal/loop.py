@@ -23,6 +23,7 @@ import torch
 
 from vidstyle.concurrency import TaskQueue, parallel_map, prefetch, thread_count
 from vidstyle.config.settings import FLOW_ESTIMATORS, Settings
+from vidstyle.errors import UsageError
 from vidstyle.flow.estimators import FlowEstimator
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend
@@ -54,6 +55,9 @@ from vidstyle.types import FloatArray, Flow, Frame, ImageArray, Mask, to_uint8
 
 logger = logging.getLogger(__name__)
 
+_MIN_FRAME_SIDE_PX = 4
+"""The layers of the refinement stage halve the size twice."""
+
 Checkpoint = Mapping[str, Any]
 """The arrays needed to resume after a keyframe."""
 
@@ -82,7 +86,7 @@ class StylizedFrame:
     mpx_steps: float = 0.0
     """Optimisation cost, which is 0 between keyframes; see `nst.objective`."""
     seconds: float = 0.0
-    """Wall time since the previous frame was yielded."""
+    """Wall time, which only previews measure."""
     debug_maps: DebugMaps | None = None
     """None for a black or repeated frame."""
 
@@ -118,25 +122,32 @@ def stylize_shot(
     end: EndKeyframe | None = None,
     shot_frames: Iterable[Frame] | None = None,
 ) -> Iterator[StylizedFrame]:
-    """Stylizes the frames of one shot; see `VideoStylizer.video`."""
+    """Stylizes the frames of one shot."""
     if end is not None and not _has_content(context, end.frame):
         end = None  # a black frame has no strokes to blend into
-    if checkpoint is not None:
+    if checkpoint is not None and context.settings.temporal.weight:
         rows, columns = (slice(*bounds) for bounds in checkpoint["active_area"])
         reference = ColorReference(checkpoint["reference_frame"], float(checkpoint["rate"]))
         layout = ShotLayout((rows, columns), reference)
         yield from _run(context, frames, layout, checkpoint, end)
         return
-    for first in frames:
-        if _has_content(context, first):
-            break
-        yield StylizedFrame(first, first.image)
-    else:
-        return
-    frames = chain([first], frames)
     has_flow_files = context.settings.flow.estimator not in FLOW_ESTIMATORS  # they include bars
     find_bars = context.settings.method.keep_black and not has_flow_files
     options = _lookahead(context), context.settings.run.working_size, find_bars
+    for first in frames:
+        height, width = size_of(first.image)
+        if not _has_content(context, first):
+            yield StylizedFrame(first, first.image)
+        elif min(height, width) < _MIN_FRAME_SIDE_PX:
+            raise UsageError(f"an image of {width}×{height} pixels is too small to stylize")
+        elif context.settings.temporal.weight:
+            break
+        else:  # every frame is a shot of its own
+            layout, single = analyze_shot(iter([first]), *options)
+            yield from _run(context, single, layout, None, None)
+    else:
+        return
+    frames = chain([first], frames)
     if shot_frames is None:
         layout, frames = analyze_shot(frames, *options)
     else:
@@ -154,7 +165,10 @@ def _lookahead(context: ShotContext) -> int:
 
 
 def _has_content(context: ShotContext, frame: Frame) -> bool:
-    stays_black = context.settings.method.keep_black and not style_opacity(frame)
+    settings = context.settings
+    if not (settings.style.weight or context.user_keyframes or settings.optimize.init != "content"):
+        return False  # nothing would change it
+    stays_black = settings.method.keep_black and not style_opacity(frame)
     return frame.index in context.user_keyframes or not stays_black
 
 

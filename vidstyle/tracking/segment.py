@@ -1,6 +1,6 @@
 """Segments an object in one image with SAM 2, from points or from a rough mask.
 
-The results are coarse masks, of `coarse_size`. `matting.matte` brings them to the image's size.
+The results are coarse masks, of `coarse_size`. `matte` brings them to the image's size.
 """
 
 from __future__ import annotations
@@ -14,11 +14,14 @@ import numpy as np
 import torch
 
 from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.filters import guided_filter
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.tracking.model import load_model, preprocess
 from vidstyle.types import BoolMask, FloatArray, ImageUint8, Mask, Size
 
 _COARSE_SIDE_PX = 768
+_MATTE_RADIUS_PX = 2
+_MATTE_EPSILON = 1e-4 * 255**2
 _MASK_LOGIT = 10
 """The logit of a pixel inside a mask prompt, as in SAM 2's own mask inputs."""
 _MIN_REFINED_IOU = 0.6
@@ -84,6 +87,12 @@ def refine_mask(image: ImageUint8, rough_mask: Mask, device: torch.device) -> Bo
                 region = refined
         result |= region
     return result
+
+
+def matte(image: ImageUint8, mask: BoolMask) -> Mask:
+    """Upsamples a coarse mask to an alpha matte at the image's size, with detail such as hair."""
+    alpha = guided_filter(mask.astype(np.float32), image, _MATTE_RADIUS_PX, _MATTE_EPSILON)
+    return alpha.clip(0, 1)
 
 
 def is_background(mask: BoolMask) -> bool:

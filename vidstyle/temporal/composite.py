@@ -7,7 +7,7 @@ import numpy as np
 import torch
 from torch.nn import functional
 
-from vidstyle.config.settings import ColorSettings
+from vidstyle.config.settings import ColorSettings, Settings
 from vidstyle.ops.color import transfer_luminance
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.types import Frame, ImageArray
@@ -17,7 +17,7 @@ _POISSON_PADDING_PX = 8
 
 
 def composite(
-    stylized: ImageArray, frame: Frame, masks: torch.Tensor | None, color: ColorSettings, blend: str
+    stylized: ImageArray, frame: Frame, masks: torch.Tensor | None, settings: Settings
 ) -> ImageArray:
     """Composites a stylized image over its content frame.
 
@@ -28,8 +28,9 @@ def composite(
     Args:
         stylized: (H, W, 3), the size of the frame. The result has the same shape and dtype.
         masks: the style masks, (num_styles, 1, H, W). None if the styles cover the frame.
-        blend: "alpha", or "poisson" to hide the seam at the mask boundary.
+        settings: `color` and `mask.blend` are used.
     """
+    color = settings.color
     if color == ColorSettings() and masks is None:
         return stylized
     image = to_tensor(stylized)
@@ -39,7 +40,7 @@ def composite(
     opacity = torch.tensor(color.strength)
     if masks is not None:
         coverage = masks.sum(dim=0, keepdim=True).clamp(0, 1)
-        if blend == "poisson":
+        if settings.mask.blend == "poisson":
             image = blend_poisson(image, content, coverage)
         opacity = opacity * coverage
     return to_array(torch.lerp(content, image, opacity), stylized.dtype)

@@ -1,0 +1,125 @@
+"""Conversion of the images and masks that callers hold in memory."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import numpy.typing as npt
+import torch
+from PIL import Image, ImageOps
+
+from vidstyle.errors import UsageError
+from vidstyle.media.images import (
+    check_aspect_ratio,
+    check_format,
+    read_image,
+    read_style,
+    to_srgb_array,
+    to_style,
+)
+from vidstyle.media.source import input_kind
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.types import (
+    FloatArray,
+    Frame,
+    ImageArray,
+    Mask,
+    MaskReader,
+    PathLike,
+    to_uint8,
+)
+
+ImageLike = PathLike | Image.Image | npt.NDArray[Any] | torch.Tensor
+MaskLike = npt.NDArray[Any] | torch.Tensor
+Restorer = Callable[[ImageArray], Any]
+"""Converts a result to the type, dtype and device of its input."""
+_RANGE_TOLERANCE = 1e-3
+"""How far rounding errors may take a float image outside [0, 1]."""
+
+
+def check_is_image(path: Path) -> None:
+    """Raises UsageError unless the path is that of a single image."""
+    if input_kind(path) != "image":
+        raise UsageError(f"{path}: not a single image; for videos, use vidstyle.stylize")
+
+
+def load_style(style: ImageLike) -> ImageArray:
+    """Returns a style as (H, W, 3) uint8. Raises UsageError or MediaError if it is no image."""
+    if isinstance(style, str | Path):
+        check_is_image(Path(style))
+        return read_style(Path(style))
+    return to_style(to_pixels(style)[0])
+
+
+def to_pixels(image: ImageLike) -> tuple[ImageArray, Restorer]:
+    """Returns an image as (H, W, 3 or 4) uint8 or uint16, and the inverse conversion."""
+    if isinstance(image, str | Path):
+        check_is_image(Path(image))
+        return read_image(Path(image)), lambda result: Image.fromarray(to_uint8(result))
+    if isinstance(image, Image.Image):
+        check_format(image)
+        if image.mode.startswith(("I", "F")):  # Pillow would clip these to 8 bits
+            raise UsageError(f"cannot read Pillow's mode {image.mode}; pass a path or an array")
+        return to_srgb_array(ImageOps.exif_transpose(image)), Image.fromarray
+    if isinstance(image, torch.Tensor):
+        return _tensor_to_pixels(image)
+    if not isinstance(image, np.ndarray):
+        raise UsageError(
+            f"expected a path, a Pillow image, an array or a tensor, got {type(image).__name__}"
+        )
+    if image.shape[2:] not in ((3,), (4,)) or not image.size:
+        raise UsageError(f"expected an array (H, W, 3 or 4), got {image.shape}")
+    dtype = image.dtype
+    if dtype in (np.uint8, np.uint16):
+        return image.copy(), np.array  # the caller may reuse either buffer
+    if dtype.kind != "f":
+        raise UsageError(f"expected an image of uint8, uint16 or float, got {dtype}")
+    pixels = (_to_unit_range(image, "float image") * 65535).round().astype(np.uint16)
+    return pixels, lambda result: (result / 65535).astype(dtype)
+
+
+def _tensor_to_pixels(image: torch.Tensor) -> tuple[ImageArray, Restorer]:
+    shape, device, dtype = tuple(image.shape), image.device, image.dtype
+    if shape[:-2] not in ((3,), (4,), (1, 3), (1, 4)):
+        raise UsageError(f"expected a tensor (C, H, W) or (1, C, H, W) with C=3 or 4, got {shape}")
+    if image.is_floating_point():
+        image = image.float()  # NumPy has no bfloat16
+    pixels, restore_array = to_pixels(image.reshape(shape[-3:]).permute(1, 2, 0).numpy(force=True))
+
+    def restore(result: ImageArray) -> torch.Tensor:
+        tensor = torch.from_numpy(restore_array(result)).permute(2, 0, 1).contiguous()
+        return tensor.reshape(*shape[:-2], *size_of(result)).to(device, dtype)
+
+    return pixels, restore
+
+
+def mask_reader(mask: MaskLike) -> MaskReader:
+    """Returns a reader of one mask, (H, W), or of one per frame, (T, H, W). The last one repeats.
+
+    Raises:
+        UsageError: the shape is wrong. The reader raises it for a wrong range or aspect ratio.
+    """
+    if not (isinstance(mask, np.ndarray | torch.Tensor) and mask.ndim in (2, 3) and len(mask)):
+        raise UsageError("--mask: expected an array or a tensor, (H, W) or (T, H, W)")
+    masks = mask[None] if mask.ndim == 2 else mask
+
+    def read(frame: Frame) -> Mask:
+        values = masks[min(frame.index, len(masks) - 1)]
+        if isinstance(values, torch.Tensor):
+            values = values.float().numpy(force=True)
+        check_aspect_ratio("--mask: the mask", size_of(values), size_of(frame.image))
+        return resize(_to_unit_range(values, "mask"), size_of(frame.image))
+
+    return read
+
+
+def _to_unit_range(values: npt.NDArray[Any], name: str) -> FloatArray:
+    if not -_RANGE_TOLERANCE <= values.min() <= values.max() <= 1 + _RANGE_TOLERANCE:
+        raise UsageError(
+            f"expected a {name} in [0, 1], got [{values.min():.4g}, {values.max():.4g}]; "
+            "scale or clip it"
+        )
+    return values.astype(np.float32).clip(0, 1)

@@ -1,0 +1,84 @@
+"""Reads the files of a job, and hands them to a `Stylizer`."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import replace
+from functools import cached_property
+
+from vidstyle.config.settings import Settings
+from vidstyle.errors import UsageError
+from vidstyle.media.images import read_style
+from vidstyle.media.source import open_source
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.pipeline.debug import write_debug_images
+from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.masks import open_masks
+from vidstyle.pipeline.user_keyframes import read_keyframes
+from vidstyle.progress import StepCallback
+from vidstyle.stylizer import Stylizer
+from vidstyle.temporal.composite import composite
+from vidstyle.temporal.loop import ShotContext, StylizedFrame, stylize_shot
+from vidstyle.temporal.style_schedule import StyleSchedule
+from vidstyle.types import Frame, ImageArray
+
+
+class JobInputs:
+    """The source, styles, masks and user keyframes of a job.
+
+    Args:
+        job: must have passed `Job.check_inputs`.
+        on_step: called after every optimiser step.
+        max_side: downscales frames to at most this many pixels per side, for previews.
+
+    Raises:
+        UsageError: the device or flow estimator is not available, or no user keyframe was edited.
+        MediaError: a file cannot be read.
+    """
+
+    def __init__(
+        self,
+        job: Job,
+        on_step: StepCallback | None = None,
+        max_side: int | None = None,
+    ) -> None:
+        settings = job.settings
+        self.job = job
+        self.source = open_source(job.source, settings.run)
+        if max_side is not None:
+            self.source = self.source.downscale(max_side)
+        keyframes = read_keyframes(settings.style.keyframes, self.source)
+        if settings.style.keyframes and not keyframes:
+            raise UsageError(
+                "--keyframes: no keyframe was edited; "
+                "paint over one and save it under the same name"
+            )
+        self._keyframes = {index: keyframe.image for index, keyframe in keyframes.items()}
+        styles: list[ImageArray] = [read_style(path) for path in job.styles]
+        self._styles = styles or [*self._keyframes.values()]
+        self._stylizer = Stylizer.for_job(self._styles, settings).recolored(self.source.frames())
+        self._on_step = on_step
+
+    @cached_property
+    def schedule(self) -> StyleSchedule:
+        """The style weights and masks of each frame. Call `track_masks` before the first access."""
+        info = self.source.info
+        masks = open_masks(self.job, info)
+        return StyleSchedule(self.job.settings, len(self._styles), masks, info.rate, info.start)
+
+    @property
+    def context(self) -> ShotContext:
+        """The argument of `stylize_shot`."""
+        return self._stylizer.shot_context(self.schedule, self._keyframes, self._on_step)
+
+    def stylize_frame(self, index: int) -> StylizedFrame:
+        """Stylizes one frame independently of its neighbours, and times that."""
+        frames = [*self.source.frames_at([index])]
+        start = time.monotonic()
+        (result,) = write_debug_images(self.job, stylize_shot(iter(frames), self.context))
+        return replace(result, seconds=time.monotonic() - start)
+
+    def composite_frame(self, stylized: ImageArray, frame: Frame, settings: Settings) -> ImageArray:
+        """Resizes an image, (h, w, 3), to its frame, and composites it as in the output."""
+        image = resize(stylized, size_of(frame.rgb))
+        return composite(image, frame, self.schedule.composite_masks(frame), settings)
