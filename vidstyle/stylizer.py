@@ -247,7 +247,7 @@ class Stylizer:
 
         :meta private:
         """
-        return ShotContext(
+        context = ShotContext(
             self._settings,
             self._create_image_stylizer,
             self._estimate_flow,
@@ -255,6 +255,9 @@ class Stylizer:
             user_keyframes,
             on_step,
         )
+        if context.has_effect:
+            _ = self._style_bank  # load it on the caller's thread, where Ctrl-C stops a download
+        return context
 
     def __reduce__(self) -> tuple[object, ...]:
         """Leaves out the network and features, which a copy loads on first use."""

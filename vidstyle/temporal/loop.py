@@ -114,6 +114,12 @@ class ShotContext:
     user_keyframes: Mapping[int, ImageArray]
     on_step: Callable[[Step], object] | None
 
+    @property
+    def has_effect(self) -> bool:
+        """Whether anything changes the frames. If not, they need no network."""
+        has_init = self.settings.optimize.init != "content"
+        return bool(self.settings.style.weight or self.user_keyframes or has_init)
+
 
 def stylize_shot(
     frames: Iterator[Frame],
@@ -165,10 +171,9 @@ def _lookahead(context: ShotContext) -> int:
 
 
 def _has_content(context: ShotContext, frame: Frame) -> bool:
-    settings = context.settings
-    if not (settings.style.weight or context.user_keyframes or settings.optimize.init != "content"):
-        return False  # nothing would change it
-    stays_black = settings.method.keep_black and not style_opacity(frame)
+    if not context.has_effect:
+        return False
+    stays_black = context.settings.method.keep_black and not style_opacity(frame)
     return frame.index in context.user_keyframes or not stays_black
 
 
