@@ -27,7 +27,6 @@ from pathlib import Path
 from vidstyle._version import __version__
 from vidstyle.config.flags import add_setting_flags, expand_bare_flags, flag_values
 from vidstyle.config.settings import (
-    RunSettings,
     Settings,
     flag_table,
     preset_values,
@@ -292,7 +291,7 @@ def _run_studio(argv: Sequence[str]) -> None:
             raise UsageError(f"{path}: no such file; check the path")
     # Reject unreadable files before Gradio and torch are loaded.
     if arguments.source:
-        open_source(arguments.source, RunSettings())
+        open_source(arguments.source)
     for style in arguments.styles:
         read_image_size(style)
     if find_spec("gradio") is None:

@@ -19,7 +19,7 @@ import torch
 from PIL import Image
 
 from vidstyle.config.flags import resolve_settings
-from vidstyle.config.settings import RunSettings, Settings, flag_table
+from vidstyle.config.settings import Settings, flag_table
 from vidstyle.device import default_torch_state, resolve_device
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.flow.estimators import create_flow_estimator
@@ -27,7 +27,7 @@ from vidstyle.media.arrays import (
     ImageLike,
     MaskLike,
     Restorer,
-    check_is_image,
+    image_path,
     load_style,
     mask_reader,
     to_pixels,
@@ -39,12 +39,11 @@ from vidstyle.media.images import (
     read_style,
     stack_alpha,
 )
-from vidstyle.media.masks import check_mask, is_label_map, to_mask
+from vidstyle.media.masks import check_mask, read_masks
 from vidstyle.media.source import (
     DEFAULT_FPS,
     check_init_image,
     fill_transparent_pixels,
-    open_source,
     scale_size,
 )
 from vidstyle.nst.image_stylizer import ImageStylizer
@@ -128,7 +127,7 @@ class Stylizer:
         if None in _cut_indices(settings):
             raise UsageError("--cuts: frames in memory have no times; use '48f'")
         for path in settings.mask.paths:
-            check_is_image(Path(path))
+            image_path(path)
         styles: Any = style if isinstance(style, list | tuple) else [style]
         if not styles:
             raise UsageError("no style image given; pass at least one")
@@ -308,7 +307,7 @@ class Stylizer:
                     "convert all frames to one size and dtype"
                 )
             restorers.append(restore)
-            size = scale_size(size, self._settings.run.size or max(size))
+            size = scale_size(size, self._settings.run.size)
             scaled = resize(fill_transparent_pixels(pixels), size)
             if index in keyframes:
                 check_aspect_ratio(f"keyframe {index}", size_of(keyframes[index]), size)
@@ -328,8 +327,7 @@ class Stylizer:
         if not masks:
             for path in map(Path, self._settings.mask.paths):
                 check_mask(path, size, self._settings.mask.invert)
-                (image,) = open_source(path, RunSettings()).frames()
-                masks.append(to_mask(image, is_label_map(path)))
+                masks += read_masks(path)
         return [mask_reader(one) for one in masks]
 
 

@@ -95,12 +95,11 @@ def test_stream_that_begins_mid_file_is_named(tmp_path, caplog):
     assert "tracks that begin mid-file" in caplog.text
 
 
-def test_gaps_and_pixel_aspect_of_a_directory_are_named(tmp_path, caplog):
+def test_gaps_of_a_directory_are_named(tmp_path, caplog):
     for number in (1, 2, 5):
-        Image.fromarray(moving(0)).save(tmp_path / f"v2_{number}.png", dpi=(72, 144))
+        Image.fromarray(moving(0)).save(tmp_path / f"v2_{number}.png")
     open_source(tmp_path, RunSettings())
     assert f"missing after {tmp_path / 'v2_2.png'}" in caplog.text
-    assert "pixel aspect ratio" in caplog.text
 
 
 def test_ordinary_headers_cause_no_warning(tmp_path, caplog):

@@ -158,3 +158,10 @@ def test_transparency_after_an_opaque_frame(name):
     first, last = open_source(Path(name), RunSettings()).frames()
     assert first.alpha is None or first.alpha.min() > 250
     assert last.alpha[:, :16].max() < 5
+
+
+def test_loss_of_transparency_after_an_opaque_frame_is_named(capfd):
+    write_image(Path("wipe/0.png"), moving(0))
+    write_image(Path("wipe/1.png"), np.dstack([moving(0), moving(0)[..., 0]]))
+    assert cli.main(["wipe", "--style-weight", "0", "-o", "a.mp4"]) == 0
+    assert capfd.readouterr().err.count("has no alpha channel") == 1

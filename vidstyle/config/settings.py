@@ -63,7 +63,7 @@ FLOW_ESTIMATORS = ("farneback", "raft", "none")
 class Position:
     """An offset from the start of a video, in either seconds or frames."""
 
-    seconds: Fraction | None = None
+    seconds: Fraction = Fraction(0)
     frames: int | None = None
 
     @classmethod
@@ -88,7 +88,7 @@ class Position:
     def __str__(self) -> str:
         if self.frames is not None:
             return f"{self.frames}f"
-        return f"{float(self.seconds or 0):.10g}"
+        return f"{float(self.seconds):.10g}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +134,7 @@ def schedule_entries(text: str) -> list[tuple[Position, str]]:
                 "a schedule looks like '0s: a.jpg, 3s: b.jpg'"
             )
         entries.append((Position.parse(match["time"]), match["path"]))
-    if entries[0][0] not in (Position(seconds=Fraction(0)), Position(frames=0)):
+    if entries[0][0] not in (Position(), Position(frames=0)):
         raise ValueError("the first style of a schedule must start at 0s")
     return entries
 

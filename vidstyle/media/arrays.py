@@ -12,6 +12,7 @@ import torch
 from PIL import Image, ImageOps
 
 from vidstyle.errors import UsageError
+from vidstyle.media.color import quantize
 from vidstyle.media.images import (
     check_aspect_ratio,
     check_format,
@@ -20,6 +21,7 @@ from vidstyle.media.images import (
     to_srgb_array,
     to_style,
 )
+from vidstyle.media.sequences import to_path
 from vidstyle.media.source import input_kind
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import (
@@ -40,25 +42,25 @@ _RANGE_TOLERANCE = 1e-3
 """How far rounding errors may take a float image outside [0, 1]."""
 
 
-def check_is_image(path: Path) -> None:
-    """Raises UsageError unless the path is that of a single image."""
+def image_path(name: PathLike) -> Path:
+    """Returns the path of a single image. Raises UsageError for any other path."""
+    path = to_path(name)
     if input_kind(path) != "image":
         raise UsageError(f"{path}: not a single image; for videos, use vidstyle.stylize")
+    return path
 
 
 def load_style(style: ImageLike) -> ImageArray:
     """Returns a style as (H, W, 3) uint8. Raises UsageError or MediaError if it is no image."""
     if isinstance(style, str | Path):
-        check_is_image(Path(style))
-        return read_style(Path(style))
+        return read_style(image_path(style))
     return to_style(to_pixels(style)[0])
 
 
 def to_pixels(image: ImageLike) -> tuple[ImageArray, Restorer]:
     """Returns an image as (H, W, 3 or 4) uint8 or uint16, and the inverse conversion."""
     if isinstance(image, str | Path):
-        check_is_image(Path(image))
-        return read_image(Path(image)), lambda result: Image.fromarray(to_uint8(result))
+        return read_image(image_path(image)), lambda result: Image.fromarray(to_uint8(result))
     if isinstance(image, Image.Image):
         check_format(image)
         if image.mode.startswith(("I", "F")):  # Pillow would clip these to 8 bits
@@ -77,7 +79,7 @@ def to_pixels(image: ImageLike) -> tuple[ImageArray, Restorer]:
         return image.copy(), np.array  # the caller may reuse either buffer
     if dtype.kind != "f":
         raise UsageError(f"expected an image of uint8, uint16 or float, got {dtype}")
-    pixels = (_to_unit_range(image, "float image") * 65535).round().astype(np.uint16)
+    pixels = quantize(_to_unit_range(image, "float image"))
     return pixels, lambda result: (result / 65535).astype(dtype)
 
 

@@ -65,9 +65,15 @@ _DecodedFrame = tuple[VideoFrame, Fraction]
 class VideoDecoder:
     """Decodes the frames of a video by number. The file is open only while frames are read.
 
+    Creating it takes a pass over the whole file, so use `index_video`. That pass logs a warning if
+    the file is truncated, or if frames share a timestamp. Times are in seconds.
+
     Attributes:
         rate: nominal frames per second.
-        times: the start of every frame and the end of the last one, in seconds.
+        times: the start of every frame and the end of the last one.
+        audio_end: the end of all audio, or 0 if there is none.
+        interleave_delta: the most by which a packet is earlier than one that precedes it.
+        has_late_streams: whether audio, video or subtitles begin mid-file.
 
     Raises:
         MediaError: the file cannot be read or has no frames.
@@ -75,14 +81,20 @@ class VideoDecoder:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._has_warned = False
+        self.audio_end = self.interleave_delta = Fraction(0)
         with open_video(path) as (container, stream):
             context = stream.codec_context  # some decoders drop these tags from the frames
             self._color_tags = context.color_primaries, context.color_trc
-            self._crop = _read_crop(container, stream)
-        self._index = index_video(path)
-        self.rate = self._index.rate
-        self.times = snap_to_frame_rate(self._index.times, self.rate)
+            self.rate = exact_rate(float(stream.guessed_rate or 25))
+            self._timestamps, self._is_counted = self._scan(container, stream)
+            descriptions = _describe_streams(container)
+            self._crop = _parse_crop(descriptions.get(stream.index, ""))
+            self.has_late_streams = any(
+                re.match(r"\S*: (Audio|Video|Subtitle)", text)
+                for index, text in descriptions.items()
+                if index >= len(container.streams)
+            )
+        self.times = snap_to_frame_rate(self._timestamps, self.rate)
 
     def read(self, numbers: Sequence[int]) -> Iterator[ImageArray]:
         """Yields the frames with these ascending, zero-based numbers as (H, W, 3 or 4) sRGB.
@@ -99,13 +111,14 @@ class VideoDecoder:
             raise MediaError(
                 f"cannot decode any frame of {self._path}; convert it to another format"
             )
+        has_warned = False
         for number in numbers:
-            time = self._index.times[number]
+            time = self._timestamps[number]
             while _frame_time(current[0]) < time and (following := next(frames, None)):
                 current = following
             # Half a frame is no damage: the two fields of a frame can be separate packets.
-            if abs(_frame_time(current[0]) - time) * self.rate > 0.75 and not self._has_warned:
-                self._has_warned = True
+            if abs(_frame_time(current[0]) - time) * self.rate > 0.75 and not has_warned:
+                has_warned = True
                 logger.warning(
                     "%s has damaged frames, the first at %.2f s; intact ones are repeated instead",
                     self._path,
@@ -129,116 +142,26 @@ class VideoDecoder:
         """Decodes and deinterlaces, starting at a seek point before frame number `first`."""
         with open_video(self._path) as (container, stream), _translate_errors(self._path):
             if first:
-                self._index.seek(container, self._index.times[first])
+                self.seek(container, self._timestamps[first])
             decoded = _decode_valid_frames(container, stream)
             frames = _apply_filters(decoded, _DEINTERLACE, _DELETE_ICC_PROFILE)
-            if not self._index.is_counted:
+            if not self._is_counted:
                 yield from frames
                 return
-            for (frame, ratio), time in zip(frames, self._index.times, strict=False):
+            for (frame, ratio), time in zip(frames, self._timestamps, strict=False):
                 frame.time_base, frame.pts = Fraction(1, time.denominator), time.numerator
                 yield frame, ratio
-
-
-def lost_in_decoding(container: InputContainer, stream: VideoStream) -> Iterator[str]:
-    """Names what a video stream has, but the images of `VideoDecoder` do not."""
-    codec = stream.codec_context
-    if codec.color_trc in (PQ, HLG):
-        yield "HDR (tone-mapped to SDR)"
-    if codec.color_primaries in UNSUPPORTED_PRIMARIES or codec.color_trc in UNSUPPORTED_TRANSFERS:
-        yield "the colour space"
-    with _translate_errors(_path_of(container)):
-        first = list(islice(_decode_valid_frames(container, stream), 1))
-        if any(_apply_filters(first, _SELECT_WITH_ICC_PROFILE)):
-            yield "the ICC profile"
-        for frame, _ in _apply_filters(first, _DELETE_ICC_PROFILE):
-            yield from (name for key, name in _SIDE_DATA_NAMES.items() if key in frame.side_data)
-            if 1 < frame.rotation % 90 < 89:
-                yield "the oblique rotation"
-
-
-def describe_streams(container: InputContainer) -> dict[int, str]:
-    """Returns FFmpeg's description of each stream that it has found so far, by index.
-
-    PyAV offers no other access to a stream's side data, or to streams that follow the header.
-    """
-    with capture_ffmpeg_log(av.logging.INFO):
-        text = container.dumps_format()  # type: ignore[attr-defined]
-    _, *parts = re.split(r"(?m)^ +Stream #0:(\d+)", text)
-    return dict(zip(map(int, parts[::2]), parts[1::2], strict=True))
-
-
-def _read_crop(container: InputContainer, stream: VideoStream) -> tuple[int, ...]:
-    """Returns the pixels that the container crops at the left, right, top and bottom."""
-    side_data = describe_streams(container).get(stream.index, "").partition("\n    Side data:\n")[2]
-    match = re.search(r"(?i)frame cropping: (\d+)/(\d+)/(\d+)/(\d+)", side_data)
-    return tuple(map(int, match.groups())) if match else (0, 0, 0, 0)
-
-
-def _frame_time(frame: VideoFrame) -> Fraction:
-    return (frame.pts or 0) * (frame.time_base or Fraction(0))
-
-
-def _apply_display_matrix(image: ImageArray, frame: VideoFrame) -> ImageArray:
-    """Rotates and mirrors an image to the nearest of the eight axis-aligned orientations."""
-    side_data: Any = frame.side_data.get("DISPLAYMATRIX")
-    if side_data is None:
-        return image
-    matrix = np.frombuffer(side_data, np.int32).reshape(3, 3)[:2, :2].astype(float)
-    if abs(matrix[0, 1]) > abs(matrix[0, 0]):  # (x, y) is shown at (x, y) @ matrix
-        image, matrix = image.swapaxes(0, 1), matrix[::-1]
-    x_step, y_step = np.where(matrix.diagonal() < 0, -1, 1)
-    return image[::y_step, ::x_step]
-
-
-def index_video(path: Path) -> VideoIndex:
-    """Returns the index of a video. The file is read again only if it has changed."""
-    with _translate_errors(path):
-        status = path.stat()
-    return _cached_index(path, status.st_ino, status.st_size, status.st_mtime, status.st_ctime)
-
-
-@lru_cache(maxsize=8)
-def _cached_index(path: Path, *_version: float) -> VideoIndex:
-    with open_video(path) as (container, stream):
-        return VideoIndex(container, stream)
-
-
-class VideoIndex:
-    """All that takes a pass over a whole file to find out. Times are in seconds.
-
-    Logs a warning if the file is truncated, or if frames share a timestamp.
-
-    Attributes:
-        rate: nominal frames per second.
-        times: the start of every frame and the end of the last one.
-        is_counted: whether frames had to be counted, because they lack timestamps.
-        audio_start, audio_end: the extent of all audio. It is empty if there is none.
-        interleave_delta: the most by which a packet is earlier than one that precedes it.
-        has_late_streams: whether audio, video or subtitles begin mid-file.
-    """
-
-    def __init__(self, container: InputContainer, stream: VideoStream) -> None:
-        self.rate = exact_rate(float(stream.guessed_rate or 25))
-        self.audio_start, self.audio_end = math.inf, -math.inf
-        self.interleave_delta = Fraction(0)
-        self.times, self.is_counted = self._scan(container, stream)
-        self.has_late_streams = any(
-            re.match(r"\S*: (Audio|Video|Subtitle)", text)
-            for index, text in describe_streams(container).items()
-            if index >= len(container.streams)
-        )
 
     def seek(self, container: InputContainer, time: Fraction) -> None:
         """Skips to a seek point at least a second before `time`, if that is reliable."""
         # MPEG streams have no seek table, so seeking in them can miss frames.
-        if time > 1 and not _is_mpeg(container) and not self.is_counted:
+        if time > 1 and not _is_mpeg(container) and not self._is_counted:
             container.seek(int((time - 1) * av.time_base))
 
     def _scan(self, container: InputContainer, stream: VideoStream) -> tuple[list[Fraction], bool]:
-        """Reads all packets without decoding them. Returns `times` and `is_counted`."""
+        """Reads all packets. Returns the frames' times, and whether they had to be counted."""
         default_duration = 1 / self.rate
-        name = _path_of(container)
+        name = self._path
         durations: dict[Fraction, Fraction] = {}
         decode_times: list[Fraction] = []
         untimed = 0
@@ -252,8 +175,7 @@ class VideoIndex:
             if packet.pts is not None and not packet.is_discard:
                 self.interleave_delta = max(self.interleave_delta, latest - time)
                 if packet.stream.type == "audio":
-                    self.audio_start = min(self.audio_start, float(start))
-                    self.audio_end = max(self.audio_end, float(start + duration))
+                    self.audio_end = max(self.audio_end, start + duration)
             if packet.stream is stream and not packet.is_discard:
                 durations[start] = duration
                 decode_times.append(time)
@@ -284,6 +206,69 @@ class VideoIndex:
             )
         starts = sorted(durations)
         return [*starts, starts[-1] + durations[starts[-1]]], False
+
+
+def lost_in_decoding(container: InputContainer, stream: VideoStream) -> Iterator[str]:
+    """Names what a video stream has, but the images of `VideoDecoder` do not."""
+    codec = stream.codec_context
+    if codec.color_trc in (PQ, HLG):
+        yield "HDR (tone-mapped to SDR)"
+    if codec.color_primaries in UNSUPPORTED_PRIMARIES or codec.color_trc in UNSUPPORTED_TRANSFERS:
+        yield "the colour space"
+    with _translate_errors(_path_of(container)):
+        first = list(islice(_decode_valid_frames(container, stream), 1))
+        if any(_apply_filters(first, _SELECT_WITH_ICC_PROFILE)):
+            yield "the ICC profile"
+        for frame, _ in _apply_filters(first, _DELETE_ICC_PROFILE):
+            yield from (name for key, name in _SIDE_DATA_NAMES.items() if key in frame.side_data)
+            if 1 < frame.rotation % 90 < 89:
+                yield "the oblique rotation"
+
+
+def _describe_streams(container: InputContainer) -> dict[int, str]:
+    """Returns FFmpeg's description of each stream that it has found so far, by index.
+
+    PyAV offers no other access to a stream's side data, or to streams that follow the header.
+    """
+    with capture_ffmpeg_log(av.logging.INFO):
+        text = container.dumps_format()  # type: ignore[attr-defined]
+    _, *parts = re.split(r"(?m)^ +Stream #0:(\d+)", text)
+    return dict(zip(map(int, parts[::2]), parts[1::2], strict=True))
+
+
+def _parse_crop(description: str) -> tuple[int, ...]:
+    """Returns the pixels that the container crops at the left, right, top and bottom."""
+    side_data = description.partition("\n    Side data:\n")[2]
+    match = re.search(r"(?i)frame cropping: (\d+)/(\d+)/(\d+)/(\d+)", side_data)
+    return tuple(map(int, match.groups())) if match else (0, 0, 0, 0)
+
+
+def _frame_time(frame: VideoFrame) -> Fraction:
+    return (frame.pts or 0) * (frame.time_base or Fraction(0))
+
+
+def _apply_display_matrix(image: ImageArray, frame: VideoFrame) -> ImageArray:
+    """Rotates and mirrors an image to the nearest of the eight axis-aligned orientations."""
+    side_data: Any = frame.side_data.get("DISPLAYMATRIX")
+    if side_data is None:
+        return image
+    matrix = np.frombuffer(side_data, np.int32).reshape(3, 3)[:2, :2].astype(float)
+    if abs(matrix[0, 1]) > abs(matrix[0, 0]):  # (x, y) is shown at (x, y) @ matrix
+        image, matrix = image.swapaxes(0, 1), matrix[::-1]
+    x_step, y_step = np.where(matrix.diagonal() < 0, -1, 1)
+    return image[::y_step, ::x_step]
+
+
+def index_video(path: Path) -> VideoDecoder:
+    """Returns the decoder of a video. The file is read again only if it has changed."""
+    with _translate_errors(path):
+        status = path.stat()
+    return _cached_index(path, status.st_ino, status.st_size, status.st_mtime, status.st_ctime)
+
+
+@lru_cache(maxsize=8)
+def _cached_index(path: Path, *_version: float) -> VideoDecoder:
+    return VideoDecoder(path)
 
 
 def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iterator[_DecodedFrame]:

@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 
 _PRINTING_SUFFIXES = (".exr", ".tif", ".tiff")
 """OpenEXR and libtiff print their errors, and offer Python no way to prevent it."""
-_FFMPEG_LOG_LOCK = threading.Lock()
+_FFMPEG_LOG_LOCK = threading.RLock()
 
 
 @contextmanager

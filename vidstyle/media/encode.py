@@ -253,41 +253,18 @@ def write_frames(
 
 def _check_video(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
     """Writes a frame and the other tracks to the null device, so that problems show up early."""
-    _try_encoder(path, encode, info)
-    with av.open(f"file:{os.devnull}", "w", format=_container_format(path)) as trial:
-        stream = _add_video_stream(trial, path, encode, info)
-        if info.has_alpha and not has_alpha(stream.format):
-            logger.warning(
-                "%s: this format has no alpha channel, so the background will be white;"
-                " use .webm or .mov to keep transparency",
-                path,
-            )
-        context = stream.codec_context
-        if "crf" in context.options:  # the options that the encoder has not taken
-            logger.warning("%s: %s ignores --crf", path, context.name)
-        if not _has_container(info):
-            return
-        try:
-            mux_with_tracks(trial, [], info)
-            trial.close()
-        except av.FFmpegError as error:
-            raise UsageError(
-                f"cannot copy the tracks of {info.path} to {path}: {error.strerror};"
-                " choose another format"
-            ) from None
-
-
-def _try_encoder(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
-    """Encodes and muxes a black frame. Raises UsageError, with FFmpeg's reason, if that fails."""
-    info = replace(info, frames=1, duration=1 / info.rate)
-    frame = Frame(0, info.start, np.zeros((info.height, info.width, 3), np.uint8))
+    one_frame = replace(info, frames=1, duration=1 / info.rate)
+    black = Frame(0, info.start, np.zeros((*info.size, 3), np.uint8))
     try:
         with (
             capture_ffmpeg_log(av.logging.ERROR) as log,
             av.open(f"file:{os.devnull}", "w", format=_container_format(path)) as trial,
         ):
-            stream = _add_video_stream(trial, path, encode, info)
-            trial.mux(list(_encode_frames([frame], stream, info)))
+            stream = _add_video_stream(trial, path, encode, one_frame)
+            context = stream.codec_context
+            if "crf" in context.options:  # the options that the encoder has not taken
+                logger.warning("%s: %s ignores --crf", path, context.name)
+            _mux(trial, _encode_frames([black], stream, one_frame), info)
     except (av.FFmpegError, ValueError) as error:
         reason = " ".join(word for *_, message in log[:2] for word in message.split())
         raise UsageError(
@@ -307,12 +284,15 @@ def _write_video(
         av.open(f"file:{temporary}", "w", format=container, container_options=options) as output,
     ):
         stream = _add_video_stream(output, path, encode, info)
-        video_packets = _encode_frames(frames, stream, info)
-        if _has_container(info):
-            mux_with_tracks(output, video_packets, info)
-        else:
-            for packet in video_packets:
-                output.mux(packet)
+        _mux(output, _encode_frames(frames, stream, info), info)
+
+
+def _mux(output: OutputContainer, packets: Iterable[av.Packet[Any]], info: MediaInfo) -> None:
+    if _has_container(info):
+        mux_with_tracks(output, packets, info)
+    else:
+        for packet in packets:
+            output.mux(packet)
 
 
 def _container_format(path: Path) -> str:
@@ -367,6 +347,12 @@ def _add_video_stream(
     # main thread, stylization would then starve all other processes.
     with ThreadPoolExecutor(1) as executor:
         executor.submit(context.open).result()
+    if info.has_alpha and not has_alpha(stream.format):
+        logger.warning(
+            "%s: this format has no alpha channel, so the background will be white;"
+            " use .webm or .mov to keep transparency",
+            path,
+        )
     return stream
 
 

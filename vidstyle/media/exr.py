@@ -31,12 +31,12 @@ def read_exr_size(path: Path) -> Size:
     return height, width
 
 
-def read_exr_display(path: Path) -> tuple[float, bool]:
-    """Returns the pixel aspect ratio, and whether the primaries are those of sRGB."""
+def has_srgb_display(path: Path) -> bool:
+    """Returns whether an image has square pixels and the primaries of sRGB."""
     header = _open_exr(path, header_only=True).header()
     srgb = 0.64, 0.33, 0.3, 0.6, 0.15, 0.06, 0.3127, 0.329
     is_srgb = np.allclose(header.get("chromaticities", srgb), srgb, atol=0.01)
-    return header.get("pixelAspectRatio", 1), is_srgb
+    return is_srgb and header.get("pixelAspectRatio", 1) == 1
 
 
 def read_exr(path: Path) -> npt.NDArray[np.uint16]:
@@ -50,8 +50,8 @@ def read_exr(path: Path) -> npt.NDArray[np.uint16]:
     file = _open_exr(path)
     data = np.dstack([channel.pixels for channel in _select_channels(path, file.channels())])
     # Crop or pad the data window to the display window.
-    offset = file.header()["dataWindow"][0] - file.header()["displayWindow"][0]
-    translation = np.array([[1, 0, offset[0]], [0, 1, offset[1]]], np.float32)
+    x, y = file.header()["dataWindow"][0] - file.header()["displayWindow"][0]
+    translation = np.array([[1, 0, x], [0, 1, y]], np.float32)
     height, width = read_exr_size(path)
     linear: Any = cv2.warpAffine(
         data.astype(np.float32), translation, (width, height), flags=cv2.INTER_NEAREST

@@ -7,7 +7,7 @@ import io
 import math
 import os
 import threading
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from fractions import Fraction
 from itertools import pairwise
@@ -153,12 +153,12 @@ def read_image(path: Path) -> ImageArray:
     Raises:
         MediaError: the file is not an image or is corrupt.
     """
-    if path.suffix.lower() == ".exr":
-        with collect_diagnostics(path):
+    with collect_diagnostics(path):
+        if path.suffix.lower() == ".exr":
             return drop_opaque_alpha(read_exr(path))
-    with collect_diagnostics(path), open_image(path) as image:
-        pixels = _read_16_bit(path, image) if _is_16_bit(image) else to_srgb_array(image)
-        return drop_opaque_alpha(_apply_orientation(pixels, image))
+        with open_image(path) as image:
+            pixels = _read_16_bit(path, image) if _is_16_bit(image) else to_srgb_array(image)
+            return drop_opaque_alpha(_apply_orientation(pixels, image))
 
 
 def _is_16_bit(image: Image.Image) -> bool:
@@ -362,15 +362,14 @@ def atomic_write(path: Path) -> Iterator[Path]:
         temporary.unlink(missing_ok=True)
 
 
-def write_image(path: Path, image: ImageArray, metadata: Mapping[str, Any] | None = None) -> None:
+def write_image(path: Path, image: ImageArray, **metadata: Any) -> None:
     """Atomically writes (H, W, 3 or 4) sRGB in the format given by the suffix of `path`.
 
     PNG and TIFF keep 16 bits per channel. For formats without alpha, the image is composited over
     white.
 
     Args:
-        metadata: arguments of Pillow's `save`, such as `exif` and `dpi`. Ignored for EXR and 16-bit
-            files.
+        **metadata: for Pillow's `save`, such as `exif` and `dpi`. Ignored for EXR and 16-bit files.
 
     Raises:
         MediaError: the file cannot be written.
@@ -384,8 +383,8 @@ def write_image(path: Path, image: ImageArray, metadata: Mapping[str, Any] | Non
             write_with_opencv(temporary, pixels)
         else:
             # PNG compression level 1 is five times faster than the default, for 10 % more bytes.
-            options: dict[str, Any] = {"quality": 95, "subsampling": 0, "compress_level": 1}
-            _to_pillow(pixels, suffix).save(temporary, **options, **(metadata or {}))
+            converted = _to_pillow(pixels, suffix)
+            converted.save(temporary, quality=95, subsampling=0, compress_level=1, **metadata)
 
 
 def write_with_opencv(path: Path, image: ImageArray) -> None:
@@ -414,7 +413,7 @@ def write_image_output(path: Path, frames: Iterable[Frame], info: MediaInfo) -> 
     frames = list(frames)
     if len(frames) == 1:
         metadata = _read_metadata(info.path) if info.kind == "image" else {}
-        write_image(path, stack_alpha(frames[0]), metadata)
+        write_image(path, stack_alpha(frames[0]), **metadata)
         return
     with atomic_write(path) as temporary:
         _write_animation(temporary, frames, info.start + info.duration)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterator
 from fractions import Fraction
 from pathlib import Path
 from typing import Any
@@ -14,7 +15,7 @@ from vidstyle.config.settings import RunSettings
 from vidstyle.errors import UsageError
 from vidstyle.media.images import check_aspect_ratio
 from vidstyle.media.source import input_kind, open_matching, open_source
-from vidstyle.ops.resize import resize
+from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import Frame, Mask, MediaInfo, Size
 
 logger = logging.getLogger(__name__)
@@ -23,14 +24,14 @@ _MAX_LABELS = 32
 _MIN_MASK_WHITE = 0.9
 
 
-def is_label_map(path: Path) -> bool:
+def _is_label_map(path: Path) -> bool:
     """Returns whether images hold only a few class numbers or palette colours on black.
 
     All frames decide together, since the start of a fade looks like class numbers.
     """
     if input_kind(path) == "video":
         return False
-    return all(map(_has_only_labels, open_source(path, RunSettings()).frames()))
+    return all(map(_has_only_labels, open_source(path).frames()))
 
 
 def _has_only_labels(frame: Frame) -> bool:
@@ -39,7 +40,7 @@ def _has_only_labels(frame: Frame) -> bool:
     return 0 in greys and max(greys) < _MAX_LABELS
 
 
-def to_mask(frame: Frame, has_labels: bool) -> Mask:
+def _to_mask(frame: Frame, has_labels: bool) -> Mask:
     """Returns the opacity if there is transparency, else any label but 0, or the brightness."""
     if frame.alpha is not None:
         alpha = np.asarray(frame.alpha / np.iinfo(frame.alpha.dtype).max, np.float32)
@@ -50,14 +51,17 @@ def to_mask(frame: Frame, has_labels: bool) -> Mask:
     return frame.rgb.mean(axis=2, dtype=np.float32) / 255
 
 
+def read_masks(path: Path) -> Iterator[Mask]:
+    """Yields all masks of an image, a video or an image sequence, at their own size."""
+    has_labels = _is_label_map(path)
+    return (_to_mask(frame, has_labels) for frame in open_source(path).frames())
+
+
 def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
     """Raises UsageError if a mask has the wrong aspect ratio or is empty in every frame."""
-    mask = open_source(path, RunSettings())
-    check_aspect_ratio(f"--mask: {path}", mask.info.size, frame_size)
-    has_labels = is_label_map(path)
     darkest, brightest = 1.0, 0.0
-    for frame in mask.frames():
-        values = to_mask(frame, has_labels)
+    for values in read_masks(path):
+        check_aspect_ratio(f"--mask: {path}", size_of(values), frame_size)
         darkest, brightest = min(darkest, values.min()), max(brightest, values.max())
         is_empty = darkest == 1 if invert else brightest == 0
         if brightest > _MIN_MASK_WHITE and not is_empty:
@@ -91,7 +95,7 @@ class MaskSequence:
         self._masks_per_frame = reference.rate / info.rate
         selection = RunSettings(start=run.start, end=run.end, fps=run.fps)
         self._source = open_matching(path, selection, reference)
-        self._has_labels = is_label_map(path)
+        self._has_labels = _is_label_map(path)
         self._size = info.size
         num_masks = self._source.info.frames
         if 1 < num_masks < reference.frames - 1:
@@ -103,7 +107,7 @@ class MaskSequence:
             )
         self._frames = self._source.frames()
         self._cached_index = -1
-        self._cached_mask = np.zeros(self._size, np.float32)
+        self._cached_mask: Mask
 
     def at(self, frame: Frame) -> Mask:
         """Returns the mask for a frame, at the frame's size."""
@@ -114,6 +118,6 @@ class MaskSequence:
             return self._cached_mask
         if mask_index != self._cached_index + 1:
             self._frames = self._source.frames(mask_index)
-        self._cached_mask = resize(to_mask(next(self._frames), self._has_labels), self._size)
+        self._cached_mask = resize(_to_mask(next(self._frames), self._has_labels), self._size)
         self._cached_index = mask_index
         return self._cached_mask

@@ -11,12 +11,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from vidstyle.errors import MediaError, UsageError
-from vidstyle.media.diagnostics import collect_diagnostics
-from vidstyle.media.exr import read_exr_display
 from vidstyle.media.images import (
     READABLE_SUFFIXES,
     WRITABLE_SUFFIXES,
-    open_image,
     stack_alpha,
     write_image,
 )
@@ -102,35 +99,14 @@ def existing_frames(path: Path) -> list[Path]:
 def warn_about_gaps(files: list[Path]) -> None:
     """Warns if files whose names differ only in their last number are not evenly numbered."""
     matches = [re.fullmatch("(.*?)([0-9]+)([^0-9]*)", file.stem) for file in files]
-    numbers = [int(match[2]) for match in matches if match]
-    if len(numbers) < len(files) or len({match.group(1, 3) for match in matches if match}) > 1:
+    if len({match and match.group(1, 3) for match in matches}) > 1:
         return
+    numbers = [int(match[2]) for match in matches if match]
     steps = [following - number for number, following in pairwise(numbers)]
     if len(set(steps)) > 1:
         logger.warning(
             "frames are missing after %s, so the later ones come early; add them",
             files[steps.index(max(steps))],
-        )
-
-
-def warn_about_header(file: Path) -> None:
-    """Warns if an image declares a pixel aspect ratio or colours that `read_image` ignores."""
-    with collect_diagnostics(file):
-        if file.suffix.lower() == ".exr":
-            ratio, is_supported = read_exr_display(file)
-        else:
-            with open_image(file) as image:
-                tags = image.info
-                x, y = tags.get("aspect") or tags.get("jfif_density") or tags.get("dpi") or (1, 1)
-                ratio = float(y) / float(x) if x and y else 1
-            has_profile = "icc_profile" in tags or "srgb" in tags
-            # sRGB declares 0.45, and frames that FFmpeg extracts from a BT.709 video 0.51.
-            is_supported = has_profile or 0.4 < tags.get("gamma", 0.45) < 0.52
-    if abs(ratio - 1) > 0.01 or not is_supported:
-        logger.warning(
-            "%s: ignoring its pixel aspect ratio, gamma or primaries; "
-            "export it as sRGB with square pixels",
-            file,
         )
 
 

@@ -18,7 +18,8 @@ from PIL import ImageSequence
 
 from vidstyle.config.settings import RunSettings, Settings
 from vidstyle.errors import MediaError, UsageError
-from vidstyle.media.decode import VideoDecoder
+from vidstyle.media.decode import VideoDecoder, index_video
+from vidstyle.media.exr import has_srgb_display
 from vidstyle.media.images import (
     READABLE_SUFFIXES,
     drop_opaque_alpha,
@@ -34,9 +35,8 @@ from vidstyle.media.sequences import (
     frame_name,
     is_sequence,
     warn_about_gaps,
-    warn_about_header,
 )
-from vidstyle.media.timeline import build_timeline, cut_times, exact_rate
+from vidstyle.media.timeline import build_timeline, cut_numbers, exact_rate
 from vidstyle.ops.resize import resize
 from vidstyle.types import Frame, ImageArray, MediaInfo, MediaKind, Size
 
@@ -49,6 +49,7 @@ VIDEO_SUFFIXES = frozenset(
 """Lower-case suffixes by which videos are recognised in a directory."""
 DEFAULT_FPS = 24.0
 """Frame rate of image sequences."""
+_WHOLE_INPUT = RunSettings()
 
 
 def input_kind(path: Path) -> MediaKind:
@@ -70,7 +71,7 @@ def input_kind(path: Path) -> MediaKind:
     return "video"
 
 
-def open_source(path: Path, run: RunSettings) -> Source:
+def open_source(path: Path, run: RunSettings = _WHOLE_INPUT) -> Source:
     """Opens an input of any kind, with the range, frame rate and size given in `run`.
 
     Raises:
@@ -79,7 +80,7 @@ def open_source(path: Path, run: RunSettings) -> Source:
     """
     kind = input_kind(path)
     if kind == "image":
-        return Source(path, kind, run.model_copy(update={"start": None, "end": None}))
+        run = run.model_copy(update={"start": None, "end": None})
     return Source(path, kind, run)
 
 
@@ -128,8 +129,7 @@ class Source:
                 "choose another range"
             )
         self._timeline = timeline
-        cuts = cut_times(reader.times, run)
-        self._sections = [bisect_right(cuts, reader.times[entry.number]) for entry in timeline]
+        self._cuts = cut_numbers(reader.times, run)
         self._detect_cuts = "none" not in run.cuts
         self.numbers = [entry.number for entry in timeline]
         number = self.numbers[0]
@@ -140,7 +140,7 @@ class Source:
             file_offset = reader.first_number
         height, width, channels = next(reader.read([0])).shape
         self._aspect_ratio = Fraction(width, height)
-        height, width = scale_size((height, width), run.size or max(width, height))
+        height, width = scale_size((height, width), run.size)
         self.info = MediaInfo(
             path,
             kind,
@@ -168,7 +168,7 @@ class Source:
                 image=np.ascontiguousarray(scaled[..., :3]),
                 is_still=self.info.kind == "image",
                 name=self.names[index],
-                section=self._sections[index],
+                section=bisect_right(self._cuts, self.numbers[index]),
                 detect_cuts=self._detect_cuts,
                 alpha=scaled[..., 3] if scaled.shape[2] == 4 else None,
             )
@@ -191,7 +191,7 @@ class Source:
 
     def _fit(self, image: ImageArray) -> npt.NDArray[Any]:
         """Scales an image to the frame size, with black bars if its shape is not the first's."""
-        height, width = self.info.height, self.info.width
+        height, width = self.info.size
         relative_width = Fraction(image.shape[1], image.shape[0]) / self._aspect_ratio
         top = max(int(height * (1 - 1 / relative_width) / 2), 0)
         left = max(int(width * (1 - relative_width) / 2), 0)
@@ -206,7 +206,7 @@ class Source:
 
     def downscale(self, max_side: int) -> Source:
         """Returns a copy whose frames are scaled down so that no side exceeds `max_side` pixels."""
-        size = self.info.height, self.info.width
+        size = self.info.size
         height, width = scale_size(size, min(max_side, max(size)))
         smaller = copy(self)
         smaller.info = replace(self.info, width=width, height=height)
@@ -218,7 +218,7 @@ def _open_reader(
 ) -> VideoDecoder | AnimationReader | ImageSequenceReader:
     if kind != "video":
         return ImageSequenceReader(path, run)
-    return AnimationReader(path) if path.suffix.lower() in READABLE_SUFFIXES else VideoDecoder(path)
+    return AnimationReader(path) if path.suffix.lower() in READABLE_SUFFIXES else index_video(path)
 
 
 class ImageSequenceReader:
@@ -249,7 +249,12 @@ class ImageSequenceReader:
                 " or stylize them separately with --batch"
             )
         warn_about_gaps(self.paths)
-        warn_about_header(self.paths[0])
+        if self.paths[0].suffix.lower() == ".exr" and not has_srgb_display(self.paths[0]):
+            logger.warning(
+                "%s: ignoring its pixel aspect ratio or primaries; "
+                "export it as sRGB with square pixels",
+                path,
+            )
 
     def read(self, numbers: Iterable[int]) -> Iterator[ImageArray]:
         """Yields the images with these zero-based numbers, as `read_image` returns them."""
@@ -284,10 +289,10 @@ class AnimationReader:
                 yield drop_opaque_alpha(to_srgb_array(image))
 
 
-def scale_size(size: Size, max_side: int) -> Size:
-    """Scales a size up or down so that its longer side is `max_side` pixels."""
+def scale_size(size: Size, max_side: int | None) -> Size:
+    """Scales a size up or down so that its longer side is `max_side` pixels, if given."""
     height, width = size
-    scale = Fraction(max_side, max(size))
+    scale = Fraction(max_side, max(size)) if max_side else 1
     return round(height * scale), round(width * scale)
 
 

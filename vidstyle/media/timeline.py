@@ -6,7 +6,7 @@ Trimming, frame rate conversion and resuming all reduce to iterating over this l
 from __future__ import annotations
 
 import math
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from fractions import Fraction
 from itertools import pairwise
@@ -49,21 +49,26 @@ def build_timeline(
     return entries
 
 
-def cut_times(times: Sequence[Fraction], run: RunSettings) -> list[Fraction]:
-    """Returns `run.cuts` in seconds, ascending. Raises UsageError if no frame follows one."""
-    cuts = [cut for cut in run.cuts if cut != "none"]
-    for cut in cuts:
-        if _to_seconds(cut, times) > times[-2]:
+def cut_numbers(times: Sequence[Fraction], run: RunSettings) -> list[int]:
+    """Returns the frame after each of `run.cuts`, ascending. Raises UsageError if there is none."""
+    numbers = []
+    last = len(times) - 2
+    for cut in run.cuts:
+        if cut == "none":
+            continue
+        number = bisect_left(times, _to_seconds(cut, times))
+        if number > last:
             raise UsageError(
-                f"--cuts: {cut} is after the last frame, which is {len(times) - 2}f, "
-                f"at {float(times[-2]):.2f} s; give seconds, or a frame such as 48f"
+                f"--cuts: {cut} is after the last frame, which is {last}f, "
+                f"at {float(times[last]):.2f} s; give seconds, or a frame such as 48f"
             )
-    return sorted(_to_seconds(cut, times) for cut in cuts)
+        numbers.append(number)
+    return sorted(numbers)
 
 
 def _to_seconds(position: Position, times: Sequence[Fraction]) -> Fraction:
     if position.frames is None:
-        return position.seconds or Fraction(0)
+        return position.seconds
     return times[min(position.frames, len(times) - 1)]
 
 

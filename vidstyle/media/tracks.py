@@ -10,7 +10,7 @@ import io
 import logging
 import math
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from fractions import Fraction
@@ -29,7 +29,6 @@ from vidstyle.media.decode import (
     open_video,
     start_time,
 )
-from vidstyle.media.timeline import exact_rate
 from vidstyle.types import MediaInfo
 
 logger = logging.getLogger(__name__)
@@ -94,7 +93,7 @@ def lost_tracks(
             yield "audio channels"
     if container is None and _chapters(source, info):
         yield "chapters"
-    if _timecode(source) and not (container and _has_same_clock(source, video, info)):
+    if _timecode(source) and not (container and _has_same_clock(info)):
         yield "the timecode"
     if container and any(map(_LOCATION_TAG.search, source.metadata)):
         yield "the location (for privacy)"
@@ -102,8 +101,8 @@ def lost_tracks(
     if index.has_late_streams:
         yield "tracks that begin mid-file"
     is_trimmed = info.duration < index.times[-1] - index.times[0] - 1 / info.rate
-    overhang = max(index.times[0] - index.audio_start, index.audio_end - index.times[-1])
-    if overhang > _MAX_AUDIO_OVERHANG_SECONDS and not is_trimmed:
+    overhang = max(index.times[0], index.audio_end - index.times[-1])
+    if index.audio_end and overhang > _MAX_AUDIO_OVERHANG_SECONDS and not is_trimmed:
         yield "audio beyond the frames"
 
 
@@ -151,7 +150,7 @@ def _copy_metadata(
         options["movflags"] = options.get("movflags", "") + "+use_metadata_tags"
     tags = output.streams.video[0].metadata
     tags.update(_tags(video.metadata))
-    if (timecode := _timecode(source)) and _has_same_clock(source, video, info):
+    if (timecode := _timecode(source)) and _has_same_clock(info):
         tags["timecode"] = timecode
 
 
@@ -193,11 +192,10 @@ def _timecode(source: InputContainer) -> str | None:
     return None
 
 
-def _has_same_clock(source: InputContainer, video: Stream, info: MediaInfo) -> bool:
+def _has_same_clock(info: MediaInfo) -> bool:
     """Returns whether the output has the first frame and the frame rate of the source."""
-    first = (video.start_time or 0) * (video.time_base or 0) - start_time(source)
-    has_same_rate = exact_rate(float(video.guessed_rate or 0)) == info.rate
-    return has_same_rate and (info.start - first) * info.rate < 0.5
+    index = index_video(info.path)
+    return info.start == index.times[0] and info.rate == index.rate
 
 
 # Packets --------------------------------------------------------------------------------------
@@ -231,10 +229,9 @@ def mux_with_tracks(
             if packet.stream.type == "video":
                 raise
             skipped[packet.stream.type] += 1
-    if skipped:
-        counts = " and ".join(f"{count} {kind}" for kind, count in sorted(skipped.items()))
+    for kind, count in skipped.items():
         logger.warning(
-            "%s: skipping %s packets that are damaged or out of order", info.path, counts
+            "%s: skipping %d %s packets that are damaged or out of order", info.path, count, kind
         )
 
 
@@ -303,16 +300,18 @@ def _subtitle_packets(
 ) -> list[av.Packet[Any]]:
     """Returns the subtitles of the selected range, with those on screen at its start moved to 0."""
     streams = [stream for stream in source.streams.subtitles if stream.index in tracks]
-    all_packets = list(_demux_until_end(source, streams, info))
-    selected = []
-    for stream in streams:
-        packets = [packet for packet in all_packets if packet.stream is stream]
-        shown = _shown_at_zero([packet for packet in packets if decode_time(packet) < 0])
-        for packet in shown:
-            packet.duration = max((packet.pts or 0) + (packet.duration or 0), 0)
-            packet.pts = packet.dts = 0
-        selected += shown
-        selected += [p for p in packets if p not in shown and 0 <= decode_time(p) < info.duration]
+    earlier = defaultdict(list)
+    within = []
+    for packet in _demux_until_end(source, streams, info):
+        if decode_time(packet) < 0:
+            earlier[packet.stream].append(packet)
+        elif decode_time(packet) < info.duration:
+            within.append(packet)
+    shown = [packet for packets in earlier.values() for packet in _shown_at_zero(packets)]
+    for packet in shown:
+        packet.duration = max((packet.pts or 0) + (packet.duration or 0), 0)
+        packet.pts = packet.dts = 0
+    selected = shown + within
     for packet in selected:
         _clip_end(packet, info.duration)
         packet.stream = tracks[packet.stream.index]

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Self
 
 from vidstyle._version import __version__
-from vidstyle.config.settings import FLOW_ESTIMATORS, RunSettings, Settings, schedule_entries
+from vidstyle.config.settings import FLOW_ESTIMATORS, Settings, schedule_entries
 from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_path
 from vidstyle.media.images import read_image_size, shorten_name
@@ -160,7 +160,7 @@ class Job:
 
     def _check_points(self) -> None:
         """Raises UsageError if a point of `mask.select` is outside the input."""
-        info = open_source(self.source, RunSettings()).info
+        info = open_source(self.source).info
         for point in self.settings.mask.select:
             if point.x >= info.width or point.y >= info.height:
                 raise UsageError(

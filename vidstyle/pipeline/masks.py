@@ -82,7 +82,7 @@ def track_masks(job: Job, progress: Progress) -> None:
                     f"{flag}: {name} {problem} in its first frame; mark the object to track"
                 )
             is_reapplied = shot_starts[1:] and settings.mask.paths
-            if is_reapplied and open_source(Path(name), RunSettings()).info.frames == 1:
+            if is_reapplied and open_source(Path(name)).info.frames == 1:
                 logger.warning(
                     "--mask-track: %s was applied anew after a cut, at %s, and may select "
                     "something else there; check it, or give a mask video, "
@@ -132,7 +132,7 @@ def object_selectors(settings: Settings, info: MediaInfo) -> list[Callable[[Fram
     def from_points(frame: Frame) -> BoolMask:
         if frame.index:
             return np.zeros(coarse_size(size_of(frame.rgb)), np.bool_)
-        unscaled = open_source(info.path, RunSettings()).info
+        unscaled = open_source(info.path).info
         points = [Point(p.x / unscaled.width, p.y / unscaled.height) for p in settings.mask.select]
         # One prompt per point, since a joint one fails for points on different objects.
         return np.logical_or.reduce([segment(frame.rgb, [point], device) for point in points])
