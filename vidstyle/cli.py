@@ -134,9 +134,9 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
 
 def _check_files_not_taken(arguments: argparse.Namespace) -> None:
     """Raises UsageError if a flag with several values has taken the input or a style."""
-    has_style = arguments.styles or getattr(arguments, "style.keyframes")
+    has_style = arguments.styles or arguments.keyframes
     for info in flag_table():
-        values = getattr(arguments, info.name)
+        values = getattr(arguments, info.keyword)
         takes_files = info.key in ("paths", "keyframes")
         if not isinstance(values, list) or (takes_files and has_style and arguments.source):
             continue
@@ -313,7 +313,6 @@ def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress
     """Stylizes one input, or with `--batch` every input in a directory."""
     from vidstyle.media.encode import check_no_overlap, check_output
     from vidstyle.media.sequences import written_paths
-    from vidstyle.media.source import open_source
     from vidstyle.pipeline.batch import stylize_batch
     from vidstyle.pipeline.job import Job
     from vidstyle.pipeline.run import stylize
@@ -324,7 +323,7 @@ def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress
     configs = settings_files(arguments.config, arguments.preset)
     check_no_overlap(outputs, configs)
     if arguments.compare:  # fail now rather than after hours of stylization
-        info = open_source(arguments.source, settings.run).info
+        info = job.open_source().info
         comparison = written_paths(arguments.compare, job.source)
         check_no_overlap(comparison, job.inputs + configs + outputs)
         check_output(arguments.compare, settings.encode, arguments.overwrite, info)

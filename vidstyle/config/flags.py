@@ -29,7 +29,7 @@ def add_setting_flags(
     """
     for info in flag_table():
         text = info.help if visible is None or info.flag in visible else argparse.SUPPRESS
-        parser.add_argument(info.flag, dest=info.name, help=text, **_argparse_options(info))
+        parser.add_argument(info.flag, help=text, **_argparse_options(info))
 
 
 def _argparse_options(info: FlagInfo) -> dict[str, Any]:
@@ -71,7 +71,7 @@ def flag_values(arguments: argparse.Namespace) -> dict[str, dict[str, Any]]:
     """Returns the settings that were given as flags, as a layer for `Settings.from_mapping`."""
     values: dict[str, dict[str, Any]] = {}
     for info in flag_table():
-        value = getattr(arguments, info.name)
+        value = getattr(arguments, info.keyword)
         if value is not None:
             values.setdefault(info.section, {})[info.key] = value
     return values

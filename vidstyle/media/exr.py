@@ -88,8 +88,7 @@ def write_exr(path: Path, image: ImageArray) -> None:
         alpha = pixels[..., 3:] / np.float32(65535)
         linear = np.dstack([linear * alpha, alpha])
     openexr = import_openexr()
-    header = {"compression": openexr.ZIP_COMPRESSION, "type": openexr.scanlineimage}
-    file = openexr.File(header, {"RGBA"[: linear.shape[2]]: linear.astype(np.float16)})
+    file = openexr.File({}, {"RGBA"[: linear.shape[2]]: linear.astype(np.float16)})
     file.write(os.fsencode(path))
 
 

@@ -366,7 +366,7 @@ def write_image(path: Path, image: ImageArray, **metadata: Any) -> None:
     """Atomically writes (H, W, 3 or 4) sRGB in the format given by the suffix of `path`.
 
     PNG and TIFF keep 16 bits per channel. For formats without alpha, the image is composited over
-    white.
+    white. An 8-bit PNG may also be grey, (H, W).
 
     Args:
         **metadata: for Pillow's `save`, such as `exif` and `dpi`. Ignored for EXR and 16-bit files.

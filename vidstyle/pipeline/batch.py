@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Generator, Iterable, Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
@@ -14,7 +14,7 @@ from vidstyle.errors import BatchError, MediaError, UsageError, VidstyleError
 from vidstyle.media.encode import check_no_overlap, output_kind, output_path
 from vidstyle.media.images import READABLE_SUFFIXES, is_animated, read_image_size
 from vidstyle.media.sequences import check_not_stream, list_images, to_path
-from vidstyle.media.source import VIDEO_SUFFIXES, open_source
+from vidstyle.media.source import VIDEO_SUFFIXES
 from vidstyle.pipeline.job import Job, check_workers
 from vidstyle.pipeline.run import stylize
 from vidstyle.progress import Progress
@@ -52,11 +52,8 @@ def stylize_batch(
     settings = resolve_settings(stylize_batch, settings, preset, keywords)
     output_directory = output_path(output_directory)
     progress = progress or Progress()
-    jobs = [
-        Job.create(path, styles, output, settings)
-        for path, output in _list_inputs(to_path(directory), output_directory)
-    ]
-    _check_distinct_outputs(jobs)
+    sources = _list_inputs(to_path(directory), output_directory)
+    jobs = [Job.create(source, styles, output, settings) for output, source in sources.items()]
     jobs[0].check_styles()
     inputs = {path for job in jobs for path in job.inputs}
     check_no_overlap({path for job in jobs for path in job.outputs}, inputs)
@@ -94,7 +91,6 @@ def stylize_batch(
                     job.output,
                     settings,
                     overwrite=overwrite or is_interrupted,
-                    fresh=fresh and workers is None,  # or it would delete the workers' frames
                     progress=progress,
                     keep_workspace=keep_workspace,
                 )
@@ -109,33 +105,22 @@ def stylize_batch(
     return outputs
 
 
-def _check_distinct_outputs(jobs: Iterable[Job]) -> None:
-    """Raises UsageError if two jobs have the same output."""
-    sources: dict[Path, Path] = {}
-    for job in jobs:
-        other = sources.setdefault(job.output, job.source)
-        if other != job.source:
-            raise UsageError(
-                f"{other} and {job.source} would both be written to {job.output}; rename one"
-            )
-
-
 def _is_finished(job: Job) -> bool:
     """Returns whether the output is complete. A file appears atomically, a directory does not."""
     with suppress(VidstyleError, OSError):  # the job reports it
         if not job.output.is_dir():
             return job.output.stat().st_size > 0
         written = {file.stem for file in list_images(job.output)}
-        names = open_source(job.source, job.settings.run).names
+        names = job.open_source().names
         return all(Path(name).stem in written for name in names)
     return False
 
 
-def _list_inputs(directory: Path, output_directory: Path) -> list[tuple[Path, Path]]:
-    """Returns the videos, images and directories of frames below a directory, with their outputs.
+def _list_inputs(directory: Path, output_directory: Path) -> dict[Path, Path]:
+    """Returns the videos, images and directories of frames below a directory, by their outputs.
 
     Raises:
-        UsageError: there are none, or the output is not a separate directory.
+        UsageError: there are none, two share an output, or the output is no separate directory.
     """
     check_not_stream(directory)
     if not directory.is_dir():
@@ -149,7 +134,13 @@ def _list_inputs(directory: Path, output_directory: Path) -> list[tuple[Path, Pa
             f"{output_directory}: the output of a batch must be a separate directory, "
             "such as stylized/"
         )
-    inputs = [*_walk(directory, output_directory, {output_directory.resolve()})]
+    inputs: dict[Path, Path] = {}
+    for source, output in _walk(directory, output_directory, {output_directory.resolve()}):
+        if output in inputs:
+            raise UsageError(
+                f"{inputs[output]} and {source} would both be written to {output}; rename one"
+            )
+        inputs[output] = source
     if not inputs:
         raise UsageError(
             f"{directory}: contains no videos, images or directories of frames; "

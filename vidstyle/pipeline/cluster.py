@@ -13,7 +13,6 @@ import signal
 from collections import deque
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
-from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any
 
@@ -22,7 +21,7 @@ import torch
 
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, translate_memory_errors
-from vidstyle.media.source import Source, open_source
+from vidstyle.media.source import Source
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import track_masks
@@ -47,18 +46,21 @@ _MAX_LOCKED_JOBS = 128
 """Each lock is an open file, and macOS allows a process 256."""
 
 
-@dataclass(slots=True)
 class _Submission:
-    """A job whose shots have been submitted to Ray."""
+    """A job and its tasks on Ray."""
 
-    job: Job
-    frame_count: int = 0
-    tasks: list[Any] = field(default_factory=list)
-    """One `ray.ObjectRef` per segment that has not ended."""
-    error: Exception | None = None
-    """Why the job could not be submitted, in whole or in part."""
-    lock: ExitStack = field(default_factory=ExitStack)
-    """Closing it cancels the tasks, then unlocks the workspace."""
+    def __init__(self, job: Job) -> None:
+        self.job = job
+        self.tasks: list[Any] = []
+        """One `ray.ObjectRef` per segment that has not ended."""
+        self.error: Exception | None = None
+        """Why the job could not be submitted, in whole or in part."""
+        self.lock = ExitStack()
+        """Closing it cancels the tasks, then unlocks the workspace."""
+        try:
+            self.frame_count = job.check_inputs().frames
+        except Exception as error:  # a corrupt input must not stop the others
+            self.frame_count, self.error = 0, error
 
 
 def stylize_on_ray(
@@ -81,7 +83,7 @@ def stylize_on_ray(
         resources = task_resources(_live_nodes(ray), workers, device)
         if not resources["GPU"]:
             resolve_device(device)  # raises, rather than let every worker fall back to its CPU
-        submissions = [_count_frames(job) for job in jobs]
+        submissions = [_Submission(job) for job in jobs]
         frames_per_worker = sum(submission.frame_count for submission in submissions) / workers
         unsubmitted = deque(submissions)
         for number, submission in enumerate(submissions):
@@ -144,14 +146,6 @@ def _fits(resources: Resources, node: Resources) -> bool:
     return all(node.get(name, 0) >= amount for name, amount in resources.items())
 
 
-def _count_frames(job: Job) -> _Submission:
-    """Returns a submission with the job's number of frames, or with the error in its inputs."""
-    try:
-        return _Submission(job, job.check_inputs().frames)
-    except Exception as error:  # a corrupt input must not stop the others
-        return _Submission(job, error=error)
-
-
 def _submit(
     submission: _Submission, ray: Any, resources: Resources, frames_per_worker: float
 ) -> None:
@@ -176,7 +170,7 @@ def _submit(
             workspace = lock.enter_context(job.workspace(submission.frame_count))
             lock.callback(cancel)
             if not workspace.is_complete:
-                source = open_source(job.source, job.settings.run)
+                source = job.open_source()
                 workspace.check_disk_space(source.info)
                 track_masks(on_local_device(job), Progress())
                 for segment in plan_segments(job, source, workspace, frames_per_worker):

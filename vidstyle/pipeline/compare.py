@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,7 +10,7 @@ import numpy as np
 from vidstyle.config.settings import Settings
 from vidstyle.media.encode import check_no_overlap, check_output, write_frames
 from vidstyle.media.sequences import written_paths
-from vidstyle.media.source import Source, open_pair
+from vidstyle.media.source import open_pair
 from vidstyle.ops.resize import resize
 from vidstyle.progress import Progress
 from vidstyle.types import Frame
@@ -42,15 +41,11 @@ def compare(
     info = replace(stylized.info, width=2 * stylized.info.width + _GAP_PX, duration=duration)
     check_no_overlap(written_paths(output, result), [source, result])
     check_output(output, settings.encode, overwrite, info)
-    write_frames(output, _stack_frames(content, stylized, progress), info, settings.encode)
-
-
-def _stack_frames(left: Source, right: Source, progress: Progress) -> Iterator[Frame]:
-    """Yields pairs of frames stacked horizontally, with the size and timestamps of `right`."""
-    info = right.info
     gap = np.full((info.height, _GAP_PX, 3), 255, np.uint8)
-    for left_frame, right_frame in zip(left.frames(), right.frames(), strict=False):
-        progress.stage("writing the comparison", right_frame.index / info.frames)
-        left_image = resize(left_frame.rgb, info.size)
-        stacked = np.hstack([left_image, gap, right_frame.rgb])
-        yield replace(right_frame, image=stacked, alpha=None)
+
+    def stack(left: Frame, right: Frame) -> Frame:
+        progress.stage("writing the comparison", right.index / info.frames)
+        image = np.hstack([resize(left.rgb, stylized.info.size), gap, right.rgb])
+        return replace(right, image=image, alpha=None)
+
+    write_frames(output, map(stack, content.frames(), stylized.frames()), info, settings.encode)

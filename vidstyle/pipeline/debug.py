@@ -26,23 +26,18 @@ def write_debug_images(job: Job, results: Iterable[StylizedFrame]) -> Iterator[S
         MediaError: an image cannot be written.
     """
     for result in results:
-        if job.debug_directory is not None:
-            _write_maps(job.debug_directory, result)
+        if job.debug_directory and result.debug_maps:
+            flow, confidence, renewed = result.debug_maps
+            images = {
+                "flow": _flow_to_rgb(flow),
+                "confidence": confidence,
+                "renewed": renewed,
+                "keyframe": np.full(renewed.shape, result.checkpoint is not None),
+            }
+            for kind, image in images.items():
+                path = job.debug_directory / kind / f"{Path(result.frame.name).stem}.png"
+                write_image(path, (255 * image).round().astype(np.uint8))
         yield result
-
-
-def _write_maps(directory: Path, result: StylizedFrame) -> None:
-    if result.debug_maps is not None:
-        flow, confidence, renewed = result.debug_maps
-        images = {
-            "flow": _flow_to_rgb(flow),
-            "confidence": np.dstack([confidence] * 3),
-            "renewed": np.dstack([renewed] * 3),
-            "keyframe": np.full((*renewed.shape, 3), result.checkpoint is not None),
-        }
-        for kind, image in images.items():
-            path = directory / kind / f"{Path(result.frame.name).stem}.png"
-            write_image(path, (255 * image).round().astype(np.uint8))
 
 
 def _flow_to_rgb(flow: Flow) -> FloatArray:

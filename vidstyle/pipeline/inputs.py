@@ -9,7 +9,6 @@ from functools import cached_property
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.images import read_style
-from vidstyle.media.source import open_source
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.pipeline.debug import write_debug_images
 from vidstyle.pipeline.job import Job
@@ -44,7 +43,7 @@ class JobInputs:
     ) -> None:
         settings = job.settings
         self.job = job
-        self.source = open_source(job.source, settings.run)
+        self.source = job.open_source()
         if max_side is not None:
             self.source = self.source.downscale(max_side)
         keyframes = read_keyframes(settings.style.keyframes, self.source)
@@ -73,9 +72,9 @@ class JobInputs:
 
     def stylize_frame(self, index: int) -> StylizedFrame:
         """Stylizes one frame independently of its neighbours, and times that."""
-        frames = [*self.source.frames_at([index])]
+        frame = next(self.source.frames(index))
         start = time.monotonic()
-        (result,) = write_debug_images(self.job, stylize_shot(iter(frames), self.context))
+        (result,) = write_debug_images(self.job, stylize_shot(iter([frame]), self.context))
         return replace(result, seconds=time.monotonic() - start)
 
     def composite_frame(self, stylized: ImageArray, frame: Frame, settings: Settings) -> ImageArray:

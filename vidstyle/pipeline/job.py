@@ -18,7 +18,7 @@ from vidstyle.media.encode import check_no_overlap, check_output, check_parent_w
 from vidstyle.media.images import read_image_size, shorten_name
 from vidstyle.media.masks import check_mask
 from vidstyle.media.sequences import frame_files, to_path, written_paths
-from vidstyle.media.source import check_init_image, input_kind, open_source
+from vidstyle.media.source import Source, check_init_image, input_kind, open_source
 from vidstyle.pipeline.user_keyframes import check_keyframes, find_keyframe_files
 from vidstyle.pipeline.workspace import Workspace, read_manifest
 from vidstyle.tracking import check_installed
@@ -108,6 +108,10 @@ class Job:
         flow = self.settings.flow.estimator
         return [] if flow in FLOW_ESTIMATORS else sorted(Path(flow).glob("*.flo"))
 
+    def open_source(self) -> Source:
+        """Opens the selected range of the input."""
+        return open_source(self.source, self.settings.run)
+
     def check(self, overwrite: bool = False) -> None:
         """Validates all paths and settings, without loading torch.
 
@@ -130,13 +134,18 @@ class Job:
 
     def check_inputs(self) -> MediaInfo:
         """Like `check`, but ignores the output. Returns the properties of the source."""
-        source = open_source(self.source, self.settings.run)
+        source = self.open_source()
         self.check_styles()
         check_keyframes(self.settings.style.keyframes, source)
         for mask in self.settings.mask.paths:
             check_mask(Path(mask), source.info.size, self.settings.mask.invert)
-        if self.settings.mask.select:
-            self._check_points()
+        for point in self.settings.mask.select:
+            height, width = open_source(self.source).info.size
+            if point.x >= width or point.y >= height:
+                raise UsageError(
+                    f"--select: {point} is outside {self.source} ({width}×{height}); "
+                    "give X,Y in pixels from the top left corner"
+                )
         return source.info
 
     def check_styles(self) -> None:
@@ -157,16 +166,6 @@ class Job:
             )
         if self.settings.mask.tracks_objects:
             check_installed()
-
-    def _check_points(self) -> None:
-        """Raises UsageError if a point of `mask.select` is outside the input."""
-        info = open_source(self.source).info
-        for point in self.settings.mask.select:
-            if point.x >= info.width or point.y >= info.height:
-                raise UsageError(
-                    f"--select: {point} is outside {self.source} ({info.width}×{info.height}); "
-                    "give X,Y in pixels from the top left corner"
-                )
 
     @cached_property
     def fingerprint(self) -> dict[str, str]:
@@ -190,7 +189,7 @@ class Job:
             times = [time for time, _ in schedule_entries(settings.style.schedule)]
             values["--style-schedule"] = str(times)
         if settings.style.keyframes:
-            source = open_source(self.source, settings.run)
+            source = self.open_source()
             files = sorted(find_keyframe_files(settings.style.keyframes, source))
             used = [(n, _hash_files([file])) for n, file in files if n <= source.numbers[-1]]
             values["--keyframes"] = str(used)

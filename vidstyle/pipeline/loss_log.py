@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
 from pathlib import Path
 
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.encode import check_file, check_parent_writable
-from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Step
@@ -22,7 +22,7 @@ LOSS_TERMS = (
     "edge",
     "out_of_range",
 )
-_HEADER = ",".join(["frame", "step", *LOSS_TERMS, "total"])
+_COLUMNS = ("frame", "step", *LOSS_TERMS, "total")
 
 
 class LossLog:
@@ -40,32 +40,30 @@ class LossLog:
         if path.is_dir():
             raise UsageError(f"--loss-log: {path} is a directory; give a file name")
         self._path = path
-        self._first_number = open_source(job.source, job.settings.run).info.number
+        self._first_number = job.open_source().info.number
         self._steps: Counter[int] = Counter()
         saved_frames = Workspace(job.workspace_directory, {}).files()
-        self._append = resume and bool(saved_frames) and _is_loss_log(path)
+        self._append = resume and bool(saved_frames) and path.exists() and _is_loss_log(path)
         check_file(path, overwrite or self._append)
 
     def start(self) -> None:
         """Creates the file, unless it is continued. Raises MediaError if it cannot be written."""
-        if self._append:
-            self._write("", "a")
-        else:
-            self._write(_HEADER + "\n", "w")
+        if not self._append:
+            self._write(_COLUMNS, "w")
 
     def step(self, step: Step) -> None:
         """Appends a row. Raises MediaError if it cannot be written."""
         self._steps[step.frame] += 1
         terms = [f"{step.losses[name]:.7g}" if name in step.losses else "" for name in LOSS_TERMS]
         total = f"{sum(step.losses.values()):.7g}"
-        row = [str(self._first_number + step.frame), str(self._steps[step.frame]), *terms, total]
-        self._write(",".join(row) + "\n", "a")
+        row = [self._first_number + step.frame, self._steps[step.frame], *terms, total]
+        self._write(row, "a")
 
-    def _write(self, text: str, mode: str) -> None:
+    def _write(self, row: Iterable[object], mode: str) -> None:
         try:
             self._path.parent.mkdir(parents=True, exist_ok=True)
             with self._path.open(mode, encoding="utf-8") as file:
-                file.write(text)
+                print(*row, sep=",", file=file)
         except OSError as error:
             raise MediaError(
                 f"--loss-log: cannot write to {self._path}: {error.strerror}"
@@ -73,8 +71,5 @@ class LossLog:
 
 
 def _is_loss_log(path: Path) -> bool:
-    try:
-        with path.open("rb") as file:
-            return file.read(len(_HEADER)) == _HEADER.encode()
-    except OSError:
-        return False
+    with path.open("rb") as file:
+        return file.readline().strip() == ",".join(_COLUMNS).encode()

@@ -54,7 +54,7 @@ def track_masks(job: Job, progress: Progress) -> None:
     if not settings.mask.tracks_objects:
         return
     # A small output must not cost the model any detail.
-    unscaled = open_source(job.source, settings.run.model_copy(update={"size": None}))
+    unscaled = job.with_run(size=None).open_source()
     source = unscaled.downscale(MAX_MASK_SIDE_PX)
     device = resolve_device(settings.run.device)
     names = settings.mask.paths or (" ".join(map(str, settings.mask.select)),)
@@ -174,7 +174,7 @@ class MaskDirectory:
         """Returns the mask of a frame, or None if it has not been written."""
         if not self.file(index).exists():
             return None
-        return np.asarray(read_image(self.file(index))[..., 0] / np.float32(255), np.float32)
+        return read_image(self.file(index))[..., 0] / np.float32(255)
 
     def write(self, frame: Frame, coarse_mask: BoolMask) -> None:
         """Writes the alpha matte of a coarse mask, unless the frame has one."""
@@ -212,4 +212,4 @@ class MaskDirectory:
 
 def write_mask(path: Path, mask: Mask) -> None:
     """Writes a mask as a grey image."""
-    write_image(path, np.dstack([(255 * mask).round().astype(np.uint8)] * 3))
+    write_image(path, (255 * mask).round().astype(np.uint8))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from pathlib import Path
@@ -128,6 +128,7 @@ def stylize(
     return job.output
 
 
+@timed("encoding")
 def _encode(inputs: JobInputs, workspace: Workspace, progress: Progress) -> None:
     """Composites the frames of a complete workspace and writes the output.
 
@@ -135,31 +136,26 @@ def _encode(inputs: JobInputs, workspace: Workspace, progress: Progress) -> None
         MediaError: the output cannot be written.
         WorkspaceError: a saved frame is corrupt.
     """
-    job = inputs.job
-    with timed("encoding"):
-        frames = _composite_frames(inputs, workspace.files(), progress)
-        info = replace(inputs.source.info, has_alpha=inputs.source.has_transparency())
-        write_frames(job.output, frames, info, job.settings.encode)
-    if job.debug_directory is not None:
-        directory = job.debug_directory / "flow"
-        files = (directory / f"{Path(name).stem}.png" for name in inputs.source.names)
-        warn_about_stale_frames(directory, files)
-
-
-def _composite_frames(
-    inputs: JobInputs, files: Mapping[int, Path], progress: Progress
-) -> Iterator[Frame]:
-    """Yields the output frames, given the files of the stylized frames by index."""
     from vidstyle.temporal.composite import composite
+
+    job, source = inputs.job, inputs.source
+    files = workspace.files()
 
     def read_and_composite(item: tuple[Frame, torch.Tensor | None]) -> Frame:
         frame, masks = item
         stylized = read_stylized_frame(files[frame.index])
-        image = composite(stylized, frame, masks, inputs.job.settings)
-        return replace(frame, image=image)
+        return replace(frame, image=composite(stylized, frame, masks, job.settings))
 
-    # The schedule is stateful, so the masks are read on this thread.
-    items = ((frame, inputs.schedule.composite_masks(frame)) for frame in inputs.source.frames())
-    for frame in parallel_map(read_and_composite, items):
-        progress.stage("encoding", frame.index / inputs.source.info.frames)
-        yield frame
+    def output_frames() -> Iterator[Frame]:
+        # The schedule is stateful, so the masks are read on this thread.
+        items = ((frame, inputs.schedule.composite_masks(frame)) for frame in source.frames())
+        for frame in parallel_map(read_and_composite, items):
+            progress.stage("encoding", frame.index / source.info.frames)
+            yield frame
+
+    info = replace(source.info, has_alpha=source.has_transparency())
+    write_frames(job.output, output_frames(), info, job.settings.encode)
+    if job.debug_directory is not None:
+        directory = job.debug_directory / "flow"
+        written = (directory / f"{Path(name).stem}.png" for name in source.names)
+        warn_about_stale_frames(directory, written)

@@ -156,7 +156,7 @@ def _end_keyframe(inputs: JobInputs, segment: Segment, workspace: Workspace) -> 
         following = load_segments(workspace, shot_index, shot)[number]
         return next(_stylize(inputs, following, workspace, _decode(inputs, following.frames))).image
 
-    return EndKeyframe(next(inputs.source.frames_at([index])), read_or_stylize)
+    return EndKeyframe(next(inputs.source.frames(index)), read_or_stylize)
 
 
 def _closes_loop(inputs: JobInputs, shot: range) -> bool:

@@ -248,7 +248,7 @@ def read_stylized_frame(file: Path) -> ImageArray:
     """
     try:
         return read_image(file)
-    except (MediaError, UsageError):
+    except MediaError:
         shutil.rmtree(file.parent, ignore_errors=True)  # another thread may be deleting it too
         raise WorkspaceError(
             f"{file}: corrupt frame; run the same command again to recompute its shot"
