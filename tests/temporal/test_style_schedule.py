@@ -208,10 +208,12 @@ def test_mismatched_weights_and_masks_are_rejected(left_mask: str) -> None:
             make_schedule(styles, **sections)  # type: ignore[arg-type]
 
 
-@pytest.mark.parametrize("kind", ["8-bit", "16-bit", "palette"])
+@pytest.mark.parametrize("kind", ["8-bit", "16-bit", "ignore", "palette"])
 def test_label_map_selects_all_labels(kind: str, tmp_path: Path) -> None:
     labels = np.zeros(SIZE, np.uint16 if kind == "16-bit" else np.uint8)
     labels[:8], labels[-8:] = 1, 2
+    if kind == "ignore":
+        labels[8] = 255
     image = Image.fromarray(labels)
     if kind == "palette":
         image.putpalette([0, 0, 0, 128, 0, 0, 224, 224, 192])

@@ -66,6 +66,24 @@ def test_input_is_never_overwritten(command, overwrite, capsys):
     assert contents() == before
 
 
+@pytest.mark.parametrize(
+    "command",
+    [
+        "~/photo.png ~/style.png -o photo.png",
+        "photo.png style.png -o ~/photo.png",
+        "photo.png style.png --mask=~/mask.png -o mask.png",
+        "photo.png style.png --weights ~/mask.png -o mask.png",
+        "photo.png --style-schedule 0s:~/style.png -o style.png",
+        "photo.png style.png -o b.png --config ~/custom.toml --loss-log ~/custom.toml",
+    ],
+)
+def test_tilde_is_the_home_directory(command, tmp_path, monkeypatch, capsys):
+    for variable in ("HOME", "USERPROFILE"):
+        monkeypatch.setenv(variable, str(tmp_path))
+    assert cli.main(command.split()) == 2
+    assert "is also an input" in capsys.readouterr().err
+
+
 def test_loss_log_cannot_replace_the_preset():
     path = "custom.toml"
     with pytest.raises(UsageError, match="is also an input"):

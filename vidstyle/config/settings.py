@@ -24,10 +24,10 @@ from pydantic import (
     BaseModel,
     ConfigDict,
     Field,
-    FilePath,
     PlainValidator,
     ValidationError,
 )
+from pydantic.types import PathType
 
 from vidstyle.errors import UsageError
 
@@ -157,7 +157,7 @@ def _check_flow(name: str) -> str:
 def _check_path(path: Path) -> Path:
     with suppress(OSError):  # it need not exist
         os.stat(path)  # raises ValueError for characters that no file name can have
-    return path
+    return Path(os.path.expanduser(path))
 
 
 def _parse_cut(value: object) -> Position | str:
@@ -165,7 +165,8 @@ def _parse_cut(value: object) -> Position | str:
 
 
 NewPath = Annotated[Path, AfterValidator(_check_path)]
-FlowName = Annotated[str, AfterValidator(_check_flow)]
+PathText = Annotated[str, AfterValidator(os.path.expanduser)]
+FlowName = Annotated[PathText, AfterValidator(_check_flow)]
 Layers = Annotated[tuple[VggLayer, ...], Field(min_length=1)]
 Timestamp = Annotated[Position, PlainValidator(Position.parse)]
 Cut = Annotated[Position | Literal["none"], PlainValidator(_parse_cut)]
@@ -233,7 +234,7 @@ class StyleSettings(_Section):
         "duration of the cross-fade between scheduled styles, in seconds",
         ge=0,
     )
-    keyframes: tuple[str, ...] = _setting(
+    keyframes: tuple[PathText, ...] = _setting(
         (),
         "--keyframes",
         "a frame from --export-keyframes that you have painted over, or a directory of them; the "
@@ -300,7 +301,7 @@ class MethodSettings(_Section):
 class MaskSettings(_Section):
     """Masks that assign styles to regions."""
 
-    paths: tuple[str, ...] = _setting(
+    paths: tuple[PathText, ...] = _setting(
         (),
         "--mask",
         "image, video or directory that is white where a style applies: one per STYLE, or one "
@@ -413,7 +414,7 @@ class OptimizeSettings(_Section):
         "full, pruned (a quarter of VGG's channels: several times faster, with weaker strokes), or "
         "auto, which prunes previews, and the fine scales of keyframes that follow an interval",
     )
-    init: str = _setting(
+    init: PathText = _setting(
         "content",
         "--init",
         "initialisation of an image or shot: content, noise, style, or the path of an image",
@@ -529,7 +530,7 @@ class RunSettings(_Section):
         "vgg16 (the default) or vgg19, with torchvision's weights from Hugging Face; "
         "prefer-vgg19 falls back to vgg16 if only that can be downloaded",
     )
-    weights: FilePath | None = _setting(
+    weights: Annotated[NewPath, PathType("file")] | None = _setting(
         None,
         "--weights",
         "file with VGG-19 or VGG-16 weights, instead of --model",
@@ -733,7 +734,8 @@ def presets() -> dict[str, str]:
 
 def settings_files(*names: str | Path | None) -> list[Path]:
     """Returns those of the names of presets that are paths of files."""
-    return [Path(name) for name in names if name and Path(name).is_file()]
+    paths = [Path(os.path.expanduser(name)) for name in names if name]
+    return [path for path in paths if path.is_file()]
 
 
 def preset_values(name: str) -> dict[str, Any]:
@@ -744,7 +746,7 @@ def preset_values(name: str) -> dict[str, Any]:
     """
     path = _PRESET_DIRECTORY / f"{name}.toml"
     if not path.is_file():
-        path = Path(name)
+        path = Path(os.path.expanduser(name))
     if not path.is_file():
         raise UsageError(f"{name}: no such preset or file; choose from {', '.join(presets())}")
     values = _read_toml(path)

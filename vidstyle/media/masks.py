@@ -37,6 +37,8 @@ def _is_label_map(path: Path) -> bool:
 def _has_only_labels(frame: Frame) -> bool:
     counts: Any = Image.fromarray(frame.rgb).getcolors(_MAX_LABELS) or []
     greys = [red for _, (red, green, blue) in counts if red == green == blue]
+    if 255 in greys and len(greys) > 2:  # next to class numbers, it is the ignore label
+        greys.remove(255)
     return 0 in greys and max(greys) < _MAX_LABELS
 
 

@@ -25,9 +25,9 @@ _STREAM_NAME = re.compile(r"(-|pipe:\d*|/dev/std(in|out|err))(/|$)|[a-zA-Z][a-zA
 
 
 def to_path(name: str | Path) -> Path:
-    """Converts an argument of the Python API to a path, or raises UsageError."""
+    """Converts an argument to a path, with `~` expanded, or raises UsageError."""
     try:
-        return Path(name)
+        return Path(os.path.expanduser(name))
     except TypeError:
         raise UsageError(
             f"stylize takes paths, got {type(name).__name__}; "

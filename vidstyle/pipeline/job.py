@@ -62,7 +62,7 @@ class Job:
                     "--style-schedule: already names the styles; "
                     f"remove either {style_paths[0]} or the schedule"
                 )
-            style_paths = [Path(style) for _, style in schedule_entries(settings.style.schedule)]
+            style_paths = [to_path(style) for _, style in schedule_entries(settings.style.schedule)]
         if not style_paths and not settings.content.weight:
             style_paths = [to_path(source)]
         if settings.style.weight and not (style_paths or settings.style.keyframes):

@@ -13,7 +13,7 @@ from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings, settings_files
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.media.encode import check_no_overlap, write_frames
-from vidstyle.media.sequences import warn_about_stale_frames
+from vidstyle.media.sequences import to_path, warn_about_stale_frames
 from vidstyle.pipeline.job import Job, check_workers
 from vidstyle.pipeline.loss_log import LossLog
 from vidstyle.pipeline.workspace import Workspace, read_stylized_frame
@@ -85,8 +85,8 @@ def stylize(
     if loss_log is not None:
         if workers is not None:
             raise UsageError("--loss-log: cannot be combined with --workers")
-        check_no_overlap([*job.outputs, Path(loss_log)], job.inputs + settings_files(preset))
-        log = LossLog(Path(loss_log), job, overwrite, resume=not fresh)
+        check_no_overlap([*job.outputs, to_path(loss_log)], job.inputs + settings_files(preset))
+        log = LossLog(to_path(loss_log), job, overwrite, resume=not fresh)
     progress = progress or Progress()
 
     def on_step(step: Step) -> None:
