@@ -10,7 +10,6 @@ import logging
 import math
 import os
 import signal
-from collections import deque
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from functools import lru_cache
@@ -85,11 +84,11 @@ def stylize_on_ray(
             resolve_device(device)  # raises, rather than let every worker fall back to its CPU
         submissions = [_Submission(job) for job in jobs]
         frames_per_worker = sum(submission.frame_count for submission in submissions) / workers
-        unsubmitted = deque(submissions)
         for number, submission in enumerate(submissions):
-            while unsubmitted and len(jobs) - len(unsubmitted) - number < _MAX_LOCKED_JOBS:
-                locks.enter_context(unsubmitted[0].lock)
-                _submit(unsubmitted.popleft(), ray, resources, frames_per_worker)
+            if number % _MAX_LOCKED_JOBS == 0:
+                for upcoming in submissions[number : number + _MAX_LOCKED_JOBS]:
+                    locks.enter_context(upcoming.lock)
+                    _submit(upcoming, ray, resources, frames_per_worker)
             with submission.lock:
                 if submission.tasks:
                     _wait(submission, ray, resources, progress)
