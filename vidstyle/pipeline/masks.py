@@ -174,7 +174,7 @@ class MaskDirectory:
         """Returns the mask of a frame, or None if it has not been written."""
         if not self.file(index).exists():
             return None
-        return read_image(self.file(index))[..., 0].astype(np.float32) / 255
+        return np.asarray(read_image(self.file(index))[..., 0] / np.float32(255), np.float32)
 
     def write(self, frame: Frame, coarse_mask: BoolMask) -> None:
         """Writes the alpha matte of a coarse mask, unless the frame has one."""
