@@ -32,6 +32,14 @@ def test_video_keeps_audio_and_reports_progress(tmp_path, options):
     assert previews[-1].shape == (1, 3, 48, 64)
 
 
+def test_another_strength_reuses_the_stylized_frames(tmp_path, options, monkeypatch):
+    arguments = make_clip(tmp_path / "video.mp4", 1), "out.mp4", tmp_path, ignore_progress
+    full = stylize(*arguments, **options)
+    monkeypatch.setattr("stylization.NodeProgress.step", lambda *_: pytest.fail("optimised again"))
+    half = stylize(*arguments, strength=0.5, **options)
+    assert half.read_bytes() != full.read_bytes()
+
+
 def test_cancelled_job_resumes(tmp_path, options):
     video = make_clip(tmp_path / "video.mp4", 3)
     fractions = []

@@ -104,11 +104,11 @@ def stylize(
 ) -> Path:
     """Stylizes a video file, and returns the path of the output.
 
-    The output's directory is named after a hash of the inputs and settings, so repeating a
-    cancelled call resumes it.
+    The workspace is named after the job's fingerprint, and is kept. Repeating a cancelled call
+    thus resumes it, and another strength only composites and encodes the frames again.
 
     Args:
-        output_name: a file name such as `stylized.mp4`.
+        output_name: a file name such as `stylized.mp4`, whose suffix selects the format.
         root: the directory under which all files are written.
         on_progress: receives the completed fraction of the whole job, and the current image if
             there is a new one. An exception raised by it cancels the job.
@@ -126,14 +126,24 @@ def stylize(
         settings = resolve_settings(stylize, settings, None, keywords)
     job = Job.create(source, styles, output_name, settings)
     job.check_inputs()  # fail before `fingerprint` downloads the weights
-    fingerprint = repr((job.fingerprint, settings))
-    output = root / hashlib.sha256(fingerprint.encode()).hexdigest()[:16] / output_name
-    progress = NodeProgress(on_progress)
+    output = root / _digest(job.fingerprint) / output_name
     vidstyle.stylize(
-        source, styles, output, settings, device=device, overwrite=True, progress=progress
+        source,
+        styles,
+        output,
+        settings,
+        device=device,
+        overwrite=True,
+        keep_workspace=True,
+        progress=NodeProgress(on_progress),
     )
     on_progress(1.0, None)
-    return output
+    # Another node may still refer to the output with another strength.
+    return output.replace(output.with_stem(_digest(settings)))
+
+
+def _digest(value: object) -> str:
+    return hashlib.sha256(repr(value).encode()).hexdigest()[:16]
 
 
 @_use_input_labels()
