@@ -13,6 +13,7 @@ Every flag below has a key in the TOML files that `--config FILE` reads: `--styl
 Flags override `--config`, which overrides `--preset`, which overrides the defaults.
 Every boolean setting has a negation: `--no-loop` turns off `loop = true` from a preset or a file.
 For the flags that are not settings, such as `--batch` and `--workers`, run `vidstyle --help-all`.
+`--preview` compares presets, or [a directory of styles](recipes.md#choosing-a-style), on one frame.
 """
 
 

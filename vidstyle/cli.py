@@ -45,6 +45,7 @@ from vidstyle.progress import Progress
 _DESCRIPTION = """\
 Neural style transfer for videos and images.
 
+  vidstyle clip.mp4 styles/ --preview            compare styles on one frame
   vidstyle clip.mp4 style.jpg --preview          compare presets on one frame
   vidstyle clip.mp4 style.jpg -o stylized.mp4    stylize a video
   vidstyle photo.jpg style.jpg -o stylized.png   stylize an image
@@ -57,7 +58,7 @@ _SHORT_HELP_FLAGS = (
     "--start",
     "--end",
 )
-_PREVIEW_PRESETS = ("balanced", "bold", "broad-strokes", "mosaic", "own-colors")
+_PREVIEW_PRESETS = "balanced,bold,broad-strokes,mosaic,own-colors"
 """The presets that `--preview` compares, unless `--preset` lists others."""
 _INTERRUPTED_MESSAGE = "Interrupted. To resume, run the same command without --fresh."
 
@@ -81,7 +82,7 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
         "-o", "--output", metavar="FILE", type=os.path.expanduser, help="output path: .mp4, .png, …"
     )
     add_boolean("-y", "--overwrite", help="replace the output if it exists")
-    add_boolean("--preview", help="stylize only one frame, with several presets")
+    add_boolean("--preview", help="compare presets or styles on one frame")
     add("--compare", metavar="FILE", type=_path, help="also write input and output side by side")
     add("--export-keyframes", metavar="DIR", type=_path, help="export frames to paint over by hand")
     add_boolean("--batch", help="stylize every video and image in the directory INPUT")
@@ -273,7 +274,9 @@ def _dispatch(arguments: argparse.Namespace, progress: Progress) -> str:
         return _run_stylization(arguments, settings, progress)
     if arguments.compare and arguments.styles:  # the second path is an existing stylized output
         return _run_comparison(arguments, settings, arguments.styles[0], progress)
-    raise UsageError("no output given; use -o, as in vidstyle clip.mp4 style.jpg -o stylized.mp4")
+    raise UsageError(
+        "no output given; use -o, as in vidstyle clip.mp4 style.jpg -o out.mp4, or --preview"
+    )
 
 
 def _run_studio(argv: Sequence[str]) -> None:
@@ -369,15 +372,16 @@ def _run_comparison(
 
 
 def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
-    """Writes a contact sheet of one frame, stylized with several presets."""
+    """Writes a contact sheet of one frame, stylized with several presets or styles."""
     from vidstyle.pipeline.preview import preview
 
-    names = arguments.preset.split(",") if arguments.preset else _PREVIEW_PRESETS
+    default = "balanced" if any(map(Path.is_dir, arguments.styles)) else _PREVIEW_PRESETS
+    names = (arguments.preset or default).split(",")
     variants = {name: settings_of(arguments, name) for name in names}
     sheet = Path(arguments.output or f"{arguments.source.stem}.preview.png")
     overwrite = arguments.overwrite or not arguments.output
     preview(arguments.source, arguments.styles, variants, sheet, progress, overwrite)
-    return f"Wrote {sheet}. To apply a preset, replace --preview with --preset NAME -o FILE."
+    return f"Wrote {sheet}. To apply a tile: vidstyle INPUT STYLE --preset NAME -o FILE"
 
 
 def _run_keyframe_export(arguments: argparse.Namespace, settings: Settings) -> str:

@@ -5,12 +5,13 @@ from dataclasses import replace
 import cv2
 import numpy as np
 import pytest
-from PIL import Image
+from PIL import Image, ImageDraw
 
 from tests.clips import make_clip
 from tests.engine import Engine
 from tests.pipeline.helpers import fast_settings, make_style, write_png
 from tests.scenes import Scene
+from vidstyle import cli
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style
 from vidstyle.media.source import open_source
@@ -29,9 +30,31 @@ def test_sheet_shows_middle_frame_with_every_preset(tmp_path):
     clip = make_clip(tmp_path / "late.mov", images, rate=10, pts=[20, 21, 22, 23], audio="aac")
     preview(clip, [style], PRESETS, tmp_path / "sheet.png", Progress())
     with Image.open(tmp_path / "sheet.png") as sheet:
-        assert sheet.width > 4 * 64  # source, style and both presets
+        assert sheet.width > 4 * 200  # source, style and both presets
         r, _, b = sheet.getpixel((40, 40))
     assert b > r
+
+
+@pytest.mark.parametrize(
+    ("styles", "labels"),
+    [
+        ("styles", ["blue.png, balanced", "red.png, balanced"]),
+        ("styles/blue.png styles/red.png --preset draft", ["blue.png", "red.png", "draft"]),
+    ],
+)
+def test_sheet_has_a_labelled_tile_per_style(styles, labels, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    make_clip(tmp_path / "clip.mp4", 1)
+    (tmp_path / "styles").mkdir()
+    for color in ("blue", "red"):
+        Image.new("RGB", (64, 48), color).save(f"styles/{color}.png")
+    captions = []
+    monkeypatch.setattr(ImageDraw.ImageDraw, "text", lambda *args, **_: captions.append(args[2]))
+    fast = "--style-layers relu1_1 --content-layers relu1_1 --first-iterations 1 --working-size 32"
+    assert cli.main(f"clip.mp4 {styles} --preview {fast}".split()) == 0
+    assert [caption.splitlines()[0] for caption in captions] == ["source", *labels]
+    with Image.open("clip.preview.png") as sheet:
+        assert [np.argmax(sheet.getpixel((x, 40))) for x in (270, 494)] == [2, 0]
 
 
 def test_preview_of_single_frame_10_bit_video(tmp_path):

@@ -134,6 +134,7 @@ def files(tmp_path, monkeypatch):
 
 USAGE_ERRORS = {
     "clip.mp4 style.jpg": "no output given; use -o, as in vidstyle clip.mp4 style.jpg -o",
+    "clip.mp4 . -o a.mp4": ".: compare its styles with --preview, or pass one of them",
     "clip.mp4 -o a.mp4": "no style image given",
     "clip.mpf style.jpg -o a.mp4": "clip.mpf: no such file or directory; check the name",
     "style.jpg clip.mp4 -o a.png": "clip.mp4: a style must be an image",

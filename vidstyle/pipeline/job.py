@@ -17,7 +17,7 @@ from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_path
 from vidstyle.media.images import read_image_size, shorten_name
 from vidstyle.media.masks import check_mask
-from vidstyle.media.sequences import frame_files, to_path, written_paths
+from vidstyle.media.sequences import existing_frames, frame_files, to_path, written_paths
 from vidstyle.media.source import Source, check_init_image, input_kind, open_source
 from vidstyle.pipeline.user_keyframes import check_keyframes, find_keyframe_files
 from vidstyle.pipeline.workspace import Workspace, read_manifest
@@ -152,6 +152,8 @@ class Job:
         """Validates the style images and their settings, which all jobs of a batch share."""
         check_init_image(self.settings)
         for path in self.styles:
+            if existing_frames(path):
+                raise UsageError(f"{path}: compare its styles with --preview, or pass one of them")
             if input_kind(path) != "image":
                 raise UsageError(
                     f"{path}: a style must be an image; pass the input first, then the styles"

@@ -1,21 +1,24 @@
-"""Contact sheet of one frame stylized with several presets, with run time estimates."""
+"""Contact sheet of one frame stylized with several presets or styles, with run time estimates."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import numpy as np
-from PIL import Image, ImageDraw, ImageFont
+from PIL import Image, ImageDraw
 
+from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings
 from vidstyle.console import format_duration, video_cost
 from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_file, check_no_overlap, output_kind
 from vidstyle.media.images import read_style, write_image
+from vidstyle.media.sequences import existing_frames
 from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.job import Job
 from vidstyle.progress import Progress
@@ -27,6 +30,7 @@ if TYPE_CHECKING:
 _MAX_THUMBNAIL_SIDE_PX = 320
 _MARGIN_PX = 24
 _CAPTION_HEIGHT_PX = 48
+_MIN_CAPTION_WIDTH_PX = 200
 _COLUMNS = 4
 _MAX_PREVIEW_STEPS = 6
 _PRUNING_SPEEDUP = 3
@@ -47,7 +51,8 @@ def preview(
     estimated run time of the full job.
 
     Args:
-        source, styles: as for `vidstyle.stylize`.
+        source, styles: as for `vidstyle.stylize`, but the images of a directory of styles are
+            used one at a time.
         presets: settings by the name to show.
         sheet: the path of the output image.
 
@@ -56,10 +61,12 @@ def preview(
         MediaError: an input cannot be read, or the sheet cannot be written.
     """
     if output_kind(sheet) != "image":
-        raise UsageError(
-            f"{sheet}: a preview must be an image; use a name such as {sheet.with_suffix('.png')}"
-        )
-    jobs = {name: Job.create(source, styles, sheet, settings) for name, settings in presets.items()}
+        raise UsageError(f"{sheet}: a preview must be an image; use a name that ends in .png")
+    alternatives = [existing_frames(style) or [style] for style in styles]
+    jobs = {}
+    for blend, preset in product(product(*alternatives), presets):
+        names = [style.name for style in blend if style not in styles]
+        jobs[", ".join([*names, preset])] = Job.create(source, blend, sheet, presets[preset])
     for job in jobs.values():
         info = job.check_inputs()
         check_no_overlap(job.outputs, job.inputs)
@@ -67,23 +74,25 @@ def preview(
 
     from vidstyle.pipeline.inputs import JobInputs  # after validation: torch takes seconds to load
 
-    cache: dict[str, StylizedFrame] = {}
+    cache = {}
     cells: list[tuple[ImageArray, str]] = []
     for name, job in jobs.items():
         progress.stage(f"stylizing {name}", len(cells) / len(jobs))
-        inputs = JobInputs(
-            replace(job, settings=preview_settings(job.settings)), max_side=_MAX_THUMBNAIL_SIDE_PX
-        )
-        cache_key = str(job.settings.frame_values())
+        settings = job.settings
+        preview_job = replace(job, settings=preview_settings(settings))
+        inputs = JobInputs(preview_job, max_side=_MAX_THUMBNAIL_SIDE_PX)
+        # Tracked masks are defined on frame 0.
+        index = 0 if settings.run.start or settings.mask.tracks_objects else info.frames // 2
+        cache_key = str((job.styles, settings.frame_values()))
         if cache_key not in cache:  # presets that differ only in compositing share one result
-            cache[cache_key] = inputs.stylize_frame(_preview_index(job.settings, info))
+            cache[cache_key] = inputs.stylize_frame(index)
         stylized = cache[cache_key]
-        seconds = stylized.seconds * relative_cost(stylized, info, job.settings)
-        image = inputs.composite_frame(stylized.image, stylized.frame, job.settings)
+        seconds = stylized.seconds * relative_cost(stylized, info, settings)
+        image = inputs.composite_frame(stylized.image, stylized.frame, settings)
         cells.append((image, f"{name}\nabout {format_duration(seconds)}"))
 
     originals = [(stylized.frame.image, f"source\nat {float(stylized.frame.time):.1f} s")]
-    originals += [(read_style(path), "style") for path in styles[:1]]
+    originals += [(read_style(path), path.name) for path in styles if path.is_file()]
     write_image(sheet, _draw_contact_sheet(originals + cells))
 
 
@@ -93,15 +102,7 @@ def preview_settings(settings: Settings) -> Settings:
         return settings
     steps = min(settings.optimize.first_iterations, _MAX_PREVIEW_STEPS)
     changes = {"network_width": "pruned", "first_iterations": steps}
-    optimize = settings.optimize.model_copy(update=changes)
-    return settings.model_copy(update={"optimize": optimize})
-
-
-def _preview_index(settings: Settings, info: MediaInfo) -> int:
-    """Returns the index of the frame to preview. Tracked masks are defined on frame 0."""
-    if settings.run.start or settings.mask.tracks_objects:
-        return 0
-    return info.frames // 2
+    return resolve_settings(preview_settings, settings, None, changes)
 
 
 def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) -> float:
@@ -126,7 +127,7 @@ def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) 
 def _draw_contact_sheet(cells: Sequence[tuple[ImageArray, str]]) -> ImageArray:
     """Arranges (image, caption) pairs in a grid. The first image sets the cell size."""
     height, width = size_of(cells[0][0])
-    stride_x = width + _MARGIN_PX
+    stride_x = max(width, _MIN_CAPTION_WIDTH_PX) + _MARGIN_PX
     stride_y = height + _CAPTION_HEIGHT_PX + _MARGIN_PX
     sheet_width = min(len(cells), _COLUMNS) * stride_x + _MARGIN_PX
     sheet_height = math.ceil(len(cells) / _COLUMNS) * stride_y + _MARGIN_PX
@@ -139,5 +140,5 @@ def _draw_contact_sheet(cells: Sequence[tuple[ImageArray, str]]) -> ImageArray:
         thumbnail = Image.fromarray(to_uint8(image))
         thumbnail.thumbnail((width, height))
         sheet.paste(thumbnail, (x, y))
-        draw.text((x, y + height + 8), caption, "black", ImageFont.load_default(16))
+        draw.text((x, y + height + 8), caption, "black", font_size=16)
     return np.asarray(sheet)
