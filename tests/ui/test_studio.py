@@ -4,11 +4,13 @@ import gc
 import os
 import shlex
 import shutil
+import threading
 import time
 import urllib.error
 import urllib.request
+from concurrent.futures import Future
 from contextlib import nullcontext
-from functools import partial
+from dataclasses import replace
 
 import cv2
 import numpy as np
@@ -19,7 +21,7 @@ pytest.importorskip("gradio")
 from tests.clips import make_clip, moving, read_frames
 from tests.scenes import Scene
 from vidstyle import cli
-from vidstyle.config.settings import RunSettings, Settings, StyleSettings
+from vidstyle.config.settings import Settings, preset_values
 from vidstyle.errors import VidstyleError
 from vidstyle.studio import bundled_styles, delete_expired_uploads, parameters
 from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
@@ -30,6 +32,8 @@ from vidstyle.studio.view import draw_selection, render
 FAST_SETTINGS = {
     "optimize": {"first_iterations": 2, "iterations": 1},
     "content": {"layers": ["relu2_1"]},
+    "style": {"layers": ["relu2_1"]},
+    "run": {"working_size": 128},
     "flow": {"estimator": "none"},
 }
 RED = (250, 20, 20)
@@ -40,9 +44,7 @@ SCENE = Scene(size=(144, 256), disc_start=(0.4, 0.5), disc_step=(6, 0), disc_rad
 @pytest.fixture(autouse=True)
 def fast_settings(monkeypatch):
     """Uses a small working size, few iterations and shallow layers."""
-    monkeypatch.setattr(parameters, "Settings", partial(Settings, **FAST_SETTINGS))
-    monkeypatch.setattr(parameters, "StyleSettings", partial(StyleSettings, layers=["relu2_1"]))
-    monkeypatch.setattr(parameters, "RunSettings", partial(RunSettings, working_size=128))
+    monkeypatch.setattr(parameters, "preset_values", lambda _: FAST_SETTINGS)
 
 
 @pytest.fixture
@@ -59,7 +61,7 @@ def studio(tmp_path):
 
 def shut_down(studio):
     """Cancels the active task and joins the worker thread."""
-    studio._active_task = None
+    studio.task.is_cancelled = True
     studio._executor.shutdown()
 
 
@@ -71,7 +73,10 @@ def wait_until(condition, seconds=120):
 
 
 def wait_for_preview(studio):
-    wait_until(lambda: studio.preview.fraction == 1 or studio.video_job.error)
+    def is_tracking_other_frames():
+        return studio.preview.result and studio.preview.status[0].startswith("tracking")
+
+    wait_until(lambda: studio.future.done() or is_tracking_other_frames())
     assert studio.video_job.error == ""
 
 
@@ -119,25 +124,35 @@ def test_strength_change_reuses_preview(studio):
     np.testing.assert_array_equal(*preview_arrays(studio))
 
 
-def test_restarted_preview_keeps_its_progress(studio):
-    """Otherwise it would drop out of the history."""
-    wait_for_preview(studio)
-    preview = studio.preview
-    preview.fraction = 0.9
-    fractions = []
-    preview.run(lambda: fractions.append(preview.fraction))
-    assert min(fractions) == 0.9
+def test_result_of_a_range_stays_until_the_next_replaces_it(studio):
+    studio.update(first_frame=2, last_frame=3)
+    studio.start()
+    wait_for_job(studio)
+    first = studio.result
+    assert len(read_frames(first)) == 2
+    studio.update(frame=0, strength=0.5)
+    for component in ("result", "download"):
+        assert properties_of(studio, component)["visible"]
+        assert properties_of(studio, component)["value"] == first
+    studio.start()
+    wait_for_job(studio)
+    assert studio.result.read_bytes() != first.read_bytes()
 
 
-def test_earlier_preview_can_be_restored(studio):
-    wait_for_preview(studio)
-    first = studio.preview
-    studio.update(scale=3.0)
-    wait_for_preview(studio)
-    assert len(studio.history()) == 2
-    studio.restore_preview(0)
-    assert studio.preview is first
-    assert studio.parameters.scale == 1
+def test_draft_preset_can_be_chosen(monkeypatch):
+    monkeypatch.setattr(parameters, "preset_values", preset_values)
+    studio = Studio(bundled_styles())
+    properties_of(studio, "preset")["on_input"]("draft")
+    assert studio.parameters.job.settings == Settings.preset("draft")
+
+
+@pytest.mark.parametrize("blend", [False, True])
+def test_uploaded_style_joins_a_blend(blend):
+    current, uploaded = bundled_styles()[:2]
+    studio = Studio([current])
+    studio.update(blend_styles=blend)
+    studio.add_styles([str(uploaded)])
+    assert studio.parameters.job.styles == ((current, uploaded) if blend else (uploaded,))
 
 
 @pytest.mark.parametrize("size", [10, 40])
@@ -173,7 +188,7 @@ def test_user_keyframes_need_no_style(studio, tmp_path):
     studio.update(styles=[])
     studio.update(frame=0)
     wait_for_preview(studio)
-    assert studio.parameters.styles == ()
+    assert studio.parameters.styles == []
     studio.update(frame=4)
     studio.remove_keyframe()
     assert studio.parameters.styles == styles
@@ -224,7 +239,7 @@ def test_stroke_selects_and_highlights_whole_object(selecting):
     mask = selecting.parameters.selection.mask(1) > 0.5
     on_disc = SCENE.on_disc(1)
     assert (mask & on_disc).sum() > 0.85 * (mask | on_disc).sum()
-    frame = selecting.preview.frame
+    frame = selecting.parameters.content
     tint_on_disc, tint = mean_differences(
         frame.rgb, np.asarray(draw_selection(selecting.parameters.selection, frame)), 1
     )
@@ -270,6 +285,20 @@ def test_excluded_object_is_tracked_in_both_directions(selecting):
         assert elsewhere > 3 * on_disc
 
 
+def test_tracking_bar_only_advances_and_gives_the_remaining_time(studio, tmp_path, sam):
+    studio.open(str(make_clip(tmp_path / "disc.mp4", [SCENE.frame(t) for t in range(3)])))
+    shut_down(studio)
+    selection = studio.parameters.selection.with_stroke(1, [disc_center(1)], "auto")
+    job = VideoJob(replace(studio.parameters, selection=selection))
+    statuses = []
+    job.stage = lambda *status: statuses.append(status)
+    job.track()
+    names, fractions = zip(*statuses, strict=True)
+    assert list(fractions) == sorted(fractions)
+    assert set(fractions) == {1 / 3, 2 / 3, 1}
+    assert names[1].endswith(" s left")
+
+
 def test_absent_object_can_be_selected_again(studio, tmp_path, sam):
     leaving = [12, 16, 20, 30, 32, 20]
     studio.open(str(make_clip(tmp_path / "leaves.mp4", [SCENE.frame(t) for t in leaving])))
@@ -301,16 +330,20 @@ def test_stroke_outside_image_is_ignored(selecting):
 
 @pytest.mark.parametrize(
     "fields",
-    [{}, {"weight": 2.5, "scale": 0.3, "strength": 0.65, "preserve_color": 0.4, "size": 320}],
+    [
+        {},
+        {"weight": 2.5, "scale": 0.3, "strength": 0.65, "preserve_color": 0.4, "size": 320},
+        {"first_frame": 2},
+    ],
 )
 def test_displayed_command_reproduces_job(studio, fields):
     studio.update(**fields)
     words = shlex.split(properties_of(studio, "command")["value"].replace("\\", "/"))
     arguments = cli.parse(words[1:])
     assert words[0] == "vidstyle"
-    assert cli.settings_of(arguments) == studio.parameters.job().settings
+    assert cli.settings_of(arguments) == studio.parameters.job.settings
     assert (str(arguments.source), arguments.output) == ("clip.mp4", "clip.stylized.mp4")
-    assert tuple(map(str, arguments.styles)) == studio.parameters.styles
+    assert list(map(str, arguments.styles)) == studio.parameters.styles
 
 
 def test_stopped_job_resumes(studio):
@@ -329,7 +362,7 @@ def test_stopped_job_resumes(studio):
     assert first.stat().st_mtime_ns == modified_ns
     assert properties_of(studio, "download")["value"] == studio.video_job.output
     assert len(read_frames(studio.video_job.output)) == 8
-    assert read_frames(studio.video_job.comparison)[0].shape == (48, 64 * 2 + 4, 3)
+    assert read_frames(properties_of(studio, "result")["value"])[0].shape == (48, 64, 3)
 
 
 def test_stop_cancels_encoding(studio, monkeypatch):
@@ -349,8 +382,10 @@ def test_stop_cancels_encoding(studio, monkeypatch):
 
 
 def test_file_names_are_html_escaped(studio):
-    studio._active_task = studio.video_job
-    studio.video_job.status = "<img src=x>: frame 1", 0.5
+    shut_down(studio)
+    studio.future = Future()
+    studio.task.status = "<img src=x>: frame 1", 0.5
+    assert "&lt;img" in properties_of(studio, "status")["value"]
     assert "<img" not in properties_of(studio, "status")["value"]
 
 
@@ -383,7 +418,7 @@ def test_opening_another_video_keeps_settings_but_resets_size(studio, tmp_path):
 def test_unreadable_input_leaves_parameters_unchanged(studio, tmp_path):
     (tmp_path / "notes.mp4").write_text("not a video")
     before = studio.parameters
-    with pytest.raises(VidstyleError):
+    with pytest.raises(VidstyleError, match="if it plays, export it again"):
         studio.open(str(tmp_path / "notes.mp4"))
     assert studio.parameters is before
 
@@ -400,6 +435,9 @@ def test_job_started_in_chromium_continues_after_tab_is_closed(tmp_path, monkeyp
     clip = make_clip(tmp_path / "my clip.mp4", 4)
     disc = make_clip(tmp_path / "disc.mp4", [SCENE.frame(0), SCENE.frame(1)])
     studio = Studio(bundled_styles())
+    model_loaded = threading.Event()
+    add_stroke = studio.add_stroke
+    studio.add_stroke = lambda points: model_loaded.wait(60) and add_stroke(points)
     page = build_page(studio)
     _, address, _ = page.launch(**LAUNCH_OPTIONS)
     requested_urls = []
@@ -421,10 +459,14 @@ def test_job_started_in_chromium_continues_after_tab_is_closed(tmp_path, monkeyp
             start, end = ({"x": x, "y": y + offset * width} for offset in (-0.09, 0.09))
             # Unlike the mouse, this scrolls to the stroke and waits until the layout is stable.
             brush.drag_to(brush, source_position=start, target_position=end)
+            label = "element => getComputedStyle(element, '::after').content"
+            assert "Selecting the object" in brush.evaluate(label)
+            model_loaded.set()
+            tab.wait_for_selector("body:not(.segmenting)")
             tab.click("#mask-mode label:nth-of-type(2)")
             wait_until(lambda: studio.parameters.mask_mode == "only")
             highlighted = np.asarray(
-                draw_selection(studio.parameters.selection, studio.preview.frame)
+                draw_selection(studio.parameters.selection, studio.parameters.content)
             )
             assert max(mean_differences(highlighted, SCENE.frame(1), 1)) > 20
 
@@ -433,7 +475,14 @@ def test_job_started_in_chromium_continues_after_tab_is_closed(tmp_path, monkeyp
             tab.wait_for_function(f"{command}.includes('my clip.mp4')")
             tab.click("#styles label:nth-of-type(2)")
             tab.wait_for_function(f"{command}.includes('stained-glass.jpg')")
-            label = "end => getComputedStyle(end, '::after').content"
+            for slider in ("weight", "scale"):
+                tab.press(f"#{slider} [type=range]", "ArrowRight")
+                tab.wait_for_function(f"{command}.includes('--style-{slider} 1.1')")
+                assert tab.input_value(f"#{slider} [type=number]:visible") == "1.1"
+            tab.fill("#weight [type=number]", "0")
+            tab.fill("#weight [type=number]", "0.5")
+            tab.wait_for_function(f"{command}.includes('--style-weight 0.5')")
+            assert not tab.locator(".toast-body").count()
             for end in tab.locator("#sidebar :is(.min_value, .max_value)").all():
                 assert end.evaluate(label) != "none", "a slider's end is not labelled with a word"
             with tab.expect_download() as download:
@@ -442,20 +491,23 @@ def test_job_started_in_chromium_continues_after_tab_is_closed(tmp_path, monkeyp
             image = draw_square(download.value.path(), tmp_path / name)
             tab.set_input_files("#add-keyframes input", tmp_path / name)
             tab.wait_for_selector("#remove-keyframe")
+            tab.wait_for_function(f"{command}.includes('--keyframes {name}')")
             tab.click("#start")
-            tab.wait_for_selector("#stop, #comparison video")  # the job may already be done
+            tab.wait_for_selector("#stop, #result video")  # the job may already be done
             tab.close()
             wait_for_job(studio)
 
             tab = browser.new_page()
             tab.set_default_timeout(60_000)
             tab.goto(address)
-            tab.wait_for_selector("#comparison video")
+            tab.wait_for_selector("#result video")
             with tab.expect_download() as download:
                 tab.click("#download")
             stylized = read_frames(download.value.path())
             assert len(stylized) == 4
             assert np.abs(stylized[int(name[6:12])] - image.astype(int)).mean() < 5
+            with pytest.raises(sync_api.TimeoutError):  # an idle tab hardly polls
+                tab.wait_for_event("request", lambda sent: "/join" in sent.url, timeout=1000)
             browser.close()
         network_urls = [url for url in requested_urls if url.startswith(("http", "ws"))]
         assert network_urls
@@ -468,8 +520,8 @@ def test_job_started_in_chromium_continues_after_tab_is_closed(tmp_path, monkeyp
 
 def test_device_applies_to_preview_and_job():
     studio = Studio(bundled_styles(), "cpu")
-    assert studio.preview.job.settings.run.device == "cpu"
-    assert studio.video_job.job.settings.run.device == "cpu"
+    assert studio.parameters.preview_job.settings.run.device == "cpu"
+    assert studio.parameters.job.settings.run.device == "cpu"
 
 
 def test_out_of_memory_is_reported_in_one_line(studio, monkeypatch):

@@ -286,7 +286,7 @@ def _translate_errors(path: Path) -> Iterator[None]:
         yield
     except (av.FFmpegError, OSError) as error:
         raise MediaError(
-            f"cannot read {path} as a video: {error.strerror}; convert it to .mp4"
+            f"cannot read {path} as a video: {error.strerror}; if it plays, export it again"
         ) from None
 
 

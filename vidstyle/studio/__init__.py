@@ -42,8 +42,7 @@ def main(source: Path | None, styles: Sequence[Path], device: str, host: str | N
         host: see `launch`.
     """
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # exit at once; completed frames are on disk
-    cache = Path.home() / ".cache" / "vidstyle" / "studio"
-    cache.mkdir(parents=True, exist_ok=True)
+    cache = Path.home() / ".cache/vidstyle/studio"
     delete_expired_uploads(cache)
     os.environ["GRADIO_TEMP_DIR"] = str(cache)
     studio = Studio([*styles, *bundled_styles()], device)

@@ -19,7 +19,14 @@ element.addEventListener("pointerdown", (event) => {
 element.addEventListener("pointermove", (event) => {
   if (element.hasPointerCapture(event.pointerId)) addPoint(event);
 });
-element.addEventListener("pointerup", () => {
-  element.querySelector("svg").style.cursor = "progress"; // until the server replaces the SVG
+element.addEventListener("pointerup", (event) => {
+  addPoint(event); // a click needs two points to be drawn
+  document.body.classList.add("segmenting");
   trigger("select", { index: points });
 });
+
+// page.py calls this when the server has answered.
+window.endStroke = () => {
+  document.body.classList.remove("segmenting");
+  element.querySelector("polyline")?.removeAttribute("points");
+};

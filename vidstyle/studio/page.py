@@ -25,6 +25,7 @@ LAUNCH_OPTIONS = {
     "footer_links": [],
     "run_history": False,
     "css_paths": Path(__file__).with_suffix(".css"),
+    "head_paths": Path(__file__).with_name("head.html"),
     "theme": gr.themes.Default(
         primary_hue="stone",
         secondary_hue="stone",
@@ -35,7 +36,7 @@ LAUNCH_OPTIONS = {
 }
 """Arguments of `Blocks.launch`: local only, whatever Gradio's environment variables say."""
 
-_EVENTS = ("click", "input", "release", "select", "upload")
+_EVENTS = ("click", "input", "select", "upload")
 """Gradio events that a component can handle with an `on_<event>` property."""
 _EVENT_OPTIONS = {
     "show_progress": "hidden",
@@ -45,6 +46,10 @@ _EVENT_OPTIONS = {
 }
 """Serialises the events of all tabs, since `Studio` is not thread-safe."""
 _POLL_INTERVAL_SECONDS = 0.4
+_IDLE_POLL_INTERVAL_SECONDS = 15
+"""Without a task, only another tab can change the state."""
+_QUEUE_INTERVAL_SECONDS = 0.05
+"""Gradio's value on Windows. Its 1 ms elsewhere keeps a tenth of a core busy."""
 
 Snapshot = dict[str, dict[str, Any]]
 """The properties of each component, by name."""
@@ -59,8 +64,8 @@ def build_page(studio: Studio) -> gr.Blocks:
     def declare(component_type: Any, name: str, **properties: Any) -> Any:
         """Records a component's properties, and creates the component on the first call."""
         for event in _EVENTS:
-            if f"on_{event}" in properties:
-                handlers[name] = event, properties.pop(f"on_{event}")
+            if handler := properties.pop(f"on_{event}", None):
+                handlers[name] = event, handler
         current[name] = properties
         if name in components:
             return nullcontext()
@@ -69,8 +74,9 @@ def build_page(studio: Studio) -> gr.Blocks:
 
     def sync(previous: Snapshot) -> dict[Any, Any]:
         """Returns the updates for a tab that displays `previous`."""
-        render(studio, declare)
-        updates: dict[Any, Any] = {tab_snapshot: dict(current)}
+        interval = _IDLE_POLL_INTERVAL_SECONDS if studio.future.done() else _POLL_INTERVAL_SECONDS
+        render(studio, declare)  # afterwards, so that the end of a task is not missed
+        updates: dict[Any, Any] = {tab_snapshot: dict(current), timer: interval}
         for name, properties in current.items():
             changed = {
                 key: value for key, value in properties.items() if value != previous[name][key]
@@ -97,18 +103,23 @@ def build_page(studio: Studio) -> gr.Blocks:
     with gr.Blocks(title="vidstyle studio", analytics_enabled=False) as page:
         render(studio, declare)
         tab_snapshot = gr.State(dict(current))
-        outputs = [tab_snapshot, *components.values()]
+        timer = gr.Timer(_POLL_INTERVAL_SECONDS)
+        outputs = [tab_snapshot, timer, *components.values()]
+        # A component that is hidden while it awaits an event would animate its status forever.
+        options = {**_EVENT_OPTIONS, "show_progress_on": timer}
         for name, (event, _) in handlers.items():
             component = components[name]
             inputs = [tab_snapshot] if event in ("click", "select") else [tab_snapshot, component]
             mode = "always_last" if event == "input" else "multiple"
             add_listener = getattr(component, event)
-            add_listener(dispatch, inputs, outputs, trigger_mode=mode, **_EVENT_OPTIONS)
-        timer = gr.Timer(_POLL_INTERVAL_SECONDS)
-        gr.on([page.load, timer.tick], sync, tab_snapshot, outputs, **_EVENT_OPTIONS)
+            listener = add_listener(dispatch, inputs, outputs, trigger_mode=mode, **options)
+            if name == "brush":
+                listener.then(None, js="() => window.endStroke()")
+        gr.on([page.load, timer.tick], sync, tab_snapshot, outputs, **options)
         # The file is written on demand, then downloaded through a hidden button.
         export = components["export-frame"].click(
-            studio.export_frame, None, components["download-frame"], **_EVENT_OPTIONS
+            studio.export_frame, None, components["download-frame"], **options
         )
         export.then(None, js="() => document.querySelector('#download-frame').click()")
+    page._queue.sleep_when_free = _QUEUE_INTERVAL_SECONDS
     return page

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import math
+import os
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice, takewhile
 from pathlib import Path
+from statistics import fmean
 from typing import NamedTuple
 
 import cv2
@@ -27,7 +29,7 @@ from vidstyle.types import BoolMask, Frame, Mask
 _REVERSE_CHUNK_FRAMES = 16
 """Number of frames decoded per seek when reading a video backwards."""
 _MAX_CLICK_LENGTH = 0.02
-"""Extent, relative to the frame, up to which a stroke is a click."""
+"""Distance from its start, relative to the frame, up to which a stroke is a click."""
 _STROKE_SAMPLES = (0.1, 0.5, 0.9)
 """Positions along a stroke that become point prompts."""
 
@@ -42,9 +44,9 @@ class Prompt(NamedTuple):
 class TrackedObject:
     """One object, with its prompts by frame index. The masks of other frames come from `track`."""
 
-    def __init__(self, source: Source, prompts: Mapping[int, Prompt], device: torch.device) -> None:
+    def __init__(self, source: Source, prompts: dict[int, Prompt], device: torch.device) -> None:
         self.prompts = prompts
-        self.masks = MaskDirectory(_make_directory(source))
+        self.masks = MaskDirectory(make_directory(source))
         self._source = source
         self._device = device
         self._pending = self._track_prompts()
@@ -74,7 +76,7 @@ class TrackedObject:
     def _track_prompts(self) -> Iterator[int]:
         """Tracks each prompt forwards up to the next one, and the first of a shot backwards too."""
         for read in (Source.frames, _read_backwards):
-            for start, prompt in reversed([*self.prompts.items()]):
+            for start, prompt in reversed(self.prompts.items()):
                 shot = next(split_shots(read(self._source, start))).frames
                 first = next(shot)
                 frames = takewhile(lambda frame: frame.index not in self.prompts, shot)
@@ -103,6 +105,12 @@ class Selection:
         """Indices of the frames, among those tracked so far, from which an object is absent."""
         return set().union(*(tracked.masks.absent for tracked in self.objects))
 
+    @property
+    def tracked_fraction(self) -> float:
+        """The fraction of the objects' masks that has been written. There must be an object."""
+        counts = [len(os.listdir(tracked.masks.path)) for tracked in self.objects]
+        return fmean(counts) / self.source.info.frames
+
     def mask(self, index: int) -> Mask | None:
         """Returns the union of the objects that have been tracked to a frame, if any."""
         masks = [tracked.masks.read(index) for tracked in self.objects]
@@ -114,8 +122,6 @@ class Selection:
 
         Yields the index of each frame that it works on, so that the caller can stop and resume.
         """
-        if not self.objects:
-            return
         for tracked in self.objects:
             yield from tracked.track(until)
         for index in range(self.source.info.frames) if until is None else [until]:
@@ -141,17 +147,17 @@ class Selection:
         if not points:
             return self
         objects = [*self.objects]
-        prompts: Mapping[int, Prompt] = {}
+        prompts: dict[int, Prompt] = {}
         mask = None
         if objects and not self.starts_object:
             masks = {tracked: _read_tracked(tracked, index) for tracked in reversed(objects)}
             nearest = min(masks, key=lambda tracked: _distance(masks[tracked], points))
             objects.remove(nearest)
             nearest.release_tracker()  # the undo history keeps the object
-            prompts, mask = nearest.prompts, masks[nearest]
-        if mask is None or mask.max() <= 0.5:
-            mask = None
-        else:
+            prompts = nearest.prompts
+            if masks[nearest].max() > 0.5:
+                mask = masks[nearest]
+        if mask is not None:
             is_inside = np.mean(mask[_to_pixels(points, mask)] > 0.5) > 0.5
             points = [point._replace(label=NEGATIVE if is_inside else POSITIVE) for point in points]
             earlier = prompts[index].points if index in prompts else ()
@@ -164,23 +170,19 @@ class Selection:
         prompt = Prompt(tuple(points), segment(image, points, torch_device, mask))
         objects.append(TrackedObject(source, {**prompts, index: prompt}, torch_device))
         previous = replace(self, starts_object=False) if self.starts_object else self
-        return Selection(self.source, tuple(objects), _make_directory(source), previous)
+        return Selection(self.source, tuple(objects), make_directory(source), previous)
 
 
 def _sample_stroke(stroke: Sequence[Sequence[float]], aspect_ratio: float) -> list[Point]:
     """Returns point prompts along the part of a stroke that is inside the frame."""
     points = [Point(x, y * aspect_ratio) for x, y in stroke]
     points = [point for point in points if 0 <= point.x < 1 and 0 <= point.y < 1]
-    if not points:
-        return []
-    xs, ys, _ = np.transpose(points)
-    if max(np.ptp(xs), np.ptp(ys)) <= _MAX_CLICK_LENGTH:
+    if all(_is_near(point, points[:1]) for point in points):
         return points[:1]
-    lengths = np.cumsum([0, *np.hypot(np.diff(xs), np.diff(ys))])
-    return [
-        Point(float(np.interp(length, lengths, xs)), float(np.interp(length, lengths, ys)))
-        for length in lengths[-1] * np.array(_STROKE_SAMPLES)
-    ]
+    xs, ys, _ = np.transpose(points)
+    lengths = np.cumsum([0, *map(math.dist, points, points[1:])])
+    samples = np.multiply(_STROKE_SAMPLES, lengths[-1])
+    return [*map(Point, np.interp(samples, lengths, xs), np.interp(samples, lengths, ys))]
 
 
 def _is_near(point: Point, others: Sequence[Point]) -> bool:
@@ -216,12 +218,13 @@ def _anchor(mask: Mask, corrections: Sequence[Point]) -> Point:
     inside[_to_pixels(corrections, mask)] = 0
     depth = cv2.distanceTransform(np.pad(inside, 1), cv2.DIST_L2, 3)[1:-1, 1:-1]
     height, width = size_of(mask)
-    row, column = divmod(int(depth.argmax()), width)
+    *_, (column, row) = cv2.minMaxLoc(depth)
     return Point(column / width, row / height)
 
 
-def _make_directory(source: Source) -> Path:
-    return Path(tempfile.mkdtemp(prefix="object-", dir=source.info.path.parent))
+def make_directory(source: Source) -> Path:
+    """Creates a new directory beside the source, with which it expires."""
+    return Path(tempfile.mkdtemp(prefix="studio-", dir=source.info.path.parent))
 
 
 def _read_backwards(source: Source, start: int) -> Iterator[Frame]:

@@ -4,23 +4,24 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from concurrent.futures import CancelledError, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+
+from gradio.utils import get_upload_folder
+from PIL import Image
 
 from vidstyle.config.settings import RunSettings
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import open_source
+from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.user_keyframes import check_keyframes, read_keyframes
 from vidstyle.studio.parameters import Parameters
 from vidstyle.studio.selection import Selection
 from vidstyle.studio.tasks import FramePreview, VideoJob
-
-_MIN_HISTORY_FRACTION = 0.2
-"""Completed fraction above which a preview is kept in the history."""
 
 
 class Studio:
@@ -34,36 +35,32 @@ class Studio:
 
     Attributes:
         preview: the displayed preview. Until an input is opened, it is a hidden placeholder.
-        previews: the displayed preview and earlier ones. Empty until an input is opened.
+        previews: the displayed preview and complete ones, by job. Empty until an input is opened.
         video_job: the job for the current parameters. It runs only after `start`.
+        parameters: the current values of the controls.
+        task: the latest task.
+        future: done when no task is left.
+        result: the output of the last job that was completed.
     """
 
     def __init__(self, styles: Sequence[Path], device: str = "auto") -> None:
-        self.available_styles = tuple(str(style) for style in styles)
+        self.available_styles = [*map(str, styles)]
         placeholder = open_source(styles[-1], RunSettings())  # the first may be a huge scan
         selection = Selection(placeholder)
-        self.preview = FramePreview(
-            Parameters(placeholder, selection, {}, self.available_styles[:1], device=device)
-        )
-        self.previews: list[FramePreview] = []
+        selected = self.available_styles[:1]
+        self.parameters = Parameters(placeholder, selection, {}, selected, device=device)
+        self.preview = FramePreview(self.parameters)
+        self.previews: dict[Job, FramePreview] = {}
         self.video_job = VideoJob(self.parameters)
-        self._active_task: FramePreview | VideoJob = self.preview
+        self.task: FramePreview | VideoJob = self.preview
         self._executor = ThreadPoolExecutor(1)
-
-    @property
-    def parameters(self) -> Parameters:
-        """The current values of the controls."""
-        return self.preview.parameters
+        self.future = self._executor.submit(lambda: None)
+        self.result: Path | None = None
 
     @property
     def is_running(self) -> bool:
         """Whether `video_job` is running. Parameter updates are ignored meanwhile."""
-        job = self.video_job
-        return self._active_task is job and not (job.output or job.error)
-
-    def history(self) -> list[FramePreview]:
-        """Returns the previews that have progressed far enough to be compared."""
-        return [preview for preview in self.previews if preview.fraction > _MIN_HISTORY_FRACTION]
+        return self.task is self.video_job and not self.future.done()
 
     def open(self, path: str) -> None:
         """Opens a video or image, and resets the parameters that belong to the previous input.
@@ -72,7 +69,7 @@ class Studio:
             VidstyleError: the file cannot be read.
         """
         source = open_source(Path(path), RunSettings())
-        self.previews = []
+        self.previews = {}
         self._show_preview(
             replace(
                 self.parameters,
@@ -80,6 +77,8 @@ class Studio:
                 selection=Selection(source),
                 user_keyframes={},
                 size=0,
+                first_frame=0,
+                last_frame=source.info.frames - 1,
                 frame=source.info.frames // 2,
                 mask_mode="exclude",
             )
@@ -88,42 +87,27 @@ class Studio:
     def update(self, **fields: Any) -> None:
         """Updates fields of `Parameters`, and refreshes the preview."""
         parameters = replace(self.parameters, **fields)
-        styles = tuple(parameters.styles)
+        styles = parameters.styles
         if not parameters.blend_styles:
             styles = styles[-1:]  # Gradio lists them in the order of selection
         if not styles and not parameters.user_keyframes:
             styles = self.parameters.styles or self.available_styles[:1]
         parameters = replace(parameters, styles=styles)
         if not self.previews:
-            self.preview.parameters = parameters
+            self.parameters = parameters
         elif not self.is_running:
             self._show_preview(parameters)
 
-    def set(self, field: str, value: Any) -> None:
-        """Updates one field of `Parameters`."""
-        self.update(**{field: value})
-
     def add_styles(self, paths: Sequence[str]) -> None:
-        """Adds style images and selects them.
+        """Adds style images and selects them, in addition to the current ones while blending.
 
         Raises:
             VidstyleError: a file is not a readable image.
         """
         for path in paths:
             read_style(Path(path))
-        self.available_styles += tuple(paths)
-        self.update(styles=paths)
-
-    def restore_preview(self, position: int) -> None:
-        """Restores the parameters of an entry in `history`, except for the user keyframes."""
-        parameters = self.history()[position].parameters
-        self._show_preview(
-            replace(
-                parameters,
-                user_keyframes=self.parameters.user_keyframes,
-                mask_mode=parameters.mask_mode or "exclude",
-            )
-        )
+        self.available_styles += paths
+        self.update(styles=[*self.parameters.styles, *paths])
 
     def begin_selection(self) -> None:
         """Enters selection mode, at the first frame from which an object is absent, if any."""
@@ -143,7 +127,7 @@ class Studio:
     def undo_selection(self) -> None:
         """Undoes the last stroke in selection mode. Otherwise clears the selection."""
         parameters = self.parameters
-        if parameters.mask_mode is None and parameters.selection.previous is not None:
+        if parameters.mask_mode is None and parameters.selection.previous:
             self.update(selection=parameters.selection.previous)
         else:
             self.update(selection=Selection(parameters.source), mask_mode="exclude")
@@ -164,7 +148,8 @@ class Studio:
         """
         source = self.parameters.source
         check_keyframes(paths, source)
-        added = {index: keyframe.file for index, keyframe in read_keyframes(paths, source).items()}
+        keyframes = read_keyframes(paths, source)
+        added = {index: str(keyframe.file) for index, keyframe in keyframes.items()}
         if not added:
             raise UsageError(f"{paths[0]} is identical to the exported frame; edit it first")
         user_keyframes = {**self.parameters.user_keyframes, **added}
@@ -181,9 +166,8 @@ class Studio:
         self.update(frame=list(self.parameters.user_keyframes)[position])
 
     def start(self) -> None:
-        """Starts or resumes stylizing the whole input."""
-        mask_mode = self.parameters.mask_mode or "exclude"
-        self._show_preview(replace(self.parameters, mask_mode=mask_mode))
+        """Starts or resumes stylizing the input."""
+        self.update(mask_mode=self.parameters.mask_mode or "exclude")
         self._submit(self.video_job)
 
     def stop(self) -> None:
@@ -194,37 +178,47 @@ class Studio:
     def _show_preview(self, parameters: Parameters) -> None:
         """Displays a preview of the parameters, reusing an earlier one with the same job."""
         preview = FramePreview(parameters)
-        preview.timing_sample = self.preview.timing_sample
-        if preview.frame is self.preview.frame:  # avoids flashing the unstylized frame
-            preview.images = self.preview.images
-        cached = next((other for other in self.previews if other.job == preview.job), None)
-        if cached is None:
-            self.previews = [*self.history(), preview]
-        self.preview = cached or preview
-        self.preview.composite(parameters)
+        preview.images = self.preview.images  # avoids flashing the unstylized frame
+        if parameters.content is not self.parameters.content:
+            content = Image.fromarray(parameters.content.rgb)
+            preview.images = content, content
+        self.previews = {
+            job: other
+            for job, other in self.previews.items()
+            if other.result or other is self.preview
+        }
+        self.preview = self.previews.setdefault(parameters.preview_job, preview)
+        self.preview.parameters = parameters
+        self.preview.composite()
+        self.parameters = parameters
         self.video_job = VideoJob(parameters)
         self._submit(self.preview)
 
     def _submit(self, task: FramePreview | VideoJob) -> None:
         """Queues a task. The previous one stops at its next cancellation check."""
-        self._active_task = task
-        self._executor.submit(self._run, task)
+        self.task.is_cancelled = self.task is not task
+        task.is_cancelled = False
+        self.task = task
+        self.future = self._executor.submit(self._run, task)
 
     def _run(self, task: FramePreview | VideoJob) -> None:
-        def check_cancelled() -> None:
-            if task is not self._active_task:
-                raise CancelledError
-
         try:
-            check_cancelled()
+            task.stage("starting")
             with translate_memory_errors():
-                task.run(check_cancelled)
+                task.run()
+            self.result = self.video_job.output or self.result
         except Exception as error:
-            if task is self._active_task:  # errors of cancelled tasks are irrelevant
+            if not task.is_cancelled:  # errors of cancelled tasks are irrelevant
                 self.video_job.error = format_error(error)
 
 
 def format_error(error: Exception) -> str:
-    """Returns an error's message without the hashed directories of Gradio's upload cache."""
+    """Returns an error's message in the terms of the page."""
     message = str(error).replace("--size", "output size")
-    return re.sub(r"\S*[/\\][0-9a-f]{64}[/\\]", "", message or repr(error))
+    return shorten_uploads(message or repr(error))
+
+
+def shorten_uploads(text: str) -> str:
+    """Reduces paths of uploads to names. Masks exist only in the cache, so theirs stay."""
+    directory = re.escape(get_upload_folder()) + r"[/\\][0-9a-f]{64}[/\\](?!studio-)"
+    return re.sub(directory, "", text)

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import base64
 import html
-import io
 from collections.abc import Callable
+from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
 import gradio as gr
-import numpy as np
+from gradio.image_utils import encode_image_to_base64
 from PIL import Image, ImageFilter
 
 from vidstyle.config.flags import format_command
@@ -21,7 +20,7 @@ from vidstyle.pipeline.masks import format_frames
 from vidstyle.pipeline.preview import relative_cost
 from vidstyle.studio.parameters import Parameters
 from vidstyle.studio.selection import Selection
-from vidstyle.studio.state import Studio
+from vidstyle.studio.state import Studio, shorten_uploads
 from vidstyle.types import Frame
 
 Declare = Callable[..., Any]
@@ -37,32 +36,46 @@ _BRUSH_SCRIPT = Path(__file__).with_name("brush.js").read_text("utf-8")
 
 _Dropzone = partial(gr.File, show_label=False, elem_classes="dropzone")
 _ImagesDropzone = partial(_Dropzone, file_types=["image"], file_count="multiple")
-_Gallery = partial(gr.Gallery, show_label=False, buttons=[], allow_preview=False)
+_Slider = partial(gr.Slider, buttons=[])
 
 
 def render(studio: Studio, declare: Declare) -> None:
     """Declares every component of the page."""
+
+    def control(component_type: Any, name: str, **properties: Any) -> None:
+        """Declares a component that shows and sets the field of `Parameters` with its name."""
+        field = name.replace("-", "_")
+        declare(
+            component_type,
+            name,
+            on_input=lambda value: studio.update(**{field: value}),
+            value=getattr(studio.parameters, field),
+            **properties,
+        )
+
     with declare(gr.Row, "studio"):
         with declare(gr.Column, "viewport", scale=5, min_width=320):
-            _render_viewport(studio, declare)
+            _render_viewport(studio, declare, control)
         with declare(gr.Column, "sidebar", scale=2, min_width=320):
-            _render_sidebar(studio, declare)
+            _render_sidebar(studio, declare, control)
 
 
-def _render_viewport(studio: Studio, declare: Declare) -> None:
-    """Declares the preview, object selection, user keyframes and history."""
+def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None:
+    """Declares the preview, object selection, user keyframes and the result."""
     parameters = studio.parameters
     selection = parameters.selection
     is_selecting = parameters.mask_mode is None
     has_selection = bool(selection.objects)
     user_keyframes = parameters.user_keyframes
     last_index = parameters.source.info.frames - 1
-    comparison = studio.video_job.comparison
+    result = studio.result
+    video = result if result and result.suffix == ".mp4" else None
+    is_video_current = video and studio.video_job.output
     declare(
         gr.ImageSlider,
         "preview",
         value=studio.video_job.images or studio.preview.images,
-        visible=not (is_selecting or comparison),
+        visible=not (is_selecting or is_video_current),
         show_label=False,
         buttons=["fullscreen"],
         max_height=720,
@@ -72,43 +85,24 @@ def _render_viewport(studio: Studio, declare: Declare) -> None:
         gr.HTML,
         "brush",
         on_select=studio.add_stroke,
-        value=_brush_html(selection, studio.preview.frame) if is_selecting else "",
+        value=_brush_html(selection, parameters.content) if is_selecting else "",
         visible=is_selecting,
         js_on_load=_BRUSH_SCRIPT,
     )
     declare(gr.HTML, "hint", value=_selection_hint(selection), visible=is_selecting)
-    declare(
-        gr.Video,
-        "comparison",
-        value=comparison,
-        visible=bool(comparison),
-        show_label=False,
-        buttons=[],
-        autoplay=True,
-        loop=True,
-    )
-    declare(
-        gr.Slider,
-        "frame",
-        on_input=partial(studio.set, "frame"),
-        value=parameters.frame,
-        minimum=0,
-        maximum=max(last_index, 1),
-        step=1,
-        visible=last_index > 0,
-        label="Frame",
-        buttons=[],
-    )
-    declare(
+    frame_slider = partial(control, _Slider, maximum=max(last_index, 1), step=1)
+    with declare(gr.Row, "frames", visible=last_index > 0):
+        frame_slider("frame", label="Frame", scale=2)
+        frame_slider("first-frame", label="Stylize from")
+        frame_slider("last-frame", label="to")
+    control(
         gr.Radio,
         "mask-mode",
-        on_input=partial(studio.set, "mask_mode"),
         choices=[
             ("Keep original", "exclude"),
             ("Stylize only it", "only"),
             *_style_choices(studio),
         ],
-        value=parameters.mask_mode,
         visible=has_selection,
         label="Selected object: keep the original, stylize only it, or give it its own style",
     )
@@ -151,107 +145,97 @@ def _render_viewport(studio: Studio, declare: Declare) -> None:
         declare(_ImagesDropzone, "add-keyframes", on_upload=studio.add_keyframes, value=None)
     keyframes = [(path, str(index)) for index, path in user_keyframes.items()]
     declare(
-        _Gallery,
+        gr.Gallery,
         "keyframes",
         on_select=studio.seek_to_keyframe,
         value=keyframes,
         visible=bool(keyframes),
+        show_label=False,
+        buttons=[],
+        allow_preview=False,
     )
-    history = [preview.images[1] for preview in studio.history()]
     declare(
-        _Gallery,
-        "history",
-        on_select=studio.restore_preview,
-        value=history,
-        visible=len(history) > 1,
+        gr.Video,
+        "result",
+        value=video,
+        visible=bool(video),
+        label="Result",
+        autoplay=True,
     )
     declare(_Dropzone, "open", on_upload=studio.open, value=None, file_types=["video", "image"])
 
 
-def _render_sidebar(studio: Studio, declare: Declare) -> None:
+def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
     """Declares the style controls, the status line and the job's buttons."""
     parameters = studio.parameters
     video_job = studio.video_job
-    job = video_job.job
+    job = parameters.job
     info = parameters.source.info
-    kind = "image" if info.kind == "image" else "video"
-    input_side = max(info.width, info.height)
+    input_side = max(info.size)
     smaller_sides = [side for side in _OUTPUT_SIDES_PX if side < input_side]
     with declare(gr.Column, "controls"):
-        declare(
+        control(
             gr.CheckboxGroup,
             "styles",
-            on_input=partial(studio.set, "styles"),
             choices=_style_choices(studio),
-            value=[*parameters.styles],
             label="Style",
             info="Select none to use your keyframes as the style."
             if parameters.user_keyframes
             else "",
         )
-        declare(gr.HTML, "thumbnails", value=_thumbnail_css(studio.available_styles))
+        declare(gr.HTML, "thumbnails", value=_thumbnail_css(*studio.available_styles))
         declare(_ImagesDropzone, "add-styles", on_upload=studio.add_styles, value=None)
-        declare(
-            gr.Checkbox,
-            "blend-styles",
-            on_input=partial(studio.set, "blend_styles"),
-            value=parameters.blend_styles,
-            label="Blend several styles",
-        )
-        declare(
-            gr.Slider,
+        control(gr.Checkbox, "blend-styles", label="Blend several styles")
+        control(
+            _Slider,
             "weight",
-            on_release=partial(studio.set, "weight"),
-            value=parameters.weight,
             minimum=0.2,
             maximum=4,
             step=0.1,
             label="Style weight",
         )
-        declare(
-            gr.Slider,
+        control(
+            _Slider,
             "scale",
-            on_release=partial(studio.set, "scale"),
-            value=parameters.scale,
             minimum=0.3,
             maximum=3,
             step=0.1,
             label="Style scale",
         )
-        declare(
-            gr.Slider,
+        control(
+            _Slider,
             "strength",
-            on_input=partial(studio.set, "strength"),
-            value=parameters.strength,
-            minimum=0,
             maximum=1,
             step=0.05,
             label="Strength",
         )
-        declare(
-            gr.Slider,
+        control(
+            _Slider,
             "preserve-color",
-            on_input=partial(studio.set, "preserve_color"),
-            value=parameters.preserve_color,
-            minimum=0,
             maximum=1,
             step=0.05,
             label="Preserve colours",
         )
-        declare(
-            gr.Dropdown,
-            "size",
-            on_input=partial(studio.set, "size"),
-            choices=[(f"{input_side} (original)", 0), *smaller_sides],
-            value=parameters.size,
-            label="Output size in pixels",
-        )
-    declare(gr.HTML, "status", value=_status_html(studio, kind))
+        with declare(gr.Row, "output"):
+            sizes = [(f"{input_side} (original)", 0), *smaller_sides]
+            control(
+                gr.Dropdown,
+                "preset",
+                choices=["draft", "balanced", "fine"],
+                label="Preset",
+            )
+            control(
+                gr.Dropdown,
+                "size",
+                choices=sizes,
+                label="Output size in pixels",
+            )
+    declare(gr.HTML, "status", value=_status_html(studio))
     declare(
         gr.Button,
         "start",
         on_click=studio.start,
-        value="Resume" if video_job.error else f"Stylize {kind}",
+        value="Resume" if video_job.error else f"Stylize {info.kind}",
         visible=not (video_job.output or studio.is_running),
         variant="primary",
     )
@@ -259,16 +243,16 @@ def _render_sidebar(studio: Studio, declare: Declare) -> None:
     declare(
         gr.DownloadButton,
         "download",
-        label=f"Download {kind}",
-        value=video_job.output,
-        visible=bool(video_job.output),
+        label="Download result",
+        value=studio.result,
+        visible=bool(studio.result),
         variant="primary",
     )
     declare(gr.DownloadButton, "download-frame", visible="hidden")
     declare(
         gr.Textbox,
         "command",
-        value=format_command(job.source, job.styles, job.output, job.settings),
+        value=shorten_uploads(format_command(job.source, job.styles, job.output, job.settings)),
         visible=bool(studio.previews),
         label="Equivalent command",
         buttons=["copy"],
@@ -284,10 +268,10 @@ def draw_selection(selection: Selection, frame: Frame) -> Image.Image:
     alpha = selection.mask(frame.index)
     if alpha is None:
         return image
-    mask = Image.fromarray((255 * alpha).astype(np.uint8)).resize(image.size)
+    mask = Image.fromarray(alpha > 0.5).resize(image.size).convert("L")
     tint = Image.new("RGB", image.size, _BACKGROUND_TINT_RGB)
     result = Image.composite(image, Image.blend(image, tint, 0.7), mask)
-    outline = mask.point(lambda value: 255 * (value > 127)).filter(ImageFilter.FIND_EDGES)
+    outline = mask.filter(ImageFilter.FIND_EDGES)
     result.paste("white", mask=outline)
     return result
 
@@ -313,7 +297,7 @@ def _undo_label(parameters: Parameters) -> str:
 
 def _selection_hint(selection: Selection) -> str:
     if not selection.objects:
-        return "Click the object, or draw a stroke across it. The first click loads the model."
+        return "Click the object, or draw a stroke across it."
     if selection.starts_object:
         return "Click the next object, or draw a stroke across it."
     if absent := selection.absent:
@@ -324,48 +308,43 @@ def _selection_hint(selection: Selection) -> str:
 def _brush_html(selection: Selection, frame: Frame) -> str:
     """Returns the frame and the SVG layer on which `brush.js` draws."""
     image = draw_selection(selection, frame)
-    image_tag = f'<img src="{_to_data_url(image)}" draggable="false">'
-    # The id changes with every stroke, so that the browser replaces the SVG.
-    svg_tag = f'<svg id="{selection.directory.name}"><polyline /></svg>'
-    aspect_ratio = image.width / image.height
-    return f'<figure style="--aspect-ratio: {aspect_ratio:.3f}">{image_tag}{svg_tag}</figure>'
+    return f"""
+        <figure style="--aspect-ratio: {image.width / image.height}">
+            <img src="{encode_image_to_base64(image)}" draggable="false">
+            <svg><polyline /></svg>
+        </figure>
+    """
 
 
-def _status_html(studio: Studio, kind: str) -> str:
-    """Returns a progress bar, an error message or the estimated duration of the job."""
+def _status_html(studio: Studio) -> str:
+    """Returns an error message, or a progress bar and the estimated duration of the job."""
     video_job = studio.video_job
-    if studio.is_running:
-        return _progress_html(*video_job.status)
     if video_job.error or video_job.output:
         return html.escape(video_job.error)
-    if studio.preview.fraction < 1:
-        return _progress_html("rendering preview", studio.preview.fraction)
-    sample = studio.preview.timing_sample
-    if sample is None:
-        return ""
-    cost = relative_cost(sample, studio.parameters.source.info, video_job.job.settings)
-    return f"Stylizing the {kind} will take about {format_duration(sample.seconds * cost)}."
-
-
-def _progress_html(stage: str, fraction: float) -> str:
-    return f'<progress value="{fraction:.3f}"></progress>{html.escape(stage)}'
+    parameters = studio.parameters
+    status = ""
+    if not studio.future.done():
+        stage, fraction = studio.task.status
+        status = f'<progress value="{fraction}"></progress>{html.escape(stage)}<br>'
+    sample = studio.preview.result
+    if sample and sample.mpx_steps and not studio.is_running:  # black frames take no steps
+        info = replace(parameters.source.info, frames=len(parameters.frames))
+        seconds = sample.seconds * relative_cost(sample, info, parameters.job.settings)
+        status += f"Stylizing will take about {format_duration(seconds)}."
+    return status
 
 
 @cache
-def _thumbnail_css(styles: tuple[str, ...]) -> str:
+def _thumbnail_css(*styles: str) -> str:
     """Returns a style sheet that sets each style image as the background of its options."""
-    rules = []
-    for number, path in enumerate(styles, start=1):
+    rules = ""
+    for number, path in enumerate(reversed(styles), start=1):
         image = Image.fromarray(read_style(Path(path)))
         image.thumbnail((200, 200))
-        # In #mask-mode, two text options precede the styles.
-        selector = f"#styles label:nth-of-type({number}), "
-        selector += f"#mask-mode label:nth-of-type({number + 2})"
-        rules.append(f"{selector} {{ background-image: url({_to_data_url(image)}) }}")
-    return f"<style>{' '.join(rules)}</style>"
-
-
-def _to_data_url(image: Image.Image) -> str:
-    jpeg = io.BytesIO()
-    image.save(jpeg, "JPEG", quality=88)
-    return f"data:image/jpeg;base64,{base64.b64encode(jpeg.getvalue()).decode()}"
+        # Counted from the end, since two text options precede the styles in #mask-mode.
+        rules += f"""
+            :is(#styles, #mask-mode) label:nth-last-of-type({number}) {{
+                background-image: url({encode_image_to_base64(image)});
+            }}
+        """
+    return f"<style>{rules}</style>"
