@@ -280,6 +280,11 @@ class MethodSettings(_Section):
         "--patches",
         "replace patches of the image by those of the style, for crisper strokes",
     )
+    contours: bool = _setting(
+        True,
+        "--contours",
+        "smooth faces, skin and fast-moving regions along their contours, so that they look drawn",
+    )
     coarse_to_fine: bool = _setting(
         True,
         "--coarse-to-fine",
@@ -356,14 +361,14 @@ class TemporalSettings(_Section):
     weight: Weight = _setting(
         1.0,
         "--temporal-weight",
-        "weight of the temporal loss, which matters with --keyframe-interval 1 and otherwise acts "
-        "only around new strokes; 0 stylizes every frame independently",
+        "weight of the temporal loss, and of the previous frame against the keyframes: more is "
+        "steadier but softer; 0 stylizes every frame independently",
     )
     keyframe_interval: int = _setting(
         24,
         "--keyframe-interval",
-        "maximum number of frames from one keyframe to the next; those in between are propagated. "
-        "1 makes every frame a keyframe",
+        "maximum number of frames between keyframes, the long-term references; 1 uses none, and "
+        "optimises all pixels of every frame",
         ge=1,
         le=100,
     )
@@ -399,6 +404,12 @@ class OptimizeSettings(_Section):
         "optimiser steps per scale for the later keyframes of a shot. Their working size gets a "
         "third, or none below 6, unless --keyframe-interval is 1 or --no-coarse-to-fine is set",
         ge=1,
+    )
+    frame_iterations: int = _setting(
+        2,
+        "--frame-iterations",
+        "optimiser steps on the changed regions of every frame, unless --keyframe-interval is 1",
+        ge=0,
     )
     first_iterations: int = _setting(
         10,

@@ -14,6 +14,7 @@ import torch
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.warp import (
+    fit_camera_motion,
     flow_to_grid,
     out_of_view_mask,
     sample,
@@ -26,6 +27,9 @@ _FLOW_NOISE_PX = 0.05
 _WINDOW_PX = 15
 """Side of the window over which the warp confidence is pooled."""
 
+_STATIC_CAMERA_MARGIN = -0.01
+_MOVING_CAMERA_MARGIN = 0.1
+"""Gain in warp confidence above which the camera's motion replaces the flow."""
 _APPEARANCE = slice(4)
 _STYLES = slice(4, None)
 _COLOR_TOLERANCE = 16 / 255
@@ -90,9 +94,23 @@ def missing_style_weight(descriptor: FloatArray, reference: FloatArray) -> Mask:
     return (descriptor[..., _STYLES] - reference[..., _STYLES]).clip(0).sum(axis=2).clip(0, 1)
 
 
-def confidence_gain(confidence: Mask, other: Mask) -> FloatArray:
-    """Returns by how much a warp confidence exceeds another around each pixel, (h, w)."""
-    return np.asarray(cv2.blur(confidence - other, (_WINDOW_PX, _WINDOW_PX)), np.float32)
+def select_flow(
+    descriptor: FloatArray, reference: FloatArray, flow: Flow, is_static: bool
+) -> tuple[Flow, Mask]:
+    """Replaces a flow by the camera's motion where that matches, and returns its warp confidence.
+
+    Otherwise passing objects, shadows and snow would drag the strokes of the background along.
+    A static camera wins a tie. A moving one loses it, since its model has no parallax.
+    """
+    camera = 0 * flow if is_static else fit_camera_motion(flow)
+    confidence = warp_confidence(descriptor, reference, flow)
+    camera_confidence = warp_confidence(descriptor, reference, camera)
+    if not is_static:  # a flat subject matches roughly under any motion
+        camera_confidence = cv2.pow(camera_confidence, 3)
+    gain = cv2.blur(camera_confidence - confidence, (_WINDOW_PX, _WINDOW_PX))
+    is_camera = gain > (_STATIC_CAMERA_MARGIN if is_static else _MOVING_CAMERA_MARGIN)
+    selected = np.where(is_camera[..., None], camera, flow)
+    return selected, np.where(is_camera, camera_confidence, confidence)
 
 
 def _estimate_illumination(image: FloatArray, reference: FloatArray) -> FloatArray:

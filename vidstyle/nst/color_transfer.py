@@ -135,7 +135,7 @@ def inpaint_colors(
     known = 1 - mask
 
     source_side = 24
-    query_side = 192
+    query_side = 96
     queries = _thumbnail_pixels(descriptors, query_side)
     sources = _thumbnail_pixels(descriptors, source_side)
     similarity = torch.exp(-torch.cdist(queries, sources).square() / (2 * _COLOR_SIGMA**2))

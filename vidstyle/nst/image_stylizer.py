@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+import numpy as np
 import torch
 
 from vidstyle.config.settings import MethodSettings, Settings
@@ -23,13 +24,17 @@ from vidstyle.nst.refine import RefinementStage
 from vidstyle.nst.saliency import SaliencyEstimator
 from vidstyle.nst.skin import SkinDetector
 from vidstyle.nst.style_targets import StyleBank, StyleTargets
+from vidstyle.ops.contours import smooth_along_contours
+from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.ops.tiling import crop, update_tiles
 from vidstyle.progress import ProgressCallback, ignore_progress, sub_progress, timed
-from vidstyle.types import Size
+from vidstyle.types import Region, Size
 
 _COARSE_TIME_FRACTION = 0.6
 _PRUNED_SALIENCY_SIDE_PX = 256
 _FEW_PATCH_CANDIDATES = 2048
+_FRAME_SEARCH = PatchSearch(candidates=512, overlap=2)
 
 
 class ImageStylizer:
@@ -73,7 +78,11 @@ class ImageStylizer:
         self._saliency = SaliencyEstimator(network, reference_frame, settings.content.weight)
         self._coarse = CoarseStage(self.targets, settings, self._minimize, reference_frame)
         self._refine = RefinementStage(self.targets, settings, self._minimize)
-        self._first_budget, self._warm_start_budget = _step_budgets(settings)
+        self._first_budget, self._keyframe_budget = _step_budgets(settings)
+        steps = settings.optimize.frame_iterations
+        self._frame_budget = StepBudget(
+            0, 0, steps, max_full_width_px=0, patch_search=_FRAME_SEARCH
+        )
 
     def needs_edges(self, size: Size) -> bool:
         """Returns whether results of this size are too large for the edge loss to keep text."""
@@ -81,10 +90,11 @@ class ImageStylizer:
         is_large = max(size) > MAX_REFINE_SCALE * settings.run.working_size
         return is_large and settings.method.refine and settings.content.weight > 0
 
-    @property
-    def mpx_steps(self) -> float:
-        """The cost so far; see `Objective`."""
-        return self._minimize.mpx_steps
+    def take_cost(self) -> float:
+        """Returns the cost since the last call; see `Objective`."""
+        cost = self._minimize.mpx_steps
+        self._minimize.mpx_steps = 0.0
+        return cost
 
     @property
     def losses(self) -> Mapping[str, float]:
@@ -148,7 +158,31 @@ class ImageStylizer:
             blend=blend,
         )
         progress = sub_progress(progress, 0, 1, pass_image=False)
-        return self._optimize(frame, initial, inputs, self._warm_start_budget, progress)
+        return self._optimize(frame, initial, inputs, self._keyframe_budget, progress)
+
+    @timed("optimisation")
+    def stylize_changes(
+        self,
+        warped: torch.Tensor,
+        frame: torch.Tensor,
+        masks: UpdateMasks,
+        blend: StyleBlend,
+        progress: ProgressCallback,
+        inpaint: bool,
+    ) -> torch.Tensor:
+        """Like `stylize_warm_start`, but without the coarse stage, which dissolves fast subjects.
+
+        With `inpaint`, new pixels take their colours from `warped`, which may be hand-painted.
+        """
+        content = self.targets.transfer_colors(frame, blend)
+        skin = self.detect_skin(resize(frame, size_of(masks.update), "nearest"))
+        inputs = StylizationInputs(content, warped, *masks, skin, skin, blend)
+        inputs = inputs.resize(size_of(frame))
+        if inpaint:
+            inputs = inputs._replace(content=inpaint_colors(content, warped, inputs.update_mask))
+        progress = sub_progress(progress, 0, 1, pass_image=False)
+        image = self._refine.renew(inputs, self._frame_budget, progress)
+        return self._finish(image, inputs, inputs.update_mask)
 
     def _coarse_size(self, content: torch.Tensor) -> Size:
         size = size_of(content)
@@ -173,7 +207,24 @@ class ImageStylizer:
             refine_progress = sub_progress(progress, coarse_fraction, 1 - coarse_fraction)
             image = self._refine.run(image, inputs, budget, refine_progress)
         image = resize(image, size_of(frame)).clamp(0, 1)
-        update_mask = resize(inputs.update_mask, size_of(frame), "bilinear")
+        people = self._saliency.select_people(inputs.saliency)
+        people = resize(people, size_of(inputs.reinitialize_mask), "bilinear")
+        return self._finish(image, inputs, people * inputs.reinitialize_mask)
+
+    def _finish(
+        self, image: torch.Tensor, inputs: StylizationInputs, subject: torch.Tensor
+    ) -> torch.Tensor:
+        """Smooths the `subject`, a mask, along its contours, and removes foreign hues."""
+        subject = resize(subject, size_of(image), "bilinear")
+
+        def smooth(tile: Region, *_: object) -> torch.Tensor:
+            arrays = (to_array(crop(one, tile), np.float32) for one in (image, inputs.content))
+            smoothed = to_tensor(smooth_along_contours(*arrays), self.device)
+            return torch.lerp(crop(image, tile), smoothed, crop(subject, tile))
+
+        if self._settings.method.contours:
+            image = update_tiles(image, subject, smooth)
+        update_mask = resize(inputs.update_mask, size_of(image), "bilinear")
         return torch.lerp(image, self.targets.clamp_chroma(image, inputs.blend), update_mask)
 
     def _add_saliency(

@@ -182,5 +182,6 @@ def _blur_matrix(length: int, blur_sigma: float, device: torch.device) -> torch.
     """Returns the matrix, (length, length), that blurs a row of pixels."""
     positions = torch.arange(length, device=device, dtype=torch.float32)
     weights = torch.exp(-((positions[:, None] - positions) / blur_sigma).square() / 2)
+    weights *= weights > 1e-8  # subnormal numbers make the product several times slower
     scale = weights.sum(dim=1).rsqrt()
     return scale[:, None] * weights * scale

@@ -10,6 +10,7 @@ from vidstyle.nst.inputs import StepBudget, StylizationInputs
 from vidstyle.nst.losses import (
     TEMPORAL_LOSS_SCALE,
     TV_LOSS_SCALE,
+    content_loss,
     edge_loss,
     temporal_loss,
     total_variation,
@@ -18,7 +19,7 @@ from vidstyle.nst.objective import Loss
 from vidstyle.nst.optimizers import Minimizer
 from vidstyle.nst.patches import choose_patch_size
 from vidstyle.nst.style_targets import StyleFeatures, StyleTargets
-from vidstyle.nst.vgg import Features, block_of
+from vidstyle.nst.vgg import VGG, Features, block_of
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.tiling import crop, feather_weights, update_tiles
 from vidstyle.progress import ProgressCallback, split_progress
@@ -36,6 +37,9 @@ _CONTEXT_WEIGHT = 0.3
 would have to reproduce the contrast of the whole style."""
 _FOREGROUND_PATCH_DAMPING = 0.45
 """Reduction of patch replacement on salient objects. It applies twice on faces."""
+_RENEWAL_PATCH_AMOUNT = 0.7
+"""Blend weight of the patches in `renew`. With more, a fast subject flickers and dissolves."""
+_SKIN_PATCH_DAMPING = 0.6
 _CONTENT_DETAIL_WEIGHT = 0.5
 """Weight of the content's high frequencies in an upsampled image."""
 
@@ -54,6 +58,7 @@ class RefinementStage:
         self._weights = {
             "style": 5.0 * settings.style.weight,
             "nearest": 2.0 * settings.style.weight,
+            "content": settings.content.weight,
             "structure": 400.0,
             "edge": 10000.0 * settings.content.weight,
             "total_variation": TV_LOSS_SCALE * settings.optimize.tv_weight,
@@ -83,6 +88,21 @@ class RefinementStage:
                 image = self._optimize_level(image, level, budget, level_progress)
             else:
                 level_progress(1, None)
+        return image
+
+    def renew(
+        self, inputs: StylizationInputs, budget: StepBudget, progress: ProgressCallback
+    ) -> torch.Tensor:
+        """Restarts the reinitialised region from the content image, and refines it at its size."""
+        image = torch.lerp(inputs.warped, inputs.content, inputs.reinitialize_mask)
+        if self._has_patches:
+            amount = _RENEWAL_PATCH_AMOUNT * (1 - _SKIN_PATCH_DAMPING * inputs.face_mask)
+            patch_size = choose_patch_size(size_of(image))
+            image = self._styles.replace_patches(
+                image, inputs, amount, patch_size, budget.patch_search
+            )
+        if budget.refine_steps:
+            image = self._optimize_level(image, inputs, budget, progress)
         return image
 
     def _upsample(self, image: torch.Tensor, inputs: StylizationInputs) -> torch.Tensor:
@@ -117,7 +137,9 @@ class RefinementStage:
     ) -> torch.Tensor:
         size = size_of(image)
         network = self._styles.select_network(budget, size)
-        styles = self._styles.bank.features(network, size, self._layers)
+        is_renewal = not budget.final_steps
+        layers = self._layers[:2] if is_renewal else self._layers
+        styles = self._styles.bank.features(network, size, layers)
 
         def optimize(tile: Region, before: torch.Tensor, report: ProgressCallback) -> torch.Tensor:
             tile_inputs = inputs.crop(tile)
@@ -126,11 +148,14 @@ class RefinementStage:
             losses = self._build_losses(crop(image, tile), tile_inputs, mask, styles)
             if not losses:
                 return before
+            if is_renewal:  # otherwise the coarse stage has applied the content loss
+                losses["content"] = self._build_content_loss(network, tile_inputs, layers[-1])
+                losses["nearest"] = losses["structure"] = losses["edge"] = None
             after = self._minimize(
                 network,
                 losses,
                 self._weights,
-                self._layers,
+                layers,
                 before,
                 budget.refine_steps,
                 _STEP_BLUR_SIGMA_PX,
@@ -139,6 +164,11 @@ class RefinementStage:
             return torch.lerp(before, after, tile_inputs.update_mask)
 
         return update_tiles(image, inputs.update_mask, optimize, progress)
+
+    def _build_content_loss(self, network: VGG, inputs: StylizationInputs, layer: str) -> Loss:
+        target = network(inputs.content, [layer])[layer]
+        weight = resize(inputs.reinitialize_mask, size_of(target), "bilinear")
+        return lambda features: content_loss(features[layer], target, weight)
 
     def _build_losses(
         self,

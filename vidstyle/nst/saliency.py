@@ -70,6 +70,10 @@ class SaliencyEstimator:
         combined = torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), _MAX_SALIENCY * people)
         return self._weight * combined, min(self._weight, 1.0) * faces
 
+    def select_people(self, weights: torch.Tensor) -> torch.Tensor:
+        """Returns the mask of faces and skin in a content weight map. They exceed any object."""
+        return (weights / (_MAX_OBJECT_SALIENCY * self._weight + 1e-6) - 1).clamp(0, 1)
+
     def _normalize_exposure(self, frame: torch.Tensor) -> torch.Tensor:
         std = self._reference_frame.std().clamp_min(0.04)  # the frame may be a flat colour
         standardized = (frame - self._reference_frame.mean()) / std

@@ -1,37 +1,38 @@
-"""Selects the keyframes of a shot, and stylizes them. Only keyframes see the network."""
+"""Keyframes: long-term references that are stylized ahead, and give scenery its large strokes."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from itertools import islice
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import accumulate, islice
+from typing import NamedTuple
 
 import numpy as np
-import numpy.typing as npt
-import torch
 
 from vidstyle.flow.occlusion import (
     disocclusion_mask,
     missing_style_weight,
-    occlusion_mask,
+    select_flow,
     warp_confidence,
 )
-from vidstyle.nst.inputs import UpdateMasks
-from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import grow_mask
-from vidstyle.ops.resize import resize, size_of
-from vidstyle.ops.warp import compose_flows, log_magnification, sample, warp_array
+from vidstyle.ops.resize import size_of
+from vidstyle.ops.warp import compose_flows, log_magnification, out_of_view_mask, sample
 from vidstyle.progress import ProgressCallback, timed
 from vidstyle.temporal.analysis import FrameAnalysis
-from vidstyle.temporal.detail import replace_detail, thin_edge_mask
-from vidstyle.temporal.propagate import Stylization, create_reference, propagate
-from vidstyle.types import FloatArray, Mask
+from vidstyle.temporal.warm_start import (
+    Reference,
+    Stylization,
+    find_new_pixels,
+    optimize,
+    warp_reference,
+)
+from vidstyle.types import FloatArray, Flow, Mask
 
 END_BLEND_FRAMES = 12
 """Minimum length of the interval that blends into a given final keyframe."""
-_MAX_DISOCCLUDED_FRAMES = 2.2
+_MAX_DISOCCLUDED_FRAMES = 6
 """Sum of the disoccluded fractions of an interval's frames at which it ends."""
-_MIN_INTERVAL_FRAMES = 4
+_MIN_INTERVAL_FRAMES = 12
 """Bounds the cost of footage in which nothing matches, such as a dissolve."""
 _TRANSITION_PX = 4
 """Width of the band around new strokes that is optimised under the temporal loss."""
@@ -40,6 +41,10 @@ _MAX_LOG_MAGNIFICATION = 0.14
 _RESAMPLING_LOG_MAGNIFICATION = 0.005
 """Each warp blurs like a slight zoom, so a long hand-held shot has its strokes renewed too."""
 _MAX_MISSING_STYLE_WEIGHT = 0.1
+_MIN_TRACKED_FRAMES = 3
+"""A keyframe leaves out what the flow cannot follow for this long. Strokes would flash there."""
+_LONG_TERM_WEIGHT = 1.5
+"""Of both keyframes together. That of the previous frame is `temporal.weight`."""
 
 
 class Keyframe(NamedTuple):
@@ -48,16 +53,14 @@ class Keyframe(NamedTuple):
     stylization: Stylization
     log_magnification: FloatArray
     """(h, w): by how much warping has scaled the strokes since they were created."""
-    confidence: Mask
-    """Of the warp from the keyframe before."""
-    renewed: Mask
-    """Where the strokes are new."""
+    validity: Mask
+    """Where it has strokes."""
 
     @classmethod
     def without_history(cls, stylization: Stylization) -> Keyframe:
         """Returns a keyframe that does not depend on an earlier one."""
         zeros = np.zeros(size_of(stylization.descriptor), np.float32)
-        return cls(stylization, zeros, zeros, 1 - zeros)
+        return cls(stylization, zeros, 1 - zeros)
 
 
 def split_into_intervals(
@@ -112,108 +115,63 @@ def _interval_length(frames: Sequence[FrameAnalysis], keyframe: FloatArray) -> i
     return len(frames)
 
 
-def adopt(dtype: npt.DTypeLike, analysis: FrameAnalysis, image: npt.NDArray[Any]) -> Keyframe:
-    """Makes a keyframe of an image, (H, W, 3) uint8 or uint16, that is stylized already."""
-    unfaded = to_tensor(image) / analysis.brightness
-    return Keyframe.without_history(_to_stylization(dtype, unfaded, analysis, keep_edges=False))
-
-
-def stylize_first(
-    dtype: npt.DTypeLike, analysis: FrameAnalysis, progress: ProgressCallback
+def stylize_keyframe(
+    interval: Sequence[FrameAnalysis], previous: Keyframe, progress: ProgressCallback
 ) -> Keyframe:
-    """Stylizes a frame by itself."""
-    image = analysis.stylizer.stylize(_remove_fade(analysis), analysis.blend, progress)
-    return Keyframe.without_history(_to_stylization(dtype, image, analysis))
-
-
-def stylize_whole_frame(
-    dtype: npt.DTypeLike, analysis: FrameAnalysis, previous: Keyframe, progress: ProgressCallback
-) -> Keyframe:
-    """Optimises a whole frame, warm-started from the previous frame (Ruder et al. 2016)."""
-    flow = analysis.backward_flow
-    before = previous.stylization
-    confidence = warp_confidence(analysis.content.descriptor, before.descriptor, flow)
-    disoccluded = disocclusion_mask(confidence)
-    backward = to_tensor(flow, analysis.stylizer.device)
-    valid = occlusion_mask(backward, to_tensor(analysis.forward_flow, backward.device))
-    temporal = to_array(valid, np.float32)[..., 0] * (1 - disoccluded)
-    warped = _to_tensor(analysis, warp_array(before.image, flow, always_lanczos=True)[..., :3])
-    update = np.ones_like(temporal)
-    result = _warm_start(dtype, analysis, warped, update, disoccluded, temporal, progress)
-    return Keyframe(result, previous.log_magnification, temporal, disoccluded)
-
-
-def stylize_new_regions(
-    dtype: npt.DTypeLike,
-    interval: Sequence[FrameAnalysis],
-    previous: Keyframe,
-    progress: ProgressCallback,
-) -> Keyframe:
-    """Propagates a keyframe to the end of an interval, and optimises what is new there."""
-    analysis = interval[-1]
-    descriptor = analysis.content.descriptor
-    flow = np.zeros_like(analysis.backward_flow)
-    for step in interval:
-        flow = compose_flows(step.backward_flow, flow)
-    is_static = all(step.is_camera_static for step in interval)
-    with timed("propagation"):
-        reference = create_reference(
-            analysis, previous.stylization, flow, 1, is_static, always_lanczos=True
-        )
-        result, confidence, _ = propagate(analysis, [reference])
-
-    magnification = sample(previous.log_magnification, reference.flow)
-    magnification += log_magnification(reference.flow)
+    """Warps a keyframe to the end of an interval, and optimises what is new and lasting there."""
+    analysis = next(one for one in reversed(interval) if one.has_changed)  # later frames repeat it
+    flow = _accumulate_flows(one.backward_flow for one in interval)[-1]
+    is_static = all(one.is_camera_static for one in interval)
+    warped, confidence, flow = warp_reference(
+        analysis, previous.stylization, flow, is_static, previous.validity, always_lanczos=True
+    )
+    magnification = sample(previous.log_magnification, flow) + log_magnification(flow)
     if not is_static:
         magnification += _RESAMPLING_LOG_MAGNIFICATION
-    is_stale = np.abs(magnification) > _MAX_LOG_MAGNIFICATION
-    is_stale |= missing_style_weight(descriptor, result.descriptor) > _MAX_MISSING_STYLE_WEIGHT
-    confidence = confidence * ~is_stale
-    changed = resize(result.changed_detail(analysis.content), size_of(flow), "nearest")
-    new = np.maximum(disocclusion_mask(confidence), grow_mask(changed // 255, 1))
-    if new.any():
-        update = grow_mask(new, _TRANSITION_PX)
-        warped = _to_tensor(analysis, result.render(analysis.content))
-        temporal = confidence * (1 - new)
-        optimized = _warm_start(dtype, analysis, warped, update, new, temporal, progress)
-        result = result.blend(optimized, update)
-    return Keyframe(result, magnification * (1 - new), confidence, new)
+    missing_style = missing_style_weight(analysis.content.descriptor, warped.descriptor)
+    confidence *= np.abs(magnification) <= _MAX_LOG_MAGNIFICATION
+    confidence *= missing_style <= _MAX_MISSING_STYLE_WEIGHT
+
+    invalid = find_new_pixels(analysis, warped, confidence)
+    skipped = invalid * _find_untracked_pixels(interval[-1 - _MIN_TRACKED_FRAMES :])
+    update = grow_mask(disocclusion_mask(1 - invalid + skipped), _TRANSITION_PX)
+    masks = update, invalid * update, confidence * (1 - invalid)
+    result = optimize(analysis, warped, masks, analysis.stylizer.stylize_warm_start, progress)
+    return Keyframe(result, magnification * (1 - invalid), 1 - skipped)
 
 
-def _warm_start(
-    dtype: npt.DTypeLike,
-    analysis: FrameAnalysis,
-    warped: torch.Tensor,
-    update: Mask,
-    reinitialize: Mask,
-    temporal: Mask,
-    progress: ProgressCallback,
-) -> Stylization:
-    masks = (to_tensor(mask, warped.device) for mask in (update, reinitialize, temporal))
-    content = _remove_fade(analysis)
-    image = analysis.stylizer.stylize_warm_start(
-        warped.clamp(0, 1), content, UpdateMasks(*masks), analysis.blend, progress
-    )
-    return _to_stylization(dtype, image, analysis)
+def warp_keyframes(
+    frames: Sequence[FrameAnalysis], start: Keyframe | None, end: Keyframe
+) -> Iterator[list[tuple[float, Reference]]]:
+    """Yields the weighted long-term references of each frame after `start`, up to `end`."""
+    to_start = _accumulate_flows(one.backward_flow for one in frames)
+    to_end = _accumulate_flows([0 * to_start[0], *(one.forward_flow for one in frames[:0:-1])])
+    is_static = all(one.is_camera_static for one in frames)
+    for index, analysis in enumerate(frames):
+        end_weight = _LONG_TERM_WEIGHT * (index + 1) / len(frames)
+        sides = (
+            (start, to_start[index], _LONG_TERM_WEIGHT - end_weight),
+            (end, to_end[-1 - index], end_weight),
+        )
+        yield [
+            (
+                weight,
+                warp_reference(analysis, keyframe.stylization, flow, is_static, keyframe.validity),
+            )
+            for keyframe, flow, weight in sides
+            if keyframe and weight
+        ]
 
 
-def _to_tensor(analysis: FrameAnalysis, image: npt.NDArray[Any]) -> torch.Tensor:
-    return to_tensor(image / np.float32(255), analysis.stylizer.device)
+def _find_untracked_pixels(frames: Sequence[FrameAnalysis]) -> Mask:
+    """Returns the pixels of the last frame that do not match the first, nor have entered since."""
+    first, last = frames[0], frames[-1]
+    steps = [0 * first.backward_flow, *(one.backward_flow for one in frames[1:])]
+    flow = _accumulate_flows(steps)[-1]
+    flow, confidence = select_flow(last.content.descriptor, first.content.descriptor, flow, False)
+    return disocclusion_mask(np.maximum(confidence, out_of_view_mask(flow)))
 
 
-def _remove_fade(analysis: FrameAnalysis) -> torch.Tensor:
-    image = to_tensor(analysis.frame.image[analysis.layout.active_area], analysis.stylizer.device)
-    return (image / analysis.brightness).clamp(0, 1)
-
-
-def _to_stylization(
-    dtype: npt.DTypeLike, image: torch.Tensor, analysis: FrameAnalysis, keep_edges: bool = True
-) -> Stylization:
-    scale = 1 if dtype == np.uint8 else 255  # `to_array` scales integers only
-    array = to_array(scale * image.clamp(0, 1), dtype)
-    _, descriptor, detail = analysis.content
-    size = size_of(descriptor)
-    if keep_edges and analysis.stylizer.needs_edges(size_of(array)):
-        strokes = np.dstack([array, np.full_like(detail, 128)])
-        array = replace_detail(array, strokes, detail, thin_edge_mask(detail, size), size)
-    return Stylization(np.dstack([array, detail]), descriptor)
+def _accumulate_flows(steps: Iterable[Flow]) -> list[Flow]:
+    """Turns flows that each lead into the frame before into flows that lead into the first."""
+    return [*accumulate(steps, lambda rest, step: compose_flows(step, rest))]

@@ -1,19 +1,17 @@
-"""Stylizes one shot: keyframes with the network, and the frames between them by propagation.
+"""The loop over the frames of a shot. `stylize_frame` is its body: warp, mask, optimise.
 
-Three stages overlap. A thread decodes and analyses the next interval, the calling thread optimises
-keyframes, and other threads propagate the intervals whose keyframes are done.
+`stylize_shot` runs it one keyframe interval at a time, while a thread analyses the next interval.
 
 Each pixel has one flow vector, so in a dissolve or a reflection the strokes follow one layer only.
 """
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import accumulate, chain, takewhile
+from itertools import chain, islice, repeat, takewhile
 from typing import Any, NamedTuple
 
 import cv2
@@ -21,16 +19,17 @@ import numpy as np
 import numpy.typing as npt
 import torch
 
-from vidstyle.concurrency import TaskQueue, parallel_map, prefetch, thread_count
+from vidstyle.concurrency import parallel_map, prefetch
 from vidstyle.config.settings import FLOW_ESTIMATORS, Settings
 from vidstyle.errors import UsageError
 from vidstyle.flow.estimators import FlowEstimator
+from vidstyle.flow.occlusion import disocclusion_mask, occlusion_mask
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend
-from vidstyle.ops.convert import to_array
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.filters import grow_mask
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.ops.warp import compose_flows
-from vidstyle.progress import Step, timed
+from vidstyle.progress import ProgressCallback, Step
 from vidstyle.temporal.analysis import (
     MAX_LOOKAHEAD_FRAMES,
     FrameAnalysis,
@@ -44,16 +43,22 @@ from vidstyle.temporal.black_regions import style_opacity
 from vidstyle.temporal.color_reference import ColorReference
 from vidstyle.temporal.keyframes import (
     Keyframe,
-    adopt,
     split_into_intervals,
-    stylize_first,
-    stylize_new_regions,
-    stylize_whole_frame,
+    stylize_keyframe,
+    warp_keyframes,
 )
-from vidstyle.temporal.propagate import Propagation, Stylization, create_reference, propagate
+from vidstyle.temporal.warm_start import (
+    Reference,
+    Stylization,
+    blend_references,
+    find_new_pixels,
+    optimize,
+    remove_fade,
+    to_stylization,
+    warp_reference,
+)
 from vidstyle.types import FloatArray, Flow, Frame, ImageArray, Mask, to_uint8
 
-logger = logging.getLogger(__name__)
 
 _MIN_FRAME_SIDE_PX = 4
 """The layers of the refinement stage halve the size twice."""
@@ -61,8 +66,8 @@ _MIN_FRAME_SIDE_PX = 4
 Checkpoint = Mapping[str, Any]
 """The arrays needed to resume after a keyframe."""
 
-_MAX_PENDING_BYTES = 500_000_000
-"""Memory for the input and output frames of the intervals that are being propagated."""
+_MAX_FRAME_SCALE = 2.5
+"""Multiple of the working size above which changed regions are upsampled. Motion blurs them."""
 
 
 class DebugMaps(NamedTuple):
@@ -71,7 +76,7 @@ class DebugMaps(NamedTuple):
     backward_flow: Flow
     confidence: Mask
     renewed: Mask
-    """Where the strokes are new: optimised in a keyframe, and patches in another frame."""
+    """Where the strokes are new."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +89,7 @@ class StylizedFrame:
     checkpoint: Checkpoint | None = None
     """Only keyframes have one."""
     mpx_steps: float = 0.0
-    """Optimisation cost, which is 0 between keyframes; see `nst.objective`."""
+    """Optimisation cost; see `nst.objective`."""
     seconds: float = 0.0
     """Wall time, which only previews measure."""
     debug_maps: DebugMaps | None = None
@@ -121,6 +126,47 @@ class ShotContext:
         return bool(self.settings.style.weight or self.user_keyframes or has_init)
 
 
+def stylize_frame(
+    analysis: FrameAnalysis,
+    previous: Stylization | None,
+    keyframes: Sequence[tuple[float, Reference]],
+    context: ShotContext,
+) -> tuple[Stylization, DebugMaps]:
+    """Stylizes a frame, warm-started from the previous one (Ruder et al. 2016).
+
+    Args:
+        keyframes: weighted long-term references. Without any, the whole frame is optimised.
+    """
+    # Warp the previous frame, and blend it with the keyframes.
+    flow = analysis.backward_flow
+    references = [*keyframes]
+    if previous is not None:
+        is_static = analysis.is_camera_static and bool(keyframes)
+        short_term = warp_reference(
+            analysis, previous, flow, is_static, always_lanczos=not keyframes
+        )
+        references.append((context.settings.temporal.weight, short_term))
+    warped, confidence = blend_references(references)
+
+    # Mask what none of them shows, and optimise under the content, style and temporal losses.
+    stylizer = analysis.stylizer
+    progress = _report_steps(context, analysis)
+    if keyframes:
+        new = find_new_pixels(analysis, warped, confidence)
+        region = disocclusion_mask(1 - new)  # isolated pixels are not worth a tile
+        new = np.minimum(new, region)
+        masks = new, np.ceil(region), confidence * (1 - new)
+        stylize = partial(stylizer.stylize_changes, inpaint=bool(context.user_keyframes))
+        max_side = round(_MAX_FRAME_SCALE * context.settings.run.working_size)
+        result = optimize(analysis, warped, masks, stylize, progress, max_side)
+    else:
+        new = disocclusion_mask(confidence)
+        confidence = occlusion_mask(to_tensor(flow), to_tensor(analysis.forward_flow))[0, 0].numpy()
+        masks = np.ones_like(new), new, confidence * (1 - new)
+        result = optimize(analysis, warped, masks, stylizer.stylize_warm_start, progress)
+    return result, DebugMaps(flow, confidence, new)
+
+
 def stylize_shot(
     frames: Iterator[Frame],
     context: ShotContext,
@@ -128,7 +174,14 @@ def stylize_shot(
     end: EndKeyframe | None = None,
     shot_frames: Iterable[Frame] | None = None,
 ) -> Iterator[StylizedFrame]:
-    """Stylizes the frames of one shot."""
+    """Lazily stylizes the frames of one shot, which have one size.
+
+    Args:
+        checkpoint: a `StylizedFrame.checkpoint` to resume from. `frames` are those after it.
+        end: the keyframe that the last frames blend into, such as the first of a loop.
+        shot_frames: if `frames` begin in the middle of a shot, the shot's frames from its start.
+            They determine the colour transfer.
+    """
     if end is not None and not _has_content(context, end.frame):
         end = None  # a black frame has no strokes to blend into
     if checkpoint is not None and context.settings.temporal.weight:
@@ -186,7 +239,9 @@ def _run(
 ) -> Iterator[StylizedFrame]:
     is_draft = context.settings.optimize.network_width == "pruned"
     exact_forward = context.settings.temporal.keyframe_interval == 1 or not is_draft
-    previous, content = (None, None) if checkpoint is None else _load_checkpoint(checkpoint)
+    keyframe = previous = content = None
+    if checkpoint is not None:
+        keyframe, previous, content = _load_checkpoint(checkpoint)
     if end is not None:
         end = end._replace(frame=replace(end.frame))  # a loop has the same frame at its start
         frames = chain(frames, [end.frame])
@@ -207,124 +262,80 @@ def _run(
         _lookahead(context),
         has_given_end=end is not None,
     )
-    with (
-        closing(analyses),
-        closing(prefetch(intervals)) as prefetched,
-        TaskQueue[list[StylizedFrame]](thread_count()) as tasks,
-    ):
+    with closing(analyses), closing(prefetch(intervals)) as prefetched:
         for interval in prefetched:
             last = interval[-1]
-            stylizer = last.stylizer
-            is_end = end is not None and last.frame is end.frame
-            if is_end or (previous is not None and last.user_keyframe is not None):
-                # Repeated frames must take part in the blend, or a static shot would jump.
-                interval[:] = [one._replace(has_changed=one.opacity > 0) for one in interval]
-            if end is not None and is_end:
-                yield from chain.from_iterable(tasks.results())
-                image = end.read_image()[layout.active_area]
-                interval[-1] = last._replace(user_keyframe=image, has_changed=True)
-                keyframe = _stylize_keyframe(context, stylizer, interval, previous)
-                yield from _propagate_interval(interval, previous, keyframe)[:-1]
-                return
-            cost_before = stylizer.mpx_steps
-            keyframe = _stylize_keyframe(context, stylizer, interval, previous)
-            checkpoint = _create_checkpoint(keyframe, last.content, last.layout)
-            cost = stylizer.mpx_steps - cost_before
-            tasks.submit(_propagate_interval, interval, previous, keyframe, checkpoint, cost)
-            yield from chain.from_iterable(tasks.results(_max_pending(interval)))
-            previous = keyframe
-        yield from chain.from_iterable(tasks.results())
+            if end is not None and last.frame is end.frame:
+                interval[-1] = last._replace(user_keyframe=end.read_image()[layout.active_area])
+                results = _stylize_interval(context, interval, keyframe, previous)
+                yield from islice(results, len(interval) - 1)
+            else:
+                keyframe, previous = yield from _stylize_interval(
+                    context, interval, keyframe, previous
+                )
+            interval.clear()  # frees its frames before the next are read
 
 
-def _stylize_keyframe(
+def _stylize_interval(
     context: ShotContext,
-    stylizer: ImageStylizer,
-    interval: Sequence[FrameAnalysis],
-    previous: Keyframe | None,
-) -> Keyframe:
-    changed = [analysis for analysis in interval if analysis.has_changed]
-    if previous is not None and not changed:
-        return previous
-    analysis = changed[-1]  # later frames repeat it
-    logger.debug("keyframe at %s", analysis.frame.name or analysis.frame.index)
-
-    def progress(fraction: float, image: torch.Tensor | None) -> None:
-        if context.on_step is not None:
-            preview = None if image is None else partial(_render_step, analysis, image)
-            context.on_step(Step(analysis.frame.index, fraction, preview, stylizer.losses))
-
-    is_every_frame = context.settings.temporal.keyframe_interval == 1
-    # Rounding errors would accumulate if every frame were warped from the one before.
-    needs_precision = is_every_frame or analysis.frame.image.dtype == np.uint16
-    dtype = np.float32 if needs_precision else np.uint8
-    if analysis.user_keyframe is not None:
-        return adopt(dtype, analysis, analysis.user_keyframe)
-    if previous is None:  # in a fade-in, the last frame is the brightest
-        return stylize_first(dtype, interval[-1], progress)
-    if is_every_frame and len(changed) == 1:
-        return stylize_whole_frame(dtype, analysis, previous, progress)
-    return stylize_new_regions(dtype, changed, previous, progress)
-
-
-def _max_pending(interval: Sequence[FrameAnalysis]) -> int:
-    """Returns how many intervals like this may be unfinished when the next keyframe starts."""
-    if len(interval) == 1:  # it is ready at once, so do not hold it back for a whole keyframe
-        return 0
-    interval_bytes = 2 * len(interval) * interval[0].frame.image.nbytes
-    return min(max(_MAX_PENDING_BYTES // interval_bytes, 1), thread_count())
-
-
-@timed("propagation")
-def _propagate_interval(
     interval: Sequence[FrameAnalysis],
     start: Keyframe | None,
-    end: Keyframe,
-    checkpoint: Checkpoint | None = None,
-    cost: float = 0.0,
-) -> list[StylizedFrame]:
-    """Returns the frames of an interval. The last one gets the `checkpoint` and the `cost`."""
-    changed = [analysis for analysis in interval if analysis.has_changed]
-    propagations = _propagate_frames(changed, start, end)
-    image = None
-    results = []
+    previous: Stylization | None,
+) -> Generator[StylizedFrame, None, tuple[Keyframe, Stylization]]:
+    """Yields the frames after the keyframe `start`. Returns the next one, and the last frame."""
+    last = interval[-1]
+    is_given = last.user_keyframe is not None
+    if is_given:  # repeated frames must take part in the blend, or a static shot would jump
+        interval = [one._replace(has_changed=one.opacity > 0) for one in interval]
+    changed = [one for one in interval if one.has_changed]
+    is_independent = start is None or is_given
+    has_keyframes = is_independent or context.settings.temporal.keyframe_interval > 1
+    if start is None or is_given:
+        end = Keyframe.without_history(_stylize_independently(context, last))
+    elif changed and has_keyframes:
+        end = stylize_keyframe(interval, start, _report_steps(context, last))
+    else:
+        end = start
+    references = warp_keyframes(changed, start, end) if has_keyframes else repeat([])
+
     for analysis in interval:
-        maps = None
-        if analysis.has_changed:
-            stylization, confidence, renewed = next(propagations)
-            maps = DebugMaps(analysis.backward_flow, confidence, renewed)
-            image = stylization.render(analysis.content)
-        elif image is None:  # it repeats the keyframe before; a shot's first frame never does
-            image = (start or end).stylization.render(analysis.content)
-        results.append(StylizedFrame(analysis.frame, _render(analysis, image), debug_maps=maps))
-    results[-1] = replace(results[-1], checkpoint=checkpoint, mpx_steps=cost)
-    return results
+        maps = checkpoint = None
+        if is_independent and analysis is changed[-1]:
+            previous = end.stylization
+            maps = DebugMaps(analysis.backward_flow, 1 - end.validity, end.validity)
+        elif analysis.has_changed:
+            previous, maps = stylize_frame(analysis, previous, next(references), context)
+        assert previous is not None  # the first frame of a shot has changed
+        if analysis is interval[-1]:
+            checkpoint = _create_checkpoint(end, previous, analysis)
+        image = _render(analysis, previous.render(analysis.content))
+        cost = analysis.stylizer.take_cost()
+        yield StylizedFrame(analysis.frame, image, checkpoint, cost, debug_maps=maps)
+    return end, previous or end.stylization
 
 
-def _propagate_frames(
-    frames: Sequence[FrameAnalysis], start: Keyframe | None, end: Keyframe
-) -> Iterator[Propagation]:
-    """Yields the frames after `start`, up to and including `end`."""
+def _stylize_independently(context: ShotContext, analysis: FrameAnalysis) -> Stylization:
+    """Returns a frame's user keyframe, or else stylizes it like an image."""
+    if analysis.user_keyframe is None:
+        progress = _report_steps(context, analysis)
+        image = analysis.stylizer.stylize(
+            remove_fade(analysis, size_of(analysis.content.detail)), analysis.blend, progress
+        )
+    else:
+        image = to_tensor(analysis.user_keyframe) / analysis.brightness
+    # Without long-term references, rounding errors would accumulate.
+    has_keyframes = context.settings.temporal.keyframe_interval > 1
+    is_8_bit = has_keyframes and analysis.frame.image.dtype == np.uint8
+    return to_stylization(image, analysis, np.uint8 if is_8_bit else np.float32)
 
-    def compose_all(steps: Iterable[Flow]) -> list[Flow]:
-        return [*accumulate(steps, lambda rest, step: compose_flows(step, rest))]
 
-    flows_to_start = compose_all(analysis.backward_flow for analysis in frames[:-1])
-    flows_to_end = compose_all(analysis.forward_flow for analysis in frames[:0:-1])[::-1]
-    is_static = all(analysis.is_camera_static for analysis in frames)
-    previous = None if start is None else start.stylization
-    for index, analysis in enumerate(frames[:-1]):
-        position = (index + 1) / len(frames)
-        sides = [(end, flows_to_end[index], position)]
-        if start is not None:
-            sides.append((start, flows_to_start[index], 1 - position))
-        keyframes = [
-            create_reference(analysis, keyframe.stylization, flow, weight, is_static)
-            for keyframe, flow, weight in sides
-        ]
-        propagation = propagate(analysis, keyframes, previous)
-        previous = propagation.stylization
-        yield propagation
-    yield Propagation(end.stylization, end.confidence, end.renewed)
+def _report_steps(context: ShotContext, analysis: FrameAnalysis) -> ProgressCallback:
+    def report(fraction: float, image: torch.Tensor | None) -> None:
+        if context.on_step is not None:
+            preview = None if image is None else partial(_render_step, analysis, image)
+            context.on_step(Step(analysis.frame.index, fraction, preview, analysis.stylizer.losses))
+
+    return report
 
 
 def _render(analysis: FrameAnalysis, unfaded: npt.NDArray[Any]) -> ImageArray:
@@ -341,8 +352,14 @@ def _render_step(analysis: FrameAnalysis, image: torch.Tensor) -> ImageArray:
     return to_uint8(_render(analysis, resize(to_array(image), size_of(analysis.content.detail))))
 
 
-def _create_checkpoint(keyframe: Keyframe, content: FrameContent, layout: ShotLayout) -> Checkpoint:
+def _create_checkpoint(
+    keyframe: Keyframe, previous: Stylization, analysis: FrameAnalysis
+) -> Checkpoint:
+    content, layout = analysis.content, analysis.layout
     return {
+        "previous": previous.image,
+        "previous_descriptor": previous.descriptor,
+        "validity": keyframe.validity,
         "image": keyframe.stylization.image,
         "image_descriptor": keyframe.stylization.descriptor,
         "log_magnification": keyframe.log_magnification,
@@ -355,9 +372,10 @@ def _create_checkpoint(keyframe: Keyframe, content: FrameContent, layout: ShotLa
     }
 
 
-def _load_checkpoint(arrays: Checkpoint) -> tuple[Keyframe, FrameContent]:
-    keyframe = Keyframe.without_history(Stylization(arrays["image"], arrays["image_descriptor"]))
-    keyframe = keyframe._replace(log_magnification=arrays["log_magnification"])
-    return keyframe, FrameContent(
-        arrays["content"], arrays["content_descriptor"], arrays["content_detail"]
+def _load_checkpoint(arrays: Checkpoint) -> tuple[Keyframe, Stylization, FrameContent]:
+    keyframe = Stylization(arrays["image"], arrays["image_descriptor"])
+    return (
+        Keyframe(keyframe, arrays["log_magnification"], arrays["validity"]),
+        Stylization(arrays["previous"], arrays["previous_descriptor"]),
+        FrameContent(arrays["content"], arrays["content_descriptor"], arrays["content_detail"]),
     )

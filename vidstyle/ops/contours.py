@@ -1,0 +1,40 @@
+"""Smoothing along contours, by line integral convolution (Cabral & Leedom 1993)."""
+
+from __future__ import annotations
+
+import cv2
+import numpy as np
+
+from vidstyle.ops.filters import gaussian_blur, high_pass
+from vidstyle.ops.warp import sample
+from vidstyle.types import FloatArray
+
+_TAP_WEIGHTS = (0.19, 0.13, 0.07)
+"""A Gaussian, on each side of a pixel."""
+_TAP_SPACING_PX = 1.3
+_STROKE_ORIENTATION_WEIGHT = 0.08
+"""Lets the strokes keep their own direction where the content is flat."""
+_SHARPENING = 0.7
+"""Restores the contrast across the contours, which the interpolation lowers."""
+
+
+def smooth_along_contours(image: FloatArray, content: FloatArray) -> FloatArray:
+    """Blurs an image along the edges of `content`. All are (H, W, 3) in [0, 1].
+
+    The direction is that of the smoothed structure tensor (Kyprianidis & Döllner 2008).
+    """
+    orientation = _orientation(content) + _STROKE_ORIENTATION_WEIGHT * _orientation(image)
+    angle = cv2.phase(*cv2.split(gaussian_blur(orientation, 2.5))) / 2
+    tangent = _TAP_SPACING_PX * np.dstack([-np.sin(angle), np.cos(angle)])
+    smoothed = (1 - 2 * sum(_TAP_WEIGHTS)) * image
+    for distance, weight in enumerate(_TAP_WEIGHTS, 1):
+        offset = distance * tangent
+        smoothed += weight * (sample(image, offset) + sample(image, -offset))
+    return (smoothed + _SHARPENING * high_pass(smoothed, 1.2)).clip(0, 1)
+
+
+def _orientation(image: FloatArray) -> FloatArray:
+    """Returns the squared gradient at twice its angle, (H, W, 2), so that opposite ones add up."""
+    luma = gaussian_blur(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), 1)
+    dy, dx = np.gradient(luma)
+    return np.dstack([dx * dx - dy * dy, 2 * dx * dy])
