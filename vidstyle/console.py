@@ -89,8 +89,6 @@ class ProgressBar(Progress):
         self._source_name = ""
         self._total_frames = 1
         self._done_frames = 0
-        self._keyframe = 0
-        self._interval_start = 0
         self._position = 0.0
         self._first_frame_time: float | None = None
         self._resumed_cost = 0.0
@@ -100,7 +98,7 @@ class ProgressBar(Progress):
         """Resets the bar and the time estimate."""
         self._source_name = source.name
         self._total_frames = total
-        self._done_frames = self._keyframe = self._interval_start = done
+        self._done_frames = done
         self._position = 0.0
         self._first_frame_time = None
         self._resumed_cost = video_cost(done)
@@ -110,11 +108,8 @@ class ProgressBar(Progress):
         self._show_stylization(done)
 
     def step(self, step: Step) -> None:
-        """Advances the bar through the interval that ends at the keyframe being optimised."""
-        if step.frame + 1 != self._keyframe:
-            self._interval_start, self._keyframe = self._keyframe, step.frame + 1
-        length = self._keyframe - self._interval_start
-        self._show_stylization(self._interval_start + step.fraction * length)
+        """Advances the bar within the next frame. A keyframe further ahead counts as that one."""
+        self._show_stylization(min(step.frame, self._done_frames) + step.fraction)
 
     def frame(self, index: int, file: Path) -> None:
         """Advances the bar to the next frame."""

@@ -34,7 +34,7 @@ from vidstyle.types import Region, Size
 _COARSE_TIME_FRACTION = 0.6
 _PRUNED_SALIENCY_SIDE_PX = 256
 _FEW_PATCH_CANDIDATES = 2048
-_FRAME_SEARCH = PatchSearch(candidates=512, overlap=2)
+_FRAME_SEARCH = PatchSearch(candidates=512, overlap=2, iterations=1)
 
 
 class ImageStylizer:
@@ -174,15 +174,19 @@ class ImageStylizer:
 
         With `inpaint`, new pixels take their colours from `warped`, which may be hand-painted.
         """
-        content = self.targets.transfer_colors(frame, blend)
-        skin = self.detect_skin(resize(frame, size_of(masks.update), "nearest"))
-        inputs = StylizationInputs(content, warped, *masks, skin, skin, blend)
-        inputs = inputs.resize(size_of(frame))
+        size = size_of(frame)
+        small = resize(frame, size_of(masks.update), "bilinear")
+        # Only the luminance needs the full size.
+        gain = self.targets.contrast_gain
+        colors = self.targets.transfer_colors(small, blend) - gain * small.mean(dim=1)
+        content = resize(colors, size, "bilinear").add_(gain * frame.mean(dim=1)).clamp_(0, 1)
+        skin = resize(self.detect_skin(small), size, "bilinear")
+        inputs = StylizationInputs(content, warped, *masks, skin, skin, blend).resize(size)
         if inpaint:
             inputs = inputs._replace(content=inpaint_colors(content, warped, inputs.update_mask))
         progress = sub_progress(progress, 0, 1, pass_image=False)
         image = self._refine.renew(inputs, self._frame_budget, progress)
-        return self._finish(image, inputs, inputs.update_mask)
+        return self._smooth_contours(image, inputs, inputs.reinitialize_mask)
 
     def _coarse_size(self, content: torch.Tensor) -> Size:
         size = size_of(content)
@@ -209,12 +213,14 @@ class ImageStylizer:
         image = resize(image, size_of(frame)).clamp(0, 1)
         people = self._saliency.select_people(inputs.saliency)
         people = resize(people, size_of(inputs.reinitialize_mask), "bilinear")
-        return self._finish(image, inputs, people * inputs.reinitialize_mask)
+        image = self._smooth_contours(image, inputs, people * inputs.reinitialize_mask)
+        update_mask = resize(inputs.update_mask, size_of(image), "bilinear")
+        return torch.lerp(image, self.targets.clamp_chroma(image, inputs.blend), update_mask)
 
-    def _finish(
+    def _smooth_contours(
         self, image: torch.Tensor, inputs: StylizationInputs, subject: torch.Tensor
     ) -> torch.Tensor:
-        """Smooths the `subject`, a mask, along its contours, and removes foreign hues."""
+        """Smooths the `subject`, a mask, along the contours of the content image."""
         subject = resize(subject, size_of(image), "bilinear")
 
         def smooth(tile: Region, *_: object) -> torch.Tensor:
@@ -222,10 +228,7 @@ class ImageStylizer:
             smoothed = to_tensor(smooth_along_contours(*arrays), self.device)
             return torch.lerp(crop(image, tile), smoothed, crop(subject, tile))
 
-        if self._settings.method.contours:
-            image = update_tiles(image, subject, smooth)
-        update_mask = resize(inputs.update_mask, size_of(image), "bilinear")
-        return torch.lerp(image, self.targets.clamp_chroma(image, inputs.blend), update_mask)
+        return update_tiles(image, subject, smooth) if self._settings.method.contours else image
 
     def _add_saliency(
         self, frame: torch.Tensor, inputs: StylizationInputs, budget: StepBudget

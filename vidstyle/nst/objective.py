@@ -58,9 +58,10 @@ class Objective:
         terms["out_of_range"] = _OUT_OF_RANGE_WEIGHT * (variable - clamped).square().mean()
         values = torch.stack([*terms.values()])
         (gradient,) = torch.autograd.grad(values.sum(), variable)
-        self.losses = dict(zip(terms, values.detach().cpu().tolist(), strict=True))
+        *losses, gradient_norm = torch.cat([values.detach(), gradient.norm()[None]]).cpu().tolist()
+        self.losses = dict(zip(terms, losses, strict=True))
         loss = sum(self.losses.values())
-        if not math.isfinite(loss + float(gradient.square().sum())):
+        if not math.isfinite(loss + gradient_norm):
             raise VidstyleError(
                 "the loss is not finite; "
                 "lower the loss weights, check --weights, or set --device to cpu"

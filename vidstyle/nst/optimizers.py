@@ -68,10 +68,10 @@ def lbfgs(
             max_step /= 4
         if history:
             step = _quasi_newton_step(best_gradient, history, precondition)
-            step = step * min(1.0, max_step / _mean_change(step))
+            step = step * (max_step / _mean_change(step)).clamp(max=1)
         else:
             step = -precondition(best_gradient)
-            step = step * min(_MAX_FIRST_LEARNING_RATE, _MAX_FIRST_STEP / _mean_change(step))
+            step = step * (_MAX_FIRST_STEP / _mean_change(step)).clamp(max=_MAX_FIRST_LEARNING_RATE)
         image = best + step
         on_step(image)
     return image
@@ -166,8 +166,8 @@ def _quasi_newton_step(
     return direction
 
 
-def _mean_change(step: torch.Tensor) -> float:
-    return max(float(step.abs().mean()), 1e-12)
+def _mean_change(step: torch.Tensor) -> torch.Tensor:
+    return step.abs().mean().clamp_min(1e-12)
 
 
 def _build_preconditioner(image: torch.Tensor, blur_sigma: float) -> Preconditioner:
@@ -181,7 +181,7 @@ def _build_preconditioner(image: torch.Tensor, blur_sigma: float) -> Preconditio
 def _blur_matrix(length: int, blur_sigma: float, device: torch.device) -> torch.Tensor:
     """Returns the matrix, (length, length), that blurs a row of pixels."""
     positions = torch.arange(length, device=device, dtype=torch.float32)
-    weights = torch.exp(-((positions[:, None] - positions) / blur_sigma).square() / 2)
-    weights *= weights > 1e-8  # subnormal numbers make the product several times slower
+    distances = (positions[:, None] - positions) / blur_sigma
+    weights = distances.square_().clamp_(max=40).div_(-2).exp_()  # subnormal numbers are slow
     scale = weights.sum(dim=1).rsqrt()
     return scale[:, None] * weights * scale

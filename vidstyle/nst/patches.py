@@ -20,8 +20,6 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
 from vidstyle.types import Size
 
-_ITERATIONS = 2
-"""The second iteration makes neighbouring patches coherent."""
 _SAMPLE_COUNT = 512
 """Patches used to estimate a distribution."""
 _PCA_COMPONENTS = 32
@@ -39,6 +37,8 @@ class PatchSearch(NamedTuple):
     """Style patches to choose from."""
     overlap: int = 3
     """Patches that cover a pixel, along each axis."""
+    iterations: int = 2
+    """A second one makes neighbouring patches coherent."""
 
 
 def choose_patch_size(size: Size) -> int:
@@ -80,7 +80,7 @@ def match_patches(
     grid_mask = resize(mask, (height // stride + 1, width // stride + 1), "bilinear")
     searched = dilate(grid_mask, 2).flatten().nonzero()[:, 0]
     matched = image
-    for _ in range(_ITERATIONS):
+    for _ in range(search.iterations):
         patches = extract_patches(matched, patch_size)
         samples = _sample_patches(patches, mask, _SAMPLE_COUNT, generator)
         transport = SinkhornTransport(samples @ axes, targets, _RELATIVE_SIGMA * std)

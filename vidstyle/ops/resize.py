@@ -77,4 +77,5 @@ def _resize_tensor(image: torch.Tensor, size: Size, mode: Interpolation) -> torc
     shrink_factor = max(old / new for old, new in zip(size_of(image), size, strict=True))
     if shrink_factor > _MAX_SHRINK_FACTORS.get(image.device.type, 0):
         return _resize_tensor(image.cpu(), size, mode).to(image.device)
-    return functional.interpolate(image, size, mode=mode, antialias=mode != "area")
+    antialias = mode == "bicubic" or (mode == "bilinear" and shrink_factor > 1)
+    return functional.interpolate(image, size, mode=mode, antialias=antialias)

@@ -28,7 +28,9 @@ class SinkhornTransport:
         self._targets = targets / sigma**2
         # −|p − t|² / 2σ², expanded. The point's own norm is constant in a row, so it is left out.
         self._offsets = -targets.square().sum(dim=1) / (2 * sigma**2)
-        kernel = torch.addmm(self._offsets, points, self._targets.T).softmax(dim=1) + 1e-20
+        scores = torch.addmm(self._offsets, points, self._targets.T)
+        scores -= scores.amax(dim=1, keepdim=True)
+        kernel = scores.clamp_(min=-50).softmax(dim=1) + 1e-20  # subnormal numbers are slow
         target_scales = torch.ones_like(kernel[0])
         for _ in range(_ITERATIONS):
             point_scales = 1 / (kernel @ target_scales)

@@ -27,7 +27,6 @@ from vidstyle.flow.occlusion import disocclusion_mask, occlusion_mask
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.filters import grow_mask
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.progress import ProgressCallback, Step
 from vidstyle.temporal.analysis import (
@@ -59,13 +58,14 @@ from vidstyle.temporal.warm_start import (
 )
 from vidstyle.types import FloatArray, Flow, Frame, ImageArray, Mask, to_uint8
 
-
 _MIN_FRAME_SIDE_PX = 4
 """The layers of the refinement stage halve the size twice."""
 
 Checkpoint = Mapping[str, Any]
 """The arrays needed to resume after a keyframe."""
 
+_RENEWAL_TEMPORAL_WEIGHT = 0.03
+"""Factor on the temporal loss in changed regions. With more, it would use up the few steps."""
 _MAX_FRAME_SCALE = 2.5
 """Multiple of the working size above which changed regions are upsampled. Motion blurs them."""
 
@@ -155,7 +155,7 @@ def stylize_frame(
         new = find_new_pixels(analysis, warped, confidence)
         region = disocclusion_mask(1 - new)  # isolated pixels are not worth a tile
         new = np.minimum(new, region)
-        masks = new, np.ceil(region), confidence * (1 - new)
+        masks = new, np.ceil(region), _RENEWAL_TEMPORAL_WEIGHT * confidence
         stylize = partial(stylizer.stylize_changes, inpaint=bool(context.user_keyframes))
         max_side = round(_MAX_FRAME_SCALE * context.settings.run.working_size)
         result = optimize(analysis, warped, masks, stylize, progress, max_side)
@@ -237,8 +237,7 @@ def _run(
     checkpoint: Checkpoint | None,
     end: EndKeyframe | None,
 ) -> Iterator[StylizedFrame]:
-    is_draft = context.settings.optimize.network_width == "pruned"
-    exact_forward = context.settings.temporal.keyframe_interval == 1 or not is_draft
+    exact_forward = context.settings.temporal.keyframe_interval == 1  # for `occlusion_mask`
     keyframe = previous = content = None
     if checkpoint is not None:
         keyframe, previous, content = _load_checkpoint(checkpoint)

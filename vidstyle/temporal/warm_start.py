@@ -18,7 +18,7 @@ import numpy as np
 import numpy.typing as npt
 import torch
 
-from vidstyle.flow.occlusion import disocclusion_mask, select_flow
+from vidstyle.flow.occlusion import disocclusion_mask, select_flow, warp_confidence
 from vidstyle.nst.inputs import UpdateMasks
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import (
@@ -96,11 +96,13 @@ def warp_reference(
     """Warps a stylized frame to the current one, and rates the flow; see `select_flow`.
 
     Args:
-        validity: where `stylization` may be used. Default: everywhere.
+        validity: for a keyframe, where it has strokes.
     """
-    flow, confidence = select_flow(
-        analysis.content.descriptor, stylization.descriptor, flow, is_camera_static
-    )
+    descriptors = analysis.content.descriptor, stylization.descriptor
+    if is_camera_static or validity is not None:
+        flow, confidence = select_flow(*descriptors, flow, is_camera_static)
+    else:  # the flow of a single frame has dragged little
+        confidence = warp_confidence(*descriptors, flow)
     descriptor = sample(stylization.descriptor, flow, cv2.INTER_CUBIC)
     warped = Stylization(warp_array(stylization.image, flow, always_lanczos), descriptor)
     if validity is not None:
