@@ -10,6 +10,7 @@ import cv2
 import numpy as np
 import pytest
 
+from benchmarks.metrics import measure
 from tests.scenes import Scene
 from tests.temporal.test_stylizer import (
     PANORAMA,
@@ -42,22 +43,23 @@ def test_keyframes_of_a_calm_shot_are_as_far_apart_as_allowed() -> None:
 def test_keyframes_are_closer_while_new_content_appears() -> None:
     """A dull scene is calm for one interval. Then colourful content covers it."""
     scene = np.dstack([cv2.GaussianBlur(PANORAMA[..., 0], (0, 0), 2)] * 3)
-    images = [scene[:, t : t + 96].copy() for t in range(25)]
-    for index in range(13, 25):
+    images = [scene[:, t : t + 96].copy() for t in range(49)]
+    for index in range(25, 49):
         images[index][:, 24:] = random_blocks(index)[:, 24:]
-    first, calm, *busy = keyframe_indices(to_frames(images), limit=12)
-    assert (first, calm) == (0, 12)
-    assert np.diff([calm, *busy]).max() <= 6
+    first, calm, *busy = keyframe_indices(to_frames(images), limit=24)
+    assert (first, calm) == (0, 24)
+    assert np.diff([calm, *busy]).max() <= 12
 
 
-def test_temporal_weight_holds_a_later_keyframe_to_the_previous_strokes() -> None:
-    """Only the band next to the revealed strip is optimised under the temporal loss."""
+def test_temporal_weight_lowers_the_warping_error() -> None:
+    scene = Scene(size=SIZE)
+    frames = to_frames([scene.frame(t) for t in range(8)])
     errors = []
-    for weight in (0.01, 1):
-        stylizer = make_stylizer(temporal={"weight": weight}, optimize={"first_iterations": 10})
-        first, *_, keyframe = stack_images(stylizer.video(panning(4, speed=4)))
-        errors.append(np.abs(keyframe[:, :84] - first[:, 12:]).mean())
+    for weight in (0.1, 1, 10):
+        results = make_stylizer(temporal={"weight": weight}).video(frames)
+        errors.append(measure(frames, [result.image for result in results]).errors[1])
     assert errors[1] < 0.95 * errors[0]
+    assert errors[2] < errors[1]
 
 
 def stylize_towards_end(images: list[Any], interval: int = 24, **arguments: Any) -> Any:
@@ -140,15 +142,14 @@ def test_short_loop_keeps_its_black_frames_and_user_keyframes(pattern: str, inte
 @pytest.mark.parametrize("interval", [1, 3])
 @pytest.mark.parametrize("size", [(4, 4), (5, 7), (16, 400), (400, 16), (4, 800)], ids=str)
 def test_tiny_and_thin_frames_are_stylized(size: tuple[int, int], interval: int) -> None:
-    """Unrelated frames need patch synthesis and new strokes."""
+    """Unrelated frames need new strokes."""
     frames = to_frames([random_blocks(seed, size, 2) for seed in range(4)])
     results = make_stylizer(temporal={"keyframe_interval": interval}).video(frames)
     assert stack_images(results).shape == (4, *size, 3)
 
 
 def set_thread_count(monkeypatch: pytest.MonkeyPatch, threads: int) -> None:
-    for module in ("concurrency", "temporal.loop"):
-        monkeypatch.setattr(f"vidstyle.{module}.thread_count", lambda: threads)
+    monkeypatch.setattr("vidstyle.concurrency.thread_count", lambda: threads)
 
 
 def test_frames_do_not_depend_on_the_number_of_threads(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -95,11 +95,11 @@ def test_stylization_follows_camera_and_resumes_from_checkpoint() -> None:
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results)[after:])
 
 
-def test_region_revealed_between_keyframes_gets_strokes_without_the_network() -> None:
+def test_region_revealed_between_keyframes_gets_strokes() -> None:
     wide = cv2.GaussianBlur(PANORAMA, (0, 0), 3)
     frames = to_frames([wide[:, left : left + 96] for left in (0, 6, 12, 6, 0)])
     results = list(make_stylizer().video(frames))
-    assert [result.mpx_steps for result in results[1:-1]] == [0, 0, 0]
+    assert results[2].mpx_steps > 0
     first, _, between, *_ = stack_images(results)
     revealed_detail = np.abs(np.diff(between[:, 86:], axis=1)).mean()
     assert revealed_detail > 0.6 * np.abs(np.diff(first, axis=1)).mean()

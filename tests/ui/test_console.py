@@ -1,7 +1,6 @@
 """Tests of the progress bar and of log output."""
 
 import logging
-import re
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -58,10 +57,11 @@ def test_bar_advances_while_a_keyframe_is_optimized_and_never_goes_back(terminal
     bar = console.ProgressBar()
     bar.start(Path("clip.mp4"), 101, 0)
     bar.step(Step(0, 1.0, None))
+    bar.frame(0, Path("0.png"))
     bar.step(Step(20, 0.5, None))
-    bar.frame(0, Path("0.png"))  # saving lags behind
+    bar.step(Step(1, 0.1, None))
     bar.close()
-    assert re.findall(r"(\d+) of 101 frames", capsys.readouterr().err)[-1] == "11"
+    assert bar.stylized_fraction == console.video_cost(1.5) / console.video_cost(101)
 
 
 def test_remaining_time_of_a_resumed_job_ignores_earlier_frames(terminal, capsys, clock):

@@ -43,8 +43,6 @@ _RESAMPLING_LOG_MAGNIFICATION = 0.005
 _MAX_MISSING_STYLE_WEIGHT = 0.1
 _MIN_TRACKED_FRAMES = 3
 """A keyframe leaves out what the flow cannot follow for this long. Strokes would flash there."""
-_LONG_TERM_WEIGHT = 1.5
-"""Of both keyframes together. That of the previous frame is `temporal.weight`."""
 
 
 class Keyframe(NamedTuple):
@@ -55,12 +53,14 @@ class Keyframe(NamedTuple):
     """(h, w): by how much warping has scaled the strokes since they were created."""
     validity: Mask
     """Where it has strokes."""
+    renewed: Mask
+    """Where they are new."""
 
     @classmethod
     def without_history(cls, stylization: Stylization) -> Keyframe:
         """Returns a keyframe that does not depend on an earlier one."""
         zeros = np.zeros(size_of(stylization.descriptor), np.float32)
-        return cls(stylization, zeros, 1 - zeros)
+        return cls(stylization, zeros, 1 - zeros, 1 - zeros)
 
 
 def split_into_intervals(
@@ -132,25 +132,25 @@ def stylize_keyframe(
     confidence *= np.abs(magnification) <= _MAX_LOG_MAGNIFICATION
     confidence *= missing_style <= _MAX_MISSING_STYLE_WEIGHT
 
-    invalid = find_new_pixels(analysis, warped, confidence)
+    invalid = grow_mask(find_new_pixels(analysis, warped, confidence), 1)
     skipped = invalid * _find_untracked_pixels(interval[-1 - _MIN_TRACKED_FRAMES :])
     update = grow_mask(disocclusion_mask(1 - invalid + skipped), _TRANSITION_PX)
     masks = update, invalid * update, confidence * (1 - invalid)
     result = optimize(analysis, warped, masks, analysis.stylizer.stylize_warm_start, progress)
-    return Keyframe(result, magnification * (1 - invalid), 1 - skipped)
+    return Keyframe(result, magnification * (1 - invalid), 1 - skipped, invalid * update)
 
 
 def warp_keyframes(
-    frames: Sequence[FrameAnalysis], start: Keyframe | None, end: Keyframe
+    frames: Sequence[FrameAnalysis], start: Keyframe | None, end: Keyframe, total_weight: float
 ) -> Iterator[list[tuple[float, Reference]]]:
     """Yields the weighted long-term references of each frame after `start`, up to `end`."""
     to_start = _accumulate_flows(one.backward_flow for one in frames)
     to_end = _accumulate_flows([0 * to_start[0], *(one.forward_flow for one in frames[:0:-1])])
     is_static = all(one.is_camera_static for one in frames)
     for index, analysis in enumerate(frames):
-        end_weight = _LONG_TERM_WEIGHT * (index + 1) / len(frames)
+        end_weight = total_weight * ((index + 1) / len(frames))
         sides = (
-            (start, to_start[index], _LONG_TERM_WEIGHT - end_weight),
+            (start, to_start[index], total_weight - end_weight),
             (end, to_end[-1 - index], end_weight),
         )
         yield [

@@ -66,6 +66,8 @@ Checkpoint = Mapping[str, Any]
 
 _RENEWAL_TEMPORAL_WEIGHT = 0.03
 """Factor on the temporal loss in changed regions. With more, it would use up the few steps."""
+_LONG_TERM_WEIGHT = 1.5
+"""Of both keyframes together. That of the previous frame is `temporal.weight`."""
 _MAX_FRAME_SCALE = 2.5
 """Multiple of the working size above which changed regions are upsampled. Motion blurs them."""
 
@@ -188,7 +190,7 @@ def stylize_shot(
         rows, columns = (slice(*bounds) for bounds in checkpoint["active_area"])
         reference = ColorReference(checkpoint["reference_frame"], float(checkpoint["rate"]))
         layout = ShotLayout((rows, columns), reference)
-        yield from _run(context, frames, layout, checkpoint, end)
+        yield from _stylize_intervals(context, frames, layout, checkpoint, end)
         return
     has_flow_files = context.settings.flow.estimator not in FLOW_ESTIMATORS  # they include bars
     find_bars = context.settings.method.keep_black and not has_flow_files
@@ -203,7 +205,7 @@ def stylize_shot(
             break
         else:  # every frame is a shot of its own
             layout, single = analyze_shot(iter([first]), *options)
-            yield from _run(context, single, layout, None, None)
+            yield from _stylize_intervals(context, single, layout, None, None)
     else:
         return
     frames = chain([first], frames)
@@ -215,7 +217,7 @@ def stylize_shot(
         )
         for frame in takewhile(lambda frame: frame.index < first.index, earlier):
             layout = layout.follow(frame)
-    yield from _run(context, frames, layout, None, end)
+    yield from _stylize_intervals(context, frames, layout, None, end)
 
 
 def _lookahead(context: ShotContext) -> int:
@@ -230,13 +232,14 @@ def _has_content(context: ShotContext, frame: Frame) -> bool:
     return frame.index in context.user_keyframes or not stays_black
 
 
-def _run(
+def _stylize_intervals(
     context: ShotContext,
     frames: Iterator[Frame],
     layout: ShotLayout,
     checkpoint: Checkpoint | None,
     end: EndKeyframe | None,
 ) -> Iterator[StylizedFrame]:
+    """Analyses the frames ahead, and stylizes one keyframe interval at a time."""
     exact_forward = context.settings.temporal.keyframe_interval == 1  # for `occlusion_mask`
     keyframe = previous = content = None
     if checkpoint is not None:
@@ -289,13 +292,17 @@ def _stylize_interval(
     changed = [one for one in interval if one.has_changed]
     is_independent = start is None or is_given
     has_keyframes = is_independent or context.settings.temporal.keyframe_interval > 1
+    weight = _LONG_TERM_WEIGHT
     if start is None or is_given:
+        # The frames must arrive at this keyframe, and the previous frame would make them lag.
+        weight *= 10 * context.settings.temporal.weight
+        start = Keyframe.without_history(previous) if previous else None
         end = Keyframe.without_history(_stylize_independently(context, last))
     elif changed and has_keyframes:
         end = stylize_keyframe(interval, start, _report_steps(context, last))
     else:
         end = start
-    references = warp_keyframes(changed, start, end) if has_keyframes else repeat([])
+    references = warp_keyframes(changed, start, end, weight) if has_keyframes else repeat([])
 
     for analysis in interval:
         maps = checkpoint = None
@@ -304,6 +311,8 @@ def _stylize_interval(
             maps = DebugMaps(analysis.backward_flow, 1 - end.validity, end.validity)
         elif analysis.has_changed:
             previous, maps = stylize_frame(analysis, previous, next(references), context)
+            if has_keyframes and analysis is changed[-1]:
+                maps = maps._replace(renewed=np.maximum(maps.renewed, end.renewed))
         assert previous is not None  # the first frame of a shot has changed
         if analysis is interval[-1]:
             checkpoint = _create_checkpoint(end, previous, analysis)
@@ -374,7 +383,7 @@ def _create_checkpoint(
 def _load_checkpoint(arrays: Checkpoint) -> tuple[Keyframe, Stylization, FrameContent]:
     keyframe = Stylization(arrays["image"], arrays["image_descriptor"])
     return (
-        Keyframe(keyframe, arrays["log_magnification"], arrays["validity"]),
+        Keyframe(keyframe, arrays["log_magnification"], arrays["validity"], 0 * arrays["validity"]),
         Stylization(arrays["previous"], arrays["previous_descriptor"]),
         FrameContent(arrays["content"], arrays["content_descriptor"], arrays["content_detail"]),
     )

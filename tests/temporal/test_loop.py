@@ -13,7 +13,9 @@ from tests.temporal.test_stylizer import (
     stack_images,
     to_frames,
 )
-from vidstyle.temporal.patch_synthesis import PatchIndex, synthesize_patches
+from vidstyle import Stylizer
+from vidstyle.flow.occlusion import select_flow
+from vidstyle.ops.contours import smooth_along_contours
 
 
 def test_video_flickers_much_less_than_independent_frames() -> None:
@@ -104,12 +106,40 @@ def test_text_is_legible_in_the_frame_in_which_it_changes_at_five_times_the_work
     assert (stylized[:, 48:80] == stylized[0, 48:80]).all()
 
 
-def test_patches_leave_less_texture_on_skin() -> None:
-    strokes = np.random.default_rng(0).integers(64, 192, (48, 48, 4), np.uint8)
-    mask = np.ones((48, 48), np.float32)
-    contrasts = []
-    for skin in (0, 0.4):
-        descriptor = np.full((48, 48, 4), (0.5, 0.5, 0.5, skin), np.float32)
-        sources = [(PatchIndex(strokes, descriptor), np.zeros((48, 48, 2), np.float32))]
-        contrasts.append(synthesize_patches(strokes, descriptor, descriptor, mask, sources).std())
-    assert 0.3 * contrasts[0] < contrasts[1] < 0.5 * contrasts[0]
+def changing_square(side: int) -> list[np.ndarray]:
+    images = [random_blocks(0, (96, 128), 16) for _ in range(4)]
+    for index, image in enumerate(images):
+        image[:side, :side] = random_blocks(index + 1, (side, side))
+    return images
+
+
+def test_every_changed_frame_is_optimized_under_the_three_losses() -> None:
+    steps = []
+    stylizer = Stylizer(PANORAMA, first_iterations=1, working_size=64)
+    list(stylizer.video(changing_square(40), on_step=steps.append))
+    for index in (1, 2, 3):
+        *_, step = (step for step in steps if step.frame == index)
+        assert min(step.losses[name] for name in ("content", "style", "temporal")) > 0
+
+
+def test_cost_of_a_frame_follows_its_changed_area() -> None:
+    stylizer = make_stylizer()
+    small, large = ([*stylizer.video(to_frames(changing_square(side)))][2] for side in (24, 80))
+    assert 0 < small.mpx_steps < 0.3 * large.mpx_steps
+
+
+def test_camera_motion_replaces_a_flow_that_an_object_has_dragged() -> None:
+    scene = np.dstack([PANORAMA, PANORAMA[..., 0]]) / np.float32(255)
+    flow = np.full((64, 96, 2), (3, 0), np.float32)
+    flow[20:44, 30:54] = -9, 6
+    selected, _ = select_flow(scene[:, 3:99], scene[:, :96], flow, is_static=False)
+    assert np.abs(selected - (3, 0)).max() < 0.1
+
+
+def test_contour_smoothing_removes_crust_and_keeps_the_edge() -> None:
+    content = np.full((64, 32, 3), 0.3, np.float32)
+    content[:, 16:] = 0.7
+    crust = np.random.default_rng(0).normal(0, 0.05, content.shape).astype(np.float32)
+    edge = smooth_along_contours(content + crust, content)[:, 15:17]
+    assert np.diff(edge, axis=0).std() < 0.5 * np.diff(crust, axis=0).std()
+    assert np.diff(edge, axis=1).mean() > 0.38
