@@ -55,6 +55,8 @@ def test_crop_of_the_container_is_applied(tmp_path, start):
 @pytest.mark.parametrize(
     ("contents", "lost"),
     [
+        ({"rotation": 30}, "the oblique rotation"),
+        ({"transfer": 9}, "the colour space"),
         ({"audio": "aac", "seconds": 1.16}, "audio beyond the frames"),
         ({"audio": "aac", "pts": [25, 26, 27, 28]}, "audio beyond the frames"),
     ],
@@ -69,7 +71,7 @@ def test_audio_outside_the_selected_range_is_no_loss(tmp_path, caplog):
     assert not caplog.text
 
 
-def test_video_with_an_icc_profile_is_read(tmp_path):
+def test_icc_profile_of_a_video_is_named(tmp_path, caplog):
     png = io.BytesIO()
     profile = ImageCms.ImageCmsProfile(ImageCms.createProfile("sRGB")).tobytes()
     Image.fromarray(moving(0)).save(png, "PNG", icc_profile=profile)
@@ -80,17 +82,17 @@ def test_video_with_an_icc_profile_is_read(tmp_path):
         packet.duration = 1
         container.mux(packet)
     check(tmp_path / "a.mov")
-    assert np.array_equal(next(open_source(tmp_path / "a.mov").frames()).image, moving(0))
+    assert "the ICC profile" in caplog.text
 
 
-def test_stream_that_begins_mid_file_costs_no_frames(tmp_path):
+def test_stream_that_begins_mid_file_is_named(tmp_path, caplog):
     first = make_clip(tmp_path / "1.ts", 250, size=(16, 16))
     second = make_clip(tmp_path / "2.ts", 25, size=(16, 16), audio="aac")
     padding = b"\x47\x1f\xff\x10".ljust(188) * 2000  # FFmpeg also probes the end of a file
     parts = first.read_bytes(), second.read_bytes(), padding, first.read_bytes()
     (tmp_path / "a.ts").write_bytes(b"".join(parts))
     check(tmp_path / "a.ts")
-    assert open_source(tmp_path / "a.ts").info.frames == 525
+    assert "tracks that begin mid-file" in caplog.text
 
 
 def test_gaps_of_a_directory_are_named(tmp_path, caplog):

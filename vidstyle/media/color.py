@@ -19,6 +19,10 @@ HLG = ColorTrc.ARIB_STD_B67
 """Hybrid log-gamma, an HDR transfer function."""
 BT709 = 1
 """FFmpeg's code for the BT.709 matrix, primaries and transfer function."""
+UNSUPPORTED_PRIMARIES = (ColorPrimaries.FILM, ColorPrimaries.SMPTE428)
+"""Primaries that are far from those of BT.709, and that `to_srgb` does not convert."""
+UNSUPPORTED_TRANSFERS = (ColorTrc.LOG, ColorTrc.LOG_SQRT, ColorTrc.SMPTE428)
+"""Likewise for transfer functions."""
 _COLORSPACE_UNSPECIFIED = 2
 _MAX_SD_HEIGHT_PX = 576
 

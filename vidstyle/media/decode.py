@@ -22,7 +22,14 @@ from av.video.frame import VideoFrame
 from av.video.stream import VideoStream
 
 from vidstyle.errors import MediaError
-from vidstyle.media.color import HLG, PQ, to_rgb, to_srgb
+from vidstyle.media.color import (
+    HLG,
+    PQ,
+    UNSUPPORTED_PRIMARIES,
+    UNSUPPORTED_TRANSFERS,
+    to_rgb,
+    to_srgb,
+)
 from vidstyle.media.diagnostics import capture_ffmpeg_log
 from vidstyle.media.timeline import exact_rate, snap_to_frame_rate
 from vidstyle.ops.resize import resize
@@ -45,6 +52,11 @@ _MAX_GAP_SECONDS = 10
 """A longer gap in an MPEG stream is a jump of its clock. FFmpeg uses the same limit."""
 _MAX_MISSING_SECONDS = 0.25
 """A file is truncated if its header declares this much more than it contains."""
+_DEINTERLACE = "bwdif", "mode=send_frame:deint=interlaced"
+"""Yields one frame per input frame, and changes only those flagged as interlaced."""
+_SELECT_WITH_ICC_PROFILE = "sidedata", "mode=select:type=ICC_PROFILE"
+_DELETE_ICC_PROFILE = "sidedata", "mode=delete:type=ICC_PROFILE"
+"""Must precede any use of PyAV's `side_data`, which frees a profile's name twice and crashes."""
 
 _DecodedFrame = tuple[VideoFrame, Fraction]
 """A frame and its sample aspect ratio."""
@@ -61,6 +73,7 @@ class VideoDecoder:
         times: the start of every frame and the end of the last one.
         audio_end: the end of all audio, or 0 if there is none.
         interleave_delta: the most by which a packet is earlier than one that precedes it.
+        has_late_streams: whether audio, video or subtitles begin mid-file.
 
     Raises:
         MediaError: the file cannot be read or has no frames.
@@ -72,9 +85,15 @@ class VideoDecoder:
         with open_video(path) as (container, stream):
             context = stream.codec_context  # some decoders drop these tags from the frames
             self._color_tags = context.color_primaries, context.color_trc
-            self._crop = _read_crop(container, stream)
             self.rate = exact_rate(float(stream.guessed_rate or 25))
             self._timestamps, self._is_counted = self._scan(container, stream)
+            descriptions = _describe_streams(container)
+            self._crop = _parse_crop(descriptions.get(stream.index, ""))
+            self.has_late_streams = any(
+                re.match(r"\S*: (Audio|Video|Subtitle)", text)
+                for index, text in descriptions.items()
+                if index >= len(container.streams)
+            )
         self.times = snap_to_frame_rate(self._timestamps, self.rate)
 
     def read(self, numbers: Sequence[int]) -> Iterator[ImageArray]:
@@ -124,7 +143,8 @@ class VideoDecoder:
         with open_video(self._path) as (container, stream), _translate_errors(self._path):
             if first:
                 self.seek(container, self._timestamps[first])
-            frames = _deinterlace(_decode_valid_frames(container, stream))
+            decoded = _decode_valid_frames(container, stream)
+            frames = _apply_filters(decoded, _DEINTERLACE, _DELETE_ICC_PROFILE)
             if not self._is_counted:
                 yield from frames
                 return
@@ -190,19 +210,34 @@ class VideoDecoder:
 
 def lost_in_decoding(container: InputContainer, stream: VideoStream) -> Iterator[str]:
     """Names what a video stream has, but the images of `VideoDecoder` do not."""
-    if stream.codec_context.color_trc in (PQ, HLG):
+    codec = stream.codec_context
+    if codec.color_trc in (PQ, HLG):
         yield "HDR (tone-mapped to SDR)"
+    if codec.color_primaries in UNSUPPORTED_PRIMARIES or codec.color_trc in UNSUPPORTED_TRANSFERS:
+        yield "the colour space"
     with _translate_errors(_path_of(container)):
-        first = islice(_decode_valid_frames(container, stream), 1)
-        for frame, _ in _deinterlace(first):
+        first = list(islice(_decode_valid_frames(container, stream), 1))
+        if any(_apply_filters(first, _SELECT_WITH_ICC_PROFILE)):
+            yield "the ICC profile"
+        for frame, _ in _apply_filters(first, _DELETE_ICC_PROFILE):
             yield from (name for key, name in _SIDE_DATA_NAMES.items() if key in frame.side_data)
+            if 1 < frame.rotation % 90 < 89:
+                yield "the oblique rotation"
 
 
-def _read_crop(container: InputContainer, stream: VideoStream) -> tuple[int, ...]:
-    """Returns the pixels that the container crops at the left, right, top and bottom."""
-    with capture_ffmpeg_log(av.logging.INFO):  # PyAV has no other access to a stream's side data
+def _describe_streams(container: InputContainer) -> dict[int, str]:
+    """Returns FFmpeg's description of each stream that it has found so far, by index.
+
+    PyAV offers no other access to a stream's side data, or to streams that follow the header.
+    """
+    with capture_ffmpeg_log(av.logging.INFO):
         text = container.dumps_format()  # type: ignore[attr-defined]
-    description = text.partition(f"Stream #0:{stream.index}")[2].partition("Stream #")[0]
+    _, *parts = re.split(r"(?m)^ +Stream #0:(\d+)", text)
+    return dict(zip(map(int, parts[::2]), parts[1::2], strict=True))
+
+
+def _parse_crop(description: str) -> tuple[int, ...]:
+    """Returns the pixels that the container crops at the left, right, top and bottom."""
     side_data = description.partition("\n    Side data:\n")[2]
     match = re.search(r"(?i)frame cropping: (\d+)/(\d+)/(\d+)/(\d+)", side_data)
     return tuple(map(int, match.groups())) if match else (0, 0, 0, 0)
@@ -256,8 +291,10 @@ def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iter
                     yield frame, ratios.pop(frame.pts, initial_ratio)
 
 
-def _deinterlace(frames: Iterable[_DecodedFrame]) -> Iterator[_DecodedFrame]:
-    """Deinterlaces the frames that are flagged as interlaced, and drops all ICC profiles."""
+def _apply_filters(
+    frames: Iterable[_DecodedFrame], *filters: tuple[str, str]
+) -> Iterator[_DecodedFrame]:
+    """Passes frames through a chain of FFmpeg filters, each given as (name, arguments)."""
 
     def geometry(decoded: _DecodedFrame) -> tuple[Any, ...]:
         frame, ratio = decoded
@@ -267,9 +304,7 @@ def _deinterlace(frames: Iterable[_DecodedFrame]) -> Iterator[_DecodedFrame]:
         graph = Graph()  # a graph accepts only one size and format
         graph.link_nodes(
             graph.add_buffer(width=width, height=height, format=pix_fmt, time_base=time_base),
-            graph.add("bwdif", "mode=send_frame:deint=interlaced"),
-            # PyAV's `side_data` frees a profile's name twice, and crashes.
-            graph.add("sidedata", "mode=delete:type=ICC_PROFILE"),
+            *(graph.add(name, arguments) for name, arguments in filters),
             graph.add("buffersink"),
         ).configure()
         for frame in chain((frame for frame, _ in group), [None]):  # None flushes

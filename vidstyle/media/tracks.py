@@ -1,7 +1,7 @@
 """Copying of audio, subtitles, attachments, chapters and tags from a source video to the output.
 
 If the output container does not support a codec, audio is transcoded and other streams are
-dropped. `lost_tracks` names what `mux_with_tracks` does not copy.
+dropped. `lost_tracks` names everything that `mux_with_tracks` does not copy.
 """
 
 from __future__ import annotations
@@ -98,6 +98,8 @@ def lost_tracks(
     if container and any(map(_LOCATION_TAG.search, source.metadata)):
         yield "the location (for privacy)"
     index = index_video(info.path)
+    if index.has_late_streams:
+        yield "tracks that begin mid-file"
     is_trimmed = info.duration < index.times[-1] - index.times[0] - 1 / info.rate
     overhang = max(index.times[0], index.audio_end - index.times[-1])
     if index.audio_end and overhang > _MAX_AUDIO_OVERHANG_SECONDS and not is_trimmed:
