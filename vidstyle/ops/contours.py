@@ -14,6 +14,8 @@ _TAP_WEIGHTS = (0.19, 0.13, 0.07)
 _TAP_SPACING_PX = 1.3
 _STROKE_ORIENTATION_WEIGHT = 0.08
 """Lets the strokes keep their own direction where the content is flat."""
+_CORNER_SLOPE = 0.03
+"""Change per pixel along a contour that halves the smoothing. It spares eyes and text."""
 _SHARPENING = 0.7
 """Restores the contrast across the contours, which the interpolation lowers."""
 
@@ -23,9 +25,11 @@ def smooth_along_contours(image: FloatArray, content: FloatArray) -> FloatArray:
 
     The direction is that of the smoothed structure tensor (Kyprianidis & Döllner 2008).
     """
-    orientation = _orientation(content) + _STROKE_ORIENTATION_WEIGHT * _orientation(image)
-    angle = cv2.phase(*cv2.split(gaussian_blur(orientation, 2.5))) / 2
-    tangent = _TAP_SPACING_PX * np.dstack([-np.sin(angle), np.cos(angle)])
+    tensor = _structure_tensor(content) + _STROKE_ORIENTATION_WEIGHT * _structure_tensor(image)
+    cosine, sine, trace = cv2.split(gaussian_blur(tensor, 2.5))
+    anisotropy, double_angle = cv2.cartToPolar(cosine, sine)
+    spacing = _TAP_SPACING_PX / (1 + np.square((trace - anisotropy) / _CORNER_SLOPE**2))
+    tangent = np.dstack(cv2.polarToCart(spacing, (double_angle + np.pi) / 2))
     smoothed = (1 - 2 * sum(_TAP_WEIGHTS)) * image
     for distance, weight in enumerate(_TAP_WEIGHTS, 1):
         offset = distance * tangent
@@ -33,8 +37,8 @@ def smooth_along_contours(image: FloatArray, content: FloatArray) -> FloatArray:
     return (smoothed + _SHARPENING * high_pass(smoothed, 1.2)).clip(0, 1)
 
 
-def _orientation(image: FloatArray) -> FloatArray:
-    """Returns the squared gradient at twice its angle, (H, W, 2), so that opposite ones add up."""
+def _structure_tensor(image: FloatArray) -> FloatArray:
+    """Returns the squared gradient as a vector at twice its angle, and its length: (H, W, 3)."""
     luma = gaussian_blur(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), 1)
     dy, dx = np.gradient(luma)
-    return np.dstack([dx * dx - dy * dy, 2 * dx * dy])
+    return np.dstack([dx * dx - dy * dy, 2 * dx * dy, dx * dx + dy * dy])

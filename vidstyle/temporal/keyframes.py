@@ -132,7 +132,7 @@ def stylize_keyframe(
     confidence *= np.abs(magnification) <= _MAX_LOG_MAGNIFICATION
     confidence *= missing_style <= _MAX_MISSING_STYLE_WEIGHT
 
-    invalid = grow_mask(find_new_pixels(analysis, warped, confidence), 1)
+    invalid = find_new_pixels(analysis, warped, confidence)
     skipped = invalid * _find_untracked_pixels(interval[-1 - _MIN_TRACKED_FRAMES :])
     update = grow_mask(disocclusion_mask(1 - invalid + skipped), _TRANSITION_PX)
     masks = update, invalid * update, confidence * (1 - invalid)
