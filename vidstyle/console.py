@@ -13,7 +13,7 @@ from tqdm.auto import tqdm
 
 from vidstyle.progress import Progress, Step
 
-_LATER_FRAME_COST = 0.025
+_LATER_FRAME_COST = 0.035
 """Average cost of a shot's later frames, relative to its first frame."""
 _MIN_COST_FOR_ESTIMATE = 0.2
 """Work after which the remaining time is estimated, in the same unit. Before that, the elapsed

@@ -166,7 +166,7 @@ class Stylizer:
     ) -> Generator[Any]:
         """Lazily yields the stylized frames of a video, which may have cuts.
 
-        Another thread reads `frames` ahead, and results arrive one keyframe interval at a time.
+        Another thread reads `frames` ahead, by a few keyframe intervals.
         To stop early, close the generator. For the errors, see `__call__`.
 
         Args:
@@ -211,6 +211,8 @@ class Stylizer:
                 coverage = schedule.composite_masks(frame)
                 rgb = composite(result.image, frame, coverage, self._settings)
                 yield restorers.popleft()(stack_alpha(replace(frame, image=rgb)))
+        if unused := [index for index in user_keyframes if not 0 <= index <= frame.index]:
+            logger.warning("keyframes %s are outside the video, and were not used", unused)
 
     @classmethod
     def for_job(cls, styles: Sequence[ImageArray], settings: Settings) -> Self:

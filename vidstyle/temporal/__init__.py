@@ -1,1 +1,1 @@
-"""Stylization of one shot: keyframes and propagation between them."""
+"""Stylization of one shot: each frame starts from the previous one, and from keyframes."""
