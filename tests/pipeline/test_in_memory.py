@@ -150,6 +150,8 @@ APPLIED = {
     "color_transfer": False,
     "saliency": False,
     "patches": False,
+    "contours": False,
+    "frame_iterations": 0,
     "coarse_to_fine": False,
     "refine": False,
     "keep_black": False,
@@ -216,8 +218,13 @@ def test_every_setting_is_applied_or_refused(info, loaded_models):
 
     def run(keywords):
         styles = [STYLE, OTHER_STYLE] if name == "style_blend" else STYLE
-        needs_video = info.section in ("temporal", "flow", "optimize") or name == "cuts"
+        needs_video = info.section in ("temporal", "flow", "optimize") or name in (
+            "cuts",
+            "contours",
+        )
         frames = FRAMES[:2] if needs_video else FRAMES[:1]
+        if name == "frame_iterations":  # needs a change that no keyframe shows
+            frames = [FRAMES[0], FRAMES[3], FRAMES[0]]
         if name == "keep_black":
             frames = [0 * FRAMES[0]]
         results = Stylizer(styles, **keywords).video(frames)

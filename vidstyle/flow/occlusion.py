@@ -106,7 +106,7 @@ def select_flow(
     confidence = warp_confidence(descriptor, reference, flow)
     camera_confidence = warp_confidence(descriptor, reference, camera)
     if not is_static:  # a flat subject matches roughly under any motion
-        camera_confidence = cv2.pow(camera_confidence, 3)
+        camera_confidence *= np.square(camera_confidence)
     gain = cv2.blur(camera_confidence - confidence, (_WINDOW_PX, _WINDOW_PX))
     is_camera = gain > (_STATIC_CAMERA_MARGIN if is_static else _MOVING_CAMERA_MARGIN)
     selected = np.where(is_camera[..., None], camera, flow)

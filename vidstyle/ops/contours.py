@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import cv2
 import numpy as np
 
@@ -29,7 +31,7 @@ def smooth_along_contours(image: FloatArray, content: FloatArray) -> FloatArray:
     cosine, sine, trace = cv2.split(gaussian_blur(tensor, 2.5))
     anisotropy, double_angle = cv2.cartToPolar(cosine, sine)
     spacing = _TAP_SPACING_PX / (1 + np.square((trace - anisotropy) / _CORNER_SLOPE**2))
-    tangent = np.dstack(cv2.polarToCart(spacing, (double_angle + np.pi) / 2))
+    tangent: Any = np.dstack(cv2.polarToCart(spacing, (double_angle + np.pi) / 2))
     smoothed = (1 - 2 * sum(_TAP_WEIGHTS)) * image
     for distance, weight in enumerate(_TAP_WEIGHTS, 1):
         offset = distance * tangent
