@@ -7,7 +7,7 @@ from typing import Any
 import cv2
 import numpy as np
 
-from vidstyle.ops.filters import gaussian_blur, high_pass
+from vidstyle.ops.filters import blend_images, gaussian_blur, high_pass
 from vidstyle.ops.warp import sample
 from vidstyle.types import FloatArray
 
@@ -16,9 +16,9 @@ _TAP_WEIGHTS = (0.19, 0.13, 0.07)
 _TAP_SPACING_PX = 1.3
 _STROKE_ORIENTATION_WEIGHT = 0.08
 """Lets the strokes keep their own direction where the content is flat."""
-_CORNER_SLOPE = 0.03
+_CORNER_SLOPE = 0.04
 """Change per pixel along a contour that halves the smoothing. It spares eyes and text."""
-_SHARPENING = 0.7
+_SHARPENING = 0.5
 """Restores the contrast across the contours, which the interpolation lowers."""
 
 
@@ -30,13 +30,15 @@ def smooth_along_contours(image: FloatArray, content: FloatArray) -> FloatArray:
     tensor = _structure_tensor(content) + _STROKE_ORIENTATION_WEIGHT * _structure_tensor(image)
     cosine, sine, trace = cv2.split(gaussian_blur(tensor, 2.5))
     anisotropy, double_angle = cv2.cartToPolar(cosine, sine)
-    spacing = _TAP_SPACING_PX / (1 + np.square((trace - anisotropy) / _CORNER_SLOPE**2))
-    tangent: Any = np.dstack(cv2.polarToCart(spacing, (double_angle + np.pi) / 2))
+    angle = double_angle / 2
+    tangent: Any = _TAP_SPACING_PX * np.dstack([-np.sin(angle), np.cos(angle)])
     smoothed = (1 - 2 * sum(_TAP_WEIGHTS)) * image
     for distance, weight in enumerate(_TAP_WEIGHTS, 1):
         offset = distance * tangent
         smoothed += weight * (sample(image, offset) + sample(image, -offset))
-    return (smoothed + _SHARPENING * high_pass(smoothed, 1.2)).clip(0, 1)
+    smoothed += _SHARPENING * high_pass(smoothed, 1.2)
+    amount = 1 / (1 + np.square((trace - anisotropy) / _CORNER_SLOPE**2))
+    return blend_images(image, smoothed, amount).clip(0, 1)
 
 
 def _structure_tensor(image: FloatArray) -> FloatArray:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate, islice
 from typing import NamedTuple
 
+import cv2
 import numpy as np
 
 from vidstyle.flow.occlusion import (
@@ -15,10 +16,11 @@ from vidstyle.flow.occlusion import (
     warp_confidence,
 )
 from vidstyle.ops.filters import grow_mask
-from vidstyle.ops.resize import size_of
-from vidstyle.ops.warp import compose_flows, log_magnification, out_of_view_mask, sample
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.warp import compose_flows, log_magnification, out_of_view_mask, sample, warp_array
 from vidstyle.progress import ProgressCallback, timed
 from vidstyle.temporal.analysis import FrameAnalysis
+from vidstyle.temporal.detail import detail_change_mask
 from vidstyle.temporal.warm_start import (
     Reference,
     Stylization,
@@ -133,6 +135,8 @@ def stylize_keyframe(
     confidence *= missing_style <= _MAX_MISSING_STYLE_WEIGHT
 
     invalid = find_new_pixels(analysis, warped, confidence)
+    if not is_static:
+        warped = warped.relight(analysis.content, 1 - invalid)
     skipped = invalid * _find_untracked_pixels(interval[-1 - _MIN_TRACKED_FRAMES :])
     update = grow_mask(disocclusion_mask(1 - invalid + skipped), _TRANSITION_PX)
     masks = update, invalid * update, confidence * (1 - invalid)
@@ -166,9 +170,14 @@ def warp_keyframes(
 def _find_untracked_pixels(frames: Sequence[FrameAnalysis]) -> Mask:
     """Returns the pixels of the last frame that do not match the first, nor have entered since."""
     first, last = frames[0], frames[-1]
+    if first is last:  # nothing shows that a pixel lasts
+        return 1 - out_of_view_mask(last.backward_flow).astype(np.float32)
     steps = [0 * first.backward_flow, *(one.backward_flow for one in frames[1:])]
     flow = _accumulate_flows(steps)[-1]
     flow, confidence = select_flow(last.content.descriptor, first.content.descriptor, flow, False)
+    earlier = warp_array(first.content.detail, flow)
+    changed = detail_change_mask(last.content.detail, earlier, size_of(flow))
+    confidence *= cv2.medianBlur(resize(changed, size_of(flow), "area"), 5) < 128
     return disocclusion_mask(np.maximum(confidence, out_of_view_mask(flow)))
 
 

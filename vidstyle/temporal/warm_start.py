@@ -25,6 +25,7 @@ from vidstyle.ops.filters import (
     add_saturated,
     blend_images,
     gaussian_blur,
+    grow_mask,
     soft_threshold,
 )
 from vidstyle.ops.resize import fit_size, resize, size_of
@@ -36,6 +37,8 @@ from vidstyle.types import FloatArray, Flow, ImageUint8, Mask, Size
 
 _CONFIDENCE_EXPONENT = 4
 """Sharpness of the blend. A low one causes ghosting, a high one switches references abruptly."""
+_MAX_RELIGHT_LEVELS = 24
+"""With more, a flash in a keyframe would clip the strokes for good."""
 _CODEC_NOISE_LEVELS = 8
 """Content changes below this many of 255 levels are dropped, so static regions stay constant."""
 
@@ -58,6 +61,19 @@ class Stylization:
         image = blend_images(self.image, other.image, large_alpha)
         change = alpha[..., None] * (other.descriptor - self.descriptor)
         return Stylization(image, self.descriptor + change)
+
+    def relight(self, content: FrameContent, mask: Mask) -> Stylization:
+        """Adopts a frame's smooth change of colours within a mask, (h, w).
+
+        Otherwise old and new strokes would depict different exposures, and the old stop matching.
+        """
+        change = gaussian_blur(255 * mask[..., None] * (content.descriptor - self.descriptor), 4)
+        change = soft_threshold(change, _CODEC_NOISE_LEVELS)
+        change = change.clip(-_MAX_RELIGHT_LEVELS, _MAX_RELIGHT_LEVELS)
+        change[..., 3:] = 0
+        large = resize(change[..., :4], size_of(self.image), "bilinear")
+        image = add_saturated(self.image, large, self.image.dtype)
+        return Stylization(image, self.descriptor + change / 255)
 
     def changed_detail(self, content: FrameContent) -> ImageUint8:
         """Returns where a frame's detail is not the depicted one, (H, W) in [0, 255]."""
@@ -128,7 +144,9 @@ def blend_references(references: Sequence[tuple[float, Reference]]) -> tuple[Sty
 def find_new_pixels(analysis: FrameAnalysis, warped: Stylization, confidence: Mask) -> Mask:
     """Returns the pixels that need new strokes: disocclusions, and changed detail such as text."""
     changed = resize(warped.changed_detail(analysis.content), size_of(confidence), "area")
-    return np.maximum(disocclusion_mask(confidence), changed / np.float32(255))
+    # Isolated glints are left to `Stylization.render`.
+    dense = np.minimum(changed, grow_mask(cv2.medianBlur(changed, 5).astype(np.float32), 1))
+    return np.maximum(disocclusion_mask(confidence), dense / np.float32(255))
 
 
 def optimize(
