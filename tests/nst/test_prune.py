@@ -49,7 +49,7 @@ def test_preview_predicts_colors_and_layout_at_a_fraction_of_the_cost(network):
     ]
     final, preview = (resize(one.stylize(PHOTO, BLEND), (6, 9)) for one in stylizers)
     assert (final - preview).abs().mean() < 0.04
-    assert stylizers[1].mpx_steps < stylizers[0].mpx_steps / 10
+    assert stylizers[1].take_cost() < stylizers[0].take_cost() / 10
 
 
 def test_default_prunes_the_working_size_of_later_keyframes_only(network):
@@ -60,9 +60,9 @@ def test_default_prunes_the_working_size_of_later_keyframes_only(network):
         settings = Settings.from_mapping({"optimize": optimize, "run": {"working_size": 72}})
         stylizer = make_stylizer(network, STYLE, settings)
         first = stylizer.stylize(PHOTO, BLEND)
-        first_cost = stylizer.mpx_steps
+        first_cost = stylizer.take_cost()
         stylizer.stylize_warm_start(first, PHOTO, UpdateMasks(ones, ones, 0 * ones), BLEND)
-        costs.append((first_cost, stylizer.mpx_steps - first_cost))
+        costs.append((first_cost, stylizer.take_cost()))
     first_ratio, later_ratio = np.divide(costs[1], costs[0])
     assert first_ratio == 1
     assert later_ratio < 0.1

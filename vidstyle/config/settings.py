@@ -408,7 +408,8 @@ class OptimizeSettings(_Section):
     frame_iterations: int = _setting(
         2,
         "--frame-iterations",
-        "optimiser steps on the changed regions of every frame, unless --keyframe-interval is 1",
+        "optimiser steps on the changed regions of every frame, always on the pruned network. With "
+        "--keyframe-interval 1 or --no-refine, --iterations applies instead",
         ge=0,
     )
     first_iterations: int = _setting(

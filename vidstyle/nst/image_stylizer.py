@@ -186,6 +186,8 @@ class ImageStylizer:
             inputs = inputs._replace(content=inpaint_colors(content, warped, inputs.update_mask))
         progress = sub_progress(progress, 0, 1, pass_image=False)
         image = self._refine.renew(inputs, self._frame_budget, progress)
+        if self._frame_budget.refine_steps:  # only they add hues
+            image = self.targets.clamp_chroma(image, blend)
         return self._smooth_contours(image, inputs, inputs.reinitialize_mask)
 
     def _coarse_size(self, content: torch.Tensor) -> Size:
@@ -221,7 +223,8 @@ class ImageStylizer:
         self, image: torch.Tensor, inputs: StylizationInputs, subject: torch.Tensor
     ) -> torch.Tensor:
         """Smooths the `subject`, a mask, along the contours of the content image."""
-        subject = resize(subject, size_of(image), "bilinear")
+        strength = min(self._settings.style.weight, 1.0)
+        subject = resize(strength * subject, size_of(image), "bilinear")
 
         def smooth(tile: Region, *_: object) -> torch.Tensor:
             arrays = (to_array(crop(one, tile), np.float32) for one in (image, inputs.content))

@@ -33,7 +33,7 @@ _MAX_STEP = 0.02
 """The same for later steps. Early curvature estimates are poor, and can give steps a hundred times
 too long."""
 _MAX_PIXEL_STEP = 0.15
-"""Limit for each pixel. A step that is concentrated on a few would leave specks."""
+"""Limit for each pixel. A pruned network can concentrate a step on a few, and leave specks."""
 _UNBLURRED_STEP_WEIGHT = 0.1
 _MAX_FIRST_LEARNING_RATE = 10.0
 """Keeps an image with a small gradient nearly unchanged."""
@@ -74,7 +74,8 @@ def lbfgs(
         else:
             step = -precondition(best_gradient)
             step = step * (_MAX_FIRST_STEP / _mean_change(step)).clamp(max=_MAX_FIRST_LEARNING_RATE)
-        step = step.clamp(-_MAX_PIXEL_STEP, _MAX_PIXEL_STEP)
+        if objective.network.is_pruned:
+            step = step.clamp(-_MAX_PIXEL_STEP, _MAX_PIXEL_STEP)
         image = best + step
         on_step(image)
     return image

@@ -138,7 +138,7 @@ class RefinementStage:
         size = size_of(image)
         network = self._styles.select_network(budget, size)
         is_renewal = not budget.final_steps
-        layers = self._layers[:2] if is_renewal else self._layers
+        layers = tuple(sorted(self._layers)[:2]) if is_renewal else self._layers
         styles = self._styles.bank.features(network, size, layers)
 
         def optimize(tile: Region, before: torch.Tensor, report: ProgressCallback) -> torch.Tensor:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from itertools import accumulate, islice
 from typing import NamedTuple
 
@@ -140,7 +141,11 @@ def stylize_keyframe(
     skipped = invalid * _find_untracked_pixels(interval[-1 - _MIN_TRACKED_FRAMES :])
     update = grow_mask(disocclusion_mask(1 - invalid + skipped), _TRANSITION_PX)
     masks = update, invalid * update, confidence * (1 - invalid)
-    result = optimize(analysis, warped, masks, analysis.stylizer.stylize_warm_start, progress)
+    initial = replace(
+        warped, image=np.dstack([warped.render(analysis.content), warped.image[..., 3]])
+    )
+    optimized = optimize(analysis, initial, masks, analysis.stylizer.stylize_warm_start, progress)
+    result = warped.blend(optimized, update)
     return Keyframe(result, magnification * (1 - invalid), 1 - skipped, invalid * update)
 
 

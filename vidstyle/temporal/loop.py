@@ -150,23 +150,28 @@ def stylize_frame(
         references.append((context.settings.temporal.weight, short_term))
     warped, confidence = blend_references(references)
 
-    # Mask what none of them shows, and optimise under the content, style and temporal losses.
-    stylizer = analysis.stylizer
-    progress = _report_steps(context, analysis)
+    # Mask what none of them shows.
     if keyframes:
         new = find_new_pixels(analysis, warped, confidence)
-        region = disocclusion_mask(1 - new)  # isolated pixels are not worth a tile
-        new = np.minimum(new, region)
-        masks = new, np.ceil(region), _RENEWAL_TEMPORAL_WEIGHT * confidence
-        stylize = partial(stylizer.stylize_changes, inpaint=bool(context.user_keyframes))
+        dense = np.asarray(cv2.medianBlur(new, 5), np.float32)
+        region = disocclusion_mask(1 - dense)  # isolated pixels are not worth a tile
+        new = update = np.minimum(dense, region)
+        masks = update, np.ceil(region), _RENEWAL_TEMPORAL_WEIGHT * confidence
+    else:
+        new = disocclusion_mask(confidence)
+        update = np.ones_like(new)
+        confidence = occlusion_mask(to_tensor(flow), to_tensor(analysis.forward_flow))[0, 0].numpy()
+        masks = update, new, confidence * (1 - new)
+
+    # Optimise it under the content, style and temporal losses.
+    progress = _report_steps(context, analysis)
+    if keyframes and context.settings.method.refine:
+        stylize = partial(analysis.stylizer.stylize_changes, inpaint=bool(context.user_keyframes))
         max_side = round(_MAX_FRAME_SCALE * context.settings.run.working_size)
         result = optimize(analysis, warped, masks, stylize, progress, max_side)
     else:
-        new = disocclusion_mask(confidence)
-        confidence = occlusion_mask(to_tensor(flow), to_tensor(analysis.forward_flow))[0, 0].numpy()
-        masks = np.ones_like(new), new, confidence * (1 - new)
-        result = optimize(analysis, warped, masks, stylizer.stylize_warm_start, progress)
-    return result, DebugMaps(flow, confidence, new)
+        result = optimize(analysis, warped, masks, analysis.stylizer.stylize_warm_start, progress)
+    return warped.blend(result, update), DebugMaps(flow, confidence, new)
 
 
 def stylize_shot(
@@ -312,7 +317,8 @@ def _stylize_interval(
         elif analysis.has_changed:
             previous, maps = stylize_frame(analysis, previous, next(references), context)
             if has_keyframes and analysis is changed[-1]:
-                maps = maps._replace(renewed=np.maximum(maps.renewed, end.renewed))
+                renewed = np.maximum(maps.renewed, end.renewed)
+                maps = DebugMaps(maps.backward_flow, maps.confidence * (1 - end.renewed), renewed)
         assert previous is not None  # the first frame of a shot has changed
         if analysis is interval[-1]:
             checkpoint = _create_checkpoint(end, previous, analysis)

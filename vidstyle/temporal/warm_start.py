@@ -25,7 +25,6 @@ from vidstyle.ops.filters import (
     add_saturated,
     blend_images,
     gaussian_blur,
-    grow_mask,
     soft_threshold,
 )
 from vidstyle.ops.resize import fit_size, resize, size_of
@@ -144,9 +143,7 @@ def blend_references(references: Sequence[tuple[float, Reference]]) -> tuple[Sty
 def find_new_pixels(analysis: FrameAnalysis, warped: Stylization, confidence: Mask) -> Mask:
     """Returns the pixels that need new strokes: disocclusions, and changed detail such as text."""
     changed = resize(warped.changed_detail(analysis.content), size_of(confidence), "area")
-    # Isolated glints are left to `Stylization.render`.
-    dense = np.minimum(changed, grow_mask(cv2.medianBlur(changed, 5).astype(np.float32), 1))
-    return np.maximum(disocclusion_mask(confidence), dense / np.float32(255))
+    return np.maximum(disocclusion_mask(confidence), changed / np.float32(255))
 
 
 def optimize(
@@ -157,7 +154,7 @@ def optimize(
     progress: ProgressCallback,
     max_side: int | None = None,
 ) -> Stylization:
-    """Optimises a frame from a warm start.
+    """Optimises a frame from a warm start. The result is valid within the update mask.
 
     Args:
         masks: see `UpdateMasks`.
@@ -169,12 +166,12 @@ def optimize(
     device = analysis.stylizer.device
     size = size_of(warped.image)
     size = fit_size(size, max_side or max(size), min_side=4)
-    initial = to_tensor(resize(warped.render(analysis.content), size) / np.float32(255), device)
+    initial = to_tensor(resize(warped.image, size)[..., :3] / np.float32(255), device)
     tensors = UpdateMasks(*(to_tensor(mask, device) for mask in masks))
     image = stylize(
         initial.clamp(0, 1), remove_fade(analysis, size), tensors, analysis.blend, progress
     )
-    return warped.blend(to_stylization(image, analysis, warped.image.dtype), masks[0])
+    return to_stylization(image, analysis, warped.image.dtype)
 
 
 def remove_fade(analysis: FrameAnalysis, size: Size) -> torch.Tensor:
