@@ -14,6 +14,7 @@ from benchmarks.metrics import measure
 from tests.scenes import Scene
 from tests.temporal.test_stylizer import (
     PANORAMA,
+    RED,
     SIZE,
     make_stylizer,
     panning,
@@ -60,6 +61,13 @@ def test_temporal_weight_lowers_the_warping_error() -> None:
         errors.append(measure(frames, [result.image for result in results]).errors[1])
     assert errors[1] < 0.95 * errors[0]
     assert errors[2] < errors[1]
+
+
+def test_keyframe_after_an_interval_of_one_frame_leaves_a_fast_subject_out() -> None:
+    images = [PANORAMA[:, :96].copy() for _ in range(2)]
+    images[1][16:48, 32:64] = RED
+    _, last = make_stylizer().video(to_frames(images))
+    assert last.checkpoint["validity"][24:40, 40:56].max() < 0.1
 
 
 def stylize_towards_end(images: list[Any], interval: int = 24, **arguments: Any) -> Any:

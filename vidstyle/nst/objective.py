@@ -34,7 +34,7 @@ class Objective:
     def __init__(
         self, network: VGG, layers: Collection[str], terms: Mapping[str, tuple[float, Loss]]
     ) -> None:
-        self.network = network
+        self._network = network
         self._layers = set(layers)
         self._terms = terms
         self._cost = network.cost(layers)
@@ -51,9 +51,9 @@ class Objective:
         variable = image.detach().requires_grad_()
         clamped = variable.clamp(0, 1)
         seen = clamped
-        if self.network.is_pruned:
+        if self._network.is_pruned:
             seen = _damp_chroma_gradient(clamped)
-        features = {**self.network(seen, self._layers), "input": clamped}
+        features = {**self._network(seen, self._layers), "input": clamped}
         terms = {name: weight * term(features) for name, (weight, term) in self._terms.items()}
         terms["out_of_range"] = _OUT_OF_RANGE_WEIGHT * (variable - clamped).square().mean()
         values = torch.stack([*terms.values()])

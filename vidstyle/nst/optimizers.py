@@ -40,7 +40,12 @@ _MAX_FIRST_LEARNING_RATE = 10.0
 
 
 def lbfgs(
-    objective: Objective, start: torch.Tensor, steps: int, on_step: OnStep, blur_sigma: float
+    objective: Objective,
+    start: torch.Tensor,
+    steps: int,
+    on_step: OnStep,
+    blur_sigma: float,
+    max_pixel_step: float = math.inf,
 ) -> torch.Tensor:
     """L-BFGS without a line search (Nocedal & Wright, Numerical Optimization, algorithm 7.5).
 
@@ -74,15 +79,14 @@ def lbfgs(
         else:
             step = -precondition(best_gradient)
             step = step * (_MAX_FIRST_STEP / _mean_change(step)).clamp(max=_MAX_FIRST_LEARNING_RATE)
-        if objective.network.is_pruned:
-            step = step.clamp(-_MAX_PIXEL_STEP, _MAX_PIXEL_STEP)
+        step = step.clamp(-max_pixel_step, max_pixel_step)
         image = best + step
         on_step(image)
     return image
 
 
 def adam(
-    objective: Objective, start: torch.Tensor, steps: int, on_step: OnStep, blur_sigma: float
+    objective: Objective, start: torch.Tensor, steps: int, on_step: OnStep, *_: float
 ) -> torch.Tensor:
     """Adam (Kingma & Ba, arXiv 1412.6980) with a rate that falls to a tenth.
 
@@ -99,7 +103,7 @@ def adam(
     return image
 
 
-OPTIMIZERS = {"lbfgs": lbfgs, "adam": adam}
+OPTIMIZERS: dict[str, Callable[..., torch.Tensor]] = {"lbfgs": lbfgs, "adam": adam}
 """Value of `--optimizer` → function."""
 
 
@@ -142,7 +146,8 @@ class Minimizer:
             self.losses = objective.losses
             progress(next(step_numbers) / steps, image)
 
-        image = self._optimize(objective, image, steps, on_step, blur_sigma)
+        max_pixel_step = _MAX_PIXEL_STEP if network.is_pruned else math.inf
+        image = self._optimize(objective, image, steps, on_step, blur_sigma, max_pixel_step)
         self.mpx_steps += objective.mpx_steps
         return image.clamp(0, 1)
 
