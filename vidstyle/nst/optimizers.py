@@ -86,7 +86,7 @@ def lbfgs(
 
 
 def adam(
-    objective: Objective, start: torch.Tensor, steps: int, on_step: OnStep, *_: float
+    objective: Objective, start: torch.Tensor, steps: int, on_step: OnStep, *_lbfgs_options: float
 ) -> torch.Tensor:
     """Adam (Kingma & Ba, arXiv 1412.6980) with a rate that falls to a tenth.
 

@@ -72,7 +72,7 @@ class Stylization:
         change[..., 3:] = 0
         large = resize(change[..., :4], size_of(self.image), "bilinear")
         image = add_saturated(self.image, large, self.image.dtype)
-        return Stylization(image, self.descriptor + change / 255)
+        return Stylization(image, self.descriptor + change / np.float32(255))
 
     def changed_detail(self, content: FrameContent) -> ImageUint8:
         """Returns where a frame's detail is not the depicted one, (H, W) in [0, 255]."""
