@@ -137,6 +137,10 @@ def test_result_of_a_range_stays_until_the_next_replaces_it(studio):
     studio.start()
     wait_for_job(studio)
     assert studio.result.read_bytes() != first.read_bytes()
+    studio.update(last_frame=4)
+    studio.start()
+    wait_for_job(studio)
+    assert len(read_frames(studio.result)) == 3
 
 
 def test_draft_preset_can_be_chosen(monkeypatch):

@@ -274,9 +274,9 @@ def _step_budgets(settings: Settings) -> tuple[StepBudget, StepBudget]:
         later = StepBudget(later_steps, max(later_steps // 3, 1), first.refine_steps, 2)
     width = settings.optimize.network_width
     if width == "pruned":
-        search = PatchSearch(_FEW_PATCH_CANDIDATES, overlap=2)
+        search = PatchSearch(_FEW_PATCH_CANDIDATES // 2, overlap=2)
         first = first._replace(max_full_width_px=0, patch_search=search)
-        later = later._replace(max_full_width_px=0, patch_search=search)
+        later = later._replace(max_full_width_px=0, patch_search=_FRAME_SEARCH)
     elif width == "auto" and has_intervals:  # the coarse levels make the large strokes
         max_side = 0.6 * settings.run.working_size
         search = PatchSearch(_FEW_PATCH_CANDIDATES)

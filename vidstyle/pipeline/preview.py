@@ -139,6 +139,8 @@ def _draw_contact_sheet(cells: Sequence[tuple[ImageArray, str]]) -> ImageArray:
         y = _MARGIN_PX + row * stride_y
         thumbnail = Image.fromarray(to_uint8(image))
         thumbnail.thumbnail((width, height))
+        # Cuts off a long caption of the cell before.
+        draw.rectangle((x - _MARGIN_PX, y, sheet_width, y + stride_y), "white")
         sheet.paste(thumbnail, (x, y))
         draw.text((x, y + height + 8), caption, "black", font_size=16)
     return np.asarray(sheet)

@@ -106,8 +106,8 @@ class Studio:
         """
         for path in paths:
             read_style(Path(path))
-        self.available_styles += paths
-        self.update(styles=[*self.parameters.styles, *paths])
+        self.available_styles = [*dict.fromkeys([*self.available_styles, *paths])]
+        self.update(styles=[*dict.fromkeys([*self.parameters.styles, *paths])])
 
     def begin_selection(self) -> None:
         """Enters selection mode, at the first frame from which an object is absent, if any."""

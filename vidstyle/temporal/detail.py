@@ -56,7 +56,8 @@ def thin_edge_mask(detail: Detail, working_size: Size) -> ImageUint8:
     visible = resize(resize(detail, working_size), size_of(detail))
     mask = detail_change_mask(detail, visible, working_size, _THIN_EDGE_LEVELS)
     side = 2 * math.ceil(len(detail) / working_size[0]) + 1
-    return np.asarray(cv2.medianBlur(mask, side), np.uint8)  # drops isolated glints
+    density = cv2.blur(mask, (side, side))  # a soft threshold at one half drops isolated glints
+    return np.asarray(cv2.addWeighted(density, 4, density, 0, -384), np.uint8)
 
 
 def replace_detail(
