@@ -52,7 +52,7 @@ def test_keyframes_are_closer_while_new_content_appears() -> None:
     assert np.diff([calm, *busy]).max() <= 12
 
 
-def test_temporal_weight_lowers_the_warping_error() -> None:
+def test_weight_of_the_previous_frame_lowers_the_warping_error() -> None:
     scene = Scene(size=SIZE)
     frames = to_frames([scene.frame(t) for t in range(8)])
     errors = []

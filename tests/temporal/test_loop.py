@@ -49,7 +49,8 @@ def test_strokes_do_not_jitter_under_image_noise() -> None:
         images = stack_images(make_stylizer().video(frames, estimate_flow=estimator))
         jitters.append(np.abs(images[1:, 8:-8, 8:-18] - images[:-1, 8:-8, 10:-16]).mean())
     estimated, exact = jitters
-    assert estimated < 1.2 * exact
+    assert estimated < exact + 0.85
+    assert estimated < 2.5  # the input changes by 4.5
 
 
 def test_snow_has_the_same_contrast_on_and_between_keyframes() -> None:
@@ -119,7 +120,7 @@ def test_every_changed_frame_is_optimized_under_the_three_losses() -> None:
     list(stylizer.video(changing_square(40), on_step=steps.append))
     for index in (1, 2, 3):
         *_, step = (step for step in steps if step.frame == index)
-        assert min(step.losses[name] for name in ("content", "style", "temporal")) > 0
+        assert min(step.losses[name] for name in ("content", "style", "temporal")) > 1e-4
 
 
 def test_cost_of_a_frame_follows_its_changed_area() -> None:

@@ -24,6 +24,9 @@ from vidstyle.ops.warp import (
 from vidstyle.types import FloatArray, Flow, Mask
 
 _FLOW_NOISE_PX = 0.05
+_FLOW_PX_PER_NOISE = 3.0
+"""Error of the flow in proportion to the noise of the images."""
+_BLUR_PX_PER_NOISE = 6.0
 _WINDOW_PX = 15
 """Side of the window over which the warp confidence is pooled."""
 
@@ -72,16 +75,21 @@ def occlusion_mask(backward_flow: torch.Tensor, forward_flow: torch.Tensor) -> t
     return (~(is_disoccluded | is_boundary | is_out_of_view)).to(backward.dtype)
 
 
-def warp_confidence(descriptor: FloatArray, reference: FloatArray, flow: Flow) -> Mask:
+def warp_confidence(
+    descriptor: FloatArray, reference: FloatArray, flow: Flow, noise: float = 0.0
+) -> Mask:
     """Returns how well a warped `reference` matches a content descriptor.
 
     It is low where the colours differ by more than lighting explains, where the flow distorts
-    the reference or leaves it, and where the reference has another style.
+    the reference or leaves it, and where the reference has another style. Differences up to
+    `noise`, in [0, 1], do not count.
     """
     warped = sample(reference, flow)
     colors, warped_colors = descriptor[..., _APPEARANCE], warped[..., _APPEARANCE]
     illumination = _estimate_illumination(colors, warped_colors)
-    difference = np.abs(gaussian_blur(colors - warped_colors - illumination, 1))
+    sigma = 1 + _BLUR_PX_PER_NOISE * noise
+    difference = np.abs(gaussian_blur(colors - warped_colors - illumination, sigma))
+    difference = np.maximum(difference - noise / (2 * sigma), 0)  # what the blur leaves of it
     error = cv2.transform(difference, np.full((1, 4), 1 / 3))
     confidence = cv2.blur(1 / (1 + np.square(error / _COLOR_TOLERANCE)), (5, 5))
     confidence *= (2 - gaussian_blur(warp_distortion(flow), 1.5) / _MAX_DISTORTION).clip(0, 1)
@@ -95,7 +103,7 @@ def missing_style_weight(descriptor: FloatArray, reference: FloatArray) -> Mask:
 
 
 def select_flow(
-    descriptor: FloatArray, reference: FloatArray, flow: Flow, is_static: bool
+    descriptor: FloatArray, reference: FloatArray, flow: Flow, is_static: bool, noise: float = 0.0
 ) -> tuple[Flow, Mask]:
     """Replaces a flow by the camera's motion where that matches, and returns its warp confidence.
 
@@ -103,8 +111,8 @@ def select_flow(
     A static camera wins a tie. A moving one loses it, since its model has no parallax.
     """
     camera = 0 * flow if is_static else fit_camera_motion(flow)
-    confidence = warp_confidence(descriptor, reference, flow)
-    camera_confidence = warp_confidence(descriptor, reference, camera)
+    confidence = warp_confidence(descriptor, reference, flow, noise)
+    camera_confidence = warp_confidence(descriptor, reference, camera, noise)
     if not is_static:  # a flat subject matches roughly under any motion
         camera_confidence *= np.square(camera_confidence)
     gain = cv2.blur(camera_confidence - confidence, (_WINDOW_PX, _WINDOW_PX))
@@ -147,8 +155,13 @@ def has_content_changed(descriptor: FloatArray, previous: FloatArray) -> bool:
     return bool(difference.max() > _CODEC_NOISE_LEVEL)
 
 
-def is_camera_static(image: FloatArray, flow: Flow) -> bool:
+def is_camera_static(image: FloatArray, flow: Flow, noise: float = 0.0) -> bool:
     """Returns whether a quarter of the textured pixels of (h, w, 3) move by no more than noise."""
     texture = cv2.blur(np.abs(high_pass(image[..., 1], 2)), (5, 5))[::2, ::2]
-    speeds = np.linalg.norm(flow[::2, ::2], axis=2)[texture >= np.median(texture)]
-    return bool(np.quantile(speeds, 0.25) <= _FLOW_NOISE_PX)
+    vectors = flow[::2, ::2][texture >= np.median(texture)]
+    tolerance = _FLOW_NOISE_PX + _FLOW_PX_PER_NOISE * noise
+    slow = vectors[np.linalg.norm(vectors, axis=1) <= tolerance]
+    if len(slow) < len(vectors) / 4:
+        return False
+    drift = np.linalg.norm(slow.mean(axis=0))  # noise cancels out, and a slow pan does not
+    return bool(drift <= max(_FLOW_NOISE_PX, tolerance / 3))

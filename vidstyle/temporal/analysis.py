@@ -22,13 +22,16 @@ from vidstyle.ops.warp import invert_flow, sample
 from vidstyle.progress import timed
 from vidstyle.temporal.black_regions import (
     STABLE_BAR_FRAMES,
+    Highlights,
     do_bars_move,
     fade_brightness,
     find_active_area,
+    has_black_ground,
     style_opacity,
 )
 from vidstyle.temporal.color_reference import ColorReference, measure_contrast
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
+from vidstyle.temporal.noise import NOISE_FRAMES, Noise, measure_noise
 from vidstyle.types import FloatArray, Flow, Frame, ImageArray, ImageUint8, Region
 
 MAX_LOOKAHEAD_FRAMES = 64
@@ -47,14 +50,23 @@ class ShotLayout(NamedTuple):
     active_area: Region
     """The part of the frames between their letterbox bars. Only that is stylized."""
     reference: ColorReference
+    noise: Noise = Noise()
+    highlights: Highlights | None = None
+    """Only for a shot with a black ground."""
+    is_painted: bool = False
+    """Whether the shot has had a user keyframe."""
 
     def shrink(self, frame: Frame) -> FloatArray:
         """Returns the active area at the working resolution, (h, w, 3) in [0, 1]."""
         return resize(frame.rgb[self.active_area], size_of(self.reference.image)) / np.float32(255)
 
-    def follow(self, frame: Frame) -> ShotLayout:
+    def follow(self, frame: Frame, settings: Settings) -> ShotLayout:
         """Returns the layout after a frame."""
-        return self._replace(reference=self.reference.follow(self.shrink(frame)))
+        reference = self.reference
+        if settings.method.color_transfer:
+            reference = reference.follow(self.shrink(frame))
+        highlights = self.highlights and self.highlights.follow(frame.rgb[self.active_area])
+        return self._replace(reference=reference, highlights=highlights)
 
 
 class FrameContent(NamedTuple):
@@ -67,6 +79,8 @@ class FrameContent(NamedTuple):
     """The content descriptor; see `flow.occlusion`."""
     detail: Detail
     """At the output size, without the fade and with the contrast of the descriptor."""
+    noise: Noise
+    """Of the descriptor and the detail."""
 
 
 class FrameAnalysis(NamedTuple):
@@ -108,20 +122,21 @@ def describe_frames(
     zero_flow = np.zeros((*size, 2), np.float32)
     stylizer = create_stylizer(layout.reference.image)
     for frame in frames:
-        if settings.method.color_transfer:
-            layout = layout.follow(frame)
-            if layout.reference.rate:
-                stylizer = create_stylizer(layout.reference.image)
+        layout = layout.follow(frame, settings)
+        if layout.reference.rate:
+            stylizer = create_stylizer(layout.reference.image)
         image = layout.shrink(frame)
         brightness = opacity = 1.0
         user_keyframe = user_keyframes.get(frame.index)
         if user_keyframe is not None:
             user_keyframe = user_keyframe[area]
+            layout = layout._replace(is_painted=True)
         elif settings.method.keep_black:
-            brightness = fade_brightness(image, layout.reference.image)
-            opacity = style_opacity(frame)
+            brightness = fade_brightness(image, layout.reference.image, layout.highlights)
+            is_empty_ground = layout.highlights is not None and brightness == 1
+            opacity = 1.0 if is_empty_ground else style_opacity(frame)
         blend = blend_at(frame).transform(lambda masks: resize(crop(masks, area), size, "bilinear"))
-        content = _describe(frame.rgb[area], image, brightness, blend, stylizer)
+        content = _describe(frame.rgb[area], image, brightness, blend, stylizer, layout.noise)
         may_repeat = user_keyframe is None
         if previous and may_repeat and not (opacity and _differ(content, previous)):
             content = previous  # lets slow motion accumulate
@@ -149,6 +164,7 @@ def _describe(
     brightness: float,
     blend: StyleBlend,
     stylizer: ImageStylizer,
+    noise: Noise,
 ) -> FrameContent:
     image = (small / brightness).clip(0, 1)
     tensor = to_tensor(image)
@@ -158,7 +174,7 @@ def _describe(
         channels.append(blend.weight_maps(tensor).transpose(0, 1))
     descriptor = np.dstack([to_array(one, np.float32) for one in channels])
     detail = extract_detail(large, stylizer.targets.contrast_gain / brightness, size_of(image))
-    return FrameContent(image, descriptor, detail)
+    return FrameContent(image, descriptor, detail, noise.amplify(stylizer.targets.contrast_gain))
 
 
 @timed("optical flow")
@@ -195,7 +211,7 @@ def add_flow(
     return analysis._replace(
         backward_flow=backward,
         forward_flow=forward,
-        is_camera_static=is_camera_static(images[0], backward),
+        is_camera_static=is_camera_static(images[0], backward, analysis.content.noise.margin),
     )
 
 
@@ -223,16 +239,25 @@ def analyze_shot(
         if inside != area:
             candidates += islice(frames, max(STABLE_BAR_FRAMES - len(candidates), 0))
             area = area if do_bars_move(candidates) else inside
-    reference = candidates[has_full_contrast.argmax()].rgb[area]
+    index = has_full_contrast.argmax()
+    candidates += islice(frames, NOISE_FRAMES)
+    images = [frame.rgb[area] for frame in candidates]
+    reference = images[index]
     small = resize(reference, fit_size(size_of(reference), max_side)) / np.float32(255)
     all_frames = chain(iter(candidates), frames)  # `iter` frees the list once it has been used
-    return ShotLayout(area, ColorReference(small)), all_frames
+    highlights = Highlights.measure(reference) if has_black_ground(reference) else None
+    noise = measure_noise(images[: index + NOISE_FRAMES][-NOISE_FRAMES:], size_of(small))
+    return ShotLayout(area, ColorReference(small, anchor=small), noise, highlights), all_frames
 
 
 def _differ(content: FrameContent, other: FrameContent) -> bool:
     if has_content_changed(content.descriptor, other.descriptor):
         return True
-    return bool(detail_change_mask(content.detail, other.detail, size_of(content.image)).any())
+    return bool(
+        detail_change_mask(
+            content.detail, other.detail, size_of(content.image), content.noise.fine
+        ).any()
+    )
 
 
 def _to_frame(index: int, image: FloatArray) -> Frame:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import NamedTuple
 
 import cv2
 import numpy as np
@@ -11,6 +12,8 @@ from vidstyle.ops.resize import resize
 from vidstyle.types import FloatArray, Frame, ImageUint8, Region
 
 _MAX_BLACK_LEVEL = 24
+_MAX_GROUND_LEVEL = 12
+"""Of a black ground, with the ringing of a codec."""
 _MIN_FADE_BRIGHTNESS = 0.05
 """Lower limit of `fade_brightness`."""
 _MAX_FADE_BRIGHTNESS = 0.85
@@ -24,6 +27,39 @@ _BLEED_PX = 2
 """Lines of a bar into which compression can bleed."""
 STABLE_BAR_FRAMES = 32
 """Number of frames over which bars must not move."""
+_BORDER_FRACTION = 0.1
+"""Width of the border through which things leave the view, relative to the frame."""
+
+
+class Highlights(NamedTuple):
+    """Tells a fade from bright things that leave a black ground, such as rolling credits.
+
+    A fade dims the brightest pixel of the frame and that of its interior at once. What moves away
+    leaves first one, then the other.
+    """
+
+    peaks: FloatArray
+    """The levels of these two pixels in the latest frame."""
+    gain: float = 1.0
+    """By how much they have faded since the reference frame."""
+
+    @classmethod
+    def measure(cls, image: ImageUint8) -> Highlights:
+        """Returns the highlights of a frame, (H, W, 3), at full brightness."""
+        top, left = (int(_BORDER_FRACTION * side) for side in image.shape[:2])
+        interior = image[top : -top - 1, left : -left - 1]
+        return cls(np.array([image.max(), interior.max()], np.float32).clip(_MAX_GROUND_LEVEL))
+
+    def follow(self, image: ImageUint8) -> Highlights:
+        """Returns the highlights after a frame."""
+        peaks = self.measure(image).peaks
+        step = float(np.max(peaks / self.peaks))
+        return Highlights(peaks, min(step * self.gain, 1.0))
+
+
+def has_black_ground(image: ImageUint8) -> bool:
+    """Returns whether a frame, (H, W, 3), is mostly black, but not dark throughout."""
+    return bool(np.median(image) < _MAX_GROUND_LEVEL and image.max() > 2 * _MAX_BLACK_LEVEL)
 
 
 def style_opacity(frame: Frame) -> float:
@@ -32,7 +68,9 @@ def style_opacity(frame: Frame) -> float:
     return 1.0 if frame.is_still else float(np.interp(frame.rgb.max(), levels, (0, 1)))
 
 
-def fade_brightness(frame: FloatArray, reference: FloatArray) -> float:
+def fade_brightness(
+    frame: FloatArray, reference: FloatArray, highlights: Highlights | None
+) -> float:
     """Estimates the gain of a fade, which is 1 for a frame that is not faded.
 
     A fade darkens every region, unlike a dark object or a local change of lighting. The estimate
@@ -41,10 +79,13 @@ def fade_brightness(frame: FloatArray, reference: FloatArray) -> float:
     Args:
         frame: (H, W, 3) in [0, 1].
         reference: a frame of the same shot at full brightness.
+        highlights: given if the shot has a black ground, which cannot darken.
     """
     blocks = _block_brightness(reference)
     is_lit = blocks > _MAX_BLACK_LEVEL / 255 * blocks.max()  # elsewhere, the ratio is noise
     ratio = float(np.quantile(_block_brightness(frame)[is_lit] / blocks[is_lit], 0.9))
+    if highlights is not None:
+        ratio = max(ratio, highlights.gain)
     ratios = _MIN_FADE_BRIGHTNESS, _MAX_FADE_BRIGHTNESS, _MIN_UNFADED_BRIGHTNESS
     gains = _MIN_FADE_BRIGHTNESS, _MAX_FADE_BRIGHTNESS, 1
     return float(np.interp(ratio, ratios, gains))

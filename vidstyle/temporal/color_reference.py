@@ -7,8 +7,11 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
+from vidstyle.flow.estimators import farneback
 from vidstyle.ops.color import apply_color_map, fit_color_map
 from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.filters import gaussian_blur
+from vidstyle.ops.warp import out_of_view_mask, sample
 from vidstyle.types import FloatArray, ImageUint8
 
 _COLOR_TOLERANCE = 0.5
@@ -19,6 +22,11 @@ _RATE_STEPS = (-0.006, 0.02)
 so slowly that an adaptation is completed."""
 _FLAT_CONTRASTS = (0.01, 0.04)
 """Contrasts between which a frame starts to count. A plain card has no colours to fit."""
+_MIN_UNCHANGED_FRACTION = 0.2
+"""While this much of the scene keeps its colours, the rest is an object, not another light."""
+_UNCHANGED_DISTANCE = 0.015
+"""Mean absolute difference up to which a pixel has kept its colour."""
+_NOISE_SIGMA_PX = 2
 
 
 class ColorReference(NamedTuple):
@@ -28,6 +36,8 @@ class ColorReference(NamedTuple):
     """(h, w, 3) at the working resolution, roughly in [0, 1]."""
     rate: float = 0.0
     """Fraction of the way to a frame's colours that it moves per frame."""
+    anchor: FloatArray | None = None
+    """The latest frame whose colours were within the tolerance, unless they are being followed."""
 
     def follow(self, frame: FloatArray) -> ColorReference:
         """Returns the reference after a frame, (h, w, 3) in [0, 1]. Mostly, `image` stays.
@@ -43,12 +53,25 @@ class ColorReference(NamedTuple):
         distance = np.sqrt(np.square(matched - unfaded).mean())
         contrast = min(measure_contrast(self.image), measure_contrast(unfaded))
         excess = distance / (_COLOR_TOLERANCE * max(contrast, _FLAT_CONTRASTS[1])) - 1
+        if excess > 0 and self.anchor is not None and _has_unchanged_scenery(frame, self.anchor):
+            return self
         step = np.clip(_MAX_RATE * excess, *_RATE_STEPS)
         max_rate = np.interp(measure_contrast(frame), _FLAT_CONTRASTS, (0, _MAX_RATE))
         rate = float(np.clip(self.rate + step, 0, max_rate))
         if not rate:
-            return ColorReference(self.image)
+            return ColorReference(self.image, anchor=frame if excess <= 0 else self.anchor)
         return ColorReference(matched + rate * (frame - matched), rate)
+
+
+def _has_unchanged_scenery(frame: FloatArray, earlier: FloatArray) -> bool:
+    """Compares the pixels that correspond, for a static camera and along the flow."""
+    flow = farneback(*(np.asarray(255 * one, np.uint8) for one in (frame, earlier)))
+    for motion in (0 * flow, flow):
+        change = gaussian_blur(frame - sample(earlier, motion), _NOISE_SIGMA_PX)
+        is_unchanged = np.abs(change).mean(axis=2) < _UNCHANGED_DISTANCE
+        if np.mean(is_unchanged & ~out_of_view_mask(motion)) > _MIN_UNCHANGED_FRACTION:
+            return True
+    return False
 
 
 def measure_contrast(image: FloatArray | ImageUint8) -> float:

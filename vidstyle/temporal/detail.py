@@ -37,13 +37,17 @@ def extract_detail(image: ImageUint8, gain: float, working_size: Size) -> Detail
 
 
 def detail_change_mask(
-    detail: Detail, other: Detail, working_size: Size, tolerance: float = _CHANGE_LEVELS
+    detail: Detail, other: Detail, working_size: Size, tolerance: float
 ) -> ImageUint8:
     """Returns where one image has an edge that the other lacks, (H, W) in [0, 255].
 
     Each pixel is compared with the range of its 3 × 3 neighbours in the other image, which forgives
     small errors of the flow (Karis 2014, "High Quality Temporal Supersampling").
+
+    Args:
+        tolerance: a difference that does not count, such as noise; at least `_CHANGE_LEVELS`.
     """
+    tolerance = max(tolerance, _CHANGE_LEVELS)
     change = cv2.max(_distance_from_range(detail, other), _distance_from_range(other, detail))
     side = 2 * math.ceil(len(detail) / working_size[0] / 2) + 1
     peaks = cv2.dilate(change, np.ones((side, side)))

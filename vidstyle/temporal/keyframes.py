@@ -110,7 +110,9 @@ def _interval_length(frames: Sequence[FrameAnalysis], keyframe: FloatArray) -> i
         if analysis.has_changed:
             descriptor = analysis.content.descriptor
             flow = compose_flows(analysis.backward_flow, flow)
-            mask = disocclusion_mask(warp_confidence(descriptor, keyframe, flow))
+            mask = disocclusion_mask(
+                warp_confidence(descriptor, keyframe, flow, analysis.content.noise.margin)
+            )
             disoccluded += float(mask.mean())
         has_zoomed = abs(np.median(log_magnification(flow))) > 2 * _MAX_LOG_MAGNIFICATION
         if (has_zoomed or disoccluded > _MAX_DISOCCLUDED_FRAMES) and length >= _MIN_INTERVAL_FRAMES:
@@ -179,9 +181,13 @@ def _find_untracked_pixels(frames: Sequence[FrameAnalysis]) -> Mask:
         return 1 - out_of_view_mask(last.backward_flow).astype(np.float32)
     steps = [0 * first.backward_flow, *(one.backward_flow for one in frames[1:])]
     flow = _accumulate_flows(steps)[-1]
-    flow, confidence = select_flow(last.content.descriptor, first.content.descriptor, flow, False)
+    flow, confidence = select_flow(
+        last.content.descriptor, first.content.descriptor, flow, False, last.content.noise.margin
+    )
     earlier = warp_array(first.content.detail, flow)
-    changed = detail_change_mask(last.content.detail, earlier, size_of(flow))
+    changed = detail_change_mask(
+        last.content.detail, earlier, size_of(flow), last.content.noise.fine
+    )
     confidence *= cv2.medianBlur(resize(changed, size_of(flow), "area"), 5) < 128
     return disocclusion_mask(np.maximum(confidence, out_of_view_mask(flow)))
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Se
 from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import chain, islice, repeat, takewhile
+from itertools import chain, dropwhile, islice, repeat, takewhile
 from typing import Any, NamedTuple
 
 import cv2
@@ -38,7 +38,7 @@ from vidstyle.temporal.analysis import (
     analyze_shot,
     describe_frames,
 )
-from vidstyle.temporal.black_regions import style_opacity
+from vidstyle.temporal.black_regions import Highlights, style_opacity
 from vidstyle.temporal.color_reference import ColorReference
 from vidstyle.temporal.keyframes import (
     Keyframe,
@@ -46,6 +46,7 @@ from vidstyle.temporal.keyframes import (
     stylize_keyframe,
     warp_keyframes,
 )
+from vidstyle.temporal.noise import Noise
 from vidstyle.temporal.warm_start import (
     Reference,
     Stylization,
@@ -166,7 +167,7 @@ def stylize_frame(
     # Optimise it under the content, style and temporal losses.
     progress = _report_steps(context, analysis)
     if keyframes and context.settings.method.refine:
-        stylize = partial(analysis.stylizer.stylize_changes, inpaint=bool(context.user_keyframes))
+        stylize = partial(analysis.stylizer.stylize_changes, inpaint=analysis.layout.is_painted)
         max_side = round(_MAX_FRAME_SCALE * context.settings.run.working_size)
         result = optimize(analysis, warped, masks, stylize, progress, max_side)
     else:
@@ -193,8 +194,16 @@ def stylize_shot(
         end = None  # a black frame has no strokes to blend into
     if checkpoint is not None and context.settings.temporal.weight:
         rows, columns = (slice(*bounds) for bounds in checkpoint["active_area"])
-        reference = ColorReference(checkpoint["reference_frame"], float(checkpoint["rate"]))
-        layout = ShotLayout((rows, columns), reference)
+        reference = ColorReference(
+            checkpoint["reference_frame"], float(checkpoint["rate"]), checkpoint.get("anchor")
+        )
+        highlights = None
+        if "peaks" in checkpoint:
+            highlights = Highlights(checkpoint["peaks"], float(checkpoint["gain"]))
+        noise = Noise(*map(float, checkpoint["noise"]))
+        layout = ShotLayout(
+            (rows, columns), reference, noise, highlights, bool(checkpoint["is_painted"])
+        )
         yield from _stylize_intervals(context, frames, layout, checkpoint, end)
         return
     has_flow_files = context.settings.flow.estimator not in FLOW_ESTIMATORS  # they include bars
@@ -218,10 +227,10 @@ def stylize_shot(
         layout, frames = analyze_shot(frames, *options)
     else:
         layout, earlier = analyze_shot(
-            filter(partial(_has_content, context), shot_frames), *options
+            dropwhile(lambda frame: not _has_content(context, frame), shot_frames), *options
         )
         for frame in takewhile(lambda frame: frame.index < first.index, earlier):
-            layout = layout.follow(frame)
+            layout = layout.follow(frame, context.settings)
     yield from _stylize_intervals(context, frames, layout, None, end)
 
 
@@ -294,6 +303,8 @@ def _stylize_interval(
     is_given = last.user_keyframe is not None
     if is_given:  # repeated frames must take part in the blend, or a static shot would jump
         interval = [one._replace(has_changed=one.opacity > 0) for one in interval]
+    if last.layout.is_painted:
+        interval = [one._replace(layout=one.layout._replace(is_painted=True)) for one in interval]
     changed = [one for one in interval if one.has_changed]
     is_independent = start is None or is_given
     has_keyframes = is_independent or context.settings.temporal.keyframe_interval > 1
@@ -383,6 +394,11 @@ def _create_checkpoint(
         "active_area": [(lines.start, lines.stop) for lines in layout.active_area],
         "reference_frame": layout.reference.image,
         "rate": layout.reference.rate,
+        "noise": layout.noise,
+        "content_noise": content.noise,
+        "is_painted": layout.is_painted,
+        **({} if layout.reference.anchor is None else {"anchor": layout.reference.anchor}),
+        **({} if layout.highlights is None else layout.highlights._asdict()),
     }
 
 
@@ -391,5 +407,10 @@ def _load_checkpoint(arrays: Checkpoint) -> tuple[Keyframe, Stylization, FrameCo
     return (
         Keyframe(keyframe, arrays["log_magnification"], arrays["validity"], 0 * arrays["validity"]),
         Stylization(arrays["previous"], arrays["previous_descriptor"]),
-        FrameContent(arrays["content"], arrays["content_descriptor"], arrays["content_detail"]),
+        FrameContent(
+            arrays["content"],
+            arrays["content_descriptor"],
+            arrays["content_detail"],
+            Noise(*map(float, arrays["content_noise"])),
+        ),
     )

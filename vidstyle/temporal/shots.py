@@ -34,6 +34,8 @@ _MAX_CUT_CORRELATION = 0.25
 """In twelve test clips, frames of different shots reach at most 0.18."""
 _MIN_CORRELATION_RATIO = 2.5
 """Mean correlation of the neighbouring pairs over that at a cut. See docs/performance.md."""
+_MAX_CUT_UNCHANGED_FRACTION = 0.9
+"""With more, only a detail has changed, such as a line of credits."""
 _MAX_BLANK_STD = 1.0
 """Standard deviation, in 8-bit levels, below which a frame is blank, as in a fade through black."""
 _MAX_FADE_STEP = 16
@@ -104,6 +106,9 @@ def _assign_shot_indices(frames: Iterable[Frame]) -> Iterator[tuple[int, Frame]]
 def _is_cut(previous: _FrameGroup, group: _FrameGroup, following: _FrameGroup | None) -> bool:
     """Returns whether `group` starts a shot. If it is an outlier, `following` skips over it."""
     if group.correlation is None or group.correlation >= _MAX_CUT_CORRELATION:
+        return False
+    is_unchanged = np.abs(group.thumbnail - previous.thumbnail) <= _MAX_DUPLICATE_DIFFERENCE
+    if is_unchanged.mean() > _MAX_CUT_UNCHANGED_FRACTION:
         return False
     if following is not None:
         across = _correlation(previous.thumbnail, following.thumbnail)

@@ -77,11 +77,14 @@ class Stylization:
     def changed_detail(self, content: FrameContent) -> ImageUint8:
         """Returns where a frame's detail is not the depicted one, (H, W) in [0, 255]."""
         depicted = np.asarray(cv2.convertScaleAbs(cv2.extractChannel(self.image, 3)), np.uint8)
-        return detail_change_mask(content.detail, depicted, size_of(self.descriptor))
+        return detail_change_mask(
+            content.detail, depicted, size_of(self.descriptor), content.noise.fine
+        )
 
     def render(self, content: FrameContent) -> npt.NDArray[Any]:
         """Returns the image, (H, W, 3), corrected where a frame differs from the depicted one."""
-        change = gaussian_blur(255 * (content.descriptor - self.descriptor)[..., :3], 0.6)
+        change = content.noise.remove((content.descriptor - self.descriptor)[..., :3])
+        change = gaussian_blur(255 * change, 0.6)
         change = soft_threshold(change, _CODEC_NOISE_LEVELS)
         change = resize(change, size_of(self.image), "bilinear")
         colors = cv2.cvtColor(self.image, cv2.COLOR_RGBA2RGB)
@@ -114,10 +117,11 @@ def warp_reference(
         validity: for a keyframe, where it has strokes.
     """
     descriptors = analysis.content.descriptor, stylization.descriptor
+    noise = analysis.content.noise.margin
     if is_camera_static or validity is not None:
-        flow, confidence = select_flow(*descriptors, flow, is_camera_static)
+        flow, confidence = select_flow(*descriptors, flow, is_camera_static, noise)
     else:  # the flow of a single frame has dragged little
-        confidence = warp_confidence(*descriptors, flow)
+        confidence = warp_confidence(*descriptors, flow, noise)
     descriptor = sample(stylization.descriptor, flow, cv2.INTER_CUBIC)
     warped = Stylization(warp_array(stylization.image, flow, always_lanczos), descriptor)
     if validity is not None:
@@ -185,7 +189,7 @@ def to_stylization(
 ) -> Stylization:
     """Pairs a stylized image, (1, 3, H, W) in [0, 1], with the content of its frame."""
     scale = 1 if dtype == np.uint8 else 255  # `to_array` scales integers only
-    _, descriptor, detail = analysis.content
+    _, descriptor, detail, _ = analysis.content
     array = resize(to_array(scale * image.clamp(0, 1), dtype), size_of(detail))
     size = size_of(descriptor)
     if analysis.user_keyframe is None and analysis.stylizer.needs_edges(size_of(array)):

@@ -1,0 +1,102 @@
+"""What does not change in the input must not change in the result."""
+
+import cv2
+import numpy as np
+import pytest
+
+from benchmarks.styles import SAMPLES
+from tests.temporal.test_color_reference import dissolve
+from tests.temporal.test_loop import changing_square
+from tests.temporal.test_stylizer import make_stylizer, stack_images, to_frames
+from vidstyle import Stylizer
+from vidstyle.media.images import read_style
+from vidstyle.ops.resize import resize
+
+PHOTO = resize(read_style(SAMPLES / "photo.jpg"), (72, 128))
+STYLE = read_style(SAMPLES / "styles" / "starry-night.jpg")
+
+
+@pytest.fixture(scope="module", params=["balanced", "draft"])
+def stylize(request):
+    stylizer = Stylizer(STYLE, preset=request.param, first_iterations=2, iterations=1)
+    return lambda images: np.stack([*stylizer.video(images)]).astype(float)
+
+
+def film_at_night(sigma):
+    """Returns a dark, noisy shot from a tripod, through which a figure walks."""
+    images = np.stack([0.16 * PHOTO + 4] * 14)
+    for index, image in enumerate(images):
+        image[40:68, 8 * index : 8 * index + 12] = 62, 60, 66
+    images += np.random.default_rng(0).normal(0, sigma, (*images.shape[:3], 1))
+    return images.clip(0, 255).astype(np.uint8)
+
+
+def roll_credits():
+    """Returns white text that rolls out of view. After some black frames, grey text follows."""
+    roll = np.zeros((240, 128, 3), np.uint8)
+    for y, level in (24, 255), (48, 255), (150, 150), (174, 150):
+        cv2.putText(roll, f"No {y}", (34, y), cv2.FONT_HERSHEY_SIMPLEX, 0.6, (level,) * 3, 2)
+    return [roll[top : top + 72] for top in range(0, 110, 5)]
+
+
+@pytest.mark.parametrize("sigma", [3, 6])
+def test_sensor_noise_is_not_amplified(stylize, sigma):
+    images = film_at_night(sigma)
+    video = stylize(images)
+    before, after = (np.abs(np.diff(one[:, :24], axis=0)).mean() for one in (1.0 * images, video))
+    assert after < 0.5 * before
+    first, last = np.diff(video[[0, -1], :24], axis=2).std(axis=(1, 2, 3))
+    assert last > 0.9 * first
+    change = np.abs(video[-1] - video[0])[40:68]
+    assert change[:, 28:72].mean() < 3  # no trail
+    assert change[:, 106:114].mean() > 40  # the figure
+
+
+def test_ground_of_rolling_credits_keeps_its_brightness(stylize):
+    ground = stylize(roll_credits())[:, :, :24].mean(axis=(1, 2, 3))
+    assert np.ptp(ground) < 12
+
+
+def test_title_on_black_fades_with_its_ground(stylize):
+    gains = [1, 0.75, 0.5, 0.25, 0]
+    means = stylize([np.uint8(gain * roll_credits()[0]) for gain in gains]).mean(axis=(1, 2, 3))
+    assert means / means[0] == pytest.approx(gains, abs=0.05)
+
+
+@pytest.mark.parametrize("pan_px", [0, 1])
+def test_large_object_leaves_the_colors_of_the_scenery(stylize, pan_px):
+    images = [PHOTO[:, pan_px * t :][:, :112].copy() for t in range(16)]
+    for index, image in enumerate(images):
+        image[:, : 4 * index] = 200, 30, 30
+    first, *_, last = stylize(images)
+    change = np.roll(last, 15 * pan_px, axis=1)[:, 92:108] - first[:, 92:108]
+    assert np.abs(change.mean(axis=(0, 1))).max() < 1
+
+
+@pytest.mark.parametrize("images", [film_at_night(6), roll_credits()], ids=["night", "credits"])
+def test_still_scene_resumes_exactly(images):
+    frames = to_frames(images)
+    stylizer = make_stylizer(temporal={"keyframe_interval": 8})
+    results = list(stylizer.video(frames))
+    resumed = stylizer.video(frames[9:], results[8].checkpoint)
+    np.testing.assert_array_equal(stack_images(resumed), stack_images(results[9:]))
+
+
+@pytest.mark.parametrize("color_transfer", [True, False])
+def test_segment_has_the_color_reference_of_a_sequential_run(color_transfer):
+    """A black frame interrupts a walk into daylight."""
+    photo = resize(PHOTO, (24, 32))
+    frames = dissolve(0.4 * photo, photo, np.interp(range(78), (66, 70), (0, 1)))
+    frames[73].image[:] = 0
+    stylizer = make_stylizer(method={"color_transfer": color_transfer})
+    *_, sequential = stylizer.video(frames)
+    *_, segment = stylizer.video(frames[76:], shot_frames=frames)
+    references = (one.checkpoint["reference_frame"] for one in (sequential, segment))
+    np.testing.assert_array_equal(*references)
+
+
+def test_user_keyframe_of_another_shot_has_no_effect():
+    frames = to_frames(changing_square(40))
+    plain = make_stylizer().video(frames)
+    painted = make_stylizer().video(frames, user_keyframes={100: frames[0].image})
+    np.testing.assert_array_equal(stack_images(plain), stack_images(painted))
