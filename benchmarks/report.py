@@ -20,6 +20,7 @@ import statistics
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
@@ -28,19 +29,19 @@ import numpy as np
 
 from vidstyle import VidstyleError, cli
 from vidstyle.concurrency import thread_count
-from vidstyle.config.settings import RunSettings
 from vidstyle.media.images import read_image
 from vidstyle.media.source import open_source
+from vidstyle.ops.resize import resize
 
 ROOT = Path(__file__).parent.parent
 SAMPLES = ROOT / "sample_media"
 GOLDEN_DIRECTORY = ROOT / "tests" / "golden"
 GOLDEN_CASES = {
-    "photo_starry-night": ("photo.jpg", "starry-night.jpg", {}),
-    "face_linocut": ("face.jpg", "linocut.jpg", {}),
-    "cockatoo_starry-night": ("cockatoo.mp4", "starry-night.jpg", {"end": "4f"}),
+    "photo_starry-night": ("photo.jpg", "starry-night.jpg", 1),
+    "face_linocut": ("face.jpg", "linocut.jpg", 1),
+    "video_starry-night": ("photo.jpg", "starry-night.jpg", 6),
 }
-"""Name of a golden file → its input, style and settings."""
+"""Name of a golden file → its photo, style and number of frames."""
 MAX_CPU_DIFFERENCE = 3.0
 """Mean, in 8-bit levels. Rounding moves strokes: other instruction sets give up to 2, whereas
 `--content-weight 1.5` gives 3.3 to 4.4."""
@@ -50,20 +51,29 @@ MAX_GPU_DIFFERENCE = 6.0
 
 def stylize_golden_case(name: str, device: str, weights: Path | None = None) -> np.ndarray:
     """Returns the frames of a case one below the other, as the golden file has them."""
-    from vidstyle import stylize
+    from vidstyle import Stylizer
 
-    source, style, keywords = GOLDEN_CASES[name]
-    with tempfile.TemporaryDirectory() as directory:
-        target = "frames/" if keywords else "image.png"  # a directory would keep the name .jpg
-        paths = SAMPLES / source, SAMPLES / "styles" / style, f"{directory}/{target}"
-        output = stylize(*paths, size=96, device=device, weights=weights, **keywords)
-        return np.vstack([frame.rgb for frame in open_source(output, RunSettings()).frames()])
+    photo, style, count = GOLDEN_CASES[name]
+    stylizer = Stylizer(SAMPLES / "styles" / style, size=96, device=device, weights=weights)
+    return np.vstack([*stylizer.video(render_video(read_image(SAMPLES / photo), count))])
+
+
+def render_video(photo: np.ndarray, count: int) -> Iterator[np.ndarray]:
+    """Yields a pan that starts with the photo, while a portrait moves in from the other side."""
+    height, width = photo.shape[:2]
+    panorama = np.hstack([photo, photo[:, ::-1]])
+    subject = resize(read_image(SAMPLES / "face.jpg"), (height, height))
+    for index in range(count):
+        offset = index * width // 12
+        frame = panorama[:, offset : offset + width].copy()
+        frame[:, :offset] = subject[:, height - offset :]
+        yield frame
 
 
 def golden_difference(name: str, result: np.ndarray) -> float:
     """Returns the mean absolute difference from the golden file, in the worst frame."""
     difference = np.abs(result.astype(np.float32) - read_image(GOLDEN_DIRECTORY / f"{name}.png"))
-    frames = int(GOLDEN_CASES[name][2].get("end", "1f").removesuffix("f"))
+    frames = GOLDEN_CASES[name][2]
     return float(difference.reshape(frames, -1).mean(axis=1).max())
 
 

@@ -11,6 +11,7 @@ import pytest
 from PIL import Image
 
 from benchmarks import report
+from vidstyle.nst.optimizers import OPTIMIZERS, lbfgs
 
 
 @pytest.mark.parametrize("name", report.GOLDEN_CASES)
@@ -19,6 +20,22 @@ def test_result_matches_golden_file(name):
     if os.environ.get("UPDATE_GOLDEN"):
         Image.fromarray(result).save(report.GOLDEN_DIRECTORY / f"{name}.png")
     assert report.golden_difference(name, result) < report.MAX_CPU_DIFFERENCE
+
+
+def test_golden_video_needs_the_steps_after_its_first_frame(monkeypatch):
+    """The first frame has one coarse and one fine level."""
+    optimizers = iter([lbfgs, lbfgs])
+
+    def optimize(objective, image, *options):
+        optimizer = next(optimizers, None)
+        return optimizer(objective, image, *options) if optimizer else image
+
+    monkeypatch.setitem(OPTIMIZERS, "lbfgs", optimize)
+    name = "video_starry-night"
+    result = report.stylize_golden_case(name, "cpu")
+    first = report.read_image(report.GOLDEN_DIRECTORY / f"{name}.png")[:64]
+    assert abs(result[:64] - first.astype(int)).mean() < report.MAX_CPU_DIFFERENCE
+    assert report.golden_difference(name, result) > report.MAX_GPU_DIFFERENCE
 
 
 def test_report_prints_its_table_and_fails_on_a_wrong_result(monkeypatch, capsys):

@@ -1,0 +1,95 @@
+"""Each loss must improve what it is meant to, compared with a run that lacks only that loss."""
+
+from functools import cache
+
+import numpy as np
+import pytest
+
+from benchmarks.styles import SAMPLES
+from tests.engine import Engine
+from tests.nst.test_image_stylizer import content_error
+from tests.temporal.test_stylizer import stack_images, to_frames
+from vidstyle import Settings, Stylizer, gram, gram_loss
+from vidstyle.media.images import read_style
+from vidstyle.nst.objective import Objective
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.resize import resize
+
+SIZE = 48, 64
+PHOTO = resize(read_style(SAMPLES / "photo.jpg"), (48, 96))
+STYLE = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), SIZE)
+FACE = resize(read_style(SAMPLES / "face.jpg"), SIZE)
+CLIPS = {
+    "still": [resize(read_style(SAMPLES / "photo.jpg"), (106, 160))],
+    "pan": [PHOTO[:, left : left + 64] for left in (0, 8)],
+    "flicker": [PHOTO[:, :64], FACE, PHOTO[:, :64]],  # no keyframe shows the face
+}
+PRESETS = {"ruder": {"first_iterations": 10, "iterations": 10, "model": "vgg16"}, "balanced": {}}
+
+
+@cache
+def stylize(preset, clip, without, **keywords):
+    """Returns up to two frames as tensors. The last of them lacks the loss `without`."""
+    construct = Objective.__init__
+
+    def construct_without(self, network, layers, terms):
+        construct(self, network, layers, {key: terms[key] for key in terms if key != without})
+
+    stylizer = Stylizer(STYLE, preset=preset, cuts="none", **PRESETS[preset], **keywords)
+    results = stylizer.video(CLIPS[clip])
+    first = [] if clip == "still" else [next(results)]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Objective, "__init__", construct_without)
+        return [to_tensor(image) for image in [*first, *results][:2]]
+
+
+def style_error(network, image):
+    layers = "relu1_1", "relu2_1"
+    features, targets = network(image, layers), network(to_tensor(STYLE), layers)
+    return sum(float(gram_loss(gram(features[name]), gram(targets[name]))) for name in layers)
+
+
+@pytest.mark.parametrize(("preset", "clip"), [("ruder", "flicker"), ("balanced", "still")])
+def test_content_loss_keeps_the_content(network, preset, clip):
+    content = to_tensor(CLIPS[clip][:2][-1])
+    whole, ablated = (
+        content_error(network, stylize(preset, clip, without)[-1], content, "relu4_2")
+        for without in (None, "content")
+    )
+    assert whole < 0.97 * ablated
+
+
+@pytest.mark.parametrize("clip", ["still", "flicker"])
+@pytest.mark.parametrize("preset", PRESETS)
+def test_style_loss_approaches_the_style(network, preset, clip):
+    whole, ablated = (stylize(preset, clip, without)[-1] for without in (None, "style"))
+    assert style_error(network, whole) < 0.9 * style_error(network, ablated)
+
+
+@pytest.mark.parametrize("preset", PRESETS)
+def test_temporal_loss_keeps_the_strokes_beside_new_pixels(preset):
+    videos = (stylize(preset, "pan", without) for without in (None, "temporal"))
+    whole, ablated = ((last[..., 46:52] - first[..., 54:60]).abs().mean() for first, last in videos)
+    assert whole < 0.85 * ablated
+
+
+def test_steps_between_keyframes_approach_the_style(network):
+    _, whole = stylize("balanced", "flicker", None)
+    _, ablated = stylize("balanced", "flicker", None, frame_iterations=0)
+    assert style_error(network, whole) < 0.9 * style_error(network, ablated)
+
+
+def test_occlusion_mask_frees_pixels_from_the_temporal_loss():
+    """In the upper half, the forward flow contradicts the backward flow."""
+
+    def estimate_flow(current, reference):
+        flow = np.full((*SIZE, 2), (8 * (current.index - reference.index), 0), np.float32)
+        flow[:24] *= current.index
+        return flow
+
+    steps = {"first_iterations": 3, "iterations": 10}
+    overrides = {"optimize": steps, "temporal": {"weight": 300}, "run": {"model": "vgg16"}}
+    engine = Engine([STYLE], Settings.preset("ruder", overrides))
+    first, last = stack_images(engine.video(to_frames(CLIPS["pan"]), estimate_flow=estimate_flow))
+    change = np.abs(last[:, :48] - first[:, 8:56])
+    assert change[:20].mean() > 3 * change[28:].mean()
