@@ -29,9 +29,7 @@ from vidstyle.config.flags import add_setting_flags, expand_bare_flags, flag_val
 from vidstyle.config.settings import (
     Settings,
     flag_table,
-    preset_values,
     presets,
-    settings_files,
 )
 from vidstyle.console import (
     ProgressBar,
@@ -165,8 +163,7 @@ def settings_of(arguments: argparse.Namespace, preset: str | None = None) -> Set
     Raises:
         UsageError: a value is invalid, or the preset or settings file cannot be read.
     """
-    layers = [preset_values(name) for name in (preset, arguments.config) if name]
-    return Settings.from_mapping(*layers, flag_values(arguments))
+    return Settings.load(filter(None, [preset, arguments.config]), flag_values(arguments))
 
 
 class _Terminated(KeyboardInterrupt):
@@ -329,16 +326,14 @@ def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress
     from vidstyle.pipeline.job import Job
     from vidstyle.pipeline.run import stylize
 
-    # `stylize` knows neither the settings files nor the comparison.
-    job = Job.create(arguments.source, arguments.styles, arguments.output, settings)
-    outputs = [*job.outputs, *filter(None, [arguments.loss_log])]
-    configs = settings_files(arguments.config, arguments.preset)
-    check_no_overlap(outputs, configs)
     if arguments.compare:  # fail now rather than after hours of stylization
+        if arguments.batch:
+            raise UsageError("--compare: cannot be combined with --batch")
+        job = Job.create(arguments.source, arguments.styles, arguments.output, settings)
+        outputs = [*job.outputs, *filter(None, [arguments.loss_log])]
         info = job.open_source().info
-        comparison = written_paths(arguments.compare, job.source)
-        check_no_overlap(comparison, job.inputs + configs + outputs)
-        check_output(arguments.compare, settings.encode, arguments.overwrite, info)
+        check_no_overlap(written_paths(arguments.compare, job.source), job.inputs + outputs)
+        check_output(arguments.compare, settings.encode, arguments.overwrite, info, "--compare")
     start_time = time.monotonic()
     run = stylize_batch if arguments.batch else partial(stylize, loss_log=arguments.loss_log)
     result = run(
@@ -367,7 +362,15 @@ def _run_comparison(
     """Writes the input and its stylized version side by side."""
     from vidstyle.pipeline.compare import compare
 
-    compare(arguments.source, stylized, arguments.compare, settings, arguments.overwrite, progress)
+    compare(
+        arguments.source,
+        stylized,
+        arguments.compare,
+        settings,
+        arguments.overwrite,
+        progress,
+        arguments.styles,
+    )
     return f"Wrote the comparison to {arguments.compare}."
 
 
@@ -391,5 +394,5 @@ def _run_keyframe_export(arguments: argparse.Namespace, settings: Settings) -> s
     if arguments.output:
         raise UsageError("--export-keyframes stylizes nothing; run it without -o")
     directory = arguments.export_keyframes
-    export_keyframes(arguments.source, directory, settings, arguments.overwrite)
+    export_keyframes(arguments.source, directory, settings, arguments.overwrite, arguments.styles)
     return f"Paint over one or more of the images in {directory}, then add --keyframes {directory}"

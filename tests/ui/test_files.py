@@ -10,7 +10,7 @@ import pytest
 from tests.clips import make_clip
 from tests.media.helpers import convert
 from tests.pipeline.helpers import fast_settings, make_style, make_video
-from vidstyle import cli, stylize
+from vidstyle import Settings, cli, stylize, stylize_batch
 from vidstyle.errors import UsageError
 from vidstyle.media import decode
 from vidstyle.pipeline.job import Job
@@ -29,6 +29,8 @@ def files(tmp_path, monkeypatch):
     Path("out/000.png").symlink_to("../shot/001.png")
     Path("hard.png").hardlink_to("mask.png")
     Path("custom.toml").touch()
+    Path("toml").mkdir()
+    Path("toml/000.png").write_text("optimize.first_iterations = 1")
 
 
 def contents():
@@ -57,6 +59,16 @@ def contents():
         "photo.png style.png --mask photo.preview.png --preview",
         "shot/%03d.png --export-keyframes shot",
         "shot style.png --batch -o out",
+        "clip.mkv style.png --mask out --export-keyframes out",
+        "clip.mkv out/frame_000000.png --export-keyframes out",
+        "clip.mkv --style-schedule 0s:out/frame_000000.png --export-keyframes out",
+        "shot --config toml/000.png --export-keyframes toml",
+        "shot style.png --config toml/000.png --batch -o toml",
+        "photo.png style.png --config toml/000.png --preview -o toml/000.png",
+        "photo.png style.png --preset draft,toml/000.png --preview -o toml/000.png",
+        "photo.png take10.png --mask mask.png --compare mask.png",
+        "photo.png take10.png style.png --compare style.png",
+        "photo.png take10.png --preset toml/000.png --compare toml/000.png",
     ],
 )
 def test_input_is_never_overwritten(command, overwrite, capsys):
@@ -88,6 +100,35 @@ def test_loss_log_cannot_replace_the_preset():
     path = "custom.toml"
     with pytest.raises(UsageError, match="is also an input"):
         stylize("photo.png", "style.png", "b.png", preset=path, loss_log=path, overwrite=True)
+
+
+@pytest.mark.parametrize("function", [stylize, stylize_batch])
+def test_output_cannot_replace_the_settings_file(function):
+    path = "toml/000.png"
+    for options in ({"preset": path}, {"settings": Settings.preset(path), "size": 32}):
+        with pytest.raises(UsageError, match="is also an input"):
+            function("shot", "style.png", "toml", overwrite=True, **options)
+
+
+def test_comparison_cannot_replace_an_input_of_a_batch(capsys):
+    make_clip(Path("shot/a.mkv"), 1)
+    argv = ["shot", "style.png", "--batch", "-o", "new", "--compare", "shot/a.mkv", "-y"]
+    assert cli.main(argv) == 2
+    assert "--compare: cannot be combined with --batch" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("source", "flag", "name"),
+    [
+        ("clip.mkv", "-o", "clip.mp4"),
+        ("photo.png", "-o", "photo.png"),
+        ("take1%d.png", "-o", "stylized.mp4"),
+        ("photo.png", "--compare", "style.png"),
+    ],
+)
+def test_error_for_a_directory_with_files_offers_a_file_in_it(source, flag, name, capsys):
+    assert cli.main([source, "style.png", flag, "debug"]) == 2
+    assert f"{flag} {Path('debug', name)}" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("output", [".", "shot/new%03d.png", "shot/new"])

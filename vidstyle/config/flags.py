@@ -99,7 +99,7 @@ def resolve_settings(
     if not keywords:
         return settings
     infos = {info.keyword: info for info in flag_table()}
-    values = {section: dict(fields) for section, fields in settings}
+    values: dict[str, dict[str, Any]] = {}
     for keyword, value in keywords.items():
         if keyword not in infos:
             known = [*infos, *inspect.signature(function).parameters]
@@ -108,8 +108,8 @@ def resolve_settings(
         info = infos[keyword]
         if "tuple" in str(info.annotation) and isinstance(value, str | Path):
             value = [value]  # like a flag with one value
-        values[info.section][info.key] = _to_plain_value(value)
-    return Settings.from_mapping(values)
+        values.setdefault(info.section, {})[info.key] = _to_plain_value(value)
+    return settings.override(values)
 
 
 def _to_plain_value(value: object) -> object:

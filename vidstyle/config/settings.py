@@ -12,7 +12,7 @@ import os
 import re
 import tomllib
 import typing
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from fractions import Fraction
@@ -246,6 +246,12 @@ class StyleSettings(_Section):
         "transfer the input's colours to the style image before stylization",
     )
 
+    @property
+    def scheduled_paths(self) -> list[Path]:
+        """The style images that `schedule` names."""
+        entries = schedule_entries(self.schedule) if self.schedule else []
+        return [Path(os.path.expanduser(name)) for _, name in entries]
+
 
 class ContentSettings(_Section):
     """The content loss."""
@@ -388,6 +394,13 @@ class FlowSettings(_Section):
         "optical flow estimator: farneback (with refinement), raft, none, or a directory of .flo "
         "files (backward_2_1.flo, forward_1_2.flo, …; 1 is the first stylized frame)",
     )
+
+    @property
+    def files(self) -> list[Path]:
+        """The .flo files, if `estimator` is a directory."""
+        if self.estimator in FLOW_ESTIMATORS:
+            return []
+        return sorted(Path(self.estimator).glob("*.flo"))
 
 
 class OptimizeSettings(_Section):
@@ -592,6 +605,15 @@ class Settings(_Section):
     color: ColorSettings = ColorSettings()
     encode: EncodeSettings = EncodeSettings()
     run: RunSettings = RunSettings()
+    _files: tuple[Path, ...] = ()
+    """The presets and settings files that the values were read from."""
+
+    def __eq__(self, other: object) -> bool:
+        """Compares the values, wherever they were read from."""
+        return isinstance(other, Settings) and dict(self) == dict(other)
+
+    def __hash__(self) -> int:
+        return hash(tuple(self))
 
     @classmethod
     def from_mapping(cls, *layers: Mapping[str, Mapping[str, Any]]) -> Self:
@@ -618,9 +640,30 @@ class Settings(_Section):
         """Loads a preset (`draft`) or a settings file (`custom.toml`), and applies `overrides`.
 
         Raises:
-            UsageError: see `preset_values` and `from_mapping`.
+            UsageError: there is no such preset or file, or a setting is invalid.
         """
-        return cls.from_mapping(preset_values(name), *overrides)
+        return cls.load([name], *overrides)
+
+    @classmethod
+    def load(cls, names: Iterable[str], *overrides: Mapping[str, Mapping[str, Any]]) -> Self:
+        """Like `preset`, for any number of presets and files. Later ones override earlier ones."""
+        files = tuple(map(preset_file, names))
+        settings = cls.from_mapping(*map(preset_values, files), *overrides)
+        settings._files = tuple(file.absolute() for file in files)
+        return settings
+
+    def override(self, values: Mapping[str, Mapping[str, Any]]) -> Self:
+        """Returns a copy with other values; see `from_mapping`."""
+        settings = self.from_mapping({section: dict(fields) for section, fields in self}, values)
+        settings._files = self._files
+        return settings
+
+    @property
+    def input_paths(self) -> list[Path]:
+        """The files and directories that the settings name as inputs, or were read from."""
+        paths = [Path(name) for name in self.style.keyframes + self.mask.paths]
+        paths += filter(None, [self.optimize.init_image, self.run.weights])
+        return [*paths, *self.style.scheduled_paths, *self.flow.files, *self._files]
 
     def style_weights(self, num_styles: int, num_masks: int = 0) -> tuple[float, ...]:
         """Returns the blend weight of each style, normalised to sum to 1.
@@ -744,23 +787,23 @@ def presets() -> dict[str, str]:
     return {path.stem: _read_toml(path)["description"] for path in paths}
 
 
-def settings_files(*names: str | Path | None) -> list[Path]:
-    """Returns those of the names of presets that are paths of files."""
-    paths = [Path(os.path.expanduser(name)) for name in names if name]
-    return [path for path in paths if path.is_file()]
-
-
-def preset_values(name: str) -> dict[str, Any]:
-    """Reads the values of a preset (`draft`) or of a settings file (`custom.toml`).
+def preset_file(name: str | Path) -> Path:
+    """Returns the file of a preset (`draft`), or a settings file (`custom.toml`).
 
     Raises:
-        UsageError: there is no such preset or file, or its settings are invalid.
+        UsageError: there is no such preset or file.
     """
-    path = _PRESET_DIRECTORY / f"{name}.toml"
+    path = Path(os.path.expanduser(name))
+    if str(path) in presets():
+        return _PRESET_DIRECTORY / f"{path}.toml"
     if not path.is_file():
-        path = Path(os.path.expanduser(name))
-    if not path.is_file():
-        raise UsageError(f"{name}: no such preset or file; choose from {', '.join(presets())}")
+        raise UsageError(f"{path}: no such preset or file; choose from {', '.join(presets())}")
+    return path
+
+
+def preset_values(name: str | Path) -> dict[str, Any]:
+    """Reads the values of a preset or a settings file, or raises UsageError."""
+    path = preset_file(name)
     values = _read_toml(path)
     values.pop("description", None)
     try:

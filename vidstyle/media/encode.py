@@ -126,8 +126,10 @@ def output_kind(path: Path) -> MediaKind:
     )
 
 
-def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: MediaInfo) -> None:
-    """Checks that the source `info` can be written to `path`.
+def check_output(
+    path: Path, encode: EncodeSettings, overwrite: bool, info: MediaInfo, flag: str = "-o"
+) -> None:
+    """Checks that the source `info` can be written to `path`, the value of `flag`.
 
     Logs a warning that names what the output will lose of the source.
 
@@ -140,7 +142,8 @@ def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: Medi
     if path.suffix.lower() == ".exr":
         import_openexr()
     if kind == "frames":
-        check_sequence_output(path, overwrite)
+        example = f"{flag} {_suggest_file(path, info)}" if path.is_dir() else ""
+        check_sequence_output(path, overwrite, example)
         if _has_variable_rate(info):
             logger.warning(
                 "%s: images cannot keep the variable frame rate of %s; to stay in sync, set --fps",
@@ -158,6 +161,13 @@ def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: Medi
         )
     if _has_container(info):
         _warn_about_losses(path, info)
+
+
+def _suggest_file(directory: Path, info: MediaInfo) -> Path:
+    """Returns an output file in a directory, named after the source if possible."""
+    suffix = ".png" if info.kind == "image" else ".mp4"
+    file = directory / f"{info.path.absolute().stem}{suffix}"
+    return file.with_stem("stylized") if file.exists() or is_sequence(file) else file
 
 
 def _has_container(info: MediaInfo) -> bool:

@@ -124,8 +124,11 @@ def _numbered_files(path: Path) -> dict[int, Path]:
 # Writing --------------------------------------------------------------------------------------
 
 
-def check_sequence_output(path: Path, overwrite: bool) -> None:
+def check_sequence_output(path: Path, overwrite: bool, example: str = "") -> None:
     """Checks that frames can be written to a directory or a numbered sequence.
+
+    Args:
+        example: another output, for the error to offer.
 
     Raises:
         UsageError: `path` is a file, or it already contains files and `overwrite` is false.
@@ -137,6 +140,7 @@ def check_sequence_output(path: Path, overwrite: bool) -> None:
         raise UsageError(
             f"{path} already contains files;"
             " pass --overwrite to replace frames with the same names, or choose another name"
+            + (f", such as {example}" if example else "")
         )
 
 

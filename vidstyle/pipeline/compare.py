@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 
@@ -26,11 +27,12 @@ def compare(
     settings: Settings,
     overwrite: bool,
     progress: Progress,
+    styles: Iterable[Path] = (),
 ) -> None:
     """Writes a video or image with `source` on the left and `result` on the right.
 
     The audio is taken from `result`. `settings` are those of the job that produced it; they select
-    the time range of `source` and the encoding.
+    the time range of `source` and the encoding. Its `styles` and other inputs are never replaced.
 
     Raises:
         UsageError: the output path is invalid.
@@ -39,8 +41,10 @@ def compare(
     content, stylized = open_pair(source, result, settings.run)
     duration = min(content.info.duration, stylized.info.duration)
     info = replace(stylized.info, width=2 * stylized.info.width + _GAP_PX, duration=duration)
-    check_no_overlap(written_paths(output, result), [source, result])
-    check_output(output, settings.encode, overwrite, info)
+    check_no_overlap(
+        written_paths(output, result), [source, result, *styles, *settings.input_paths]
+    )
+    check_output(output, settings.encode, overwrite, info, "--compare")
     gap = np.full((info.height, _GAP_PX, 3), 255, np.uint8)
 
     def stack(left: Frame, right: Frame) -> Frame:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Self
 
 from vidstyle._version import __version__
-from vidstyle.config.settings import FLOW_ESTIMATORS, Settings, schedule_entries
+from vidstyle.config.settings import Settings, schedule_entries
 from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_path
 from vidstyle.media.images import read_image_size, shorten_name
@@ -62,7 +62,7 @@ class Job:
                     "--style-schedule: already names the styles; "
                     f"remove either {style_paths[0]} or the schedule"
                 )
-            style_paths = [to_path(style) for _, style in schedule_entries(settings.style.schedule)]
+            style_paths = settings.style.scheduled_paths
         if not style_paths and not settings.content.weight:
             style_paths = [to_path(source)]
         if settings.style.weight and not (style_paths or settings.style.keyframes):
@@ -89,10 +89,7 @@ class Job:
     @property
     def inputs(self) -> list[Path]:
         """The files, directories of frames and numbered sequences that the job reads."""
-        settings = self.settings
-        paths = [Path(name) for name in settings.style.keyframes + settings.mask.paths]
-        paths += filter(None, [settings.optimize.init_image, settings.run.weights])
-        return [self.source, *self.styles, *paths, *self._flow_files]
+        return [self.source, *self.styles, *self.settings.input_paths]
 
     @property
     def outputs(self) -> list[Path]:
@@ -102,11 +99,6 @@ class Job:
         if debug := self.debug_directory:
             paths += [debug, *debug.glob("*/*.png")]
         return paths
-
-    @property
-    def _flow_files(self) -> list[Path]:
-        flow = self.settings.flow.estimator
-        return [] if flow in FLOW_ESTIMATORS else sorted(Path(flow).glob("*.flo"))
 
     def open_source(self) -> Source:
         """Opens the selected range of the input."""
@@ -195,7 +187,7 @@ class Job:
             files = sorted(find_keyframe_files(settings.style.keyframes, source))
             used = [(n, _hash_files([file])) for n, file in files if n <= source.numbers[-1]]
             values["--keyframes"] = str(used)
-        if flows := self._flow_files:
+        if flows := settings.flow.files:
             values["--flow"] = _hash_files(flows) + str([file.stem for file in flows])
         del values["--weights"]  # only the file's content matters, not how it was selected
         with weights_file(settings.run.weights, settings.run.model).open("rb") as weights:

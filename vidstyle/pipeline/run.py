@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from vidstyle.concurrency import parallel_map
 from vidstyle.config.flags import resolve_settings
-from vidstyle.config.settings import Settings, settings_files
+from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.media.encode import check_no_overlap, write_frames
 from vidstyle.media.sequences import to_path, warn_about_stale_frames
@@ -85,7 +85,7 @@ def stylize(
     if loss_log is not None:
         if workers is not None:
             raise UsageError("--loss-log: cannot be combined with --workers")
-        check_no_overlap([*job.outputs, to_path(loss_log)], job.inputs + settings_files(preset))
+        check_no_overlap([*job.outputs, to_path(loss_log)], job.inputs)
         log = LossLog(to_path(loss_log), job, overwrite, resume=not fresh)
     progress = progress or Progress()
 

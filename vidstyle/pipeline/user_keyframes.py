@@ -39,8 +39,12 @@ class UserKeyframe(NamedTuple):
     """(H, W, 3) at the frame's size, composited over the frame if the file has transparency."""
 
 
-def export_keyframes(source: Path, directory: Path, settings: Settings, overwrite: bool) -> None:
+def export_keyframes(
+    source: Path, directory: Path, settings: Settings, overwrite: bool, styles: Iterable[Path] = ()
+) -> None:
     """Writes the first frame of every shot, and one every two seconds after it, as PNG files.
+
+    It replaces neither `styles` nor any other input of the job.
 
     Raises:
         UsageError: a path is invalid, or the directory has frames and `overwrite` is not set.
@@ -49,7 +53,7 @@ def export_keyframes(source: Path, directory: Path, settings: Settings, overwrit
     video = open_source(source, settings.run)
     names = video.input_names()
     files = [directory / f"{Path(names[number]).stem}.png" for number in video.numbers]
-    check_no_overlap([directory, *set(files)], [source, *map(Path, settings.style.keyframes)])
+    check_no_overlap([directory, *set(files)], [source, *styles, *settings.input_paths])
     check_sequence_output(directory, overwrite)
     written = []
     interval = round(_EXPORT_INTERVAL_SECONDS * video.info.rate) or 1
