@@ -1,5 +1,8 @@
 """Tests of split shots and of loops, which both blend into a frame that is stylized elsewhere."""
 
+import shutil
+from contextlib import suppress
+
 import cv2
 import numpy as np
 import pytest
@@ -116,6 +119,24 @@ def test_split_survives_resuming_with_other_workers_or_none(split_output, take, 
     assert resumed.frames == list(range(1, LENGTH))
     assert 0 not in resumed.steps
     assert read_files(job.output) == read_files(split_output)
+
+
+@pytest.mark.parametrize(
+    ("end", "stop_after"), [(5, None), (SEAM, None), (SEAM + 3, None), (SEAM + 1, 2)]
+)
+def test_job_resumes_after_a_shorter_one(end, stop_after, split_output, take, style, tmp_path):
+    job = Job.create(take, style, tmp_path / "out", make_settings())
+    for segment, count in zip(plan(job, workers=2), (stop_after, 1), strict=True):
+        with suppress(Interrupted):
+            run_segments(job, [segment], count)
+    saved = {0, *range(SEAM, SEAM + 1 if stop_after else LENGTH)}
+    shorter = Recorder()
+    stylize(take, style, job.output, job.settings, end=f"{end}f", progress=shorter)
+    assert len(read_files(job.output)) == end
+    shutil.rmtree(job.output)
+    assert saved.isdisjoint(run(job).steps)
+    assert read_files(job.output) == read_files(split_output)
+    assert shorter.started == [(end, end - len(shorter.frames))]
 
 
 def test_workers_split_the_rest_of_a_sequential_job(style, tmp_path):

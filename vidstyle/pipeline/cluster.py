@@ -204,9 +204,9 @@ def plan_segments(
 def _wait(submission: _Submission, ray: Any, resources: Resources, progress: Progress) -> None:
     """Reports frames as they appear in the workspace, until all tasks of the job have ended."""
     job = submission.job
-    workspace = job.workspace()
+    workspace = job.workspace(submission.frame_count)
     reported = set(workspace.files())
-    progress.start(job.source, submission.frame_count, len(reported))
+    progress.start(job.source, submission.frame_count, workspace.count_saved())
     while submission.tasks:
         if not any(_fits(resources, node) for node in _live_nodes(ray)):  # Ray would wait for ever
             logger.warning(

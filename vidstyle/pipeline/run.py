@@ -120,7 +120,7 @@ def stylize(
             if not workspace.is_complete:
                 workspace.check_disk_space(info)
                 track_masks(inputs.job, progress)
-                progress.start(job.source, info.frames, len(workspace.files()))
+                progress.start(job.source, info.frames, workspace.count_saved())
                 stylize_shots(inputs, workspace, progress.frame)
             _encode(inputs, workspace, progress)
             if not keep_workspace:

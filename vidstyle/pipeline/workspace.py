@@ -1,11 +1,12 @@
 """On-disk storage of stylized frames and checkpoints, from which a job resumes bit-identically.
 
     OUTPUT.vidstyle/
-      job.json            the job's fingerprint, frame count and model
+      job.json            the job's fingerprint, frame count and model, and the ends of shorter runs
       00003/              one directory per shot
         0000012.png       a stylized frame, before compositing
         split.json        if the shot is split, the first frames of its segments 1, 2, …
         state-0.npz       the checkpoint of the last saved keyframe of segment 0
+        state-0.48        its copy from before a shorter run, of 48 frames
         complete-0        marks a segment whose frames are all saved
       masks/              tracked masks; see `vidstyle.pipeline.masks`
 
@@ -18,6 +19,7 @@ from __future__ import annotations
 import json
 import logging
 import shutil
+from bisect import bisect_right
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -95,17 +97,47 @@ class Workspace:
         self._lock.release()
 
     def _prepare(self) -> None:
-        manifest = {"frames": len(self._frame_indices), "model": self._model, **self._fingerprint}
+        frames = len(self._frame_indices)
+        manifest: dict[str, Any] = {"frames": frames, "ends": [], "model": self._model}
+        manifest.update(self._fingerprint)
         saved = read_manifest(self.directory)
         if self.files() and saved:
             self._check_manifest(saved)
+            manifest["ends"] = self._update_ends(saved.get("ends", []))
+            if self._has_extra_frames():
+                manifest["frames"] = saved["frames"]
         else:  # without frames, or left over from an interrupted deletion
             for subdirectory in self.directory.glob("*/"):
                 if subdirectory.name != MASKS_DIRECTORY or saved != manifest:
                     shutil.rmtree(subdirectory)
-        if not self._has_extra_frames():
-            with atomic_write(self.directory / "job.json") as temporary:
-                temporary.write_text(json.dumps(manifest, indent=2), "utf-8")
+        with atomic_write(self.directory / "job.json") as temporary:
+            temporary.write_text(json.dumps(manifest, indent=2), "utf-8")
+
+    def _update_ends(self, ends: list[int]) -> list[int]:
+        """Undoes the ends of runs that were shorter than this one, and returns those that remain.
+
+        A run with an earlier `run.end` completes its last segment as if the shot ended there.
+        """
+        frames = len(self._frame_indices)
+        for end in sorted(ends):
+            if end < frames and (segment := self._find_segment(end - 1)):
+                segment.roll_back(end)
+        ends = [end for end in ends if end >= frames]
+        last = self._find_segment(frames - 1)
+        has_end = frames in ends or self.is_complete or (last and last.is_complete)
+        if self._has_extra_frames() and not has_end:
+            for checkpoint in self.directory.glob("*/state-*.npz"):
+                shutil.copyfile(checkpoint, checkpoint.with_suffix(f".{frames}"))
+            ends.append(frames)
+        return ends
+
+    def _find_segment(self, index: int) -> ShotWorkspace | None:
+        """Returns the segment of a frame, if that has been saved."""
+        file = self.files().get(index)
+        if file is None:
+            return None
+        shot = int(file.parent.name)
+        return self.shot(shot, bisect_right(self.shot(shot).load_split(), index))
 
     def _check_manifest(self, manifest: dict[str, Any]) -> None:
         """Raises UsageError unless this job can reuse the frames that `manifest` describes."""
@@ -133,9 +165,13 @@ class Workspace:
         """Whether every frame of the job has been saved."""
         return self.files().keys() >= self._frame_indices
 
+    def count_saved(self) -> int:
+        """Returns how many of the job's frames have been saved."""
+        return len(self.files().keys() & self._frame_indices)
+
     def _has_extra_frames(self) -> bool:
-        """Returns whether the workspace is complete and also has frames past this job's end."""
-        return self.files().keys() > self._frame_indices
+        """Returns whether the workspace has frames past this job's end."""
+        return not self.files().keys() <= self._frame_indices
 
     def clear(self) -> None:
         """Deletes the workspace of an earlier run. Raises WorkspaceError if it is locked."""
@@ -162,7 +198,7 @@ class Workspace:
 
     def check_disk_space(self, info: MediaInfo) -> None:
         """Logs a warning if the remaining frames are unlikely to fit on the disk."""
-        remaining_frames = info.frames - len(self.files())
+        remaining_frames = info.frames - self.count_saved()
         required_bytes = _PNG_BYTES_PER_PIXEL * info.width * info.height * remaining_frames
         free_bytes = shutil.disk_usage(self.directory).free
         if required_bytes > free_bytes:
@@ -180,6 +216,7 @@ class ShotWorkspace:
 
     def __init__(self, directory: Path, segment: int) -> None:
         self.directory = directory
+        self._segment = segment
         self._checkpoint_file = directory / f"state-{segment}.npz"
         self._complete_file = directory / f"complete-{segment}"
         self._split_file = directory / "split.json"
@@ -232,6 +269,17 @@ class ShotWorkspace:
         with translate_write_errors(self.directory):
             self._complete_file.touch()
             self._checkpoint_file.unlink(missing_ok=True)
+
+    def roll_back(self, end: int) -> None:
+        """Returns the segment to its checkpoint from before the run that stopped at frame `end`."""
+        self._complete_file.unlink(missing_ok=True)
+        self._checkpoint_file.unlink(missing_ok=True)
+        with suppress(FileNotFoundError):  # it had none
+            self._checkpoint_file.with_suffix(f".{end}").replace(self._checkpoint_file)
+        first = [0, *self.load_split()][self._segment]
+        checkpoint_index, _ = self.load_checkpoint()
+        for index in range(max(first, checkpoint_index + 1), end):
+            self.file(index).unlink(missing_ok=True)
 
 
 def _write_png(path: Path, image: ImageArray) -> None:
