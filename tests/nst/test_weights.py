@@ -48,6 +48,15 @@ def test_torchvision_and_caffe_weights_give_equal_features(
     np.testing.assert_allclose(features, expected, rtol=1e-3, atol=1e-2)
 
 
+def test_replaced_weights_are_read_again(vgg19_file, tmp_path):
+    path = tmp_path / "vgg.safetensors"
+    path.symlink_to(vgg19_file)
+    assert "relu3_4" in weights.load_vgg(path).convolutions
+    path.unlink()
+    path.symlink_to(weights.weights_file())
+    assert "relu3_4" not in weights.load_vgg(path).convolutions
+
+
 def test_invalid_weights_are_rejected(tmp_path):
     (tmp_path / "junk.pth").write_bytes(b"junk")
     torch.save({"features.0.weight": torch.zeros(1)}, tmp_path / "other.pth")

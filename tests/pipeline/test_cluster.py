@@ -128,10 +128,9 @@ def test_parallel_batch_survives_killed_node_and_corrupt_input(
     assert read_files(tmp_path / "out" / "frames") == read_files(tmp_path / "sequential")
 
 
-def test_head_and_workers_resolve_their_own_device(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The simulated cluster runs its tasks in this process, which lacks the named GPU."""
+@pytest.fixture
+def resources(monkeypatch: pytest.MonkeyPatch) -> dict[str, int]:
+    """The resources of a simulated cluster, which runs its tasks in this process."""
     pytest.importorskip("ray")
     resources = {"CPU": 1}
     ray = Mock(
@@ -140,6 +139,23 @@ def test_head_and_workers_resolve_their_own_device(
         wait=lambda tasks, timeout: (tasks, []),
     )
     monkeypatch.setattr("vidstyle.pipeline.cluster._connect_ray", lambda: nullcontext(ray))
+    return resources
+
+
+@pytest.mark.usefixtures("resources")
+def test_worker_reads_an_edited_style_again(tmp_path: Path) -> None:
+    photo, style = make_style(tmp_path / "photo.png"), tmp_path / "style.png"
+    job = photo, style, tmp_path / "out.png", fast_settings()
+    for seed in (1, 2):
+        make_style(style, seed)
+        result = stylize(*job, workers=1, overwrite=True).read_bytes()
+    assert result == stylize(*job, overwrite=True).read_bytes()
+
+
+def test_head_and_workers_resolve_their_own_device(
+    tmp_path: Path, resources: dict[str, int]
+) -> None:
+    """This process lacks the named GPU."""
     style = make_style(tmp_path / "style.png")
     job = style, style, tmp_path / "out.png", fast_settings(run={"device": "cuda:99"})
     with pytest.raises(UsageError, match="cuda:99 is not available"):

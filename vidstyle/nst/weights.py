@@ -40,14 +40,18 @@ with default_torch_state():  # this module is imported on first use
 def load_vgg(
     weights: Path | None = None, device: torch.device | str = "cpu", model: str | None = None
 ) -> VGG:
-    """Loads the network from the file that `weights_file` selects. Cached.
+    """Loads the network from the file that `weights_file` selects. Cached until it changes.
 
     Raises:
         WeightsError: the weights cannot be downloaded, are damaged, or belong to another network.
         UsageError: `weights` has another architecture than `model`.
     """
     path = weights_file(weights, model)
-    architecture, network = _load_file(path, torch.device(device))
+    if not path.is_file():
+        raise WeightsError(f"--weights: {path}: no such file; check the path")
+    status = path.stat()
+    version = status.st_ino, status.st_size, status.st_mtime
+    architecture, network = _load_file(path, torch.device(device), *version)
     if model in HUB_MODELS and model != architecture:
         raise UsageError(
             f"--weights: {path} contains {_NAMES[architecture]}, but --model is {model}; "
@@ -150,7 +154,7 @@ def pretrained_vgg(model: str | None = None, weights: str | Path | None = None) 
 
 
 @cache
-def _load_file(path: Path, device: torch.device) -> tuple[str, VGG]:
+def _load_file(path: Path, device: torch.device, *_version: float) -> tuple[str, VGG]:
     """Returns the model name and the network of a state dict with torchvision's keys."""
     try:
         state = _read_state(path)

@@ -14,6 +14,7 @@ from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from functools import lru_cache
 from typing import Any
+from uuid import UUID, uuid4
 
 import cv2
 import torch
@@ -50,6 +51,7 @@ class _Submission:
 
     def __init__(self, job: Job) -> None:
         self.job = job
+        self.id = uuid4()
         self.tasks: list[Any] = []
         """One `ray.ObjectRef` per segment that has not ended."""
         self.error: Exception | None = None
@@ -173,7 +175,7 @@ def _submit(
                 workspace.check_disk_space(source.info)
                 track_masks(on_local_device(job), Progress())
                 for segment in plan_segments(job, source, workspace, frames_per_worker):
-                    task = remote_function.remote(job, segment, os.getcwd(), threads)
+                    task = remote_function.remote(job, submission.id, segment, os.getcwd(), threads)
                     submission.tasks.append(task)
             submission.lock.push(lock.pop_all())
     except Exception as error:  # as above
@@ -228,19 +230,23 @@ def _wait(submission: _Submission, ray: Any, resources: Resources, progress: Pro
 
 
 @translate_memory_errors()
-def _stylize_segment(job: Job, segment: Segment, working_directory: str, threads: int) -> None:
+def _stylize_segment(
+    job: Job, submission_id: UUID, segment: Segment, working_directory: str, threads: int
+) -> None:
     """Stylizes the missing frames of a segment. Runs in a worker."""
     os.chdir(working_directory)  # the job's paths may be relative
     os.environ["OMP_NUM_THREADS"] = str(threads)  # for `thread_count`
     torch.set_num_threads(threads)
     cv2.setNumThreads(threads)
     job = job.with_saved_model()  # this machine may be able to download another model
-    inputs = _cached_inputs(on_local_device(job))
+    inputs = _cached_inputs(on_local_device(job), submission_id)
     stylize_segment(inputs, segment, job.workspace(), Progress().frame)
 
 
-_cached_inputs = lru_cache(maxsize=1)(JobInputs)
-"""Lets a worker load the network once for all its segments of a job."""
+@lru_cache(maxsize=1)
+def _cached_inputs(job: Job, _submission_id: UUID) -> JobInputs:
+    """Reads the files once for all segments of a submission. They may change before the next."""
+    return JobInputs(job)
 
 
 @contextmanager
