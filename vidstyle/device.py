@@ -43,6 +43,7 @@ def default_torch_state() -> Iterator[None]:
     """Enables gradients, disables autocast, and makes new tensors float32 on the CPU.
 
     Use it at every entry point, as a context manager or as a decorator.
+    Background threads can outlast it, so their code must name its dtypes.
     """
     with torch.inference_mode(False), ExitStack() as stack:  # also enables gradients
         for device_type in ("cpu", "cuda", "mps"):

@@ -3,6 +3,7 @@
 import itertools
 import pickle
 import runpy
+from concurrent.futures import wait
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from PIL import Image
 from tests.pipeline.helpers import read_stack
 from tests.scenes import procedural_image
 from vidstyle import BatchError, Settings, Stylizer, UsageError, cli, stylize, stylize_batch
+from vidstyle.concurrency import TaskQueue
 from vidstyle.config.settings import flag_table
 from vidstyle.nst import weights
 from vidstyle.temporal.shots import split_shots
@@ -283,11 +285,12 @@ def test_error_in_a_settings_file_names_its_key_despite_keywords():
 
 @contextmanager
 def default_dtype(dtype):
+    previous = torch.get_default_dtype()
     torch.set_default_dtype(dtype)
     try:
         yield
     finally:
-        torch.set_default_dtype(torch.float32)
+        torch.set_default_dtype(previous)
 
 
 @contextmanager
@@ -321,6 +324,28 @@ def test_torch_state_of_the_caller_is_ignored_and_preserved(context):
         return [*results, *read_stack(output)]
 
     with context():
+        results = run()
+    np.testing.assert_array_equal(results, run())
+
+
+@pytest.mark.parametrize(
+    "keywords", [{}, {"preset": "ruder", "model": "vgg16"}, {"mask": "mask.png"}], ids=str
+)
+def test_background_threads_ignore_the_default_dtype(keywords, monkeypatch):
+    """They go on between two results, while the dtype of the caller applies."""
+    submit = TaskQueue.submit
+
+    def finish_under_float64(*arguments):
+        with default_dtype(torch.float64):
+            future = submit(*arguments)
+            wait([future])
+        return future
+
+    def run():
+        return [*Stylizer([STYLE, OTHER_STYLE], **FAST, **keywords).video(FRAMES[:3])]
+
+    with monkeypatch.context() as patch:
+        patch.setattr(TaskQueue, "submit", finish_under_float64)
         results = run()
     np.testing.assert_array_equal(results, run())
 

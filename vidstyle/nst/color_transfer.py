@@ -153,7 +153,7 @@ def _black_point(image: torch.Tensor) -> float:
 
 def _fit_palette(colors: torch.Tensor, targets: torch.Tensor) -> torch.Tensor:
     """Returns a lookup table, (1, 3, R, G, B), that transports `colors` to `targets`, (N, 3)."""
-    levels = torch.linspace(0, 1, _LUT_SIZE)
+    levels = torch.linspace(0, 1, _LUT_SIZE, dtype=colors.dtype)
     grid = torch.cartesian_prod(levels, levels, levels)
     transport = SinkhornTransport(colors, targets, _COLOR_SIGMA / 2)
     mapped = transport.soft_assignment(grid) @ targets

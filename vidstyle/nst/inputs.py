@@ -34,7 +34,7 @@ class StyleBlend:
         """Returns the per-pixel weights at the size and on the device of an image."""
         if self.masks is not None:
             return resize(self.masks.to(image.device), size_of(image), "bilinear")
-        weights = torch.tensor(self.weights, device=image.device)
+        weights = image.new_tensor(self.weights)
         return weights.view(-1, 1, 1, 1).expand(-1, 1, *size_of(image))
 
     def split(self, mask: torch.Tensor) -> list[tuple[Sequence[float], torch.Tensor]]:

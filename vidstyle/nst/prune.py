@@ -63,7 +63,7 @@ def _regress(inputs: torch.Tensor, targets: torch.Tensor) -> tuple[torch.Tensor,
     """Returns the matrix and offset that best predict `targets`, (C, N), from `inputs`, (K, N)."""
     centered = inputs - inputs.mean(dim=1, keepdim=True)
     covariance = torch.cov(inputs, correction=0)
-    covariance += _ridge(covariance) * torch.eye(len(inputs))
+    covariance += _ridge(covariance) * torch.eye(len(inputs), dtype=covariance.dtype)
     matrix = torch.linalg.solve(covariance, centered @ targets.T / inputs.shape[1]).T
     return matrix, targets.mean(dim=1) - matrix @ inputs.mean(dim=1)
 

@@ -57,7 +57,7 @@ class Gamut:
         sample = image[..., ::stride, ::stride].cpu()
         _, covariance = _color_statistics(sample)
         self._axes = torch.linalg.eigh(covariance)[1].float()  # by increasing variance
-        quantiles = torch.tensor([outlier_fraction, 1 - outlier_fraction])
+        quantiles = sample.new_tensor([outlier_fraction, 1 - outlier_fraction])
         coordinates = self._axes.T @ sample[0].flatten(1)
         self._lower, self._upper = coordinates.quantile(quantiles, dim=1, keepdim=True)
 
