@@ -6,6 +6,7 @@ import logging
 from collections import deque
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
+from copy import copy
 from dataclasses import replace
 from fractions import Fraction
 from functools import cached_property
@@ -22,7 +23,7 @@ from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings, flag_table
 from vidstyle.device import default_torch_state, resolve_device
 from vidstyle.errors import UsageError, translate_memory_errors
-from vidstyle.flow.estimators import create_flow_estimator
+from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator
 from vidstyle.media.arrays import (
     ImageLike,
     MaskLike,
@@ -235,7 +236,9 @@ class Stylizer:
             if frame.rgb.std() > _MAX_BLANK_STD:
                 reference = to_tensor(frame.rgb)
                 styles = [to_array(match_colors(to_tensor(one), reference)) for one in self._styles]
-                return self.for_job(styles, self._settings)
+                recolored = copy(self)  # without the features of the old styles
+                recolored._styles = styles
+                return recolored
         return self
 
     def shot_context(
@@ -260,19 +263,29 @@ class Stylizer:
             _ = self._style_bank  # load it on the caller's thread, where Ctrl-C stops a download
         return context
 
-    def __reduce__(self) -> tuple[object, ...]:
-        """Leaves out the network and features, which a copy loads on first use."""
-        return self.for_job, (self._styles, self._settings)
+    def __getstate__(self) -> object:
+        """Leaves out the device, networks and features, which a copy loads on first use."""
+        cached = "_device", "_estimate_flow", "_style_bank"
+        attributes = {name: value for name, value in vars(self).items() if name not in cached}
+        state = super().__getstate__()  # a pair if a subclass has slots
+        return (attributes, state[1]) if isinstance(state, tuple) else attributes
 
     @translate_memory_errors()
     @default_torch_state()
     def _build(self, styles: Sequence[ImageArray], settings: Settings) -> None:
         self._styles = styles
         self._settings = settings
-        self._device = resolve_device(settings.run.device)
-        self._estimate_flow = create_flow_estimator(settings.flow.estimator, str(self._device))
+        _ = self._estimate_flow  # fail now if it or the device is not available
         path = settings.optimize.init_image
-        self._init_image = None if path is None else to_tensor(read_style(path, MAX_INIT_PIXELS))
+        self._init_image = None if path is None else read_style(path, MAX_INIT_PIXELS)
+
+    @cached_property
+    def _device(self) -> torch.device:
+        return resolve_device(self._settings.run.device)
+
+    @cached_property
+    def _estimate_flow(self) -> FlowEstimator:
+        return create_flow_estimator(self._settings.flow.estimator, str(self._device))
 
     @cached_property
     def _style_bank(self) -> StyleBank:
@@ -284,7 +297,8 @@ class Stylizer:
 
     def _create_image_stylizer(self, reference_frame: FloatArray) -> ImageStylizer:
         reference = to_tensor(reference_frame)
-        return ImageStylizer(self._style_bank, self._settings, reference, self._init_image)
+        init_image = None if self._init_image is None else to_tensor(self._init_image)
+        return ImageStylizer(self._style_bank, self._settings, reference, init_image)
 
     def _read_frames(
         self,

@@ -12,6 +12,7 @@ import pytest
 import torch
 from PIL import Image
 
+import vidstyle
 from tests.pipeline.helpers import read_stack
 from tests.scenes import procedural_image
 from vidstyle import BatchError, Settings, Stylizer, UsageError, cli, stylize, stylize_batch
@@ -368,6 +369,37 @@ def test_stylizer_is_pickled_without_its_network():
     for pickled in (unused, pickle.dumps(stylizer)):
         assert len(pickled) < 20_000
         np.testing.assert_array_equal(pickle.loads(pickled)(PHOTO), expected)
+
+
+class LabeledStylizer(Stylizer):
+    def __init__(self, label):
+        super().__init__(STYLE, init="other.png", recolor_style=True, **FAST)
+        self.label = label
+
+
+class SlottedStylizer(LabeledStylizer):
+    __slots__ = ("label",)
+
+
+@pytest.mark.parametrize("subclass", [LabeledStylizer, SlottedStylizer])
+def test_pickled_stylizer_keeps_its_class_attributes_and_images(subclass):
+    stylizer = subclass("oil")
+    expected = stylizer(PHOTO)
+    Path("other.png").unlink()
+    restored = pickle.loads(pickle.dumps(stylizer))
+    assert type(restored) is subclass
+    assert restored.label == "oil"
+    np.testing.assert_array_equal(restored(PHOTO), expected)
+
+
+def test_other_public_objects_are_pickled_whole(network):
+    errors = [error("message") for error in vidstyle.VidstyleError.__subclasses__()]
+    settings = Settings.preset("draft", {"run": {"end": "2f"}, "mask": {"select": ["1,2"]}})
+    for original in (*errors, settings, network):
+        restored = pickle.loads(pickle.dumps(original))
+        assert repr(restored) == repr(original)
+        assert vars(restored).keys() == vars(original).keys()
+    assert pickle.loads(pickle.dumps(settings)).input_paths == settings.input_paths
 
 
 @pytest.mark.parametrize("function", [stylize, stylize_batch])
