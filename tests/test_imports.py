@@ -11,7 +11,7 @@ import pytest
 
 ROOT = Path(__file__).parent.parent
 LEVELS = [
-    {"_version", "errors", "types", "progress", "concurrency"},
+    {"_version", "errors", "paths", "types", "progress", "concurrency"},
     {"device", "config", "ops"},
     {"console", "nst", "flow", "media"},
     {"tracking", "temporal"},

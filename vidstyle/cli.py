@@ -38,6 +38,7 @@ from vidstyle.console import (
     print_message,
 )
 from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
+from vidstyle.paths import expand_path, to_path
 from vidstyle.progress import Progress
 
 _DESCRIPTION = """\
@@ -73,16 +74,23 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     add = parser.add_argument
     add_boolean = partial(add, action="store_true")
     add(
-        "source", metavar="INPUT", type=_path, nargs="?", help="video, image or directory of frames"
+        "source",
+        metavar="INPUT",
+        type=to_path,
+        nargs="?",
+        help="video, image or directory of frames",
     )
-    add("styles", metavar="STYLE", type=_path, nargs="*", help="style image")
-    add(
-        "-o", "--output", metavar="FILE", type=os.path.expanduser, help="output path: .mp4, .png, …"
-    )
+    add("styles", metavar="STYLE", type=to_path, nargs="*", help="style image")
+    add("-o", "--output", metavar="FILE", type=expand_path, help="output path: .mp4, .png, …")
     add_boolean("-y", "--overwrite", help="replace the output if it exists")
     add_boolean("--preview", help="compare presets or styles on one frame")
-    add("--compare", metavar="FILE", type=_path, help="also write input and output side by side")
-    add("--export-keyframes", metavar="DIR", type=_path, help="export frames to paint over by hand")
+    add("--compare", metavar="FILE", type=to_path, help="also write input and output side by side")
+    add(
+        "--export-keyframes",
+        metavar="DIR",
+        type=to_path,
+        help="export frames to paint over by hand",
+    )
     add_boolean("--batch", help="stylize every video and image in the directory INPUT")
     add("--preset", metavar="NAME", help=f"built-in settings: {', '.join(presets())}")
     add("--config", metavar="FILE", help="TOML settings file, in the format of a preset")
@@ -94,7 +102,7 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     add(
         "--loss-log",
         metavar="FILE",
-        type=_path,
+        type=to_path,
         help=loss_log_help if full_help else argparse.SUPPRESS,
     )
     add_boolean("-q", "--quiet", help="print errors only")
@@ -107,11 +115,6 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
         help="show versions for a bug report",
     )
     return parser
-
-
-def _path(name: str) -> Path:
-    """Expands `~`, which shells leave in quotes, after `=`, and on Windows."""
-    return Path(os.path.expanduser(name))
 
 
 def describe_versions() -> str:
@@ -285,8 +288,10 @@ def _run_studio(argv: Sequence[str]) -> None:
     parser = argparse.ArgumentParser(
         "vidstyle studio", description="Stylize videos and images interactively in a browser."
     )
-    parser.add_argument("source", metavar="INPUT", type=_path, nargs="?", help="video or image")
-    parser.add_argument("styles", metavar="STYLE", type=_path, nargs="*", help="extra style image")
+    parser.add_argument("source", metavar="INPUT", type=to_path, nargs="?", help="video or image")
+    parser.add_argument(
+        "styles", metavar="STYLE", type=to_path, nargs="*", help="extra style image"
+    )
     parser.add_argument("--device", default="auto", help="auto, cpu, cuda, cuda:1, or mps")
     parser.add_argument(
         "--host",

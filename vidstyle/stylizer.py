@@ -53,6 +53,7 @@ from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize, size_of
+from vidstyle.paths import PathLike, is_path
 from vidstyle.progress import StepCallback
 from vidstyle.temporal.composite import composite
 from vidstyle.temporal.loop import ShotContext, stylize_shot
@@ -63,7 +64,6 @@ from vidstyle.types import (
     Frame,
     ImageArray,
     MaskReader,
-    PathLike,
     Size,
     to_uint8,
 )
@@ -180,7 +180,7 @@ class Stylizer:
             on_step: receives a `vidstyle.progress.Step` after every optimiser step. An exception
                 that it raises ends the stylization.
         """
-        if isinstance(frames, str) or not isinstance(frames, Iterable):
+        if is_path(frames) or not isinstance(frames, Iterable):
             raise UsageError(
                 f"expected an iterable of frames, got {type(frames).__name__}; "
                 "for a video file, use vidstyle.stylize"

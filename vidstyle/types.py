@@ -12,8 +12,6 @@ from typing import Literal
 import numpy as np
 import numpy.typing as npt
 
-PathLike = str | Path
-
 MediaKind = Literal["video", "image", "frames"]
 
 Size = tuple[int, int]

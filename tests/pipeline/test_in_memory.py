@@ -17,6 +17,7 @@ from tests.pipeline.helpers import read_stack
 from tests.scenes import procedural_image
 from vidstyle import BatchError, Settings, Stylizer, UsageError, cli, stylize, stylize_batch
 from vidstyle.concurrency import TaskQueue
+from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import flag_table
 from vidstyle.nst import weights
 from vidstyle.temporal.shots import split_shots
@@ -410,3 +411,44 @@ def test_image_in_place_of_a_path_is_refused(function, position):
         arguments[position] = image
         with pytest.raises(UsageError, match=r"takes paths, .* use vidstyle\.Stylizer"):
             function(*arguments)
+
+
+class CustomPath:
+    """An `os.PathLike` that is iterable, like `py.path.local`, and whose `str` is no path."""
+
+    def __init__(self, name):
+        self.name = name
+
+    def __fspath__(self):
+        return self.name
+
+    def __iter__(self):
+        return iter(())
+
+
+@pytest.mark.parametrize("path", [str, Path, CustomPath])
+def test_every_path_argument_is_read_alike(path, tmp_path, monkeypatch):
+    for variable in ("HOME", "USERPROFILE"):
+        monkeypatch.setenv(variable, str(tmp_path))
+    Path("a.toml").write_text("run.size = 32")
+    Path("vgg.safetensors").symlink_to(weights.weights_file())
+    Path("frames/backward_2_1.flo").touch()
+    names = {"mask": "mask.png", "init": "other.png", "weights": "vgg.safetensors"}
+    names |= dict.fromkeys(("flow", "keyframes", "workspace", "debug"), "frames")
+    for keyword, name in names.items():
+        expected = resolve_settings(stylize, None, None, {keyword: str(tmp_path / name)})
+        assert resolve_settings(stylize, None, None, {keyword: path(f"~/{name}")}) == expected
+    settings = Settings.preset(path("~/a.toml"), {"mask": {"paths": [path("~/mask.png")]}})
+    assert settings.input_paths == [tmp_path / "mask.png", tmp_path / "a.toml"]
+    vidstyle.pretrained_vgg(weights=path("~/vgg.safetensors"))
+
+    photo, style = path("~/photo.png"), path("~/style.png")
+    keywords = FAST | {"preset": path("~/a.toml")}
+    stylizer = Stylizer(style, **keywords)
+    output = stylize(photo, style, path("~/out/a.png"), loss_log=path("~/a.csv"), **keywords)
+    np.testing.assert_array_equal(stylizer(photo), read_stack(output)[0])
+    assert Path("a.csv").exists()
+    outputs = stylize_batch(path("~/out"), style, path("~/batch"), **keywords)
+    assert outputs == [tmp_path / "batch/a.png"]
+    with pytest.raises(UsageError, match="expected an iterable of frames"):
+        stylizer.video(photo)

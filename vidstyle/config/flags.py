@@ -15,6 +15,7 @@ from typing import Any
 
 from vidstyle.config.settings import FlagInfo, Settings, flag_table
 from vidstyle.errors import UsageError
+from vidstyle.paths import PathLike, is_path
 
 
 def add_setting_flags(
@@ -80,7 +81,7 @@ def flag_values(arguments: argparse.Namespace) -> dict[str, dict[str, Any]]:
 def resolve_settings(
     function: Callable[..., object],
     settings: Settings | None,
-    preset: str | Path | None,
+    preset: PathLike | None,
     keywords: Mapping[str, Any],
 ) -> Settings:
     """Returns `settings`, a preset or the defaults, overridden by keywords such as `style_scale`.
@@ -95,7 +96,7 @@ def resolve_settings(
         raise UsageError(f"expected Settings, got {settings!r}; name a preset with preset=")
     if settings is not None and preset is not None:
         raise UsageError("preset cannot be combined with settings; use only one of them")
-    settings = settings or (Settings() if preset is None else Settings.preset(str(preset)))
+    settings = settings or (Settings() if preset is None else Settings.preset(preset))
     if not keywords:
         return settings
     infos = {info.keyword: info for info in flag_table()}
@@ -106,17 +107,12 @@ def resolve_settings(
             closest = difflib.get_close_matches(keyword, known, n=1, cutoff=0.0)[0]
             raise UsageError(f"unknown keyword {keyword}; did you mean {closest}?")
         info = infos[keyword]
-        if "tuple" in str(info.annotation) and isinstance(value, str | Path):
+        if "tuple" in str(info.annotation) and is_path(value):
             value = [value]  # like a flag with one value
-        values.setdefault(info.section, {})[info.key] = _to_plain_value(value)
+        elif type(value).__name__ == "device":  # importing torch would take seconds
+            value = str(value)
+        values.setdefault(info.section, {})[info.key] = value
     return settings.override(values)
-
-
-def _to_plain_value(value: object) -> object:
-    if isinstance(value, list | tuple):
-        return [_to_plain_value(item) for item in value]
-    is_device = type(value).__name__ == "device"  # importing torch would take seconds
-    return str(value) if is_device or isinstance(value, Path) else value
 
 
 def format_command(source: Path, styles: Sequence[Path], output: Path, settings: Settings) -> str:

@@ -22,6 +22,7 @@ from typing import Annotated, Any, Literal, Self
 from pydantic import (
     AfterValidator,
     BaseModel,
+    BeforeValidator,
     ConfigDict,
     Field,
     PlainValidator,
@@ -30,6 +31,7 @@ from pydantic import (
 from pydantic.types import PathType
 
 from vidstyle.errors import UsageError
+from vidstyle.paths import PathLike, expand_path, is_path, to_path
 
 VggLayer = Literal[
     "relu1_1",
@@ -157,15 +159,19 @@ def _check_flow(name: str) -> str:
 def _check_path(path: Path) -> Path:
     with suppress(OSError):  # it need not exist
         os.stat(path)  # raises ValueError for characters that no file name can have
-    return Path(os.path.expanduser(path))
+    return path
+
+
+def _expand_if_path(value: object) -> object:
+    return expand_path(value) if is_path(value) else value
 
 
 def _parse_cut(value: object) -> Position | str:
     return "none" if value == "none" else Position.parse(value)
 
 
-NewPath = Annotated[Path, AfterValidator(_check_path)]
-PathText = Annotated[str, AfterValidator(os.path.expanduser)]
+NewPath = Annotated[Path, BeforeValidator(_expand_if_path), AfterValidator(_check_path)]
+PathText = Annotated[str, BeforeValidator(_expand_if_path)]
 FlowName = Annotated[PathText, AfterValidator(_check_flow)]
 Layers = Annotated[tuple[VggLayer, ...], Field(min_length=1)]
 Timestamp = Annotated[Position, PlainValidator(Position.parse)]
@@ -250,7 +256,7 @@ class StyleSettings(_Section):
     def scheduled_paths(self) -> list[Path]:
         """The style images that `schedule` names."""
         entries = schedule_entries(self.schedule) if self.schedule else []
-        return [Path(os.path.expanduser(name)) for _, name in entries]
+        return [to_path(name) for _, name in entries]
 
 
 class ContentSettings(_Section):
@@ -636,7 +642,7 @@ class Settings(_Section):
             raise UsageError(_describe_error(error, flags)) from None
 
     @classmethod
-    def preset(cls, name: str, *overrides: Mapping[str, Mapping[str, Any]]) -> Self:
+    def preset(cls, name: PathLike, *overrides: Mapping[str, Mapping[str, Any]]) -> Self:
         """Loads a preset (`draft`) or a settings file (`custom.toml`), and applies `overrides`.
 
         Raises:
@@ -645,7 +651,7 @@ class Settings(_Section):
         return cls.load([name], *overrides)
 
     @classmethod
-    def load(cls, names: Iterable[str], *overrides: Mapping[str, Mapping[str, Any]]) -> Self:
+    def load(cls, names: Iterable[PathLike], *overrides: Mapping[str, Mapping[str, Any]]) -> Self:
         """Like `preset`, for any number of presets and files. Later ones override earlier ones."""
         files = tuple(map(preset_file, names))
         settings = cls.from_mapping(*map(preset_values, files), *overrides)
@@ -787,13 +793,13 @@ def presets() -> dict[str, str]:
     return {path.stem: _read_toml(path)["description"] for path in paths}
 
 
-def preset_file(name: str | Path) -> Path:
+def preset_file(name: PathLike) -> Path:
     """Returns the file of a preset (`draft`), or a settings file (`custom.toml`).
 
     Raises:
         UsageError: there is no such preset or file.
     """
-    path = Path(os.path.expanduser(name))
+    path = to_path(name, "--preset")
     if str(path) in presets():
         return _PRESET_DIRECTORY / f"{path}.toml"
     if not path.is_file():
@@ -801,7 +807,7 @@ def preset_file(name: str | Path) -> Path:
     return path
 
 
-def preset_values(name: str | Path) -> dict[str, Any]:
+def preset_values(name: PathLike) -> dict[str, Any]:
     """Reads the values of a preset or a settings file, or raises UsageError."""
     path = preset_file(name)
     values = _read_toml(path)

@@ -21,16 +21,15 @@ from vidstyle.media.images import (
     to_srgb_array,
     to_style,
 )
-from vidstyle.media.sequences import to_path
 from vidstyle.media.source import input_kind
 from vidstyle.ops.resize import resize, size_of
+from vidstyle.paths import PathLike, is_path, to_path
 from vidstyle.types import (
     FloatArray,
     Frame,
     ImageArray,
     Mask,
     MaskReader,
-    PathLike,
     to_uint8,
 )
 
@@ -52,14 +51,14 @@ def image_path(name: PathLike) -> Path:
 
 def load_style(style: ImageLike) -> ImageArray:
     """Returns a style as (H, W, 3) uint8. Raises UsageError or MediaError if it is no image."""
-    if isinstance(style, str | Path):
+    if is_path(style):
         return read_style(image_path(style))
     return to_style(to_pixels(style)[0])
 
 
 def to_pixels(image: ImageLike) -> tuple[ImageArray, Restorer]:
     """Returns an image as (H, W, 3 or 4) uint8 or uint16, and the inverse conversion."""
-    if isinstance(image, str | Path):
+    if is_path(image):
         return read_image(image_path(image)), lambda result: Image.fromarray(to_uint8(result))
     if isinstance(image, Image.Image):
         check_format(image)

@@ -41,10 +41,10 @@ from vidstyle.media.sequences import (
     check_sequence_output,
     existing_frames,
     is_sequence,
-    to_path,
     write_sequence,
 )
 from vidstyle.media.tracks import lost_tracks, mux_with_tracks
+from vidstyle.paths import PathLike, expand_path, to_path
 from vidstyle.types import Frame, MediaInfo, MediaKind
 
 logger = logging.getLogger(__name__)
@@ -83,7 +83,7 @@ _PIX_FMTS: dict[str, tuple[str, ...]] = {
 """The pixel format, then that for alpha, if any. Otherwise yuv420p, or the encoder's first."""
 
 
-def output_path(name: str | Path) -> Path:
+def output_path(name: PathLike) -> Path:
     """Converts the name of an output to a path.
 
     A trailing slash selects a directory, but `Path` drops it. If the name would then be taken for
@@ -94,7 +94,7 @@ def output_path(name: str | Path) -> Path:
     """
     path = to_path(name)
     check_not_stream(path)
-    if path.suffix and str(name).endswith(("/", os.sep)):
+    if path.suffix and expand_path(name).endswith(("/", os.sep)):
         try:
             path.mkdir(parents=True, exist_ok=True)
         except OSError as error:

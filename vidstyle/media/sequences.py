@@ -24,17 +24,6 @@ _STREAM_NAME = re.compile(r"(-|pipe:\d*|/dev/std(in|out|err))(/|$)|[a-zA-Z][a-zA
 """`Path` has reduced the two slashes of a URL to one."""
 
 
-def to_path(name: str | Path) -> Path:
-    """Converts an argument to a path, with `~` expanded, or raises UsageError."""
-    try:
-        return Path(os.path.expanduser(name))
-    except TypeError:
-        raise UsageError(
-            f"stylize takes paths, got {type(name).__name__}; "
-            "for images in memory, use vidstyle.Stylizer"
-        ) from None
-
-
 def check_not_stream(path: Path) -> None:
     """Raises UsageError for `-`, a URL, a pipe or a device. A job needs to seek and to resume."""
     is_special = path.exists() and not (path.is_file() or path.is_dir())

@@ -14,6 +14,7 @@ from vidstyle.config.settings import VGG_LAYERS
 from vidstyle.device import default_torch_state
 from vidstyle.errors import UsageError, WeightsError
 from vidstyle.nst.vgg import VGG, Convolutions, block_of
+from vidstyle.paths import PathLike, to_path
 
 logger = logging.getLogger(__name__)
 
@@ -132,7 +133,7 @@ def describe_failure(error: BaseException | None) -> str:
 
 
 @default_torch_state()
-def pretrained_vgg(model: str | None = None, weights: str | Path | None = None) -> VGG:
+def pretrained_vgg(model: str | None = None, weights: PathLike | None = None) -> VGG:
     """Returns a new feature extractor on the CPU. Downloads its weights if necessary.
 
     Args:
@@ -149,7 +150,7 @@ def pretrained_vgg(model: str | None = None, weights: str | Path | None = None) 
     """
     if model not in (None, *HUB_MODELS):
         raise UsageError(f"unknown model {model!r}; use {' or '.join(HUB_MODELS)}")
-    network = load_vgg(None if weights is None else Path(weights), model=model)
+    network = load_vgg(None if weights is None else to_path(weights, "--weights"), model=model)
     return deepcopy(network)  # `to` works in place, and must not change the cached network
 
 

@@ -13,12 +13,12 @@ from vidstyle.config.settings import Settings
 from vidstyle.errors import BatchError, MediaError, UsageError, VidstyleError
 from vidstyle.media.encode import check_no_overlap, output_kind, output_path
 from vidstyle.media.images import READABLE_SUFFIXES, is_animated, read_image_size
-from vidstyle.media.sequences import check_not_stream, list_images, to_path
+from vidstyle.media.sequences import check_not_stream, list_images
 from vidstyle.media.source import VIDEO_SUFFIXES
+from vidstyle.paths import PathLike, to_path
 from vidstyle.pipeline.job import Job, check_workers
 from vidstyle.pipeline.run import stylize
 from vidstyle.progress import Progress
-from vidstyle.types import PathLike
 
 logger = logging.getLogger(__name__)
 

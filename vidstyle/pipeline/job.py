@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from vidstyle._version import __version__
 from vidstyle.config.settings import Settings, schedule_entries
@@ -17,12 +17,13 @@ from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_path
 from vidstyle.media.images import read_image_size, shorten_name
 from vidstyle.media.masks import check_mask
-from vidstyle.media.sequences import existing_frames, frame_files, to_path, written_paths
+from vidstyle.media.sequences import existing_frames, frame_files, written_paths
 from vidstyle.media.source import Source, check_init_image, input_kind, open_source
+from vidstyle.paths import PathLike, is_path, to_path
 from vidstyle.pipeline.user_keyframes import check_keyframes, find_keyframe_files
 from vidstyle.pipeline.workspace import Workspace, read_manifest
 from vidstyle.tracking import check_installed
-from vidstyle.types import MediaInfo, PathLike
+from vidstyle.types import MediaInfo
 
 _HASHED_WEIGHTS_BYTES = 2**20
 """Length of the hashed prefix of the weights file. Hashing all of it would take a second."""
@@ -53,9 +54,9 @@ class Job:
         Raises:
             UsageError: there is no style, or there are both styles and a schedule.
         """
-        if isinstance(styles, str) or not isinstance(styles, Iterable):
-            styles = [styles]
-        style_paths = [to_path(style) for style in styles]
+        is_single = is_path(styles) or not isinstance(styles, Iterable)
+        names: Any = [styles] if is_single else styles
+        style_paths = [to_path(name) for name in names]
         if settings.style.schedule is not None:
             if style_paths:
                 raise UsageError(

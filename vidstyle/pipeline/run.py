@@ -13,12 +13,13 @@ from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.media.encode import check_no_overlap, write_frames
-from vidstyle.media.sequences import to_path, warn_about_stale_frames
+from vidstyle.media.sequences import warn_about_stale_frames
+from vidstyle.paths import PathLike, to_path
 from vidstyle.pipeline.job import Job, check_workers
 from vidstyle.pipeline.loss_log import LossLog
 from vidstyle.pipeline.workspace import Workspace, read_stylized_frame
 from vidstyle.progress import Progress, Step, record_stage_times, timed
-from vidstyle.types import Frame, PathLike
+from vidstyle.types import Frame
 
 if TYPE_CHECKING:
     import torch
@@ -85,8 +86,9 @@ def stylize(
     if loss_log is not None:
         if workers is not None:
             raise UsageError("--loss-log: cannot be combined with --workers")
-        check_no_overlap([*job.outputs, to_path(loss_log)], job.inputs)
-        log = LossLog(to_path(loss_log), job, overwrite, resume=not fresh)
+        log_path = to_path(loss_log, "--loss-log")
+        check_no_overlap([*job.outputs, log_path], job.inputs)
+        log = LossLog(log_path, job, overwrite, resume=not fresh)
     progress = progress or Progress()
 
     def on_step(step: Step) -> None:
