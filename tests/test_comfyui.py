@@ -1,11 +1,14 @@
 """Tests of `integrations/comfyui` that do not need ComfyUI."""
 
+from pathlib import Path
+
 import av
 import pytest
 import torch
 from stylization import stylize, stylize_images
 
 from tests.clips import make_clip, moving
+from vidstyle import __version__
 from vidstyle.errors import OutOfMemoryError, UsageError
 from vidstyle.progress import ignore_progress
 
@@ -101,3 +104,11 @@ def test_errors_use_node_input_labels(tmp_path, options):
     batch = torch.cat([options["style"]] * 2)
     with pytest.raises(UsageError, match=r"^second style: must be a single image when a mask"):
         stylize(*arguments, mask=square, second_style=batch, **options)
+
+
+@pytest.mark.parametrize("name", ["pyproject.toml", "requirements.txt"])
+def test_nodes_require_this_minor_version(name):
+    """They import modules that are not public."""
+    text = (Path(__file__).parents[1] / "integrations/comfyui" / name).read_text("utf-8")
+    major, minor, *_ = __version__.split(".")
+    assert f"vidstyle[tracking]>={major}.{minor}" in text
