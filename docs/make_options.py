@@ -3,7 +3,8 @@
 from pathlib import Path
 from typing import Any
 
-from vidstyle.config.settings import Settings, flag_table, presets
+from vidstyle.config.loading import presets
+from vidstyle.config.settings import Settings, flag_table
 
 HEADER = """\
 # Options

@@ -2,11 +2,11 @@
 
 import pytest
 
+from vidstyle.config.loading import presets
 from vidstyle.config.settings import (
     Position,
     Settings,
     flag_table,
-    presets,
     schedule_entries,
 )
 from vidstyle.errors import UsageError

@@ -26,10 +26,10 @@ from pathlib import Path
 
 from vidstyle._version import __version__
 from vidstyle.config.flags import add_setting_flags, expand_bare_flags, flag_values
+from vidstyle.config.loading import presets
 from vidstyle.config.settings import (
     Settings,
     flag_table,
-    presets,
 )
 from vidstyle.console import (
     ProgressBar,

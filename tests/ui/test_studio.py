@@ -21,7 +21,8 @@ pytest.importorskip("gradio")
 from tests.clips import make_clip, moving, read_frames
 from tests.scenes import Scene
 from vidstyle import cli
-from vidstyle.config.settings import Settings, preset_values
+from vidstyle.config.loading import preset_values
+from vidstyle.config.settings import Settings
 from vidstyle.errors import VidstyleError
 from vidstyle.studio import bundled_styles, delete_expired_uploads, parameters
 from vidstyle.studio.page import LAUNCH_OPTIONS, build_page

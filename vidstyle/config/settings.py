@@ -1,4 +1,4 @@
-"""The settings model, with one section per stage, and the presets.
+"""The schema of the settings, with one section per stage. `config.loading` reads their files.
 
 This is the only place where defaults and limits are defined. The command-line flags, the format of
 presets (`configs/*.toml`), `docs/options.md` and a workspace's fingerprint are derived from it.
@@ -6,11 +6,8 @@ presets (`configs/*.toml`), `docs/options.md` and a workspace's fingerprint are 
 
 from __future__ import annotations
 
-import difflib
-import json
 import os
 import re
-import tomllib
 import typing
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -30,6 +27,7 @@ from pydantic import (
 )
 from pydantic.types import PathType
 
+from vidstyle.config.loading import describe_error, preset_file, preset_values
 from vidstyle.errors import UsageError
 from vidstyle.paths import PathLike, expand_path, is_path, to_path
 
@@ -639,7 +637,7 @@ class Settings(_Section):
             return cls.model_validate(merged)
         except ValidationError as error:
             flags = {info.name: info.flag for info in flag_table()}
-            raise UsageError(_describe_error(error, flags)) from None
+            raise UsageError(describe_error(error, flags)) from None
 
     @classmethod
     def preset(cls, name: PathLike, *overrides: Mapping[str, Mapping[str, Any]]) -> Self:
@@ -654,7 +652,14 @@ class Settings(_Section):
     def load(cls, names: Iterable[PathLike], *overrides: Mapping[str, Mapping[str, Any]]) -> Self:
         """Like `preset`, for any number of presets and files. Later ones override earlier ones."""
         files = tuple(map(preset_file, names))
-        settings = cls.from_mapping(*map(preset_values, files), *overrides)
+        layers = [preset_values(file) for file in files]
+        for file, values in zip(files, layers, strict=True):
+            try:
+                cls.model_validate(values)
+            except ValidationError as error:
+                keys = {info.name: info.name for info in flag_table()}  # a file has no flags
+                raise UsageError(f"{file}: {describe_error(error, keys)}") from None
+        settings = cls.from_mapping(*layers, *overrides)
         settings._files = tuple(file.absolute() for file in files)
         return settings
 
@@ -704,44 +709,6 @@ class Settings(_Section):
         return {info.flag: str(info.value_in(self)) for info in flag_table() if info.affects_frames}
 
 
-_REQUIREMENTS = {
-    "greater_than": "greater than {gt:g}",
-    "greater_than_equal": "at least {ge:g}",
-    "less_than": "less than {lt:g}",
-    "less_than_equal": "at most {le:g}",
-    "literal_error": "{expected}",
-    "int_parsing": "an integer",
-    "int_from_float": "an integer",
-    "int_type": "an integer",
-    "string_type": "a string",
-    "float_parsing": "a number",
-    "finite_number": "a finite number",
-    "bool_parsing": "true or false",
-    "tuple_type": "a list",
-    "too_short": "a non-empty list",
-    "path_not_file": "the path of an existing file",
-}
-"""What a value must be, for each of pydantic's error types."""
-
-
-def _describe_error(error: ValidationError, flags: Mapping[str, str]) -> str:
-    """Describes the first validation error: `--size: must be an integer, not 'big'`."""
-    first = error.errors()[0]
-    name = ".".join(str(part) for part in first["loc"][:2])
-    name = flags.get(name, name)
-    context = first.get("ctx", {})
-    if first["type"] == "extra_forbidden":
-        known = [info.name for info in flag_table()]
-        closest = difflib.get_close_matches(name, known, n=1, cutoff=0.0)[0]
-        return f"unknown setting {name}; did you mean {closest}?"
-    if first["type"] == "value_error":
-        return f"{name}: {context['error']}"
-    requirement = _REQUIREMENTS.get(first["type"], "of another type").format(**context)
-    value = first["input"]
-    given = type(value).__name__ if "\n" in repr(value) else repr(value)  # such as an array
-    return f"{name}: must be {requirement}, not {given}"
-
-
 @dataclass(frozen=True, slots=True)
 class FlagInfo:
     """The metadata of one setting, including its command-line flag."""
@@ -778,54 +745,3 @@ def flag_table() -> list[FlagInfo]:
             extra: Any = field.json_schema_extra
             table.append(FlagInfo(section, key, field.annotation, field.default, **extra))
     return table
-
-
-# Presets ------------------------------------------------------------------------------------------
-
-_PRESET_DIRECTORY = Path(__file__).parents[1] / "configs"
-if not _PRESET_DIRECTORY.is_dir():  # a source checkout rather than an installed wheel
-    _PRESET_DIRECTORY = Path(__file__).parents[2] / "configs"
-
-
-def presets() -> dict[str, str]:
-    """Returns the names and descriptions of the built-in presets."""
-    paths = sorted(_PRESET_DIRECTORY.glob("*.toml"))
-    return {path.stem: _read_toml(path)["description"] for path in paths}
-
-
-def preset_file(name: PathLike) -> Path:
-    """Returns the file of a preset (`draft`), or a settings file (`custom.toml`).
-
-    Raises:
-        UsageError: there is no such preset or file.
-    """
-    path = to_path(name, "--preset")
-    if str(path) in presets():
-        return _PRESET_DIRECTORY / f"{path}.toml"
-    if not path.is_file():
-        raise UsageError(f"{path}: no such preset or file; choose from {', '.join(presets())}")
-    return path
-
-
-def preset_values(name: PathLike) -> dict[str, Any]:
-    """Reads the values of a preset or a settings file, or raises UsageError."""
-    path = preset_file(name)
-    values = _read_toml(path)
-    values.pop("description", None)
-    try:
-        Settings.model_validate(values)
-    except ValidationError as error:  # keeps the name used in the file, rather than the flag
-        raise UsageError(f"{path}: {_describe_error(error, flags={})}") from None
-    return values
-
-
-def _read_toml(path: Path) -> dict[str, Any]:
-    try:
-        data = path.read_bytes()
-        values = tomllib.loads(data.decode(json.detect_encoding(data)))  # Windows may write UTF-16
-        repr(values)  # raises for an integer that is too long for an error message
-        return values
-    except OSError as error:
-        raise UsageError(f"cannot read {path}: {error.strerror}; choose another file") from None
-    except (ValueError, RecursionError) as error:
-        raise UsageError(f"{path}: invalid TOML: {error}") from None

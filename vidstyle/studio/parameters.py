@@ -8,7 +8,8 @@ from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any
 
-from vidstyle.config.settings import Settings, preset_values
+from vidstyle.config.loading import preset_values
+from vidstyle.config.settings import Settings
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import Source
 from vidstyle.pipeline.job import Job

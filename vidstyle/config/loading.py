@@ -1,0 +1,99 @@
+"""Reads presets and settings files, and describes invalid values in one line."""
+
+from __future__ import annotations
+
+import difflib
+import json
+import tomllib
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from pydantic import ValidationError
+
+from vidstyle.errors import UsageError
+from vidstyle.paths import PathLike, expand_path, to_path
+
+_PRESET_DIRECTORY = Path(__file__).parents[1] / "configs"
+if not _PRESET_DIRECTORY.is_dir():  # a source checkout rather than an installed wheel
+    _PRESET_DIRECTORY = Path(__file__).parents[2] / "configs"
+
+
+def presets() -> dict[str, str]:
+    """Returns the names and descriptions of the built-in presets."""
+    paths = sorted(_PRESET_DIRECTORY.glob("*.toml"))
+    return {path.stem: _read_toml(path)["description"] for path in paths}
+
+
+def preset_file(name: PathLike) -> Path:
+    """Returns the file of a preset (`draft`), or a settings file (`custom.toml`).
+
+    Raises:
+        UsageError: there is no such preset or file.
+    """
+    path = to_path(name, "--preset")
+    if expand_path(name) in presets():  # `./draft` is a file
+        return _PRESET_DIRECTORY / f"{path}.toml"
+    if not path.is_file():
+        raise UsageError(f"{path}: no such preset or file; choose from {', '.join(presets())}")
+    return path
+
+
+def preset_values(name: PathLike) -> dict[str, Any]:
+    """Reads the unvalidated values of a preset or a settings file, or raises UsageError."""
+    values = _read_toml(preset_file(name))
+    values.pop("description", None)
+    return values
+
+
+def _read_toml(path: Path) -> dict[str, Any]:
+    try:
+        data = path.read_bytes()
+        values = tomllib.loads(data.decode(json.detect_encoding(data)))  # Windows may write UTF-16
+        repr(values)  # raises for an integer that is too long for an error message
+        return values
+    except OSError as error:
+        raise UsageError(f"cannot read {path}: {error.strerror}; choose another file") from None
+    except (ValueError, RecursionError) as error:
+        raise UsageError(f"{path}: invalid TOML: {error}") from None
+
+
+_REQUIREMENTS = {
+    "greater_than": "greater than {gt:g}",
+    "greater_than_equal": "at least {ge:g}",
+    "less_than": "less than {lt:g}",
+    "less_than_equal": "at most {le:g}",
+    "literal_error": "{expected}",
+    "int_parsing": "an integer",
+    "int_from_float": "an integer",
+    "int_type": "an integer",
+    "string_type": "a string",
+    "float_parsing": "a number",
+    "finite_number": "a finite number",
+    "bool_parsing": "true or false",
+    "tuple_type": "a list",
+    "too_short": "a non-empty list",
+    "path_not_file": "the path of an existing file",
+}
+"""What a value must be, for each of pydantic's error types."""
+
+
+def describe_error(error: ValidationError, labels: Mapping[str, str]) -> str:
+    """Describes the first validation error: `--size: must be an integer, not 'big'`.
+
+    Args:
+        labels: the dotted name of every setting → what the message calls it.
+    """
+    first = error.errors()[0]
+    name = ".".join(str(part) for part in first["loc"][:2])
+    name = labels.get(name, name)
+    context = first.get("ctx", {})
+    if first["type"] == "extra_forbidden":
+        closest = difflib.get_close_matches(name, labels, n=1, cutoff=0.0)[0]
+        return f"unknown setting {name}; did you mean {closest}?"
+    if first["type"] == "value_error":
+        return f"{name}: {context['error']}"
+    requirement = _REQUIREMENTS.get(first["type"], "of another type").format(**context)
+    value = first["input"]
+    given = type(value).__name__ if "\n" in repr(value) else repr(value)  # such as an array
+    return f"{name}: must be {requirement}, not {given}"
