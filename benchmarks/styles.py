@@ -20,7 +20,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style, write_image
 from vidstyle.ops.resize import fit_size, resize
 from vidstyle.stylizer import Stylizer
-from vidstyle.temporal.loop import stylize_shot
+from vidstyle.temporal.driver import stylize_shot
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame
 
@@ -63,7 +63,7 @@ def stylize_with_caption(image: np.ndarray, style_path: Path, settings: Settings
     seconds = time.monotonic() - start
     ratios = contrast_over_style(stylized.image, style)
     summary = " ".join(f"{ratio:.2f}" for ratio in ratios)
-    text = f"{seconds:.0f} s, {stylized.mpx_steps:.1f} Mpx-steps, contrast {summary}"
+    text = f"{seconds:.0f} s, contrast {summary}"
     print(f"{style_path.stem:20} {text}", flush=True)
     return add_caption(stylized.image, text)
 

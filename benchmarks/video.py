@@ -2,8 +2,7 @@
 
     python -m benchmarks.video [NAME ...] [--clip CLIP STYLE ...] [--frames 24] [-o video.jpg]
 
-Each caption gives the cost of the first frame, the mean cost of the others, and the temporal
-consistency as defined in `metrics.py`.
+Each caption gives the temporal consistency as defined in `metrics.py`.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from vidstyle.media.images import read_style, write_image
 from vidstyle.media.source import open_source
 from vidstyle.ops.resize import fit_size, resize
 from vidstyle.stylizer import Stylizer
-from vidstyle.temporal.loop import stylize_shot
+from vidstyle.temporal.driver import stylize_shot
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame
 
@@ -123,10 +122,9 @@ def render_strip(
     first, *later = stylize_shot(iter(frames), context)
     stylized = [first, *later]
 
-    cost = np.mean([frame.mpx_steps for frame in later])
     keyframes = {result.frame.index for result in stylized if result.checkpoint}
     consistency = measure(frames, [frame.image for frame in stylized], keyframes)
-    text = f"{name}, {style.stem}: {first.mpx_steps:.2f}, then {cost:.3f} Mpx-steps; {consistency}"
+    text = f"{name}, {style.stem}: {consistency}"
     print(text, flush=True)
     samples = [stylized[round(quarter * len(later) / 4)] for quarter in range(5)]
     above = np.hstack([frame.frame.rgb for frame in samples])

@@ -1,10 +1,13 @@
 """Runs `stylize_shot` as a job does, for tests that inspect checkpoints and costs."""
 
 from dataclasses import replace
+from unittest.mock import patch
 
+from vidstyle.nst.objective import Objective
+from vidstyle.nst.vgg import block_of
 from vidstyle.ops.convert import to_tensor
 from vidstyle.stylizer import Stylizer
-from vidstyle.temporal.loop import stylize_shot
+from vidstyle.temporal.driver import stylize_shot
 from vidstyle.temporal.style_schedule import StyleSchedule
 
 
@@ -22,3 +25,33 @@ class Engine:
         fields["blend_at"] = schedule and schedule.at
         context = replace(self._context, **{key: value for key, value in fields.items() if value})
         return stylize_shot(iter(frames), context, checkpoint, end, shot_frames)
+
+
+def count_multiplications(network, layers):
+    """Returns those of one pass up to the deepest layer, per pixel."""
+    return sum(
+        convolution.weight.numel() / 4 ** (block_of(name) - 1)
+        for name, convolution in network.convolutions.items()
+        if name <= max(layers)
+    )
+
+
+def measure_cost(function, *arguments):
+    """Returns the result of a call, and the multiplications of its optimiser steps."""
+    evaluate = Objective.__call__
+    costs = []
+
+    def evaluate_and_count(self, image):
+        costs.append(image[0, 0].numel() * count_multiplications(self._network, self._layers))
+        return evaluate(self, image)
+
+    with patch.object(Objective, "__call__", evaluate_and_count):
+        return function(*arguments), sum(costs)
+
+
+def measure_costs(results):
+    """Returns the items of an iterator, and the cost of each."""
+    pairs = []
+    while (pair := measure_cost(next, results, None))[0] is not None:
+        pairs.append(pair)
+    return zip(*pairs, strict=True)

@@ -15,15 +15,15 @@ from typing import TYPE_CHECKING, TypeVar
 if TYPE_CHECKING:
     import torch
 
-    from vidstyle.types import ImageArray, Size
+    from vidstyle.types import ImageArray
 
 logger = logging.getLogger(__name__)
 
 Item = TypeVar("Item")
 
-ProgressCallback = Callable[[float, "torch.Tensor | None"], None]
-"""Receives the completed fraction of one image and its current state, (1, 3, h, w), after every
-optimiser step. The state is None while only a tile is being optimised."""
+ProgressCallback = Callable[[float, "torch.Tensor | None", Mapping[str, float]], None]
+"""Receives the completed fraction of one image, its current state, (1, 3, h, w), and `Step.losses`
+after every optimiser step. The state is None while only a tile is being optimised."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class Progress:
         """Called when the job has ended or failed."""
 
 
-def ignore_progress(fraction: float, image: torch.Tensor | None) -> None:
+def ignore_progress(*_: object) -> None:
     """Does nothing."""
 
 
@@ -71,17 +71,17 @@ def sub_progress(
 ) -> ProgressCallback:
     """Returns a callback that maps [0, 1] to [start, start + length]."""
 
-    def report(fraction: float, image: torch.Tensor | None) -> None:
-        callback(start + length * fraction, image if pass_image else None)
+    def report(fraction: float, image: torch.Tensor | None, losses: Mapping[str, float]) -> None:
+        callback(start + length * fraction, image if pass_image else None, losses)
 
     return report
 
 
-def split_progress(callback: ProgressCallback, sizes: Sequence[Size]) -> Iterator[ProgressCallback]:
-    """Yields one sub-progress callback per image size, weighted by its area."""
-    areas = [height * width for height, width in sizes]
-    for index, area in enumerate(areas):
-        yield sub_progress(callback, sum(areas[:index]) / sum(areas), area / sum(areas))
+def split_progress(callback: ProgressCallback, costs: Sequence[int]) -> Iterator[ProgressCallback]:
+    """Yields one sub-progress callback per part of a task, weighted by its cost."""
+    total = max(sum(costs), 1)
+    for index, cost in enumerate(costs):
+        yield sub_progress(callback, sum(costs[:index]) / total, cost / total)
 
 
 _stage_seconds: ContextVar[dict[str, float]] = ContextVar("stage_seconds")

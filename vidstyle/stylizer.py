@@ -47,8 +47,9 @@ from vidstyle.media.source import (
     fill_transparent_pixels,
     scale_size,
 )
+from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.image_stylizer import ImageStylizer
-from vidstyle.nst.style_targets import StyleBank
+from vidstyle.nst.style_bank import StyleBank
 from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_array, to_tensor
@@ -56,7 +57,8 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.paths import PathLike, is_path
 from vidstyle.progress import StepCallback
 from vidstyle.temporal.composite import composite
-from vidstyle.temporal.loop import ShotContext, stylize_shot
+from vidstyle.temporal.context import ShotContext
+from vidstyle.temporal.driver import stylize_shot
 from vidstyle.temporal.shots import split_shots
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import (
@@ -253,6 +255,7 @@ class Stylizer:
         """
         context = ShotContext(
             self._settings,
+            self._fit_colors,
             self._create_image_stylizer,
             self._estimate_flow,
             schedule.at,
@@ -295,10 +298,12 @@ class Stylizer:
         logger.info("device: %s", self._device)
         return StyleBank(styles, self._settings, load_vgg(run.weights, self._device, run.model))
 
-    def _create_image_stylizer(self, reference_frame: FloatArray) -> ImageStylizer:
-        reference = to_tensor(reference_frame)
+    def _fit_colors(self, reference_frame: FloatArray) -> ShotColors:
+        return ShotColors(self._style_bank.images, self._settings, to_tensor(reference_frame))
+
+    def _create_image_stylizer(self, colors: ShotColors) -> ImageStylizer:
         init_image = None if self._init_image is None else to_tensor(self._init_image)
-        return ImageStylizer(self._style_bank, self._settings, reference, init_image)
+        return ImageStylizer(self._style_bank, self._settings, colors, init_image)
 
     def _read_frames(
         self,

@@ -7,6 +7,7 @@ import pytest
 import torch
 
 from benchmarks.styles import SAMPLES
+from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style
 from vidstyle.nst.faces import FACE_LAYER, detect_faces
 from vidstyle.nst.saliency import SaliencyEstimator
@@ -40,8 +41,9 @@ def test_detects_face_but_not_helmet(network, exposure):
 
 
 def face_mask(image, network):
-    estimator = SaliencyEstimator(network, image, 1.0)
-    return estimator.estimate(image, torch.ones_like(image[:, :1]))[1][0, 0]
+    settings = Settings.from_mapping({"run": {"working_size": 512}})
+    estimator = SaliencyEstimator(network, image, settings)
+    return estimator.estimate(image, torch.ones_like(image[:, :1])).faces[0, 0]
 
 
 def test_face_detection_is_contrast_invariant(network):

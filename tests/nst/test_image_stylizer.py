@@ -15,13 +15,14 @@ from vidstyle.config.settings import MethodSettings, Settings
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError
 from vidstyle.media.images import read_style
-from vidstyle.nst.color_transfer import ColorTransfer
+from vidstyle.nst.color_transfer import ColorTransfer, ShotColors
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend, UpdateMasks
 from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest_neighbors, relative_error
 from vidstyle.nst.optimizers import OPTIMIZERS
 from vidstyle.nst.saliency import saliency
-from vidstyle.nst.style_targets import StyleBank
+from vidstyle.nst.schedule import plan_keyframe
+from vidstyle.nst.style_bank import StyleBank
 from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_tensor
@@ -45,7 +46,7 @@ SINGLE_STYLE = StyleBlend((1.0,))
 def make_stylizer(*styles, reference_frame=CONTENT, **sections):
     settings = Settings.from_mapping({"optimize": {"first_iterations": 4}}, sections)
     bank = StyleBank(styles, settings, load_vgg())
-    return ImageStylizer(bank, settings, reference_frame)
+    return ImageStylizer(bank, settings, ShotColors(styles, settings, reference_frame))
 
 
 def content_error(network, image, other, layer):
@@ -95,7 +96,8 @@ def test_warm_start_stays_in_style_gamut():
     stylizer = make_stylizer(STYLE.mean(dim=1, keepdim=True).expand(-1, 3, -1, -1))
     ones = torch.ones_like(CONTENT[:, :1])
     masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones)
-    stylized = stylizer.stylize_warm_start(CONTENT, CONTENT, masks, SINGLE_STYLE)
+    schedule = plan_keyframe(stylizer.settings, (32, 48))
+    stylized = stylizer.stylize_warm_start(schedule, CONTENT, CONTENT, masks, SINGLE_STYLE)
     assert stylized.std(dim=1).max() < 0.005
 
 
@@ -221,7 +223,8 @@ def test_warm_start_leaves_no_colored_specks_on_a_face():
     first = stylizer.stylize(face, SINGLE_STYLE)
     ones = torch.ones_like(face[:, :1])
     masks = UpdateMasks(update=ones, reinitialize=0 * ones, temporal=ones)
-    change = stylizer.stylize_warm_start(first, face, masks, SINGLE_STYLE) - first
+    schedule = plan_keyframe(stylizer.settings, (128, 128))
+    change = stylizer.stylize_warm_start(schedule, first, face, masks, SINGLE_STYLE) - first
     chroma_change = change - change.mean(dim=1, keepdim=True)
     assert chroma_change.abs().max() < 0.08
 

@@ -3,7 +3,8 @@
 import pytest
 import torch
 
-from vidstyle.nst.patches import PatchSearch, match_patches
+from vidstyle.nst.patches import match_patches
+from vidstyle.nst.schedule import PatchSearch
 
 UNIFORM_WEIGHTS = torch.ones(1, 1, 1, 1)
 

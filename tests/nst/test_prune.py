@@ -5,11 +5,14 @@ import pytest
 import torch
 
 from benchmarks.styles import SAMPLES
+from tests.engine import count_multiplications, measure_cost
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style
+from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend, UpdateMasks
-from vidstyle.nst.style_targets import StyleBank
+from vidstyle.nst.schedule import plan_keyframe
+from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.preview import preview_settings
@@ -20,13 +23,18 @@ BLEND = StyleBlend((1.0,))
 
 
 def make_stylizer(network, style, settings):
-    return ImageStylizer(StyleBank([style], settings, network), settings, PHOTO)
+    return ImageStylizer(
+        StyleBank([style], settings, network), settings, ShotColors([style], settings, PHOTO)
+    )
 
 
 def test_pruned_channels_follow_those_of_the_full_network(network):
     """The photo is not among the calibration images. Its median correlation is 0.69."""
     pruned = StyleBank([STYLE], Settings(), network).pruned_network
-    assert pruned.cost(["relu3_1"]) < network.cost(["relu3_1"]) / 12
+    assert (
+        count_multiplications(pruned, ["relu3_1"])
+        < count_multiplications(network, ["relu3_1"]) / 12
+    )
     narrow, wide = (one(PHOTO, ["relu3_1"])["relu3_1"][0].flatten(1) for one in (pruned, network))
     assert len(narrow) == len(wide) // 4
     correlations = torch.corrcoef(torch.cat([narrow, wide]))[: len(narrow), len(narrow) :]
@@ -47,9 +55,12 @@ def test_preview_predicts_colors_and_layout_at_a_fraction_of_the_cost(network):
     stylizers = [
         make_stylizer(network, STYLE, s) for s in (Settings(), preview_settings(Settings()))
     ]
-    final, preview = (resize(one.stylize(PHOTO, BLEND), (6, 9)) for one in stylizers)
+    images, costs = zip(
+        *(measure_cost(one.stylize, PHOTO, BLEND) for one in stylizers), strict=True
+    )
+    final, preview = (resize(image, (6, 9)) for image in images)
     assert (final - preview).abs().mean() < 0.04
-    assert stylizers[1].take_cost() < stylizers[0].take_cost() / 10
+    assert costs[1] < costs[0] / 10
 
 
 def test_default_prunes_the_working_size_of_later_keyframes_only(network):
@@ -59,10 +70,11 @@ def test_default_prunes_the_working_size_of_later_keyframes_only(network):
         optimize = {"network_width": width, "first_iterations": 1, "iterations": 1}
         settings = Settings.from_mapping({"optimize": optimize, "run": {"working_size": 72}})
         stylizer = make_stylizer(network, STYLE, settings)
-        first = stylizer.stylize(PHOTO, BLEND)
-        first_cost = stylizer.take_cost()
-        stylizer.stylize_warm_start(first, PHOTO, UpdateMasks(ones, ones, 0 * ones), BLEND)
-        costs.append((first_cost, stylizer.take_cost()))
+        first, first_cost = measure_cost(stylizer.stylize, PHOTO, BLEND)
+        schedule = plan_keyframe(settings, (48, 72))
+        masks = UpdateMasks(ones, ones, 0 * ones)
+        _, cost = measure_cost(stylizer.stylize_warm_start, schedule, first, PHOTO, masks, BLEND)
+        costs.append((first_cost, cost))
     first_ratio, later_ratio = np.divide(costs[1], costs[0])
     assert first_ratio == 1
     assert later_ratio < 0.1

@@ -1,10 +1,7 @@
 """Tests for the VGG feature extractor."""
 
 import numpy as np
-import pytest
 import torch
-
-from vidstyle.nst.weights import load_vgg
 
 
 def test_padding_creates_no_edge_response(network):
@@ -12,9 +9,3 @@ def test_padding_creates_no_edge_response(network):
     flat = torch.full((1, 3, 32, 32), 0.2)
     features = network(flat, ["relu3_1"])["relu3_1"]
     np.testing.assert_allclose(features[..., 0, 0], features[..., 4, 4], rtol=1e-3, atol=1e-2)
-
-
-def test_cost_grows_with_depth(vgg19_file):
-    network = load_vgg(vgg19_file)
-    assert network.cost(["relu5_1"]) == 1
-    assert network.cost(["relu3_1", "relu1_1"]) == pytest.approx(0.31, abs=0.01)

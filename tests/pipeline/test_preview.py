@@ -8,7 +8,7 @@ import pytest
 from PIL import Image, ImageDraw
 
 from tests.clips import make_clip
-from tests.engine import Engine
+from tests.engine import Engine, measure_cost
 from tests.pipeline.helpers import fast_settings, make_style, write_png
 from tests.scenes import Scene
 from vidstyle import cli
@@ -93,7 +93,7 @@ def test_estimated_cost_is_close_to_actual_cost(tmp_path):
     frame = next(source.frames())
     downscaled = replace(frame, image=resize(frame.rgb, (48, 64)))
     stylizer = Engine([read_style(style)], settings)
-    single_frame = next(stylizer.video([downscaled]))
-    actual = sum(stylized.mpx_steps for stylized in stylizer.video(source.frames()))
-    estimate = single_frame.mpx_steps * relative_cost(single_frame, source.info, settings)
+    single_frame, cost = measure_cost(next, stylizer.video([downscaled]))
+    _, actual = measure_cost(list, stylizer.video(source.frames()))
+    estimate = cost * relative_cost(single_frame, source.info, settings)
     assert estimate == pytest.approx(actual, rel=0.5)

@@ -10,7 +10,7 @@ import pytest
 from vidstyle.errors import WorkspaceError
 from vidstyle.pipeline import saving, workspace
 from vidstyle.pipeline.saving import save_frames
-from vidstyle.temporal.loop import StylizedFrame
+from vidstyle.temporal.driver import Checkpoint, StylizedFrame
 from vidstyle.types import Frame
 
 
@@ -23,7 +23,7 @@ def shot(tmp_path, monkeypatch):
 def stylized(index):
     """Every fourth frame is a keyframe."""
     image = np.full((4, 4, 3), index, np.uint8)
-    checkpoint = None if index % 4 else {"image": image}
+    checkpoint = None if index % 4 else Checkpoint(image, image, image)
     return StylizedFrame(Frame(index, Fraction(0), image), image, checkpoint)
 
 

@@ -6,37 +6,26 @@ from itertools import islice
 import numpy as np
 
 from benchmarks.video import lamps
+from tests.engine import Engine
 from tests.scenes import procedural_image
 from vidstyle.config.settings import Settings
 from vidstyle.flow.estimators import create_flow_estimator
-from vidstyle.nst.image_stylizer import ImageStylizer
-from vidstyle.nst.inputs import StyleBlend
-from vidstyle.nst.style_targets import StyleBank
-from vidstyle.nst.vgg import VGG
-from vidstyle.ops.convert import to_tensor
-from vidstyle.temporal.analysis import ShotLayout, add_flow, describe_frames
+from vidstyle.temporal.analysis import add_flow, describe_frames
 from vidstyle.temporal.color_reference import ColorReference
+from vidstyle.temporal.layout import ShotLayout
 from vidstyle.types import Frame
 
 
-def test_flash_is_not_mistaken_for_motion(network: VGG) -> None:
+def test_flash_is_not_mistaken_for_motion() -> None:
     """The camera moves by up to 3 pixels while a lamp switches on and off.
 
     Without high-pass filtering, the flow is off by 19 pixels.
     """
     frames = [Frame(t, Fraction(t, 24), image) for t, image in enumerate(islice(lamps(), 5))]
     reference_frame = frames[0].rgb / np.float32(255)
-    settings = Settings()
-    styles = StyleBank([to_tensor(procedural_image(40, 40))], settings, network)
-    described = describe_frames(
-        frames,
-        ShotLayout(np.s_[:, :], ColorReference(reference_frame)),
-        None,
-        settings,
-        lambda reference: ImageStylizer(styles, settings, to_tensor(reference)),
-        lambda frame: StyleBlend((1.0,)),
-        {},
-    )
+    layout = ShotLayout(np.s_[:, :], ColorReference(reference_frame))
+    context = Engine([procedural_image(40, 40)], Settings())._context
+    described = describe_frames(frames, layout, None, context)
     for pair in described:
         analysis = add_flow(create_flow_estimator("farneback"), False, pair)
         assert analysis.has_changed

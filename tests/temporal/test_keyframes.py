@@ -23,8 +23,8 @@ from tests.temporal.test_stylizer import (
     stylize_loop,
     to_frames,
 )
-from vidstyle.temporal.keyframes import END_BLEND_FRAMES
-from vidstyle.temporal.loop import EndKeyframe
+from vidstyle.temporal.driver import EndKeyframe
+from vidstyle.temporal.intervals import END_BLEND_FRAMES
 from vidstyle.types import Frame
 
 BLACK = np.zeros((*SIZE, 3), np.uint8)
@@ -67,7 +67,7 @@ def test_keyframe_after_an_interval_of_one_frame_leaves_a_fast_subject_out() -> 
     images = [PANORAMA[:, :96].copy() for _ in range(2)]
     images[1][16:48, 32:64] = RED
     _, last = make_stylizer().video(to_frames(images))
-    assert last.checkpoint["validity"][24:40, 40:56].max() < 0.1
+    assert last.checkpoint.state.keyframe.validity[24:40, 40:56].max() < 0.1
 
 
 def stylize_towards_end(images: list[Any], interval: int = 24, **arguments: Any) -> Any:

@@ -5,6 +5,7 @@ import numpy as np
 import pytest
 
 from benchmarks.metrics import measure
+from tests.engine import measure_costs
 from tests.scenes import Scene
 from tests.temporal.test_stylizer import (
     PANORAMA,
@@ -125,8 +126,9 @@ def test_every_changed_frame_is_optimized_under_the_three_losses() -> None:
 
 def test_cost_of_a_frame_follows_its_changed_area() -> None:
     stylizer = make_stylizer()
-    small, large = ([*stylizer.video(to_frames(changing_square(side)))][2] for side in (24, 80))
-    assert 0 < small.mpx_steps < 0.3 * large.mpx_steps
+    videos = (stylizer.video(to_frames(changing_square(side))) for side in (24, 80))
+    small, large = (costs[2] for _, costs in map(measure_costs, videos))
+    assert 0 < small < 0.3 * large
 
 
 def test_camera_motion_replaces_a_flow_that_an_object_has_dragged() -> None:

@@ -17,7 +17,7 @@ from vidstyle import Stylizer
 from vidstyle.config.settings import RunSettings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
-from vidstyle.temporal.analysis import analyze_shot
+from vidstyle.temporal.layout import analyze_shot
 from vidstyle.temporal.shots import split_shots
 from vidstyle.types import Frame
 

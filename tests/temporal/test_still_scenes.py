@@ -11,6 +11,8 @@ from tests.temporal.test_stylizer import make_stylizer, stack_images, to_frames
 from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.ops.resize import resize
+from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.temporal.driver import Checkpoint
 
 PHOTO = resize(read_style(SAMPLES / "photo.jpg"), (72, 128))
 STYLE = read_style(SAMPLES / "styles" / "starry-night.jpg")
@@ -78,7 +80,8 @@ def test_still_scene_resumes_exactly(images):
     frames = to_frames(images)
     stylizer = make_stylizer(temporal={"keyframe_interval": 8})
     results = list(stylizer.video(frames))
-    resumed = stylizer.video(frames[9:], results[8].checkpoint)
+    arrays = {name: np.array(one) for name, one in to_arrays(results[8].checkpoint).items()}
+    resumed = stylizer.video(frames[9:], from_arrays(Checkpoint, arrays))
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[9:]))
 
 
@@ -91,7 +94,7 @@ def test_segment_has_the_color_reference_of_a_sequential_run(color_transfer):
     stylizer = make_stylizer(method={"color_transfer": color_transfer})
     *_, sequential = stylizer.video(frames)
     *_, segment = stylizer.video(frames[76:], shot_frames=frames)
-    references = (one.checkpoint["reference_frame"] for one in (sequential, segment))
+    references = (one.checkpoint.layout.reference.image for one in (sequential, segment))
     np.testing.assert_array_equal(*references)
 
 

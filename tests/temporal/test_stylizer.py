@@ -10,13 +10,13 @@ import cv2
 import numpy as np
 import pytest
 
-from tests.engine import Engine
+from tests.engine import Engine, measure_cost, measure_costs
 from tests.pipeline.helpers import stylize_still
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.progress import Step
-from vidstyle.temporal.loop import EndKeyframe, StylizedFrame
+from vidstyle.temporal.driver import EndKeyframe, StylizedFrame
 from vidstyle.types import Frame, ImageArray
 
 SIZE = 64, 96
@@ -64,10 +64,12 @@ def test_only_changed_regions_are_optimized() -> None:
     images = [wall.copy() for _ in range(6)]
     for index in (2, 3, 4):
         images[index][16:40, 16 * index : 16 * index + 20] = (240, 240, 20)
-    results = list(make_stylizer(run={"working_size": 128}).video(to_frames(images)))
+    results, costs = measure_costs(
+        make_stylizer(run={"working_size": 128}).video(to_frames(images))
+    )
     first, repeated, ball, *_, last = stack_images(results)
     np.testing.assert_array_equal(repeated, first)
-    assert results[1].mpx_steps == 0
+    assert costs[1] == 0
     assert np.abs(ball - first)[18:38, 34:50].mean() > 20
     np.testing.assert_array_equal(ball[:, 108:], first[:, 108:])
     assert np.abs(last - first)[16:40, 32:84].mean() < 1  # the background is restored
@@ -98,8 +100,8 @@ def test_stylization_follows_camera_and_resumes_from_checkpoint() -> None:
 def test_region_revealed_between_keyframes_gets_strokes() -> None:
     wide = cv2.GaussianBlur(PANORAMA, (0, 0), 3)
     frames = to_frames([wide[:, left : left + 96] for left in (0, 6, 12, 6, 0)])
-    results = list(make_stylizer().video(frames))
-    assert results[2].mpx_steps > 0
+    results, costs = measure_costs(make_stylizer().video(frames))
+    assert costs[2] > 0
     first, _, between, *_ = stack_images(results)
     revealed_detail = np.abs(np.diff(between[:, 86:], axis=1)).mean()
     assert revealed_detail > 0.6 * np.abs(np.diff(first, axis=1)).mean()
@@ -203,8 +205,8 @@ def test_illumination_change_is_applied_without_optimization() -> None:
     falloff = np.linspace(1, 0, 96)[:, None]
     room = 100 + 0.3 * PANORAMA[:, :96]
     images = [(room + light * falloff).astype(np.uint8) for light in (0, 8, 16)]
-    results = list(make_stylizer().video(to_frames(images)))
-    assert [result.mpx_steps for result in results[1:]] == [0, 0]
+    results, costs = measure_costs(make_stylizer().video(to_frames(images)))
+    assert costs[1:] == (0, 0)
     dark, _, lit = stack_images(results)
     assert lit[:, :30].mean() > 1.2 * dark[:, :30].mean()
     assert np.abs(lit - dark)[:, 90:].mean() < 2
@@ -322,12 +324,12 @@ def test_interleaved_videos_match_sequential_results() -> None:
     dark_pan = to_frames([random_blocks(7, (80, 96))[2 * t : 2 * t + 64] // 2 for t in range(5)])
     videos = panning(5, speed=4), dark_pan
     stylizer = make_stylizer(temporal={"keyframe_interval": 2})
-    pairs = list(zip(*(stylizer.video(frames) for frames in videos), strict=True))
+    iterators = [stylizer.video(frames) for frames in videos]
+    pairs = [[measure_cost(next, results) for results in iterators] for _ in range(5)]
     stylizer = make_stylizer(temporal={"keyframe_interval": 2})
     for index, frames in enumerate(videos):
-        interleaved = [pair[index] for pair in pairs]
-        sequential = list(stylizer.video(frames))
+        interleaved, interleaved_costs = zip(*(pair[index] for pair in pairs), strict=True)
+        sequential, costs = measure_costs(stylizer.video(frames))
         np.testing.assert_array_equal(stack_images(interleaved), stack_images(sequential))
-        costs = [result.mpx_steps for result in sequential]
-        assert [result.mpx_steps for result in interleaved] == costs
+        assert interleaved_costs == costs
         assert sum(costs[1:]) > 0  # both videos are still being optimised while they alternate

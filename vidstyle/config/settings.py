@@ -256,6 +256,11 @@ class StyleSettings(_Section):
         entries = schedule_entries(self.schedule) if self.schedule else []
         return [to_path(name) for _, name in entries]
 
+    @property
+    def amount(self) -> float:
+        """How far the additions to the style loss apply, in [0, 1]. They fade with its weight."""
+        return min(self.weight, 1.0)
+
 
 class ContentSettings(_Section):
     """The content loss."""
@@ -270,6 +275,11 @@ class ContentSettings(_Section):
         "--content-layers",
         "VGG layers of the content loss",
     )
+
+    @property
+    def amount(self) -> float:
+        """How far the additions that protect the content apply, in [0, 1]."""
+        return min(self.weight, 1.0)
 
 
 class MethodSettings(_Section):

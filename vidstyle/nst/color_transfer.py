@@ -6,11 +6,14 @@ This makes the result independent of the exposure and colour cast of the input.
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 
 import numpy as np
 import torch
 from torch.nn import functional
 
+from vidstyle.config.settings import Settings
+from vidstyle.nst.inputs import StyleBlend
 from vidstyle.nst.skin import SkinDetector, limit_skin_colors
 from vidstyle.ops.color import Gamut, apply_color_map, fit_color_map
 from vidstyle.ops.filters import gaussian_blur, guided_filter
@@ -34,6 +37,14 @@ _COLOR_SIGMA = 0.1
 _POSITION_WEIGHT = 0.3
 """RGB distance that is equivalent to a spatial distance of the image's longer side."""
 _LUT_SIZE = 17
+_FLAT_STD = 0.03
+"""Bounds the contrast gain of a flat frame, in RGB units."""
+_GRAIN_RADIUS_FRACTION = 1 / 12
+"""Size of the grain that is not amplified, relative to that of the detail."""
+_INPAINT_SOURCE_SIDE_PX = 24
+_INPAINT_QUERY_SIDE_PX = 96
+_INPAINT_PRIOR_PIXELS = 0.1
+"""With fewer known pixels of a similar colour, the correction fades."""
 
 
 class ColorTransfer:
@@ -44,20 +55,21 @@ class ColorTransfer:
 
     Attributes:
         contrast_gain: the factor on the standard deviation of the reference frame.
+        full_gamut: includes the style's rare colours, which skin may need.
     """
 
     def __init__(self, style: torch.Tensor, reference_frame: torch.Tensor) -> None:
         self._style = style
         self._gamut = Gamut(style)
-        self._skin_gamut = Gamut(style, outlier_fraction=0.0)  # its warm colours may be rare
+        self.full_gamut = Gamut(style, outlier_fraction=0.0)
         self._color_map = fit_color_map(reference_frame, style)
         luminance = float(reference_frame.mean())
         self._offset = float(np.interp(luminance, _WHITE_PAGE_LUMINANCES, (0, _WHITE_PAGE_OFFSET)))
-        mapped = self._map_linear(reference_frame).clamp(0, 1)
-        small = _boost_detail(_to_analysis_size(mapped))
+        mapped = apply_color_map(reference_frame, self._color_map)
+        small = _boost_detail(_to_analysis_size(mapped.clamp(0, 1)))
         self._palette = _fit_palette(_sample_colors(small), _sample_colors(style))
         self._mean_luminance = float(style.mean())
-        shadow_depth = self._mean_luminance - _black_point(self._map_linear(reference_frame))
+        shadow_depth = self._mean_luminance - _black_point(mapped)
         style_depth = self._mean_luminance - _black_point(style)
         self._shadow_gain = min(style_depth / max(shadow_depth, 1e-3), 1.0)
         self._skin = SkinDetector(reference_frame)
@@ -65,7 +77,8 @@ class ColorTransfer:
         self._style_assignment = SinkhornTransport(
             _thumbnail_pixels(transferred), _thumbnail_pixels(style), _COLOR_SIGMA
         )
-        self.contrast_gain = float((transferred.std() + 0.03) / (reference_frame.std() + 0.03))
+        after, before = (one.std() + _FLAT_STD for one in (transferred, reference_frame))
+        self.contrast_gain = float(after / before)
 
     def apply(self, image: torch.Tensor, use_palette: bool = True) -> torch.Tensor:
         """Matches mean and covariance, boosts weak detail and moves towards the style's palette.
@@ -82,7 +95,7 @@ class ColorTransfer:
         target = torch.lerp(target, limit_skin_colors(target, original), skin)
         result = mapped + resize((target - small).to(image), size_of(image))
         skin = resize(skin.to(image), size_of(image), "bilinear")
-        result = torch.lerp(self._gamut.clamp(result), self._skin_gamut.clamp(result), skin)
+        result = torch.lerp(self._gamut.clamp(result), self.full_gamut.clamp(result), skin)
         return (result + self._offset).clamp(0, 1)
 
     def style_weights(self, content: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
@@ -103,17 +116,60 @@ class ColorTransfer:
         size = fit_size(size_of(self._style), _THUMBNAIL_SIDE_PX, min_side=1)
         return weights.view(1, 1, *size)
 
-    def _map_linear(self, image: torch.Tensor) -> torch.Tensor:
-        return apply_color_map(image, self._color_map)
-
     def _map_preserving_shadows(self, image: torch.Tensor) -> torch.Tensor:
         """Applies the linear map, but compresses shadows that would fall below the style's black.
 
         In a bright scene, matching the variance would otherwise clip mid-tones such as faces.
         """
-        mapped = self._map_linear(image)
+        mapped = apply_color_map(image, self._color_map)
         depth = (self._mean_luminance - mapped.mean(dim=1, keepdim=True)).clamp_min(0)
         return (mapped + (1 - self._shadow_gain) * depth).clamp(0, 1)
+
+
+class ShotColors:
+    """The `ColorTransfer` of each style, for a shot's reference frame, (1, 3, h, w) on the CPU.
+
+    Attributes:
+        transfers: empty if colour transfer is disabled.
+        contrast_gain: the highest of theirs, and at least 1.
+    """
+
+    def __init__(
+        self, styles: Sequence[torch.Tensor], settings: Settings, reference_frame: torch.Tensor
+    ) -> None:
+        self.reference_frame = reference_frame
+        self.detect_skin = SkinDetector(reference_frame)
+        self._amount = settings.style.amount
+        self.transfers = []
+        if settings.method.color_transfer and self._amount:
+            self.transfers = [ColorTransfer(style, reference_frame) for style in styles]
+        self.contrast_gain = max([1.0, *(one.contrast_gain for one in self.transfers)])
+
+    def apply(
+        self, image: torch.Tensor, blend: StyleBlend, use_palette: bool = True
+    ) -> torch.Tensor:
+        """Applies `ColorTransfer.apply` of each style, and blends the results."""
+        return self._blend(image, [one.apply(image, use_palette) for one in self.transfers], blend)
+
+    def clamp_chroma(self, image: torch.Tensor, blend: StyleBlend) -> torch.Tensor:
+        """Removes hues that the styles do not have. This is the last step of colour transfer."""
+        clamped = [one.full_gamut.clamp(image, keep_main_axis=True) for one in self.transfers]
+        return self._blend(image, clamped, blend)
+
+    def style_weights(self, index: int, content: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
+        """Returns `ColorTransfer.style_weights` of one style; uniform without colour transfer."""
+        if not self.transfers:
+            return mask.new_ones(1, 1, 1, 1)
+        return self.transfers[index].style_weights(content, mask)
+
+    def _blend(
+        self, image: torch.Tensor, versions: Sequence[torch.Tensor], blend: StyleBlend
+    ) -> torch.Tensor:
+        """Blends an image with one version of it per style."""
+        result = image
+        for version, weight in zip(versions, blend.weight_maps(image), strict=False):
+            result = result + self._amount * weight * (version - image)
+        return result
 
 
 def inpaint_colors(
@@ -134,14 +190,13 @@ def inpaint_colors(
     descriptors = torch.cat([content, positions], dim=1)
     known = 1 - mask
 
-    source_side = 24
-    query_side = 96
-    queries = _thumbnail_pixels(descriptors, query_side)
-    sources = _thumbnail_pixels(descriptors, source_side)
+    queries = _thumbnail_pixels(descriptors, _INPAINT_QUERY_SIDE_PX)
+    sources = _thumbnail_pixels(descriptors, _INPAINT_SOURCE_SIDE_PX)
     similarity = torch.exp(-torch.cdist(queries, sources).square() / (2 * _COLOR_SIGMA**2))
-    residual = similarity @ _thumbnail_pixels((stylized - content) * known, source_side)
-    residual = residual / (similarity @ _thumbnail_pixels(known, source_side) + 0.1)
-    query_size = fit_size((height, width), query_side, min_side=1)
+    residual = similarity @ _thumbnail_pixels((stylized - content) * known, _INPAINT_SOURCE_SIDE_PX)
+    support = similarity @ _thumbnail_pixels(known, _INPAINT_SOURCE_SIDE_PX)
+    residual = residual / (support + _INPAINT_PRIOR_PIXELS)
+    query_size = fit_size((height, width), _INPAINT_QUERY_SIDE_PX, min_side=1)
     residual = resize(residual.T.reshape(1, 3, *query_size), (height, width), "bilinear")
     return torch.lerp(stylized, (content + residual).clamp(0, 1), mask)
 
@@ -174,7 +229,7 @@ def _boost_detail(image: torch.Tensor) -> torch.Tensor:
     luminance = image[0].mean(dim=0).numpy()
     radius = _DETAIL_RADIUS_FRACTION * max(luminance.shape)
     detail = luminance - guided_filter(luminance, luminance, math.ceil(radius), _EDGE_CONTRAST**2)
-    denoised = gaussian_blur(detail, radius / 12)
+    denoised = gaussian_blur(detail, _GRAIN_RADIUS_FRACTION * radius)
     return (image + torch.from_numpy(denoised)).clamp(0, 1)
 
 

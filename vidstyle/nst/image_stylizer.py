@@ -1,40 +1,32 @@
-"""Stylizes one image: colour transfer, a coarse stage, then refinement at the output size."""
+"""Stylizes one image: colour transfer, then the coarse and the fine levels of a schedule."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import math
+from collections.abc import Iterator
 
 import numpy as np
 import torch
 
 from vidstyle.config.settings import MethodSettings, Settings
 from vidstyle.errors import UsageError
-from vidstyle.nst.coarse import CoarseStage, remove_detail
-from vidstyle.nst.color_transfer import inpaint_colors
-from vidstyle.nst.inputs import (
-    MAX_REFINE_SCALE,
-    StepBudget,
-    StyleBlend,
-    StylizationInputs,
-    UpdateMasks,
-)
-from vidstyle.nst.optimizers import Minimizer
-from vidstyle.nst.patches import PatchSearch
-from vidstyle.nst.refine import RefinementStage
-from vidstyle.nst.saliency import SaliencyEstimator
-from vidstyle.nst.skin import SkinDetector
-from vidstyle.nst.style_targets import StyleBank, StyleTargets
+from vidstyle.nst.color_transfer import ShotColors, inpaint_colors
+from vidstyle.nst.inputs import StyleBlend, StylizationInputs, UpdateMasks
+from vidstyle.nst.levels import LevelRunner
+from vidstyle.nst.saliency import Saliency, SaliencyEstimator
+from vidstyle.nst.schedule import Level, Schedule, plan_image
+from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.contours import smooth_along_contours
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.ops.resize import low_pass, resize, size_of
 from vidstyle.ops.tiling import crop, update_tiles
-from vidstyle.progress import ProgressCallback, ignore_progress, sub_progress, timed
+from vidstyle.progress import ProgressCallback, ignore_progress, split_progress, sub_progress, timed
 from vidstyle.types import Region, Size
 
 _COARSE_TIME_FRACTION = 0.6
-_PRUNED_SALIENCY_SIDE_PX = 256
-_FEW_PATCH_CANDIDATES = 2048
-_FRAME_SEARCH = PatchSearch(candidates=512, overlap=2, iterations=1)
+_CONTENT_DETAIL_WEIGHT = 0.5
+"""Weight of the content's high frequencies in an upsampled image."""
+_INITIAL_NOISE_STD = 0.15
 
 
 class ImageStylizer:
@@ -43,9 +35,7 @@ class ImageStylizer:
     Images are (1, 3, H, W) float32 RGB in [0, 1], on the network's device.
 
     Args:
-        styles: shared between shots.
-        reference_frame: at the working resolution, on the CPU. It fixes the colour transfer and
-            the scale of the content loss.
+        bank: shared between shots.
         init_image: the image that `optimize.init` names, if any.
 
     Raises:
@@ -54,81 +44,48 @@ class ImageStylizer:
 
     def __init__(
         self,
-        styles: StyleBank,
+        bank: StyleBank,
         settings: Settings,
-        reference_frame: torch.Tensor,
+        colors: ShotColors,
         init_image: torch.Tensor | None = None,
     ) -> None:
-        if not (settings.content.weight or styles.layers):
+        if not (settings.content.weight or settings.style.weight):
             raise UsageError(
                 "there is neither a style nor a content loss; "
                 "give a style image, or raise --content-weight"
             )
-        if not styles.layers:  # content reconstruction: the additions all serve a style
+        if not settings.style.weight:  # content reconstruction: the additions all serve a style
             disabled = MethodSettings(**dict.fromkeys(MethodSettings.model_fields, False))
             settings = settings.model_copy(update={"method": disabled})
-        network = styles.network
-        self.device = network.device
-        self.targets = StyleTargets(styles, settings, reference_frame)
-        self.detect_skin = SkinDetector(reference_frame)
-        self._style_images = styles.images
-        self._settings = settings
+        self.device = bank.network.device
+        self.settings = settings
+        self._colors = colors
         self._init_image = init_image
-        self._minimize = Minimizer(settings.optimize.optimizer)
-        self._saliency = SaliencyEstimator(network, reference_frame, settings.content.weight)
-        self._coarse = CoarseStage(self.targets, settings, self._minimize, reference_frame)
-        self._refine = RefinementStage(self.targets, settings, self._minimize)
-        self._first_budget, self._keyframe_budget = _step_budgets(settings)
-        steps = settings.optimize.frame_iterations
-        self._frame_budget = StepBudget(
-            0, 0, steps, max_full_width_px=0, patch_search=_FRAME_SEARCH
-        )
-
-    def needs_edges(self, size: Size) -> bool:
-        """Returns whether results of this size are too large for the edge loss to keep text."""
-        settings = self._settings
-        is_large = max(size) > MAX_REFINE_SCALE * settings.run.working_size
-        return is_large and settings.method.refine and settings.content.weight > 0
-
-    def take_cost(self) -> float:
-        """Returns the cost since the last call; see `Objective`."""
-        cost = self._minimize.mpx_steps
-        self._minimize.mpx_steps = 0.0
-        return cost
-
-    @property
-    def losses(self) -> Mapping[str, float]:
-        """The weighted loss terms before the latest optimiser step."""
-        return self._minimize.losses
+        self._saliency = SaliencyEstimator(bank.network, colors.reference_frame, settings)
+        self._runner = LevelRunner(bank, settings, colors)
 
     @timed("optimisation")
     def stylize(
         self, frame: torch.Tensor, blend: StyleBlend, progress: ProgressCallback = ignore_progress
     ) -> torch.Tensor:
         """Stylizes a whole frame. The result has the frame's size."""
-        content = self.targets.transfer_colors(frame, blend)
-        size = self._coarse_size(content)
-        initial = resize(self._initialize(content, self._coarse.level_sizes(size)[0], blend), size)
+        schedule = plan_image(self.settings, size_of(frame))
+        content = self._colors.apply(frame, blend)
+        initial = self._initialize(content, schedule.coarse[0].size, blend)
+        initial = resize(initial, schedule.coarse[-1].size)
         ones = torch.ones_like(initial[:, :1])
-        zeros = torch.zeros_like(ones)
-        inputs = StylizationInputs(
-            content=content,
-            warped=content,
-            update_mask=ones,
-            reinitialize_mask=ones,
-            temporal_mask=zeros,
-            saliency=zeros,
-            face_mask=zeros,
-            blend=blend,
-        )
-        return self._optimize(frame, initial, inputs, self._first_budget, progress)
+        masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones)
+        saliency = self._saliency.estimate(frame, ones)
+        inputs = StylizationInputs(blend, content, content, *masks, *saliency)
+        return self._run(schedule, initial, inputs, progress)
 
     @timed("optimisation")
     def stylize_warm_start(
         self,
+        schedule: Schedule,
         warped: torch.Tensor,
         frame: torch.Tensor,
-        masks: UpdateMasks,
+        masks: UpdateMasks[torch.Tensor],
         blend: StyleBlend,
         progress: ProgressCallback = ignore_progress,
     ) -> torch.Tensor:
@@ -136,149 +93,134 @@ class ImageStylizer:
 
         Only the pixels in `masks.update` change. The masks are at the working resolution.
         """
-        content = self.targets.transfer_colors(frame, blend)
-        method = self._settings.method
-        size = self._coarse_size(content)
+        content = self._colors.apply(frame, blend)
+        size = schedule.coarse[-1].size
         reinitialize = resize(masks.reinitialize, size, "bilinear")
         initial = resize(warped, size)
         filled = resize(content, size)
-        if method.color_transfer:
+        if self.settings.method.color_transfer:
             filled = inpaint_colors(filled, initial, reinitialize)
-        if method.coarse_to_fine:
-            filled = remove_detail(filled)
-        initial = torch.lerp(initial, filled, reinitialize)
-        inputs = StylizationInputs(
-            content=content,
-            warped=warped,
-            update_mask=masks.update,
-            reinitialize_mask=masks.reinitialize,
-            temporal_mask=masks.temporal,
-            saliency=torch.zeros_like(masks.update),
-            face_mask=torch.zeros_like(masks.update),
-            blend=blend,
-        )
-        progress = sub_progress(progress, 0, 1, pass_image=False)
-        return self._optimize(frame, initial, inputs, self._keyframe_budget, progress)
+        initial = torch.lerp(initial, low_pass(filled, schedule.coarse[0].size), reinitialize)
+        saliency = self._saliency.estimate(frame, masks.update)
+        inputs = StylizationInputs(blend, content, warped, *masks, *saliency)
+        return self._run(schedule, initial, inputs, progress)
 
     @timed("optimisation")
-    def stylize_changes(
+    def stylize_new_pixels(
         self,
+        schedule: Schedule,
         warped: torch.Tensor,
         frame: torch.Tensor,
-        masks: UpdateMasks,
+        masks: UpdateMasks[torch.Tensor],
         blend: StyleBlend,
         progress: ProgressCallback,
         inpaint: bool,
     ) -> torch.Tensor:
-        """Like `stylize_warm_start`, but without the coarse stage, which dissolves fast subjects.
+        """Like `stylize_warm_start`, for a schedule of one fine level. Skin stands in for saliency.
 
         With `inpaint`, new pixels take their colours from `warped`, which may be hand-painted.
         """
-        size = size_of(frame)
+        (level,) = schedule.fine
         small = resize(frame, size_of(masks.update), "bilinear")
         # Only the luminance needs the full size.
-        gain = self.targets.contrast_gain
-        colors = self.targets.transfer_colors(small, blend) - gain * small.mean(dim=1)
-        content = resize(colors, size, "bilinear").add_(gain * frame.mean(dim=1)).clamp_(0, 1)
-        skin = resize(self.detect_skin(small), size, "bilinear")
-        inputs = StylizationInputs(content, warped, *masks, skin, skin, blend).resize(size)
+        gain = self._colors.contrast_gain
+        colors = self._colors.apply(small, blend) - gain * small.mean(dim=1)
+        content = resize(colors, level.size, "bilinear").add_(gain * frame.mean(dim=1)).clamp_(0, 1)
+        skin = resize(self._colors.detect_skin(small), level.size, "bilinear")
+        weight = self.settings.content.weight * masks.reinitialize
+        saliency = Saliency(weight, foreground=skin, faces=skin, people=skin)
+        inputs = StylizationInputs(blend, content, warped, *masks, *saliency).resize(level.size)
         if inpaint:
             inputs = inputs._replace(content=inpaint_colors(content, warped, inputs.update_mask))
-        progress = sub_progress(progress, 0, 1, pass_image=False)
-        image = self._refine.renew(inputs, self._frame_budget, progress)
-        if self._frame_budget.refine_steps:  # only they add hues
-            image = self.targets.clamp_chroma(image, blend)
+        image = torch.lerp(warped, inputs.content, inputs.reinitialize_mask)
+        image = self._runner.replace_patches(level, image, inputs)
+        image = self._runner.optimize(level, image, inputs, progress)
+        if level.steps:  # only they add hues
+            image = self._colors.clamp_chroma(image, blend)
         return self._smooth_contours(image, inputs, inputs.reinitialize_mask)
 
-    def _coarse_size(self, content: torch.Tensor) -> Size:
-        size = size_of(content)
-        max_side = self._settings.run.working_size if self._settings.method.refine else max(size)
-        return fit_size(size, max_side)
-
-    def _optimize(
+    def _run(
         self,
-        frame: torch.Tensor,
+        schedule: Schedule,
         image: torch.Tensor,
         inputs: StylizationInputs,
-        budget: StepBudget,
         progress: ProgressCallback,
     ) -> torch.Tensor:
-        """Runs the coarse stage at the size of `image`, then the refinement stage."""
-        has_refinement = self._settings.method.refine
-        coarse_fraction = _COARSE_TIME_FRACTION if has_refinement else 1.0
-        inputs = self._add_saliency(frame, inputs, budget)
+        """Runs all levels, starting from an `image` at the size of the last coarse one."""
         small = inputs.resize(size_of(image))
-        image = self._coarse.run(image, small, budget, sub_progress(progress, 0, coarse_fraction))
-        if has_refinement:
-            refine_progress = sub_progress(progress, coarse_fraction, 1 - coarse_fraction)
-            image = self._refine.run(image, inputs, budget, refine_progress)
-        image = resize(image, size_of(frame)).clamp(0, 1)
-        people = self._saliency.select_people(inputs.saliency)
-        people = resize(people, size_of(inputs.reinitialize_mask), "bilinear")
-        image = self._smooth_contours(image, inputs, people * inputs.reinitialize_mask)
-        update_mask = resize(inputs.update_mask, size_of(image), "bilinear")
-        return torch.lerp(image, self.targets.clamp_chroma(image, inputs.blend), update_mask)
+        share = _COARSE_TIME_FRACTION if schedule.fine else 1.0
+        for level, report in _share_progress(schedule.coarse, sub_progress(progress, 0, share)):
+            image = self._run_coarse_level(level, image, small.resize(level.size), report)
+        image = image.clamp(0, 1)
+        if schedule.fine:  # large strokes distort faces
+            undistorted = torch.lerp(small.warped, small.content, small.reinitialize_mask)
+            image = torch.lerp(image, undistorted, small.foreground)
+        progress = sub_progress(progress, share, 1 - share)
+        for level, report in _share_progress(schedule.fine, progress):
+            image = self._run_fine_level(level, image, inputs.resize(level.size), report)
+        image = resize(image, schedule.size).clamp(0, 1)
+        image = self._smooth_contours(image, inputs, small.people * small.reinitialize_mask)
+        update_mask = resize(inputs.update_mask, schedule.size, "bilinear")
+        return torch.lerp(image, self._colors.clamp_chroma(image, inputs.blend), update_mask)
+
+    def _run_coarse_level(
+        self,
+        level: Level,
+        image: torch.Tensor,
+        inputs: StylizationInputs,
+        progress: ProgressCallback,
+    ) -> torch.Tensor:
+        """Changes the frequencies of `image` that the level can show, and keeps the finer ones."""
+        if level.size != size_of(image):  # warm-started pixels have their large strokes already
+            inputs = inputs._replace(update_mask=inputs.reinitialize_mask)
+        before = resize(image, level.size)
+        after = self._runner.optimize(level, before, inputs, progress)
+        after = self._runner.replace_patches(level, after, inputs)
+        return image + resize(after - before, size_of(image))
+
+    def _run_fine_level(
+        self,
+        level: Level,
+        image: torch.Tensor,
+        inputs: StylizationInputs,
+        progress: ProgressCallback,
+    ) -> torch.Tensor:
+        """Upsamples `image`, with the detail of the warm start or the content, and refines it."""
+        old, new = (one - low_pass(one, size_of(image)) for one in (inputs.warped, inputs.content))
+        new = _CONTENT_DETAIL_WEIGHT * self.settings.content.amount * new.mean(dim=1)
+        image = resize(image, level.size) + torch.lerp(old, new, inputs.reinitialize_mask)
+        image = torch.lerp(inputs.warped, image.clamp(0, 1), inputs.update_mask)
+        image = self._runner.replace_patches(level, image, inputs)
+        return self._runner.optimize(level, image, inputs, progress)
 
     def _smooth_contours(
         self, image: torch.Tensor, inputs: StylizationInputs, subject: torch.Tensor
     ) -> torch.Tensor:
         """Smooths the `subject`, a mask, along the contours of the content image."""
-        strength = min(self._settings.style.weight, 1.0)
-        subject = resize(strength * subject, size_of(image), "bilinear")
+        subject = resize(self.settings.style.amount * subject, size_of(image), "bilinear")
 
         def smooth(tile: Region, *_: object) -> torch.Tensor:
             arrays = (to_array(crop(one, tile), np.float32) for one in (image, inputs.content))
             smoothed = to_tensor(smooth_along_contours(*arrays), self.device)
             return torch.lerp(crop(image, tile), smoothed, crop(subject, tile))
 
-        return update_tiles(image, subject, smooth) if self._settings.method.contours else image
-
-    def _add_saliency(
-        self, frame: torch.Tensor, inputs: StylizationInputs, budget: StepBudget
-    ) -> StylizationInputs:
-        if not self._settings.method.saliency:
-            return inputs
-        size = fit_size(size_of(frame), self._settings.run.working_size)
-        if budget.is_draft:  # saliency needs the full network, so it saves on size
-            size = fit_size(size, _PRUNED_SALIENCY_SIDE_PX)
-        update_mask = resize(inputs.update_mask, size, "bilinear")
-        saliency, face_mask = self._saliency.estimate(frame, update_mask)
-        return inputs._replace(saliency=saliency, face_mask=face_mask)
+        return update_tiles(image, subject, smooth) if self.settings.method.contours else image
 
     def _initialize(self, content: torch.Tensor, size: Size, blend: StyleBlend) -> torch.Tensor:
         """Returns the initial image that `optimize.init` selects."""
-        init = self._settings.optimize.init
+        init = self.settings.optimize.init
+        image = content if self._init_image is None else self._init_image
         if init == "noise":
-            generator = torch.Generator().manual_seed(self._settings.run.seed)
+            generator = torch.Generator().manual_seed(self.settings.run.seed)
             noise = torch.randn((1, 3, *size), generator=generator)
-            return (0.5 + 0.15 * noise).clamp(0, 1).to(self.device)
-        if self._init_image is not None:
-            return resize(self._init_image.to(self.device), size)
-        if self._style_images and init == "style":
-            dominant = blend.weights.index(max(blend.weights))
-            return resize(self._style_images[dominant], size).to(self.device)
-        return resize(content, size)
+            image = (0.5 + _INITIAL_NOISE_STD * noise).clamp(0, 1)
+        elif init == "style" and blend.weights:
+            image = self._runner.bank.images[blend.weights.index(max(blend.weights))]
+        return resize(image, size).to(self.device)
 
 
-def _step_budgets(settings: Settings) -> tuple[StepBudget, StepBudget]:
-    """Returns the budgets of a first frame and of a later keyframe."""
-    steps = settings.optimize.first_iterations
-    later_steps = settings.optimize.iterations
-    has_pyramid = settings.method.coarse_to_fine
-    final_steps = max(steps // 3, 1) if has_pyramid else steps  # the largest level adds least
-    first = StepBudget(steps, final_steps, max(steps // 2, 1))
-    later = StepBudget(later_steps, later_steps, later_steps)
-    has_intervals = settings.temporal.keyframe_interval > 1
-    if has_pyramid and has_intervals:
-        # New regions get all refinement steps or none, since a few leave ripples.
-        later = StepBudget(later_steps, max(later_steps // 3, 1), first.refine_steps, 2)
-    width = settings.optimize.network_width
-    if width == "pruned":
-        search = PatchSearch(_FEW_PATCH_CANDIDATES // 2, overlap=2)
-        first = first._replace(max_full_width_px=0, patch_search=search)
-        later = later._replace(max_full_width_px=0, patch_search=_FRAME_SEARCH)
-    elif width == "auto" and has_intervals:  # the coarse levels make the large strokes
-        max_side = 0.6 * settings.run.working_size
-        search = PatchSearch(_FEW_PATCH_CANDIDATES)
-        later = later._replace(max_full_width_px=max_side, patch_search=search)
-    return first, later
+def _share_progress(
+    levels: list[Level], progress: ProgressCallback
+) -> Iterator[tuple[Level, ProgressCallback]]:
+    costs = [math.prod(level.size) * level.steps for level in levels]
+    return zip(levels, split_progress(progress, costs), strict=True)

@@ -17,14 +17,12 @@ from dataclasses import dataclass
 import torch
 from torch.nn import functional
 
+from vidstyle.nst.vgg import Features
 from vidstyle.ops.filters import luminance_detail
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.sinkhorn import row_argmax
 
-TEMPORAL_LOSS_SCALE = 1000.0
-TV_LOSS_SCALE = 2.5
-"""Factors on the settings' weights, so that 1 is a good value for each."""
-
+_EDGE_DETAIL_PX = 5
 _SEARCH_BATCH_SIZE = 1 << 10
 """Positions per batch of the nearest-neighbour search: its similarity matrix takes 64 MB at
 most."""
@@ -143,8 +141,8 @@ def edge_loss(image: torch.Tensor, content: torch.Tensor) -> torch.Tensor:
 
     It keeps text legible. Weak detail has little weight, so strokes can replace it.
     """
-    target = luminance_detail(content, 5)
-    detail = luminance_detail(image, 5)
+    target = luminance_detail(content, _EDGE_DETAIL_PX)
+    detail = luminance_detail(image, _EDGE_DETAIL_PX)
     return (target * (detail - target)).square().mean()
 
 
@@ -198,6 +196,15 @@ class StyleLoss:
     """Whether layers are weighted by their energy, as in Gatys' paper, instead of equally."""
     matches_neighbors: bool = False
     """Whether to match each position to its nearest neighbour in the style too."""
+
+    def compare(self, features: Features, masks: Features, targets: Features) -> torch.Tensor:
+        """Sums the distances between the masked statistics and their targets over the layers."""
+        statistics = [self.statistic(features[name], masks[name]) for name in targets]
+        errors = torch.stack([*map(self.distance, statistics, targets.values())])
+        if self.weights_by_energy:
+            energies = torch.stack([target.square().mean() for target in targets.values()])
+            errors = errors * energies / energies.mean()
+        return errors.sum()
 
 
 STYLE_LOSSES = {

@@ -27,8 +27,6 @@ class Objective:
 
     Attributes:
         losses: the weighted value of each term in the last evaluation.
-        mpx_steps: cost so far: megapixels times evaluations. One evaluation is a forward and
-            backward pass of VGG-19 up to relu5_1.
     """
 
     def __init__(
@@ -37,8 +35,6 @@ class Objective:
         self._network = network
         self._layers = set(layers)
         self._terms = terms
-        self._cost = network.cost(layers)
-        self.mpx_steps = 0.0
         self.losses: dict[str, float] = {}
 
     @torch.enable_grad()  # type: ignore[no-untyped-call, misc, unused-ignore]
@@ -66,8 +62,6 @@ class Objective:
                 "the loss is not finite; "
                 "lower the loss weights, check --weights, or set --device to cpu"
             )
-        height, width = image.shape[-2:]
-        self.mpx_steps += self._cost * height * width / 1e6
         return loss, gradient
 
 

@@ -9,14 +9,11 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Callable, Collection, Mapping, Sequence
-from itertools import count
+from collections.abc import Callable, Sequence
 
 import torch
 
-from vidstyle.nst.objective import Loss, Objective
-from vidstyle.nst.vgg import VGG
-from vidstyle.progress import ProgressCallback
+from vidstyle.nst.objective import Objective
 
 OnStep = Callable[[torch.Tensor], object]
 """Called with the image after every step."""
@@ -32,8 +29,6 @@ _MAX_FIRST_STEP = 0.01
 _MAX_STEP = 0.02
 """The same for later steps. Early curvature estimates are poor, and can give steps a hundred times
 too long."""
-_MAX_PIXEL_STEP = 0.15
-"""Limit for each pixel. A pruned network can concentrate a step on a few, and leave specks."""
 _UNBLURRED_STEP_WEIGHT = 0.1
 _MAX_FIRST_LEARNING_RATE = 10.0
 """Keeps an image with a small gradient nearly unchanged."""
@@ -105,51 +100,6 @@ def adam(
 
 OPTIMIZERS: dict[str, Callable[..., torch.Tensor]] = {"lbfgs": lbfgs, "adam": adam}
 """Value of `--optimizer` → function."""
-
-
-class Minimizer:
-    """Runs an optimiser on named losses, and accumulates the cost.
-
-    Attributes:
-        mpx_steps: total cost so far; see `Objective`.
-        losses: the weighted loss terms before the latest step.
-    """
-
-    def __init__(self, optimizer: str) -> None:
-        """`optimizer` is one of `OPTIMIZERS`."""
-        self._optimize = OPTIMIZERS[optimizer]
-        self.mpx_steps = 0.0
-        self.losses: Mapping[str, float] = {}
-
-    def __call__(
-        self,
-        network: VGG,
-        losses: Mapping[str, Loss | None],
-        weights: Mapping[str, float],
-        layers: Collection[str],
-        image: torch.Tensor,
-        steps: int,
-        blur_sigma: float,
-        progress: ProgressCallback,
-    ) -> torch.Tensor:
-        """Minimises the weighted sum of the losses that are not None, starting from `image`.
-
-        `layers` are those that the losses need.
-        """
-        terms = {
-            name: (weights[name], loss) for name, loss in losses.items() if loss and weights[name]
-        }
-        objective = Objective(network, layers, terms)
-        step_numbers = count(1)
-
-        def on_step(image: torch.Tensor) -> None:
-            self.losses = objective.losses
-            progress(next(step_numbers) / steps, image)
-
-        max_pixel_step = _MAX_PIXEL_STEP if network.is_pruned else math.inf
-        image = self._optimize(objective, image, steps, on_step, blur_sigma, max_pixel_step)
-        self.mpx_steps += objective.mpx_steps
-        return image.clamp(0, 1)
 
 
 def _quasi_newton_step(

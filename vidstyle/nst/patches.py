@@ -10,11 +10,11 @@ Transport in Patch Space").
 from __future__ import annotations
 
 import math
-from typing import NamedTuple
 
 import torch
 from torch.nn import functional
 
+from vidstyle.nst.schedule import PatchSearch
 from vidstyle.ops.filters import dilate
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
@@ -28,27 +28,6 @@ _RELATIVE_SIGMA = 0.2
 _LOW_PASS_PX = 16
 _LOW_FREQUENCY_WEIGHT = 0.8
 """Fraction of the input's low frequencies that is restored, so that objects keep their colour."""
-
-
-class PatchSearch(NamedTuple):
-    """How thoroughly patches are replaced. The cost grows with `candidates · overlap²`."""
-
-    candidates: int = 8192
-    """Style patches to choose from."""
-    overlap: int = 3
-    """Patches that cover a pixel, along each axis."""
-    iterations: int = 2
-    """A second one makes neighbouring patches coherent."""
-
-
-def choose_patch_size(size: Size) -> int:
-    """Returns the patch size in pixels for an image of `size`: 4, 6 or 8.
-
-    Large patches give long strokes, but hide the content of a small image.
-    """
-    if max(size) < 384:
-        return 4
-    return 6 if max(size) < 640 else 8
 
 
 def match_patches(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from itertools import accumulate
 
 import torch
 from torch.nn import functional
@@ -17,8 +16,6 @@ Features = dict[str, torch.Tensor]
 Convolutions = dict[str, tuple[torch.Tensor, torch.Tensor]]
 """Layer → weight, (out, in, 3, 3), and bias, (out,), from shallow to deep."""
 
-_VGG19_MULTIPLICATIONS = 361_152
-"""Per pixel, up to relu5_1."""
 _AVERAGE_POOLING_GAIN = 2.0
 """Factor on average pooling: the next layers were trained on maxima, about twice as large."""
 
@@ -50,10 +47,6 @@ class VGG(torch.nn.Module):
         }
         for name, convolution in self.convolutions.items():
             self.add_module(name, convolution)
-        per_pixel = [
-            weight.numel() / 4 ** (block_of(name) - 1) for name, (weight, _) in convolutions.items()
-        ]
-        self._multiplications = dict(zip(convolutions, accumulate(per_pixel), strict=True))
 
     @property
     def device(self) -> torch.device:
@@ -84,9 +77,10 @@ class VGG(torch.nn.Module):
                 features[name] = x
         return features
 
-    def cost(self, layers: Collection[str]) -> float:
-        """Returns the multiplications up to the deepest layer, relative to VGG-19's relu5_1."""
-        return self._multiplications[max(layers)] / _VGG19_MULTIPLICATIONS
+    def measure_energies(self, image: torch.Tensor, layers: Collection[str]) -> Features:
+        """Returns the mean squared activation of each layer, for an image on any device."""
+        features = self(image.to(self.device), layers)
+        return {name: values.square().mean() for name, values in features.items()}
 
 
 def pool_before(layer: str, values: torch.Tensor) -> torch.Tensor:

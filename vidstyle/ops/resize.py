@@ -69,6 +69,11 @@ def resize(image: Any, size: Size, mode: Interpolation = "bicubic") -> Any:
     return cv2.resize(image, (width, height), interpolation=_OPENCV_INTERPOLATIONS[mode])
 
 
+def low_pass(image: torch.Tensor, size: Size) -> torch.Tensor:
+    """Removes from (N, C, H, W) the detail that an image of `size` cannot show."""
+    return resize(resize(image, size), size_of(image))
+
+
 def _resize_tensor(image: torch.Tensor, size: Size, mode: Interpolation) -> torch.Tensor:
     from torch.nn import functional  # imported late, so that validating a job does not load torch
 

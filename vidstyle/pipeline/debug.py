@@ -10,7 +10,7 @@ import numpy as np
 
 from vidstyle.media.images import write_image
 from vidstyle.pipeline.job import Job
-from vidstyle.temporal.loop import StylizedFrame
+from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import FloatArray, Flow
 
 _FULL_SATURATION_PX = 8

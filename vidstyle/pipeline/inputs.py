@@ -17,7 +17,8 @@ from vidstyle.pipeline.user_keyframes import read_keyframes
 from vidstyle.progress import StepCallback
 from vidstyle.stylizer import Stylizer
 from vidstyle.temporal.composite import composite
-from vidstyle.temporal.loop import ShotContext, StylizedFrame, stylize_shot
+from vidstyle.temporal.context import ShotContext
+from vidstyle.temporal.driver import StylizedFrame, stylize_shot
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame, ImageArray
 

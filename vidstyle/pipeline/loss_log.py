@@ -8,20 +8,12 @@ from pathlib import Path
 
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.encode import check_file, check_parent_writable
+from vidstyle.nst.schedule import LossWeights
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Step
 
-LOSS_TERMS = (
-    "content",
-    "style",
-    "nearest",
-    "temporal",
-    "total_variation",
-    "structure",
-    "edge",
-    "out_of_range",
-)
+LOSS_TERMS = (*LossWeights._fields, "out_of_range")
 _COLUMNS = ("frame", "step", *LOSS_TERMS, "total")
 
 

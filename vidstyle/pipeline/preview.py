@@ -25,7 +25,7 @@ from vidstyle.progress import Progress
 from vidstyle.types import ImageArray, MediaInfo, to_uint8
 
 if TYPE_CHECKING:
-    from vidstyle.temporal.loop import StylizedFrame
+    from vidstyle.temporal.driver import StylizedFrame
 
 _MAX_THUMBNAIL_SIDE_PX = 320
 _MARGIN_PX = 24

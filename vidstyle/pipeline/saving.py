@@ -7,9 +7,10 @@ from concurrent.futures import Future, wait
 from pathlib import Path
 
 from vidstyle.concurrency import TaskQueue, thread_count
+from vidstyle.pipeline.checkpoints import to_arrays
 from vidstyle.pipeline.workspace import ShotWorkspace
 from vidstyle.progress import timed
-from vidstyle.temporal.loop import Checkpoint, StylizedFrame
+from vidstyle.temporal.driver import Checkpoint, StylizedFrame
 from vidstyle.types import ImageArray
 
 FrameCallback = Callable[[int, Path], object]
@@ -40,7 +41,7 @@ def save_frames(
             previous.result()  # a checkpoint implies that all earlier frames are on disk
         if checkpoint is not None:
             with timed("saving"):
-                workspace.save_checkpoint(index, checkpoint)
+                workspace.save_checkpoint(index, to_arrays(checkpoint))
         return index
 
     def report(indices: Iterable[int]) -> None:

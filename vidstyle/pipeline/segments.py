@@ -17,13 +17,14 @@ from vidstyle.config.settings import TemporalSettings
 from vidstyle.errors import MediaError
 from vidstyle.media.images import read_image
 from vidstyle.media.source import Source
+from vidstyle.pipeline.checkpoints import from_arrays
 from vidstyle.pipeline.debug import write_debug_images
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.saving import FrameCallback, save_frames
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import timed_iterator
-from vidstyle.temporal.keyframes import END_BLEND_FRAMES
-from vidstyle.temporal.loop import Checkpoint, EndKeyframe, StylizedFrame, stylize_shot
+from vidstyle.temporal.driver import Checkpoint, EndKeyframe, StylizedFrame, stylize_shot
+from vidstyle.temporal.intervals import END_BLEND_FRAMES
 from vidstyle.temporal.shots import split_shots
 from vidstyle.types import Frame, ImageArray, Shot
 
@@ -75,7 +76,8 @@ def stylize_segment(
     shot_workspace = workspace.shot(segment.shot_index, segment.number)
     if shot_workspace.is_complete:
         return
-    checkpoint_index, checkpoint = shot_workspace.load_checkpoint()
+    checkpoint_index, arrays = shot_workspace.load_checkpoint()
+    checkpoint = from_arrays(Checkpoint, arrays or {})
     start = max(segment.frames.start, checkpoint_index + 1)
     frames = frames or _decode(inputs, range(start, segment.frames.stop))
     remaining = (frame for frame in frames if frame.index >= start)

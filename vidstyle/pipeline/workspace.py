@@ -23,7 +23,7 @@ from bisect import bisect_right
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 import numpy as np
 from filelock import FileLock, Timeout
@@ -31,9 +31,6 @@ from filelock import FileLock, Timeout
 from vidstyle.errors import MediaError, UsageError, WorkspaceError
 from vidstyle.media.images import atomic_write, read_image, write_with_opencv
 from vidstyle.types import ImageArray, MediaInfo
-
-if TYPE_CHECKING:
-    from vidstyle.temporal.loop import Checkpoint
 
 logger = logging.getLogger(__name__)
 
@@ -243,8 +240,8 @@ class ShotWorkspace:
         """Returns the path of a frame, which exists once the frame has been saved."""
         return self.directory / f"{index:07}.png"
 
-    def load_checkpoint(self) -> tuple[int, Checkpoint | None]:
-        """Returns the frame index and contents of the last checkpoint, or (-1, None)."""
+    def load_checkpoint(self) -> tuple[int, dict[str, Any] | None]:
+        """Returns the frame index and arrays of the last checkpoint, or (-1, None)."""
         with suppress(Exception):  # missing or corrupt: restart the segment
             with self._checkpoint_file.open("rb") as file:
                 checkpoint = dict(np.load(file))
@@ -257,7 +254,7 @@ class ShotWorkspace:
         with translate_write_errors(path):
             _write_png(path, image)
 
-    def save_checkpoint(self, index: int, checkpoint: Checkpoint) -> None:
+    def save_checkpoint(self, index: int, checkpoint: Mapping[str, Any]) -> None:
         """Saves the checkpoint of a frame, after `save_frame` for it and all earlier ones."""
         path = self._checkpoint_file
         arrays: dict[str, Any] = {**checkpoint, "after_frame": index}

@@ -16,7 +16,7 @@ from vidstyle.pipeline.run import stylize
 from vidstyle.progress import Step
 from vidstyle.studio.parameters import PREVIEW_SIDE_PX, Parameters
 from vidstyle.studio.selection import make_directory
-from vidstyle.temporal.loop import StylizedFrame
+from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import Frame, ImageArray, to_uint8
 
 

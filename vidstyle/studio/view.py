@@ -327,7 +327,7 @@ def _status_html(studio: Studio) -> str:
         stage, fraction = studio.task.status
         status = f'<progress value="{fraction}"></progress>{html.escape(stage)}<br>'
     sample = studio.preview.result
-    if sample and sample.mpx_steps and not studio.is_running:  # black frames take no steps
+    if sample and sample.checkpoint and not studio.is_running:  # black frames take no steps
         info = replace(parameters.source.info, frames=len(parameters.frames))
         seconds = sample.seconds * relative_cost(sample, info, parameters.job.settings)
         status += f"Stylizing will take about {format_duration(seconds)}."

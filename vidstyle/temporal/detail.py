@@ -23,7 +23,7 @@ _CUTOFF_PX = 4
 _CHANGE_LEVELS = 5
 """Difference of the detail up to which nothing has changed. At twice as much, all has."""
 _THIN_EDGE_LEVELS = 15
-"""The same for `thin_edge_mask`. Text exceeds it, and most foliage does not."""
+"""The same for `restore_thin_edges`. Text exceeds it, and most foliage does not."""
 _STROKE_WEIGHT = 0.5
 """Contrast that strokes keep on changed detail. With more, old text shows through. With less, a
 moving subject looks like a photograph."""
@@ -55,13 +55,17 @@ def detail_change_mask(
     return np.asarray(cv2.blur(mask, (side, side)), np.uint8)
 
 
-def thin_edge_mask(detail: Detail, working_size: Size) -> ImageUint8:
-    """Returns the strong edges that vanish at the working resolution, (H, W) in [0, 255]."""
+def restore_thin_edges(
+    image: npt.NDArray[Any], detail: Detail, working_size: Size
+) -> npt.NDArray[Any]:
+    """Gives a stylized image, (H, W, 3), the strong edges that vanish at the working resolution."""
     visible = resize(resize(detail, working_size), size_of(detail))
     mask = detail_change_mask(detail, visible, working_size, _THIN_EDGE_LEVELS)
     side = 2 * math.ceil(len(detail) / working_size[0]) + 1
     density = cv2.blur(mask, (side, side))  # a soft threshold at one half drops isolated glints
-    return np.asarray(cv2.addWeighted(density, 4, density, 0, -384), np.uint8)
+    mask = np.asarray(cv2.addWeighted(density, 4, density, 0, -384), np.uint8)
+    strokes = np.dstack([image, np.full_like(detail, 128)])
+    return replace_detail(image, strokes, detail, mask, working_size)
 
 
 def replace_detail(

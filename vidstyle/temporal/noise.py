@@ -64,7 +64,7 @@ def measure_noise(images: Sequence[ImageUint8], working_size: Size) -> Noise:
     levels = []
     for other in images[1:NOISE_FRAMES]:
         large = images[0], other
-        small = [resize(image, working_size) for image in large]
+        small = resize(images[0], working_size), resize(other, working_size)
         flow = farneback(*small)
         levels.append([_measure_residual(*small, flow), _measure_residual(*large, flow)])
     noise = Noise(*np.median(levels, axis=0).tolist())

@@ -1,0 +1,139 @@
+"""The two things that happen on a level of a schedule: optimisation and patch replacement."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, field
+from itertools import count
+
+import torch
+
+from vidstyle.config.settings import Settings
+from vidstyle.nst.color_transfer import ShotColors
+from vidstyle.nst.inputs import MIN_STYLE_COVERAGE, StyleBlend, StylizationInputs
+from vidstyle.nst.losses import STYLE_LOSSES
+from vidstyle.nst.objective import Objective
+from vidstyle.nst.optimizers import OPTIMIZERS
+from vidstyle.nst.patches import match_patches
+from vidstyle.nst.schedule import Level
+from vidstyle.nst.style_bank import StyleBank
+from vidstyle.nst.terms import TERMS, Tile
+from vidstyle.nst.vgg import VGG, Features
+from vidstyle.ops.filters import luminance_detail
+from vidstyle.ops.resize import resize
+from vidstyle.ops.tiling import MAX_TILE_PIXELS, crop, feather_weights, update_tiles
+from vidstyle.progress import ProgressCallback
+from vidstyle.types import Region
+
+_MAX_PRUNED_PIXEL_STEP = 0.15
+"""Limit for each pixel. A pruned network can concentrate a step on a few, and leave specks."""
+_GUIDE_DETAIL_WEIGHT = 0.5
+"""Weight of the content's detail in the patch search, so that patches follow its contours."""
+_GUIDE_DETAIL_PX = 9
+
+
+@dataclass(frozen=True)
+class LevelRunner:
+    """Runs levels for one shot. Images are (1, 3, H, W) in [0, 1], at the size of the level."""
+
+    bank: StyleBank
+    settings: Settings
+    colors: ShotColors
+    _energies: dict[object, Features] = field(default_factory=dict)
+
+    def optimize(
+        self,
+        level: Level,
+        image: torch.Tensor,
+        inputs: StylizationInputs,
+        progress: ProgressCallback,
+    ) -> torch.Tensor:
+        """Minimises the level's loss terms within the update mask, tile by tile."""
+        if not level.steps:
+            return image
+        network = self.bank.pruned_network if level.is_pruned else self.bank.network
+
+        def update(region: Region, before: torch.Tensor, report: ProgressCallback) -> torch.Tensor:
+            mask = crop(inputs.update_mask, region)
+            feather = feather_weights(region, level.size).to(mask)
+            tile = Tile(
+                level,
+                network,
+                inputs.crop(region),
+                initial=crop(image, region),
+                style_mask=feather * (level.context_weight + (1 - level.context_weight) * mask),
+                styles=self.bank.features(network, level.size, level.style_layers),
+                style_loss=STYLE_LOSSES[self.settings.style.loss],
+                colors=self.colors,
+                content_energies=self._measure_energies(level, network, inputs.blend),
+            )
+            return torch.lerp(before, self._minimize(tile, before, report), mask)
+
+        max_pixels = MAX_TILE_PIXELS if level.is_split else math.inf
+        return update_tiles(image, inputs.update_mask, update, progress, max_pixels)
+
+    def replace_patches(
+        self, level: Level, image: torch.Tensor, inputs: StylizationInputs
+    ) -> torch.Tensor:
+        """Rebuilds the reinitialised region from style patches; see `nst.patches`."""
+        blend = level.patch_blend
+        if blend is None or not self.settings.method.patches:
+            return image
+
+        def update(region: Region, *_: object) -> torch.Tensor:
+            tile = inputs.crop(region)
+            before = crop(image, region)
+            damping = blend.foreground_damping * tile.foreground + blend.face_damping * tile.faces
+            guide = self._add_content_detail(before, tile)
+            result = before.clone()
+            masks = tile.blend.weight_maps(before) * tile.reinitialize_mask
+            for index, mask in enumerate(masks[:, None]):
+                if mask.mean() <= MIN_STYLE_COVERAGE:
+                    continue
+                style = self.bank.scaled(level.size)[index]
+                parts = self.colors.style_weights(index, tile.content, mask)
+                matched = match_patches(
+                    guide, mask, style.image, parts, level.patch_px, level.patch_search
+                )
+                after = torch.lerp(guide, matched, blend.amount * (1 - damping))
+                # Faces keep the rare colours that the colour transfer has left them.
+                after = torch.lerp(style.gamut.clamp(after), after, tile.faces)
+                result += self.settings.style.amount * mask * (after - before)
+            return result
+
+        return update_tiles(image, inputs.reinitialize_mask, update)
+
+    def _minimize(
+        self, tile: Tile, image: torch.Tensor, progress: ProgressCallback
+    ) -> torch.Tensor:
+        level = tile.level
+        terms = {}
+        for name, weight in level.weights._asdict().items():
+            if weight and (loss := TERMS[name](tile)):
+                terms[name] = weight, loss
+        if level.weights.style and "style" not in terms:  # the masks leave this tile unstylized
+            return image
+        objective = Objective(tile.network, level.style_layers + level.content_layers, terms)
+        step_numbers = count(1)
+
+        def on_step(image: torch.Tensor) -> None:
+            progress(next(step_numbers) / level.steps, image, objective.losses)
+
+        optimize = OPTIMIZERS[self.settings.optimize.optimizer]
+        max_step = _MAX_PRUNED_PIXEL_STEP if level.is_pruned else math.inf
+        image = optimize(objective, image, level.steps, on_step, level.step_blur_px, max_step)
+        return image.clamp(0, 1)
+
+    def _measure_energies(self, level: Level, network: VGG, blend: StyleBlend) -> Features:
+        key = level, blend.weights
+        if level.content_layers and key not in self._energies:
+            reference = resize(self.colors.reference_frame, level.size)
+            reference = self.colors.apply(reference, StyleBlend(blend.weights))
+            self._energies[key] = network.measure_energies(reference, level.content_layers)
+        return self._energies.get(key, {})
+
+    def _add_content_detail(self, image: torch.Tensor, inputs: StylizationInputs) -> torch.Tensor:
+        """Adds the content's detail to the reinitialised region. Faces already retain it."""
+        detail = luminance_detail(inputs.content, _GUIDE_DETAIL_PX)
+        weight = _GUIDE_DETAIL_WEIGHT * self.settings.content.amount
+        return (image + weight * inputs.reinitialize_mask * (1 - inputs.faces) * detail).clamp(0, 1)

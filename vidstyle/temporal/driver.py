@@ -1,0 +1,186 @@
+"""Runs `temporal.loop` or `temporal.ruder` over a shot, while a thread analyses the next interval.
+
+The loops see only the frames that have changed, without their bars and fades.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing
+from dataclasses import dataclass, replace
+from functools import lru_cache, partial
+from itertools import chain, dropwhile, islice, takewhile
+from typing import NamedTuple
+
+from vidstyle.concurrency import parallel_map, prefetch
+from vidstyle.config.settings import FLOW_ESTIMATORS
+from vidstyle.errors import UsageError
+from vidstyle.nst.schedule import MIN_SIDE_PX
+from vidstyle.ops.resize import size_of
+from vidstyle.temporal import loop, ruder
+from vidstyle.temporal.analysis import FrameContent, add_flow, describe_frames
+from vidstyle.temporal.black_regions import style_opacity
+from vidstyle.temporal.context import ShotContext
+from vidstyle.temporal.frame_optimizer import FrameOptimizer
+from vidstyle.temporal.intervals import Interval, split_into_intervals
+from vidstyle.temporal.layout import MAX_LOOKAHEAD_FRAMES, ShotLayout, analyze_shot
+from vidstyle.temporal.state import DebugMaps, LoopState
+from vidstyle.types import Frame, ImageArray
+
+
+class Checkpoint(NamedTuple):
+    """All that is needed to resume after a keyframe."""
+
+    layout: ShotLayout
+    content: FrameContent
+    state: LoopState
+
+
+@dataclass(frozen=True, slots=True)
+class StylizedFrame:
+    """A content frame and its stylization."""
+
+    frame: Frame
+    image: ImageArray
+    """Has the frame's size and bit depth."""
+    checkpoint: Checkpoint | None = None
+    """Only keyframes have one."""
+    seconds: float = 0.0
+    """Wall time, which only previews measure."""
+    debug_maps: DebugMaps | None = None
+    """None for a black or repeated frame."""
+
+
+class EndKeyframe(NamedTuple):
+    """A frame after the last one that is stylized elsewhere. The last interval blends into it.
+
+    It is the first frame of a loop, or of the next segment of a long shot.
+    """
+
+    frame: Frame
+    read_image: Callable[[], ImageArray]
+    """Returns its stylization. Called once all earlier intervals have been yielded."""
+
+
+def stylize_shot(
+    frames: Iterator[Frame],
+    context: ShotContext,
+    checkpoint: Checkpoint | None = None,
+    end: EndKeyframe | None = None,
+    shot_frames: Iterable[Frame] | None = None,
+) -> Iterator[StylizedFrame]:
+    """Lazily stylizes the frames of one shot, which have one size.
+
+    Args:
+        checkpoint: a `StylizedFrame.checkpoint` to resume from. `frames` are those after it.
+        end: the keyframe that the last frames blend into, such as the first of a loop.
+        shot_frames: if `frames` begin in the middle of a shot, the shot's frames from its start.
+            They determine the colour transfer.
+    """
+    if end is not None and not _has_content(context, end.frame):
+        end = None  # a black frame has no strokes to blend into
+    if checkpoint is not None and context.settings.temporal.weight:
+        yield from _stylize_intervals(context, frames, checkpoint.layout, checkpoint, end)
+        return
+    has_flow_files = context.settings.flow.estimator not in FLOW_ESTIMATORS  # they include bars
+    find_bars = context.settings.method.keep_black and not has_flow_files
+    options = _lookahead(context), context.settings.run.working_size, find_bars
+    for first in frames:
+        height, width = size_of(first.image)
+        if not _has_content(context, first):
+            yield StylizedFrame(first, first.image)
+        elif min(height, width) < MIN_SIDE_PX:
+            raise UsageError(f"an image of {width}×{height} pixels is too small to stylize")
+        elif context.settings.temporal.weight:
+            break
+        else:  # every frame is a shot of its own
+            layout, single = analyze_shot(iter([first]), *options)
+            yield from _stylize_intervals(context, single, layout, None, None)
+    else:
+        return
+    frames = chain([first], frames)
+    if shot_frames is None:
+        layout, frames = analyze_shot(frames, *options)
+    else:
+        layout, earlier = analyze_shot(
+            dropwhile(lambda frame: not _has_content(context, frame), shot_frames), *options
+        )
+        for frame in takewhile(lambda frame: frame.index < first.index, earlier):
+            layout = layout.follow(frame, context.settings)
+    yield from _stylize_intervals(context, frames, layout, None, end)
+
+
+def _lookahead(context: ShotContext) -> int:
+    interval = context.settings.temporal.keyframe_interval
+    return max(interval, MAX_LOOKAHEAD_FRAMES) if context.user_keyframes else interval
+
+
+def _has_content(context: ShotContext, frame: Frame) -> bool:
+    if not context.has_effect:
+        return False
+    stays_black = context.settings.method.keep_black and not style_opacity(frame)
+    return frame.index in context.user_keyframes or not stays_black
+
+
+def _stylize_intervals(
+    context: ShotContext,
+    frames: Iterator[Frame],
+    layout: ShotLayout,
+    checkpoint: Checkpoint | None,
+    end: EndKeyframe | None,
+) -> Iterator[StylizedFrame]:
+    """Analyses the frames ahead, and stylizes one keyframe interval at a time."""
+    exact_forward = context.settings.temporal.keyframe_interval == 1  # for `occlusion_mask`
+    _, content, state = checkpoint or (None, None, None)
+    if end is not None:
+        end = end._replace(frame=replace(end.frame))  # a loop has the same frame at its start
+        frames = chain(frames, [end.frame])
+    described = describe_frames(frames, layout, content, context)
+    analyses = parallel_map(partial(add_flow, context.estimate_flow, exact_forward), described)
+    intervals = split_into_intervals(
+        analyses,
+        None if content is None else content.descriptor,
+        context.settings.temporal.keyframe_interval,
+        _lookahead(context),
+        has_given_end=end is not None,
+    )
+    get_stylizer = lru_cache(maxsize=1)(context.create_stylizer)
+    with closing(analyses), closing(prefetch(intervals)) as prefetched:
+        for members in prefetched:
+            last = members[-1]
+            count = len(members)
+            if end is not None and last.source is end.frame:
+                members[-1] = last._replace(given_keyframe=end.read_image()[layout.active_area])
+                count -= 1
+            is_painted = last.layout.is_painted
+            optimizer = FrameOptimizer(context.settings, get_stylizer, context.on_step, is_painted)
+            for result in islice(_render_interval(Interval(members), state, optimizer), count):
+                if result.checkpoint is not None:
+                    state = result.checkpoint.state
+                yield result
+            members.clear()  # frees the frames before the next are read
+
+
+def _render_interval(
+    interval: Interval, state: LoopState | None, optimizer: FrameOptimizer
+) -> Iterator[StylizedFrame]:
+    """Runs a loop over the changed frames, and yields all frames as they are shown."""
+    last = interval.frames[-1]
+    if state is None or last.given_keyframe is not None:
+        states = loop.approach_keyframe(interval, state, optimizer)
+    elif optimizer.settings.temporal.keyframe_interval == 1:
+        states = ruder.stylize_frames(interval, state, optimizer)
+    else:
+        states = loop.stylize_interval(interval, state, optimizer)
+
+    pending = interval.changed
+    for frame in interval.frames:
+        maps = None
+        if pending and frame is pending[0]:
+            pending = pending[1:]
+            state = next(states)
+            maps = state.maps if pending else state.maps.add_renewed(state.keyframe.renewed)
+        assert state is not None  # the first frame of a shot has changed
+        image = frame.restore(state.previous.render(frame.content))
+        checkpoint = Checkpoint(frame.layout, frame.content, state) if frame is last else None
+        yield StylizedFrame(frame.source, image, checkpoint, debug_maps=maps)

@@ -1,0 +1,111 @@
+"""Connects the loops, which work on arrays, to `ImageStylizer`, which works on tensors."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from functools import partial
+
+import cv2
+import numpy as np
+import numpy.typing as npt
+import torch
+
+from vidstyle.config.settings import Settings
+from vidstyle.nst.color_transfer import ShotColors
+from vidstyle.nst.image_stylizer import ImageStylizer
+from vidstyle.nst.inputs import UpdateMasks
+from vidstyle.nst.schedule import MAX_OPTIMIZED_SCALE, Schedule
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.progress import Step, StepCallback, sub_progress
+from vidstyle.temporal.analysis import FrameAnalysis
+from vidstyle.temporal.detail import restore_thin_edges
+from vidstyle.temporal.state import Stylization
+from vidstyle.types import ImageArray, Mask, Size, to_uint8
+
+
+@dataclass(frozen=True)
+class FrameOptimizer:
+    """Optimises the frames of a shot, and reports its steps."""
+
+    settings: Settings
+    get_stylizer: Callable[[ShotColors], ImageStylizer]
+    on_step: StepCallback | None
+    is_painted: bool
+    """Whether the strokes stem from a user keyframe, whose colours new pixels then take."""
+
+    def stylize(self, frame: FrameAnalysis) -> Stylization:
+        """Returns a frame's given keyframe, or else stylizes it like an image."""
+        # Without long-term references, rounding errors would accumulate.
+        has_keyframes = self.settings.temporal.keyframe_interval > 1
+        dtype = np.uint8 if has_keyframes and frame.source.image.dtype == np.uint8 else np.float32
+        if frame.given_keyframe is not None:
+            image = to_tensor(frame.given_keyframe) / frame.brightness
+        else:
+            content = self._remove_fade(frame, frame.size)
+            stylizer = self.get_stylizer(frame.colors)
+            image = stylizer.stylize(content, frame.blend, partial(self._report, frame))
+        return self._to_stylization(image, frame, dtype)
+
+    def optimize(
+        self,
+        frame: FrameAnalysis,
+        warped: Stylization,
+        masks: UpdateMasks[Mask],
+        plan: Callable[[Settings, Size], Schedule],
+    ) -> Stylization:
+        """Runs a schedule from a warm start. The result is valid within the update mask."""
+        if not masks.update.any():
+            return warped
+        stylizer = self.get_stylizer(frame.colors)
+        schedule = plan(stylizer.settings, frame.size)
+        initial = resize(warped.image, schedule.size)[..., :3] / np.float32(255)
+        arguments = (
+            schedule,
+            to_tensor(initial, stylizer.device).clamp(0, 1),
+            self._remove_fade(frame, schedule.size),
+            UpdateMasks(*(to_tensor(mask, stylizer.device) for mask in masks)),
+            frame.blend,
+            sub_progress(partial(self._report, frame), 0, 1, pass_image=False),
+        )
+        if schedule.coarse:
+            image = stylizer.stylize_warm_start(*arguments)
+        else:
+            image = stylizer.stylize_new_pixels(*arguments, inpaint=self.is_painted)
+        return self._to_stylization(image, frame, warped.image.dtype)
+
+    def _remove_fade(self, frame: FrameAnalysis, size: Size) -> torch.Tensor:
+        """Returns the active area of a frame at full brightness, (1, 3, *size) in [0, 1]."""
+        image = resize(frame.source.image[frame.layout.active_area], size)
+        device = self.get_stylizer(frame.colors).device
+        return (to_tensor(image, device) / frame.brightness).clamp(0, 1)
+
+    def _to_stylization(
+        self, image: torch.Tensor, frame: FrameAnalysis, dtype: npt.DTypeLike
+    ) -> Stylization:
+        """Pairs a stylized image, (1, 3, H, W) in [0, 1], with the content of its frame."""
+        scale = 1 if dtype == np.uint8 else 255  # `to_array` scales integers only
+        array = resize(to_array(scale * image.clamp(0, 1), dtype), frame.size)
+        content = frame.content
+        settings = self.get_stylizer(frame.colors).settings
+        is_large = max(frame.size) > MAX_OPTIMIZED_SCALE * settings.run.working_size
+        lacks_edge_loss = is_large and settings.method.refine and settings.content.weight
+        if lacks_edge_loss and frame.given_keyframe is None:
+            array = restore_thin_edges(array, content.detail, size_of(content.image))
+        return Stylization(cv2.merge([array, content.detail.astype(dtype)]), content.descriptor)
+
+    def _report(
+        self,
+        frame: FrameAnalysis,
+        fraction: float,
+        image: torch.Tensor | None,
+        losses: Mapping[str, float],
+    ) -> None:
+        if self.on_step is not None:
+            preview = None if image is None else partial(_render_preview, frame, image)
+            self.on_step(Step(frame.source.index, fraction, preview, losses))
+
+
+def _render_preview(frame: FrameAnalysis, image: torch.Tensor) -> ImageArray:
+    return to_uint8(frame.restore(resize(to_array(image), frame.size)))

@@ -1,0 +1,56 @@
+"""The published method: Ruder, Dosovitskiy & Brox 2016, "Artistic Style Transfer for Videos".
+
+The first frame is stylized like an image (Gatys et al. 2016). Each later frame x starts from ω, the
+previous result warped along the optical flow, and all its pixels minimise eq. 8 of the paper
+(arXiv 1604.08610):
+
+    α · content_loss(x, frame) + β · gram_loss(x, style) + γ · temporal_loss(x, ω, c)
+
+where c is the occlusion mask, and `temporal_loss` is mean(c · (x − ω)²). The losses are in
+`nst.losses`, and α, β and γ in `nst.schedule`. There are no keyframes, and neither the paper's
+long-term loss nor its multi-pass algorithm.
+
+`--keyframe-interval 1` selects this module. `--preset ruder` also turns every addition off, which
+leaves `--iterations` steps of L-BFGS against the whole network, at the output size.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from vidstyle.flow.occlusion import disocclusion_mask, occlusion_mask
+from vidstyle.nst.inputs import UpdateMasks
+from vidstyle.nst.schedule import plan_all_pixels
+from vidstyle.ops.convert import to_tensor
+from vidstyle.temporal.frame_optimizer import FrameOptimizer
+from vidstyle.temporal.intervals import Interval
+from vidstyle.temporal.state import DebugMaps, LoopState
+from vidstyle.temporal.warm_start import warp_reference
+
+
+def stylize_frames(
+    interval: Interval, state: LoopState, optimizer: FrameOptimizer
+) -> Iterator[LoopState]:
+    """Yields the state after each changed frame."""
+    previous = state.previous
+    for frame in interval.changed:
+        # Warp the previous result (section 4.1).
+        reference = warp_reference(frame, previous, frame.backward_flow, always_lanczos=True)
+
+        # c is 0 where the two flows disagree, and on motion boundaries (eq. 5 and 6).
+        flows = to_tensor(frame.backward_flow), to_tensor(frame.forward_flow)
+        consistent = occlusion_mask(*flows)[0, 0].numpy()
+
+        # Our flow is cruder than the paper's, so c is also 0 where the warped content does not
+        # match the frame. Those pixels start from the frame instead of ω.
+        new = disocclusion_mask(reference.confidence)
+        masks = UpdateMasks(
+            update=np.ones_like(new), reinitialize=new, temporal=consistent * (1 - new)
+        )
+
+        # Minimise the content, style and temporal losses (eq. 7 and 8).
+        previous = optimizer.optimize(frame, reference.warped, masks, plan_all_pixels)
+        maps = DebugMaps(frame.backward_flow, consistent, new)
+        yield state._replace(previous=previous, maps=maps)
