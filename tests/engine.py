@@ -5,7 +5,6 @@ from unittest.mock import patch
 
 from vidstyle.nst.objective import Objective
 from vidstyle.nst.vgg import block_of
-from vidstyle.ops.convert import to_tensor
 from vidstyle.stylizer import Stylizer
 from vidstyle.temporal.driver import stylize_shot
 from vidstyle.temporal.style_schedule import StyleSchedule
@@ -17,7 +16,7 @@ class Engine:
     def __init__(self, styles, settings, on_step=None, init_image=None):
         stylizer = Stylizer.for_job(styles, settings)
         if init_image is not None:
-            stylizer._init_image = to_tensor(init_image)
+            stylizer._init_image = init_image
         self._context = stylizer.shot_context(StyleSchedule(settings, len(styles)), {}, on_step)
 
     def video(self, frames, checkpoint=None, schedule=None, end=None, shot_frames=None, **fields):
