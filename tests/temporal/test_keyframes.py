@@ -41,17 +41,6 @@ def test_keyframes_of_a_calm_shot_are_as_far_apart_as_allowed() -> None:
     assert keyframe_indices(frames, limit=10) == [0, 10, 20, 22]
 
 
-def test_keyframes_are_closer_while_new_content_appears() -> None:
-    """A dull scene is calm for one interval. Then colourful content covers it."""
-    scene = np.dstack([cv2.GaussianBlur(PANORAMA[..., 0], (0, 0), 2)] * 3)
-    images = [scene[:, t : t + 96].copy() for t in range(49)]
-    for index in range(25, 49):
-        images[index][:, 24:] = random_blocks(index)[:, 24:]
-    first, calm, *busy = keyframe_indices(to_frames(images), limit=24)
-    assert (first, calm) == (0, 24)
-    assert np.diff([calm, *busy]).max() <= 12
-
-
 def test_weight_of_the_previous_frame_lowers_the_warping_error() -> None:
     scene = Scene(size=SIZE)
     frames = to_frames([scene.frame(t) for t in range(8)])

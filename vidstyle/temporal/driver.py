@@ -139,7 +139,7 @@ def _stylize_intervals(
     analyses = parallel_map(partial(add_flow, context.estimate_flow, exact_forward), described)
     intervals = split_into_intervals(
         analyses,
-        None if content is None else content.descriptor,
+        checkpoint is None,
         context.settings.temporal.keyframe_interval,
         _lookahead(context),
         has_given_end=end is not None,
