@@ -21,7 +21,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from itertools import islice
 
-import cv2
 import numpy as np
 
 from vidstyle.flow.occlusion import disocclusion_mask
@@ -46,8 +45,6 @@ _GIVEN_KEYFRAME_DOMINANCE = 15
 """Their weight relative to the previous frame's, which would make frames lag behind a given one."""
 _TRANSITION_PX = 4
 """Width of the band around a keyframe's new strokes that is optimised under the temporal loss."""
-_SPECK_PX = 5
-"""Smaller groups of new pixels are not worth optimising."""
 
 
 def stylize_interval(
@@ -77,8 +74,7 @@ def stylize_frame(
 
     # Mask what none of them shows: disocclusions, and changed detail such as text.
     new = find_new_pixels(frame, warped, confidence)
-    new = np.asarray(cv2.medianBlur(new, _SPECK_PX), np.float32)
-    region = disocclusion_mask(1 - new)
+    region = disocclusion_mask(1 - new)  # isolated pixels are not worth optimising
     new = np.minimum(new, region)
 
     # Restart those pixels from the content image and style patches, and take a few steps.
