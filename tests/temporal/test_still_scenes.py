@@ -12,7 +12,9 @@ from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.temporal.color_reference import ColorReference
 from vidstyle.temporal.driver import Checkpoint
+from vidstyle.temporal.noise import measure_noise
 
 PHOTO = resize(read_style(SAMPLES / "photo.jpg"), (72, 128))
 STYLE = read_style(SAMPLES / "styles" / "starry-night.jpg")
@@ -59,9 +61,12 @@ def test_ground_of_rolling_credits_keeps_its_brightness(stylize):
     assert np.ptp(ground) < 12
 
 
-def test_title_on_black_fades_with_its_ground(stylize):
+@pytest.mark.parametrize("top", [30, 66])
+def test_title_on_black_fades_with_its_ground(stylize, top):
+    title = np.zeros_like(PHOTO)
+    title[top : top + 4, 40:90:2] = 255
     gains = [1, 0.75, 0.5, 0.25, 0]
-    means = stylize([np.uint8(gain * roll_credits()[0]) for gain in gains]).mean(axis=(1, 2, 3))
+    means = stylize([np.uint8(gain * title) for gain in gains]).mean(axis=(1, 2, 3))
     assert means / means[0] == pytest.approx(gains, abs=0.05)
 
 
@@ -96,6 +101,21 @@ def test_segment_has_the_color_reference_of_a_sequential_run(color_transfer):
     *_, segment = stylizer.video(frames[76:], shot_frames=frames)
     references = (one.checkpoint.layout.reference.image for one in (sequential, segment))
     np.testing.assert_array_equal(*references)
+
+
+def test_black_doorway_does_not_stop_the_colors_from_following_the_light():
+    lit = PHOTO / np.float32(255)
+    lit[:, :36] = 0
+    reference = ColorReference(0.2 * lit, anchor=0.2 * lit)
+    for _ in range(40):
+        reference = reference.follow(lit)
+    assert reference.image.mean() > 0.9 * lit.mean()
+
+
+def test_noise_is_measured_despite_a_held_first_frame():
+    images = film_at_night(6)
+    images[:3] = images[0]
+    assert measure_noise(list(images), (72, 128)).coarse > 5
 
 
 def test_user_keyframe_of_another_shot_has_no_effect():

@@ -7,6 +7,8 @@ the colour of the background by then. Masks or several styles add one with the w
 
 from __future__ import annotations
 
+from functools import partial
+
 import cv2
 import numpy as np
 import torch
@@ -27,8 +29,9 @@ _FLOW_NOISE_PX = 0.05
 _FLOW_PX_PER_NOISE = 3.0
 """Error of the flow in proportion to the noise of the images."""
 _BLUR_PX_PER_NOISE = 6.0
-_WINDOW_PX = 15
-"""Side of the window over which the warp confidence is pooled."""
+_NEIGHBORHOOD_PX = 5, 5
+_WINDOW_PX = 15, 15
+"""The window over which the warp confidence is pooled."""
 
 _STATIC_CAMERA_MARGIN = -0.01
 _MOVING_CAMERA_MARGIN = 0.1
@@ -43,7 +46,14 @@ _ILLUMINATION_TOLERANCE = 0.05
 """Illumination changes below this RGB difference are ignored."""
 _MAX_UNRELIABLE_FRACTION = 0.15
 """Fraction of a window that may have low confidence. Isolated pixels stay below, text does not."""
-_CODEC_NOISE_LEVEL = 2.5 / 255
+_DISTORTION_SIGMA_PX = 1.5
+_TEXTURE_SIGMA_PX = 2
+_ILLUMINATION_CELL_PX = 4
+_ILLUMINATION_SIGMA_CELLS = 4
+_MIN_STATIC_FRACTION = 0.25
+_MAX_DRIFT_FRACTION = 1 / 3
+"""Of the error of single vectors."""
+_MAX_REPEAT_DIFFERENCE = 2.5 / 255
 
 
 def occlusion_mask(backward_flow: torch.Tensor, forward_flow: torch.Tensor) -> torch.Tensor:
@@ -91,8 +101,10 @@ def warp_confidence(
     difference = np.abs(gaussian_blur(colors - warped_colors - illumination, sigma))
     difference = np.maximum(difference - noise / (2 * sigma), 0)  # what the blur leaves of it
     error = cv2.transform(difference, np.full((1, 4), 1 / 3))
-    confidence = cv2.blur(1 / (1 + np.square(error / _COLOR_TOLERANCE)), (5, 5))
-    confidence *= (2 - gaussian_blur(warp_distortion(flow), 1.5) / _MAX_DISTORTION).clip(0, 1)
+    confidence = cv2.blur(1 / (1 + np.square(error / _COLOR_TOLERANCE)), _NEIGHBORHOOD_PX)
+    confidence *= (
+        2 - gaussian_blur(warp_distortion(flow), _DISTORTION_SIGMA_PX) / _MAX_DISTORTION
+    ).clip(0, 1)
     confidence *= 1 - np.square(missing_style_weight(descriptor, warped))
     return np.asarray(confidence * ~out_of_view_mask(flow), np.float32)
 
@@ -115,7 +127,7 @@ def select_flow(
     camera_confidence = warp_confidence(descriptor, reference, camera, noise)
     if not is_static:  # a flat subject matches roughly under any motion
         camera_confidence *= np.square(camera_confidence)
-    gain = cv2.blur(camera_confidence - confidence, (_WINDOW_PX, _WINDOW_PX))
+    gain = cv2.blur(camera_confidence - confidence, _WINDOW_PX)
     is_camera = gain > (_STATIC_CAMERA_MARGIN if is_static else _MOVING_CAMERA_MARGIN)
     selected = np.where(is_camera[..., None], camera, flow)
     return selected, np.where(is_camera, camera_confidence, confidence)
@@ -126,42 +138,49 @@ def _estimate_illumination(image: FloatArray, reference: FloatArray) -> FloatArr
 
     It is measured where their details correlate, so that a new object does not count as lighting.
     """
-    height, width = size_of(image)
-    size = max(height // 4, 1), max(width // 4, 1)
-    small = resize(image, size, "area")
-    small_reference = resize(reference, size, "area")
-    base = gaussian_blur(small, 2)
-    reference_base = gaussian_blur(small_reference, 2)
-    correlation = gaussian_blur((small - base) * (small_reference - reference_base), 4)
+    size = size_of(image)
+    cells = size[0] // _ILLUMINATION_CELL_PX, size[1] // _ILLUMINATION_CELL_PX
+    after, before = (resize(one, cells, "area") for one in (image, reference))
+    pool = partial(gaussian_blur, sigma=_ILLUMINATION_SIGMA_CELLS)
+    correlation = pool(high_pass(after, _TEXTURE_SIGMA_PX) * high_pass(before, _TEXTURE_SIGMA_PX))
     weight = correlation.mean(axis=2, keepdims=True).clip(0)
-    total_weight = np.atleast_3d(gaussian_blur(weight, 4)) + 1e-6
-    change = gaussian_blur(weight * (base - reference_base), 4) / total_weight
+    change = pool(weight * gaussian_blur(after - before, _TEXTURE_SIGMA_PX))
+    change /= pool(weight)[..., None] + 1e-6
     magnitude = np.abs(change).max(axis=2, keepdims=True)
     change *= (magnitude / _ILLUMINATION_TOLERANCE - 1).clip(0, 1)
-    return resize(change, (height, width), "bilinear")
+    return resize(change, size, "bilinear")
 
 
 def disocclusion_mask(confidence: Mask) -> Mask:
-    """Thresholds the warp confidence, drops isolated pixels, closes gaps and feathers the edge."""
-    unreliable = (confidence < 0.5).astype(np.float32)
-    density = cv2.blur(unreliable, (_WINDOW_PX, _WINDOW_PX))
-    eroded = cv2.erode((density > _MAX_UNRELIABLE_FRACTION).astype(np.float32), np.ones((5, 5)))
-    return np.asarray(cv2.blur(eroded, (5, 5)), np.float32)
+    """Returns the regions of low warp confidence."""
+    return clean_mask(1 - confidence)
+
+
+def clean_mask(mask: Mask) -> Mask:
+    """Thresholds a mask, drops isolated pixels, closes gaps and feathers the edge."""
+    unreliable = (mask > 0.5).astype(np.float32)
+    density = cv2.blur(unreliable, _WINDOW_PX)
+    eroded = cv2.erode(
+        (density > _MAX_UNRELIABLE_FRACTION).astype(np.float32), np.ones(_NEIGHBORHOOD_PX)
+    )
+    return np.asarray(cv2.blur(eroded, _NEIGHBORHOOD_PX), np.float32)
 
 
 def has_content_changed(descriptor: FloatArray, previous: FloatArray) -> bool:
     """Returns whether two content descriptors differ anywhere by more than codec noise."""
-    difference = np.abs(cv2.blur(descriptor - previous, (5, 5)))
-    return bool(difference.max() > _CODEC_NOISE_LEVEL)
+    difference = np.abs(cv2.blur(descriptor - previous, _NEIGHBORHOOD_PX))
+    return bool(difference.max() > _MAX_REPEAT_DIFFERENCE)
 
 
 def is_camera_static(image: FloatArray, flow: Flow, noise: float = 0.0) -> bool:
     """Returns whether a quarter of the textured pixels of (h, w, 3) move by no more than noise."""
-    texture = cv2.blur(np.abs(high_pass(image[..., 1], 2)), (5, 5))[::2, ::2]
+    texture = cv2.blur(np.abs(high_pass(image[..., 1], _TEXTURE_SIGMA_PX)), _NEIGHBORHOOD_PX)[
+        ::2, ::2
+    ]
     vectors = flow[::2, ::2][texture >= np.median(texture)]
     tolerance = _FLOW_NOISE_PX + _FLOW_PX_PER_NOISE * noise
     slow = vectors[np.linalg.norm(vectors, axis=1) <= tolerance]
-    if len(slow) < len(vectors) / 4:
+    if len(slow) < _MIN_STATIC_FRACTION * len(vectors):
         return False
     drift = np.linalg.norm(slow.mean(axis=0))  # noise cancels out, and a slow pan does not
-    return bool(drift <= max(_FLOW_NOISE_PX, tolerance / 3))
+    return bool(drift <= max(_FLOW_NOISE_PX, _MAX_DRIFT_FRACTION * tolerance))

@@ -1,7 +1,7 @@
 """What an image, a keyframe and a frame's new pixels get: levels, with their loss weights.
 
-`nst.levels` runs a level. To add a loss term, write it in `nst.terms`, add its name to
-`LossWeights`, and give it a weight in the schedules that should have it.
+`nst.levels` runs a level. To add a loss term, add its builder to `nst.terms.TERMS` and its name to
+`LossWeights`, and give it a weight below.
 """
 
 from __future__ import annotations
@@ -91,6 +91,8 @@ _COARSE_WEIGHTS = LossWeights(content=3.5, style=3, nearest=10, temporal=1000)
 _FINE_WEIGHTS = LossWeights(
     style=5, nearest=2, temporal=1000, total_variation=2.5, structure=400, edge=10_000
 )
+_KEYFRAME_COARSE_WEIGHTS = _COARSE_WEIGHTS
+_KEYFRAME_FINE_WEIGHTS = _FINE_WEIGHTS
 _NEW_PIXEL_WEIGHTS = LossWeights(content=1, style=5, temporal=30, total_variation=2.5)
 """A stronger temporal loss would use up the few steps."""
 
@@ -114,6 +116,10 @@ _MAX_KEYFRAME_UNPRUNED_SCALE = 0.6
 _MAX_NEW_PIXEL_SCALE = 2.5
 """Above it, new pixels are upsampled. Motion blurs them anyway."""
 
+_WORKING_STEP_DIVISOR = 3
+"""The largest coarse level adds least."""
+_FINE_STEP_DIVISOR = 2
+"""Of `first_iterations`, also in keyframes, since fewer steps leave ripples."""
 _COARSE_STEP_BLUR_PX = 3.0
 _MIN_PYRAMID_SIDES_PX = 80, 16
 """Of the coarsest level: the longer side, and the shorter one that VGG needs."""
@@ -144,20 +150,24 @@ class _Budget(NamedTuple):
 def plan_image(settings: Settings, size: Size) -> Schedule:
     """Returns the schedule of an image, or of the first frame of a shot."""
     steps = settings.optimize.first_iterations
-    budget = _Budget(steps, steps, max(steps // 2, 1), draft_search=_DRAFT_SEARCH)
-    if settings.method.coarse_to_fine:  # the largest level adds least
-        budget = budget._replace(working_steps=max(steps // 3, 1))
+    budget = _Budget(steps, steps, max(steps // _FINE_STEP_DIVISOR, 1), draft_search=_DRAFT_SEARCH)
+    if settings.method.coarse_to_fine:
+        budget = budget._replace(working_steps=max(steps // _WORKING_STEP_DIVISOR, 1))
     return _plan(settings, size, budget)
 
 
 def plan_keyframe(settings: Settings, size: Size) -> Schedule:
     """Returns the schedule of the new regions of a later keyframe."""
+    return _plan_regions(settings, size, _KEYFRAME_COARSE_WEIGHTS, _KEYFRAME_FINE_WEIGHTS)
+
+
+def _plan_regions(settings: Settings, size: Size, *weights: LossWeights) -> Schedule:
     steps = settings.optimize.iterations
-    budget = _Budget(steps, steps, steps)
+    budget = _Budget(steps, steps, steps, *weights)
     if settings.method.coarse_to_fine:
         budget = budget._replace(
-            working_steps=max(steps // 3, 1),
-            fine_steps=max(settings.optimize.first_iterations // 2, 1),  # fewer leave ripples
+            working_steps=max(steps // _WORKING_STEP_DIVISOR, 1),
+            fine_steps=max(settings.optimize.first_iterations // _FINE_STEP_DIVISOR, 1),
             max_optimized_scale=_MAX_KEYFRAME_OPTIMIZED_SCALE,
         )
     if settings.optimize.network_width == "auto":
@@ -176,7 +186,8 @@ def plan_all_pixels(settings: Settings, size: Size) -> Schedule:
 def plan_new_pixels(settings: Settings, size: Size) -> Schedule:
     """Returns the schedule between keyframes. Coarse levels would dissolve a fast subject."""
     if not settings.method.refine:
-        return plan_keyframe(settings, size)
+        weights = _COARSE_WEIGHTS._replace(temporal=_NEW_PIXEL_WEIGHTS.temporal)
+        return _plan_regions(settings, size, weights)
     size = fit_size(size, round(_MAX_NEW_PIXEL_SCALE * settings.run.working_size), MIN_SIDE_PX)
     layers = _select_shallow_layers(settings)[:_NEW_PIXEL_LAYERS]
     level = Level(

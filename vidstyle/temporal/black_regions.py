@@ -12,14 +12,16 @@ from vidstyle.ops.resize import resize
 from vidstyle.types import FloatArray, Frame, ImageUint8, Region
 
 _MAX_BLACK_LEVEL = 24
-_MAX_GROUND_LEVEL = 12
-"""Of a black ground, with the ringing of a codec."""
 _MIN_FADE_BRIGHTNESS = 0.05
 """Lower limit of `fade_brightness`."""
 _MAX_FADE_BRIGHTNESS = 0.85
 """Relative brightness below which a frame is certainly in a fade."""
 _MIN_UNFADED_BRIGHTNESS = 0.95
 """Relative brightness above which a frame is not in a fade."""
+_FADE_BLOCKS = 8, 8
+_FADE_QUANTILE = 0.9
+_BAR_QUANTILE = 0.75
+"""Fraction of the frames that must have a bar."""
 _MIN_LIT_FRACTION = 0.5
 """Non-black fraction above which a line shows the scene, rather than a subtitle or stars."""
 _MIN_ACTIVE_PX = 16
@@ -35,11 +37,11 @@ class Highlights(NamedTuple):
     """Tells a fade from bright things that leave a black ground, such as rolling credits.
 
     A fade dims the brightest pixel of the frame and that of its interior at once. What moves away
-    leaves first one, then the other.
+    leaves first one, then the other, and crosses the edge of the frame.
     """
 
     peaks: FloatArray
-    """The levels of these two pixels in the latest frame."""
+    """The levels of these two pixels in the latest frame, and of the brightest on its edge."""
     gain: float = 1.0
     """By how much they have faded since the reference frame."""
 
@@ -48,18 +50,22 @@ class Highlights(NamedTuple):
         """Returns the highlights of a frame, (H, W, 3), at full brightness."""
         top, left = (int(_BORDER_FRACTION * side) for side in image.shape[:2])
         interior = image[top : -top - 1, left : -left - 1]
-        return cls(np.array([image.max(), interior.max()], np.float32).clip(_MAX_GROUND_LEVEL))
+        edge = max(image[[0, -1]].max(), image[:, [0, -1]].max())
+        return cls(np.array([image.max(), interior.max(), edge], np.float32).clip(_MAX_BLACK_LEVEL))
 
     def follow(self, image: ImageUint8) -> Highlights:
         """Returns the highlights after a frame."""
         peaks = self.measure(image).peaks
-        step = float(np.max(peaks / self.peaks))
+        step, interior_step, _ = (peaks / self.peaks).tolist()
+        peak, _, edge = self.peaks
+        if edge > peak / 2:
+            step = max(step, interior_step)
         return Highlights(peaks, min(step * self.gain, 1.0))
 
 
 def has_black_ground(image: ImageUint8) -> bool:
     """Returns whether a frame, (H, W, 3), is mostly black, but not dark throughout."""
-    return bool(np.median(image) < _MAX_GROUND_LEVEL and image.max() > 2 * _MAX_BLACK_LEVEL)
+    return bool(np.median(image) < _MAX_BLACK_LEVEL and image.max() > 2 * _MAX_BLACK_LEVEL)
 
 
 def style_opacity(frame: Frame) -> float:
@@ -83,7 +89,7 @@ def fade_brightness(
     """
     blocks = _block_brightness(reference)
     is_lit = blocks > _MAX_BLACK_LEVEL / 255 * blocks.max()  # elsewhere, the ratio is noise
-    ratio = float(np.quantile(_block_brightness(frame)[is_lit] / blocks[is_lit], 0.9))
+    ratio = float(np.quantile(_block_brightness(frame)[is_lit] / blocks[is_lit], _FADE_QUANTILE))
     if highlights is not None:
         ratio = max(ratio, highlights.gain)
     ratios = _MIN_FADE_BRIGHTNESS, _MAX_FADE_BRIGHTNESS, _MIN_UNFADED_BRIGHTNESS
@@ -94,7 +100,8 @@ def fade_brightness(
 def find_active_area(images: Iterable[ImageUint8]) -> Region:
     """Returns the part of frames, (H, W, 3), between the bars that most of them have."""
     rows, columns = (
-        np.quantile(lines, 0.75, axis=0) for lines in zip(*map(_lit_fractions, images), strict=True)
+        np.quantile(lines, _BAR_QUANTILE, axis=0)
+        for lines in zip(*map(_lit_fractions, images), strict=True)
     )
     return _active_lines(rows), _active_lines(columns)
 
@@ -124,7 +131,7 @@ def _lit_fractions(image: ImageUint8) -> tuple[FloatArray, FloatArray]:
 
 def _block_brightness(frame: FloatArray) -> FloatArray:
     """Returns the mean brightness of the blocks of an 8 × 8 grid. It is above 0."""
-    return np.asarray(resize(frame, (8, 8), "area").mean(axis=2).clip(0) + 1e-6)
+    return np.asarray(resize(frame, _FADE_BLOCKS, "area").mean(axis=2).clip(0) + 1e-6)
 
 
 def _active_lines(lit_fractions: FloatArray) -> slice:

@@ -26,6 +26,8 @@ _MIN_UNCHANGED_FRACTION = 0.2
 """While this much of the scene keeps its colours, the rest is an object, not another light."""
 _UNCHANGED_DISTANCE = 0.015
 """Mean absolute difference up to which a pixel has kept its colour."""
+_CLIPPED_WEIGHT = 1 / 3
+"""Black and white say little, since they can stay the same in another light."""
 _NOISE_SIGMA_PX = 2
 
 
@@ -66,10 +68,12 @@ class ColorReference(NamedTuple):
 def _has_unchanged_scenery(frame: FloatArray, earlier: FloatArray) -> bool:
     """Compares the pixels that correspond, for a static camera and along the flow."""
     flow = farneback(*(np.asarray(255 * one, np.uint8) for one in (frame, earlier)))
+    is_clipped = np.abs(frame - 0.5).min(axis=2) > 0.5 - _UNCHANGED_DISTANCE
+    weights = np.where(is_clipped, _CLIPPED_WEIGHT, 1)
     for motion in (0 * flow, flow):
         change = gaussian_blur(frame - sample(earlier, motion), _NOISE_SIGMA_PX)
         is_unchanged = np.abs(change).mean(axis=2) < _UNCHANGED_DISTANCE
-        if np.mean(is_unchanged & ~out_of_view_mask(motion)) > _MIN_UNCHANGED_FRACTION:
+        if np.mean(weights * is_unchanged * ~out_of_view_mask(motion)) > _MIN_UNCHANGED_FRACTION:
             return True
     return False
 

@@ -24,6 +24,8 @@ _CHANGE_LEVELS = 5
 """Difference of the detail up to which nothing has changed. At twice as much, all has."""
 _THIN_EDGE_LEVELS = 15
 """The same for `restore_thin_edges`. Text exceeds it, and most foliage does not."""
+_THIN_EDGE_RAMP = np.interp(range(256), (96, 160), (0, 255)).astype(np.uint8)
+"""A soft threshold on their density, at one half. It drops isolated glints."""
 _STROKE_WEIGHT = 0.5
 """Contrast that strokes keep on changed detail. With more, old text shows through. With less, a
 moving subject looks like a photograph."""
@@ -62,8 +64,8 @@ def restore_thin_edges(
     visible = resize(resize(detail, working_size), size_of(detail))
     mask = detail_change_mask(detail, visible, working_size, _THIN_EDGE_LEVELS)
     side = 2 * math.ceil(len(detail) / working_size[0]) + 1
-    density = cv2.blur(mask, (side, side))  # a soft threshold at one half drops isolated glints
-    mask = np.asarray(cv2.addWeighted(density, 4, density, 0, -384), np.uint8)
+    density = cv2.blur(mask, (side, side))
+    mask = np.asarray(cv2.LUT(density, _THIN_EDGE_RAMP), np.uint8)
     strokes = np.dstack([image, np.full_like(detail, 128)])
     return replace_detail(image, strokes, detail, mask, working_size)
 

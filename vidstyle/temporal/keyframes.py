@@ -29,6 +29,7 @@ _MAX_LOG_MAGNIFICATION = 0.14
 _RESAMPLING_LOG_MAGNIFICATION = 0.005
 """Each warp blurs like a slight zoom, so a long hand-held shot has its strokes renewed too."""
 _MAX_MISSING_STYLE_WEIGHT = 0.1
+_SPECK_PX = 5
 _MIN_TRACKED_FRAMES = 3
 """A keyframe leaves out what the flow cannot follow for this long. Strokes would flash there."""
 
@@ -93,7 +94,7 @@ def find_untracked_pixels(frames: Sequence[FrameAnalysis]) -> Mask:
     changed = detail_change_mask(
         last.content.detail, earlier, size_of(flow), last.content.noise.fine
     )
-    confidence *= cv2.medianBlur(resize(changed, size_of(flow), "area"), 5) < 128
+    confidence *= cv2.medianBlur(resize(changed, size_of(flow), "area"), _SPECK_PX) < 255 / 2
     return disocclusion_mask(np.maximum(confidence, out_of_view_mask(flow)))
 
 

@@ -18,7 +18,7 @@ from vidstyle.temporal.black_regions import (
     has_black_ground,
 )
 from vidstyle.temporal.color_reference import ColorReference, measure_contrast
-from vidstyle.temporal.noise import NOISE_FRAMES, Noise, measure_noise
+from vidstyle.temporal.noise import NOISE_GAP_FRAMES, Noise, measure_noise
 from vidstyle.types import FloatArray, Frame, Region
 
 MAX_LOOKAHEAD_FRAMES = 64
@@ -76,12 +76,11 @@ def analyze_shot(
         if inside != area:
             candidates += islice(frames, max(STABLE_BAR_FRAMES - len(candidates), 0))
             area = area if do_bars_move(candidates) else inside
-    index = has_full_contrast.argmax()
-    candidates += islice(frames, NOISE_FRAMES)
+    candidates += islice(frames, NOISE_GAP_FRAMES)
     images = [frame.rgb[area] for frame in candidates]
-    reference = images[index]
+    reference = images[has_full_contrast.argmax()]
     small = resize(reference, fit_size(size_of(reference), max_side)) / np.float32(255)
     all_frames = chain(iter(candidates), frames)  # `iter` frees the list once it has been used
     highlights = Highlights.measure(reference) if has_black_ground(reference) else None
-    noise = measure_noise(images[: index + NOISE_FRAMES][-NOISE_FRAMES:], size_of(small))
+    noise = measure_noise(images, size_of(small))
     return ShotLayout(area, ColorReference(small, anchor=small), noise, highlights), all_frames

@@ -7,7 +7,11 @@ The first frame of a shot is stylized like an image. The others come in interval
 2. Each frame, the last included, starts as a blend of the warped previous frame and the two warped
    keyframes. These long-term references keep repeated warping from blurring the strokes.
 3. The pixels that none of the three shows are optimised against a pruned VGG, under the content,
-   style and temporal losses. All others are reused as they are.
+   style and temporal losses. All others are reused. (`draft` skips the steps, not the patches.)
+4. For the output, `Stylization.render` adds what has changed in the content since the strokes were
+   made, such as lighting. That correction is not carried to the next frame.
+
+`--temporal-weight` scales both the temporal loss and the previous frame's share of the blend.
 
 `temporal.driver` calls this module for each interval. It takes bars, fades, black and repeated
 frames off before, and puts them back afterwards. The steps and loss weights are in `nst.schedule`,
@@ -23,7 +27,7 @@ from itertools import islice
 
 import numpy as np
 
-from vidstyle.flow.occlusion import disocclusion_mask
+from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import UpdateMasks
 from vidstyle.nst.schedule import plan_keyframe, plan_new_pixels
 from vidstyle.ops.filters import grow_mask
@@ -74,7 +78,7 @@ def stylize_frame(
 
     # Mask what none of them shows: disocclusions, and changed detail such as text.
     new = find_new_pixels(frame, warped, confidence)
-    region = disocclusion_mask(1 - new)  # isolated pixels are not worth optimising
+    region = clean_mask(new)  # isolated pixels are not worth optimising
     new = np.minimum(new, region)
 
     # Restart those pixels from the content image and style patches, and take a few steps.
@@ -95,10 +99,9 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
         warped = warped.relight(frame.content, 1 - new)
     # Strokes would flash on what the flow cannot follow. It is left to `stylize_frame`.
     skipped = new * find_untracked_pixels(interval.frames)
-    update = grow_mask(disocclusion_mask(1 - new + skipped), _TRANSITION_PX)
+    update = grow_mask(clean_mask(new - skipped), _TRANSITION_PX)
     masks = UpdateMasks(update, reinitialize=new * update, temporal=confidence * (1 - new))
-    initial = warped._replace(image=np.dstack([warped.render(frame.content), warped.image[..., 3]]))
-    optimized = optimizer.optimize(frame, initial, masks, plan_keyframe)
+    optimized = optimizer.optimize(frame, warped.correct(frame.content), masks, plan_keyframe)
     return Keyframe(
         warped.blend(optimized, update),
         log_magnification=magnification * (1 - new),

@@ -14,12 +14,16 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.warp import resize_flow, sample
 from vidstyle.types import FloatArray, Flow, ImageUint8, Size
 
-NOISE_FRAMES = 4
-"""Frames that are compared. Between two, a codec or a repetition can freeze the noise."""
+NOISE_GAP_FRAMES = 2
+"""Between two frames that are compared. A codec or a repetition can freeze the noise."""
+_PAIRS = 3
+_MAX_MOTION_PX = 6
+"""With more between them, the flow may fail, and the motion hides the noise anyway."""
+_GRAIN_SIGMA_PX = 2
 _BLOCKS = 8, 8
 _CALM_QUANTILE = 0.25
 """The blocks that differ more may show errors of the flow."""
-_MAX_RESIDUAL_PER_GRAIN = 2.5
+_MAX_RESIDUAL_PER_GRAIN = 2.0
 """Noise also shows as the finest detail of a single frame. Fast motion does not."""
 _MAX_NOISE_LEVELS = 20
 """Frames that differ by more show different things."""
@@ -59,15 +63,14 @@ class Noise(NamedTuple):
 
 def measure_noise(images: Sequence[ImageUint8], working_size: Size) -> Noise:
     """Returns what the flow does not explain of consecutive frames, (H, W, 3)."""
-    if len(images) < NOISE_FRAMES:
-        return Noise()
+    pairs = [*zip(images, images[NOISE_GAP_FRAMES:], strict=False)]
     levels = []
-    for other in images[1:NOISE_FRAMES]:
-        large = images[0], other
-        small = resize(images[0], working_size), resize(other, working_size)
+    for large in pairs[:: len(pairs) // _PAIRS + 1]:
+        small = resize(large[0], working_size), resize(large[1], working_size)
         flow = farneback(*small)
-        levels.append([_measure_residual(*small, flow), _measure_residual(*large, flow)])
-    noise = Noise(*np.median(levels, axis=0).tolist())
+        if np.median(np.linalg.norm(flow, axis=2)) < _MAX_MOTION_PX:
+            levels.append([_measure_residual(*small, flow), _measure_residual(*large, flow)])
+    noise = Noise(*np.median(levels or [Noise()], axis=0).tolist())
     return noise if noise.fine < _MAX_NOISE_LEVELS else Noise()
 
 
@@ -78,6 +81,6 @@ def _measure_residual(image: ImageUint8, other: ImageUint8, flow: Flow) -> float
     is_unclipped = brightness == brightness.clip(*_CLIPPED_LEVELS)
     if is_unclipped.mean() < _CALM_QUANTILE:
         return 0.0
-    grain = _MAX_RESIDUAL_PER_GRAIN * high_pass(image.astype(np.float32), 1)
+    grain = _MAX_RESIDUAL_PER_GRAIN * high_pass(image.astype(np.float32), _GRAIN_SIGMA_PX)
     blocks = np.minimum(*(resize(np.abs(one), _BLOCKS, "area") for one in (residual, grain)))
     return float(np.quantile(blocks[is_unclipped], _CALM_QUANTILE))

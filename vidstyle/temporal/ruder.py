@@ -11,7 +11,8 @@ where c is the occlusion mask, and `temporal_loss` is mean(c · (x − ω)²). T
 long-term loss nor its multi-pass algorithm.
 
 `--keyframe-interval 1` selects this module. `--preset ruder` also turns every addition off, which
-leaves `--iterations` steps of L-BFGS against the whole network, at the output size.
+leaves `--iterations` steps of L-BFGS against the whole network, at the output size. As in
+the default, `temporal.driver` has the first frame stylized, and copies repeated frames.
 """
 
 from __future__ import annotations

@@ -27,8 +27,8 @@ from vidstyle.temporal.black_regions import (
 from vidstyle.types import FloatArray, Frame, ImageUint8, Shot
 
 _THUMBNAIL_SIZE = (64, 64)
-_SEARCH_RADIUS_PX = 8
-"""Largest displacement between consecutive thumbnails that is compensated."""
+_CENTER = np.s_[8:-8, 8:-8]
+"""The part of a thumbnail that is searched in the next. Its margin is the largest motion."""
 _HIGH_PASS_SIGMA_PX = 2
 _MAX_CUT_CORRELATION = 0.25
 """In twelve test clips, frames of different shots reach at most 0.18."""
@@ -108,7 +108,8 @@ def _is_cut(previous: _FrameGroup, group: _FrameGroup, following: _FrameGroup | 
     if group.correlation is None or group.correlation >= _MAX_CUT_CORRELATION:
         return False
     is_unchanged = np.abs(group.thumbnail - previous.thumbnail) <= _MAX_DUPLICATE_DIFFERENCE
-    if is_unchanged.mean() > _MAX_CUT_UNCHANGED_FRACTION:
+    is_center_blank = previous.thumbnail[_CENTER].std() < _MAX_BLANK_STD  # nothing to correlate
+    if is_center_blank and is_unchanged.mean() > _MAX_CUT_UNCHANGED_FRACTION:
         return False
     if following is not None:
         across = _correlation(previous.thumbnail, following.thumbnail)
@@ -150,7 +151,6 @@ def _correlation(previous: FloatArray, current: FloatArray) -> float:
     if previous.std() < _MAX_BLANK_STD:  # a leading card ends with a cut, unless it fades
         is_black = previous.mean() < _MAX_FADE_STEP
         return float(is_black or np.abs(current - previous).mean() < _MAX_FADE_STEP)
-    center = slice(_SEARCH_RADIUS_PX, -_SEARCH_RADIUS_PX)
-    template = high_pass(previous, _HIGH_PASS_SIGMA_PX)[center, center]
+    template = high_pass(previous, _HIGH_PASS_SIGMA_PX)[_CENTER]
     detail = high_pass(current, _HIGH_PASS_SIGMA_PX)
     return float(cv2.matchTemplate(detail, template, cv2.TM_CCOEFF_NORMED).max())

@@ -27,6 +27,7 @@ from vidstyle.temporal.detail import detail_change_mask, replace_detail
 from vidstyle.types import FloatArray, Flow, ImageUint8, Mask
 
 _CHANGE_SIGMA_PX = 0.6
+_RELIGHT_SIGMA_PX = 4
 _MAX_RELIGHT_LEVELS = 24
 """With more, a flash in a keyframe would clip the strokes for good."""
 _CODEC_NOISE_LEVELS = 8
@@ -56,7 +57,9 @@ class Stylization(NamedTuple):
 
         Otherwise old and new strokes would depict different exposures, and the old stop matching.
         """
-        change = gaussian_blur(255 * mask[..., None] * (content.descriptor - self.descriptor), 4)
+        change = gaussian_blur(
+            255 * mask[..., None] * (content.descriptor - self.descriptor), _RELIGHT_SIGMA_PX
+        )
         change = soft_threshold(change, _CODEC_NOISE_LEVELS)
         change = change.clip(-_MAX_RELIGHT_LEVELS, _MAX_RELIGHT_LEVELS)
         change[..., 3:] = 0
@@ -70,6 +73,10 @@ class Stylization(NamedTuple):
         return detail_change_mask(
             content.detail, depicted, size_of(self.descriptor), content.noise.fine
         )
+
+    def correct(self, content: FrameContent) -> Stylization:
+        """Returns a copy with the colours of `render`."""
+        return self._replace(image=np.dstack([self.render(content), self.image[..., 3]]))
 
     def render(self, content: FrameContent) -> npt.NDArray[Any]:
         """Returns the image, (H, W, 3), corrected where a frame differs from the depicted one."""
