@@ -6,6 +6,7 @@ import math
 from dataclasses import dataclass, field
 from itertools import count
 
+import numpy as np
 import torch
 
 from vidstyle.config.settings import Settings
@@ -19,11 +20,13 @@ from vidstyle.nst.schedule import Level
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.nst.terms import TERMS, Tile
 from vidstyle.nst.vgg import VGG, Features
+from vidstyle.ops.contours import blur_along_contours, contour_angles
+from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import luminance_detail
 from vidstyle.ops.resize import resize
 from vidstyle.ops.tiling import MAX_TILE_PIXELS, crop, feather_weights, update_tiles
 from vidstyle.progress import ProgressCallback
-from vidstyle.types import Region
+from vidstyle.types import FloatArray, Region
 
 _MAX_PRUNED_PIXEL_STEP = 0.15
 """Limit for each pixel. A pruned network can concentrate a step on a few, and leave specks."""
@@ -67,9 +70,12 @@ class LevelRunner:
                 colors=self.colors,
                 content_energies=self._measure_energies(level, network, inputs.blend),
             )
-            return torch.lerp(before, self._minimize(tile, before, report), mask)
+            after = self._minimize(tile, before, report)
+            if level.is_fine and self.settings.method.contours:
+                after = _smooth_change(before, after, tile.inputs.content)
+            return torch.lerp(before, after, mask)
 
-        max_pixels = MAX_TILE_PIXELS if level.is_split else math.inf
+        max_pixels = MAX_TILE_PIXELS if level.is_fine else math.inf
         return update_tiles(image, inputs.update_mask, update, progress, max_pixels)
 
     def replace_patches(
@@ -85,6 +91,7 @@ class LevelRunner:
             before = crop(image, region)
             damping = blend.foreground_damping * tile.foreground + blend.face_damping * tile.faces
             guide = self._add_content_detail(before, tile)
+            angles = _find_angles(tile.content, guide)
             result = before.clone()
             masks = tile.blend.weight_maps(before) * tile.reinitialize_mask
             for index, mask in enumerate(masks[:, None]):
@@ -93,7 +100,7 @@ class LevelRunner:
                 style = self.bank.scaled(level.size)[index]
                 parts = self.colors.style_weights(index, tile.content, mask)
                 matched = match_patches(
-                    guide, mask, style.image, parts, level.patch_px, level.patch_search
+                    guide, angles, mask, style, parts, level.patch_px, level.patch_search
                 )
                 after = torch.lerp(guide, matched, blend.amount * (1 - damping))
                 # Faces keep the rare colours that the colour transfer has left them.
@@ -137,3 +144,19 @@ class LevelRunner:
         detail = luminance_detail(inputs.content, _GUIDE_DETAIL_PX)
         weight = _GUIDE_DETAIL_WEIGHT * self.settings.content.amount
         return (image + weight * inputs.reinitialize_mask * (1 - inputs.faces) * detail).clamp(0, 1)
+
+
+def _smooth_change(
+    before: torch.Tensor, after: torch.Tensor, content: torch.Tensor
+) -> torch.Tensor:
+    """Keeps what the steps add along the strokes.
+
+    The style loss would restore the directions that the rotated patches lack, as hatching.
+    """
+    change = to_array(after - before, np.float32)
+    change = blur_along_contours(change, _find_angles(before, content))
+    return (before + to_tensor(change, before.device)).clamp(0, 1)
+
+
+def _find_angles(*images: torch.Tensor) -> FloatArray:
+    return contour_angles(*(to_array(image, np.float32) for image in images))

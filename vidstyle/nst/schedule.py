@@ -73,8 +73,8 @@ class Level(NamedTuple):
     context_weight: float = 0.3
     """Weight of pixels outside the update mask in a tile's statistics. Without them, a small region
     would have to reproduce the contrast of the whole style."""
-    is_split: bool = True
-    """Whether large regions are split into tiles, which bounds memory."""
+    is_fine: bool = True
+    """A fine level is split into tiles, which bounds memory, and its steps follow the strokes."""
 
 
 class Schedule(NamedTuple):
@@ -235,7 +235,7 @@ def _plan_coarse(settings: Settings, working_size: Size, budget: _Budget) -> lis
             patch_px=_choose_patch_px(working_size),  # gives longer strokes on smaller levels
             step_blur_px=_COARSE_STEP_BLUR_PX,
             context_weight=1,
-            is_split=False,
+            is_fine=False,
         )
         levels.append(level)
     return levels

@@ -6,7 +6,9 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import NamedTuple
 
+import numpy as np
 import torch
+from torch.nn import functional
 
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
@@ -15,8 +17,10 @@ from vidstyle.nst.losses import STYLE_LOSSES
 from vidstyle.nst.prune import prune
 from vidstyle.nst.vgg import VGG, Features
 from vidstyle.ops.color import Gamut
+from vidstyle.ops.contours import contour_angles
+from vidstyle.ops.convert import to_array
 from vidstyle.ops.resize import fit_size, resize, size_of
-from vidstyle.types import Size
+from vidstyle.types import FloatArray, Size
 
 _MAX_STYLE_PIXELS = 1 << 20
 """Bounds memory: the shallow layers need half a kilobyte per pixel."""
@@ -28,11 +32,26 @@ _CALIBRATION_SIDE_PX = 192
 """Longer side of the images to which the network is pruned."""
 
 
-class ScaledStyle(NamedTuple):
-    """A style image at the scale of the image that is being optimised."""
+class ScaledStyle:
+    """A style image, (1, 3, H, W), at the scale of the image that is being optimised."""
 
-    image: torch.Tensor
-    gamut: Gamut
+    def __init__(self, image: torch.Tensor) -> None:
+        self.image = image
+        self.gamut = Gamut(image)
+
+    @cached_property
+    def angles(self) -> FloatArray:
+        """The `contour_angles` of its strokes."""
+        return contour_angles(to_array(self.image, np.float32))
+
+    @cached_property
+    def enlarged(self) -> torch.Tensor:
+        """The image at twice its size, from which rotated patches are cut with little blur."""
+        height, width = size_of(self.image)
+        enlarged = resize(self.image, (2 * height, 2 * width))
+        # Sharpening makes up for the bilinear sampling.
+        blurred = functional.avg_pool2d(enlarged, 3, 1, 1, count_include_pad=False)
+        return enlarged + (enlarged - blurred) / 2
 
 
 class StyleFeatures(NamedTuple):
@@ -85,7 +104,7 @@ class StyleBank:
                 self._scaled.clear()
                 self._features.clear()
             images = [self._scale_to(image, size) for image in self.images]
-            styles = self._scaled[size] = [ScaledStyle(image, Gamut(image)) for image in images]
+            styles = self._scaled[size] = [ScaledStyle(image) for image in images]
         return styles
 
     def features(self, network: VGG, size: Size, layers: tuple[str, ...]) -> list[StyleFeatures]:

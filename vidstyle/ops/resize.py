@@ -74,6 +74,13 @@ def low_pass(image: torch.Tensor, size: Size) -> torch.Tensor:
     return resize(resize(image, size), size_of(image))
 
 
+def blur(image: torch.Tensor, cell_px: float) -> torch.Tensor:
+    """Averages (N, C, H, W) over cells of this size, and interpolates between them."""
+    height, width = size_of(image)
+    cells = int(height / cell_px) + 1, int(width / cell_px) + 1
+    return resize(resize(image, cells, "bilinear"), (height, width))
+
+
 def _resize_tensor(image: torch.Tensor, size: Size, mode: Interpolation) -> torch.Tensor:
     from torch.nn import functional  # imported late, so that validating a job does not load torch
 
