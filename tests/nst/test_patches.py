@@ -1,12 +1,24 @@
 """Tests for patch replacement."""
 
+import numpy as np
 import pytest
 import torch
 
 from vidstyle.nst.patches import match_patches
 from vidstyle.nst.schedule import PatchSearch
+from vidstyle.nst.style_bank import ScaledStyle
+from vidstyle.ops.contours import contour_angles
+from vidstyle.ops.convert import to_array
 
 UNIFORM_WEIGHTS = torch.ones(1, 1, 1, 1)
+
+
+def match(image, style, style_weights, patch_size):
+    angles = contour_angles(to_array(image, np.float32))
+    scaled = ScaledStyle(style, angles.shape)
+    return match_patches(
+        image, angles, UNIFORM_WEIGHTS, scaled, style_weights, patch_size, PatchSearch()
+    )
 
 
 def stripes(size):
@@ -22,8 +34,17 @@ def test_restores_style_contrast_without_shifting_strokes():
     low_contrast = 0.5 + 0.3 * (shifted - 0.5)
     style_weights = torch.zeros(1, 1, 64, 64)
     style_weights[..., :24, :] = 1
-    matched = match_patches(low_contrast, UNIFORM_WEIGHTS, style, style_weights, 8, PatchSearch())
+    matched = match(low_contrast, style, style_weights, 8)
     assert (matched - shifted)[..., 4:-4].abs().mean() < 0.1
+
+
+@pytest.mark.parametrize("degrees", [30, 90, 135])
+def test_strokes_are_rotated_along_the_contours(degrees):
+    y, x = torch.meshgrid(torch.arange(48), torch.arange(48), indexing="ij")
+    angle = np.radians(degrees)
+    wave = torch.sin(np.pi / 4 * (np.cos(angle) * x + np.sin(angle) * y)).expand(1, 3, -1, -1)
+    matched = match(0.5 + 0.1 * wave, stripes(64), UNIFORM_WEIGHTS, 8)
+    assert ((matched - 0.5) * wave.sign()).mean() > 0.3
 
 
 def test_preserves_style_patch_distribution():
@@ -32,7 +53,7 @@ def test_preserves_style_patch_distribution():
     style[..., 32:, :] = 0.5
     contrast = torch.linspace(0, 0.4, 48).view(48, 1)
     low_contrast = 0.5 + contrast * (stripes(48) - 0.5)
-    matched = match_patches(low_contrast, UNIFORM_WEIGHTS, style, UNIFORM_WEIGHTS, 8, PatchSearch())
+    matched = match(low_contrast, style, UNIFORM_WEIGHTS, 8)
     assert matched[..., :8, :].std() < 0.05
     assert matched[..., -8:, :].std() > 0.4
 
@@ -43,6 +64,6 @@ def test_flat_style_covers_image_of_any_size(size, patch_size):
     gray = torch.full((1, 3, *size), 0.5)
     style = torch.full((1, 3, 16, 16), 0.5)
     assert torch.allclose(
-        match_patches(gray, UNIFORM_WEIGHTS, style, UNIFORM_WEIGHTS, patch_size, PatchSearch()),
+        match(gray, style, UNIFORM_WEIGHTS, patch_size),
         gray,
     )

@@ -133,11 +133,9 @@ class ImageStylizer:
         if inpaint:
             inputs = inputs._replace(content=inpaint_colors(content, warped, inputs.update_mask))
         image = torch.lerp(warped, inputs.content, inputs.reinitialize_mask)
-        image = self._runner.replace_patches(level, image, inputs)
-        image = self._runner.optimize(level, image, inputs, progress)
-        if level.steps:  # only they add hues
-            image = self._colors.clamp_chroma(image, blend)
-        return self._smooth_contours(image, inputs, inputs.reinitialize_mask)
+        image = self._runner.refine(level, image, inputs, progress)
+        image = self._colors.clamp_chroma(image, blend)
+        return self._smooth_contours(image, inputs, inputs.people * inputs.reinitialize_mask)
 
     def _run(
         self,
@@ -190,8 +188,7 @@ class ImageStylizer:
         new = _CONTENT_DETAIL_WEIGHT * self.settings.content.amount * new.mean(dim=1)
         image = resize(image, level.size) + torch.lerp(old, new, inputs.reinitialize_mask)
         image = torch.lerp(inputs.warped, image.clamp(0, 1), inputs.update_mask)
-        image = self._runner.replace_patches(level, image, inputs)
-        return self._runner.optimize(level, image, inputs, progress)
+        return self._runner.refine(level, image, inputs, progress)
 
     def _smooth_contours(
         self, image: torch.Tensor, inputs: StylizationInputs, subject: torch.Tensor

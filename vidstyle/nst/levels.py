@@ -1,4 +1,4 @@
-"""The two things that happen on a level of a schedule: optimisation and patch replacement."""
+"""What happens on a level of a schedule: strokes, patch replacement and optimisation."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from vidstyle.nst.losses import STYLE_LOSSES
 from vidstyle.nst.objective import Objective
 from vidstyle.nst.optimizers import OPTIMIZERS
 from vidstyle.nst.patches import match_patches
-from vidstyle.nst.schedule import Level
+from vidstyle.nst.schedule import Level, PatchBlend
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.nst.terms import TERMS, Tile
 from vidstyle.nst.vgg import VGG, Features
@@ -43,6 +43,18 @@ class LevelRunner:
     settings: Settings
     colors: ShotColors
     _energies: dict[object, Features] = field(default_factory=dict)
+
+    def refine(
+        self,
+        level: Level,
+        image: torch.Tensor,
+        inputs: StylizationInputs,
+        progress: ProgressCallback,
+    ) -> torch.Tensor:
+        """Runs a fine level."""
+        image = self.add_strokes(level, image, inputs)
+        image = self.replace_patches(level, image, inputs)
+        return self.optimize(level, image, inputs, progress)
 
     def optimize(
         self,
@@ -78,6 +90,21 @@ class LevelRunner:
         max_pixels = MAX_TILE_PIXELS if level.is_fine else math.inf
         return update_tiles(image, inputs.update_mask, update, progress, max_pixels)
 
+    def add_strokes(
+        self, level: Level, image: torch.Tensor, inputs: StylizationInputs
+    ) -> torch.Tensor:
+        """Gives the reinitialised region strokes; see `nst.strokes`."""
+        if level.stroke_blend is None or not self.settings.method.patches:
+            return image
+        amount = self.settings.style.amount * _spare_subjects(level.stroke_blend, inputs)
+        # Independent strokes add up in variance.
+        masks = inputs.blend.weight_maps(image).sqrt() * amount * inputs.reinitialize_mask
+        result = image
+        for style, mask in zip(self.bank.scaled(level.size), masks[:, None], strict=True):
+            if mask.any():
+                result = result + style.strokes.sample(image, inputs.content, mask)
+        return result.clamp(0, 1)
+
     def replace_patches(
         self, level: Level, image: torch.Tensor, inputs: StylizationInputs
     ) -> torch.Tensor:
@@ -89,7 +116,6 @@ class LevelRunner:
         def update(region: Region, *_: object) -> torch.Tensor:
             tile = inputs.crop(region)
             before = crop(image, region)
-            damping = blend.foreground_damping * tile.foreground + blend.face_damping * tile.faces
             guide = self._add_content_detail(before, tile)
             angles = _find_angles(tile.content, guide)
             result = before.clone()
@@ -102,7 +128,7 @@ class LevelRunner:
                 matched = match_patches(
                     guide, angles, mask, style, parts, level.patch_px, level.patch_search
                 )
-                after = torch.lerp(guide, matched, blend.amount * (1 - damping))
+                after = torch.lerp(guide, matched, _spare_subjects(blend, tile))
                 # Faces keep the rare colours that the colour transfer has left them.
                 after = torch.lerp(style.gamut.clamp(after), after, tile.faces)
                 result += self.settings.style.amount * mask * (after - before)
@@ -144,6 +170,12 @@ class LevelRunner:
         detail = luminance_detail(inputs.content, _GUIDE_DETAIL_PX)
         weight = _GUIDE_DETAIL_WEIGHT * self.settings.content.amount
         return (image + weight * inputs.reinitialize_mask * (1 - inputs.faces) * detail).clamp(0, 1)
+
+
+def _spare_subjects(blend: PatchBlend, inputs: StylizationInputs) -> torch.Tensor:
+    """Returns the amount for each pixel, (1, 1, H, W)."""
+    damping = blend.foreground_damping * inputs.foreground + blend.face_damping * inputs.faces
+    return blend.amount * (1 - damping)
 
 
 def _smooth_change(

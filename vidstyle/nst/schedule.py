@@ -67,6 +67,8 @@ class Level(NamedTuple):
     patch_blend: PatchBlend | None
     patch_search: PatchSearch
     patch_px: int
+    stroke_blend: PatchBlend | None = None
+    """For the large patches of `nst.strokes`, which are added first."""
     content_layers: tuple[str, ...] = ()
     step_blur_px: float = 0.65
     """Sigma of the optimiser's preconditioner. With less, pooling leaves a grid pattern."""
@@ -99,7 +101,9 @@ _NEW_PIXEL_WEIGHTS = LossWeights(content=1, style=5, temporal=30, total_variatio
 _COARSE_PATCHES = PatchBlend(0.7, foreground_damping=1)
 """More dissolves thin structures."""
 _FINE_PATCHES = PatchBlend(1, foreground_damping=0.45, face_damping=0.45)
-_NEW_PIXEL_PATCHES = PatchBlend(0.7, face_damping=0.6)
+_PRUNED_STROKES = PatchBlend(0.6, foreground_damping=1)
+"""A pruned network leaves flat regions without strokes. After the full one, these clutter."""
+_NEW_PIXEL_STROKES = PatchBlend(0.7, face_damping=0.75)
 """With more, a fast subject flickers and dissolves."""
 
 _KEYFRAME_SEARCH = PatchSearch(candidates=2048)
@@ -197,7 +201,8 @@ def plan_new_pixels(settings: Settings, size: Size) -> Schedule:
         is_pruned=True,
         style_layers=layers,
         content_layers=layers[-1:],
-        patch_blend=_NEW_PIXEL_PATCHES,
+        stroke_blend=_NEW_PIXEL_STROKES,
+        patch_blend=None,
         patch_search=_FAST_SEARCH,
         patch_px=_choose_patch_px(size),
     )
@@ -250,6 +255,7 @@ def _plan_fine(settings: Settings, size: Size, budget: _Budget) -> Level:
         budget.fine_weights.scale(settings),
         is_pruned=scale > budget.max_unpruned_scale,
         style_layers=_select_shallow_layers(settings),
+        stroke_blend=_PRUNED_STROKES if settings.optimize.network_width == "pruned" else None,
         patch_blend=_FINE_PATCHES,
         patch_search=budget.search,
         patch_px=_choose_patch_px(size),

@@ -8,17 +8,18 @@ from typing import NamedTuple
 
 import numpy as np
 import torch
-from torch.nn import functional
 
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.nst.faces import read_template
 from vidstyle.nst.losses import STYLE_LOSSES
 from vidstyle.nst.prune import prune
+from vidstyle.nst.strokes import StrokeSampler
 from vidstyle.nst.vgg import VGG, Features
 from vidstyle.ops.color import Gamut
 from vidstyle.ops.contours import contour_angles
 from vidstyle.ops.convert import to_array
+from vidstyle.ops.patches import enlarge
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.types import FloatArray, Size
 
@@ -33,9 +34,10 @@ _CALIBRATION_SIDE_PX = 192
 
 
 class ScaledStyle:
-    """A style image, (1, 3, H, W), at the scale of the image that is being optimised."""
+    """A style image, (1, 3, H, W), at the scale of an image of `size`."""
 
-    def __init__(self, image: torch.Tensor) -> None:
+    def __init__(self, image: torch.Tensor, size: Size) -> None:
+        self._size = size
         self.image = image
         self.gamut = Gamut(image)
 
@@ -47,11 +49,12 @@ class ScaledStyle:
     @cached_property
     def enlarged(self) -> torch.Tensor:
         """The image at twice its size, from which rotated patches are cut with little blur."""
-        height, width = size_of(self.image)
-        enlarged = resize(self.image, (2 * height, 2 * width))
-        # Sharpening makes up for the bilinear sampling.
-        blurred = functional.avg_pool2d(enlarged, 3, 1, 1, count_include_pad=False)
-        return enlarged + (enlarged - blurred) / 2
+        return enlarge(self.image)
+
+    @cached_property
+    def strokes(self) -> StrokeSampler:
+        """Its large patches."""
+        return StrokeSampler(self.image, self._size)
 
 
 class StyleFeatures(NamedTuple):
@@ -104,7 +107,7 @@ class StyleBank:
                 self._scaled.clear()
                 self._features.clear()
             images = [self._scale_to(image, size) for image in self.images]
-            styles = self._scaled[size] = [ScaledStyle(image) for image in images]
+            styles = self._scaled[size] = [ScaledStyle(image, size) for image in images]
         return styles
 
     def features(self, network: VGG, size: Size, layers: tuple[str, ...]) -> list[StyleFeatures]:

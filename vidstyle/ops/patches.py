@@ -94,3 +94,11 @@ class PatchGrid:
         for plane, channel in zip(canvas, values.unbind(1), strict=True):
             plane.view(-1).index_add_(0, pixels, channel.flatten())
         return canvas[None, :, side // 2 :, side // 2 :][..., :height, :width]
+
+
+def enlarge(image: torch.Tensor) -> torch.Tensor:
+    """Doubles the size and sharpens, so that the bilinear samples of `Poses.cut` lose no detail."""
+    height, width = size_of(image)
+    enlarged = resize(image, (2 * height, 2 * width))
+    blurred = functional.avg_pool2d(enlarged, 3, 1, 1, count_include_pad=False)
+    return enlarged + (enlarged - blurred) / 2
