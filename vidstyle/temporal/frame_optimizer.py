@@ -21,6 +21,7 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.progress import Step, StepCallback, sub_progress
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.detail import restore_thin_edges
+from vidstyle.temporal.sharpness import measure_variance
 from vidstyle.temporal.state import Stylization
 from vidstyle.types import ImageArray, Mask, Size, to_uint8
 
@@ -93,7 +94,9 @@ class FrameOptimizer:
         lacks_edge_loss = is_large and settings.method.refine and settings.content.weight
         if lacks_edge_loss and frame.given_keyframe is None:
             array = restore_thin_edges(array, content.detail, size_of(content.image))
-        return Stylization(cv2.merge([array, content.detail.astype(dtype)]), content.descriptor)
+        variance = measure_variance(array, size_of(content.image))
+        merged = cv2.merge([array, content.detail.astype(dtype)])
+        return Stylization(merged, content.descriptor, variance)
 
     def _report(
         self,

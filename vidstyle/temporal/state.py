@@ -24,6 +24,7 @@ from vidstyle.ops.filters import (
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.temporal.analysis import FrameContent
 from vidstyle.temporal.detail import detail_change_mask, replace_detail
+from vidstyle.temporal.sharpness import restore_variance
 from vidstyle.types import FloatArray, Flow, ImageUint8, Mask
 
 _CHANGE_SIGMA_PX = 0.6
@@ -42,6 +43,8 @@ class Stylization(NamedTuple):
     uint8, or float32 for more precision."""
     descriptor: FloatArray
     """Per pixel, the content descriptor of the frame in which its strokes were created."""
+    variance: FloatArray
+    """(h, w): that of their finest band at that time; see `temporal.sharpness`."""
 
     def blend(self, other: Stylization, alpha: Mask) -> Stylization:
         """Interpolates towards `other` by `alpha`, (h, w). Equal pixels stay bit-identical."""
@@ -50,7 +53,8 @@ class Stylization(NamedTuple):
         large_alpha = resize(alpha, size_of(self.image), "bilinear")
         image = blend_images(self.image, other.image, large_alpha)
         change = alpha[..., None] * (other.descriptor - self.descriptor)
-        return Stylization(image, self.descriptor + change)
+        variance = self.variance + alpha * (other.variance - self.variance)
+        return Stylization(image, self.descriptor + change, variance)
 
     def relight(self, content: FrameContent, mask: Mask) -> Stylization:
         """Adopts a frame's smooth change of colours within a mask, (h, w).
@@ -65,7 +69,7 @@ class Stylization(NamedTuple):
         change[..., 3:] = 0
         large = resize(change[..., :4], size_of(self.image), "bilinear")
         image = add_saturated(self.image, large, self.image.dtype)
-        return Stylization(image, self.descriptor + change / np.float32(255))
+        return Stylization(image, self.descriptor + change / np.float32(255), self.variance)
 
     def changed_detail(self, content: FrameContent) -> ImageUint8:
         """Returns where a frame's detail is not the depicted one, (H, W) in [0, 255]."""
@@ -84,7 +88,7 @@ class Stylization(NamedTuple):
         change = gaussian_blur(255 * change, _CHANGE_SIGMA_PX)
         change = soft_threshold(change, _CODEC_NOISE_LEVELS)
         change = resize(change, size_of(self.image), "bilinear")
-        colors = cv2.cvtColor(self.image, cv2.COLOR_RGBA2RGB)
+        colors = restore_variance(cv2.cvtColor(self.image, cv2.COLOR_RGBA2RGB), self.variance)
         image = add_saturated(colors, change, colors.dtype)
         mask = self.changed_detail(content)
         return replace_detail(image, self.image, content.detail, mask, size_of(self.descriptor))

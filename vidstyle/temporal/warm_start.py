@@ -52,7 +52,8 @@ def warp_reference(
     else:  # the flow of a single frame has dragged little
         confidence = warp_confidence(*descriptors, flow, noise)
     descriptor = sample(stylization.descriptor, flow, cv2.INTER_CUBIC)
-    warped = Stylization(warp_array(stylization.image, flow, always_lanczos), descriptor)
+    image = warp_array(stylization.image, flow, always_lanczos)
+    warped = Stylization(image, descriptor, sample(stylization.variance, flow))
     if validity is not None:
         confidence *= sample(validity, flow)
     return Reference(warped, confidence, flow)
