@@ -39,7 +39,7 @@ GOLDEN_DIRECTORY = ROOT / "tests" / "golden"
 GOLDEN_CASES = {
     "photo_starry-night": ("photo.jpg", "starry-night.jpg", 1),
     "face_linocut": ("face.jpg", "linocut.jpg", 1),
-    "video_starry-night": ("photo.jpg", "starry-night.jpg", 6),
+    "video_starry-night": ("photo.jpg", "starry-night.jpg", 9),
 }
 """Name of a golden file → its photo, style and number of frames."""
 MAX_CPU_DIFFERENCE = 3.0
@@ -66,7 +66,7 @@ def render_video(photo: np.ndarray, count: int) -> Iterator[np.ndarray]:
     for index in range(count):
         offset = index * width // 12
         frame = panorama[:, offset : offset + width].copy()
-        frame[:, :offset] = subject[:, height - offset :]
+        frame[:, : offset // 2] = subject[:, height - offset // 2 :]
         yield frame
 
 

@@ -5,6 +5,7 @@ tensors. The device also has the known faults of CUDA or MPS, as of PyTorch 2.6 
 numbers refer to pytorch/pytorch.
 """
 
+from collections import Counter
 from fractions import Fraction
 from functools import cache
 
@@ -18,6 +19,7 @@ from torch.utils.backend_registration import _setup_privateuseone_for_python_bac
 from tests.engine import Engine
 from tests.pipeline.helpers import stylize_still
 from tests.scenes import Scene, procedural_image
+from tests.temporal.test_stylizer import make_stylizer, random_blocks, to_frames
 from vidstyle import Settings, occlusion_mask, warp
 from vidstyle.ops.resize import _MAX_SHRINK_FACTORS, resize
 from vidstyle.types import Frame
@@ -68,6 +70,8 @@ class FakeDevice(TorchDispatchMode):
     def __init__(self, backend):
         super().__init__()
         self.backend = backend
+        self.counts = Counter()
+        self.convolution_shapes = set()
         self.generator = torch.Generator().manual_seed(0)
 
     @classmethod
@@ -95,6 +99,14 @@ class FakeDevice(TorchDispatchMode):
         else:
             requested = kwargs.get("device")
             is_fake = bool(wrappers) if requested is None else requested.type == FAKE.type
+        if is_copy:
+            is_from_device = isinstance(tensors[-1], FakeTensor)
+            self.counts["reads"] += is_from_device and not is_fake
+            self.counts["uploads"] += is_fake and not is_from_device
+        elif wrappers and operator in (aten._local_scalar_dense.default, aten.nonzero.default):
+            self.counts["reads"] += 1
+        elif wrappers and operator is aten.convolution.default:
+            self.convolution_shapes.add((args[0].shape, args[1].shape))
         args, kwargs = tree_map(unwrap, (args, kwargs))
 
         def wrap(value):
@@ -146,13 +158,18 @@ def direct_convolutions(monkeypatch):
 
 
 @pytest.fixture(params=["cuda", "mps"], ids="{}-like".format)
-def device(request, monkeypatch):
+def simulator(request, monkeypatch):
     if request.param in _MAX_SHRINK_FACTORS:
         monkeypatch.setitem(_MAX_SHRINK_FACTORS, "fake", _MAX_SHRINK_FACTORS[request.param])
     torch._C._set_only_lift_cpu_tensors(True)
-    with FakeDevice(request.param):
-        yield "fake"
+    with FakeDevice(request.param) as mode:
+        yield mode
     torch._C._set_only_lift_cpu_tensors(False)
+
+
+@pytest.fixture
+def device(simulator):
+    return "fake"
 
 
 def stylize_video(device, loss):
@@ -219,3 +236,21 @@ def test_gatys_preset_matches_cpu_result(device):
 
 def test_images_as_long_as_a_12_megapixel_photo_are_stylized(device):
     assert stylize_image(device, "balanced", (16, 4032), (4032, 64)).shape == (16, 4032, 3)
+
+
+def test_frame_between_keyframes_has_few_transfers_and_no_new_shapes(simulator):
+    """Two squares of changing sizes show something else in each frame."""
+    images = [random_blocks(0, (120, 240), 16) for _ in range(6)]
+    for index, image in enumerate(images):
+        side = 18 + index
+        image[:side, :side] = image[-side:, -side:] = random_blocks(index + 1, (side, side))
+    stylizer = make_stylizer(run={"device": "fake"}, method={"saliency": False})
+    results = stylizer.video(to_frames(images))
+    next(results), next(results)  # both keyframes, and the features of the style
+    shapes = set(simulator.convolution_shapes)
+    for _ in range(3):
+        simulator.counts.clear()
+        next(results)
+        assert 0 < simulator.counts["reads"] <= 4
+        assert 0 < simulator.counts["uploads"] <= 10
+    assert simulator.convolution_shapes == shapes

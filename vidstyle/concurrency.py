@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 from collections import deque
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import copy_context
+from itertools import repeat
 from typing import Any, Generic, Self, TypeVar
 
 Item = TypeVar("Item")
@@ -60,6 +61,31 @@ def parallel_map(function: Callable[[Item], Result], items: Iterable[Item]) -> G
             tasks.submit(function, item)
             yield from tasks.results(max_pending=threads)
         yield from tasks.results()
+
+
+def map_ahead(
+    scan: Callable[[Iterator[Item]], Iterator[Any]],
+    function: Callable[[Any], Result],
+    items: Iterable[Item],
+    count: int,
+) -> Generator[Result]:
+    """Yields `map(function, scan(items))`, which threads compute `count` results ahead.
+
+    The items are read on the calling thread, since they may be tensors on a GPU.
+
+    Args:
+        scan: yields one value for each item, without reading ahead. It runs on a single thread.
+    """
+    inbox: deque[Item] = deque()
+    scanned = scan(inbox.popleft() for _ in repeat(None))
+    with TaskQueue[Result](thread_count()) as pool, TaskQueue[Any](1) as scanner:
+        for index, item in enumerate(items):
+            inbox.append(item)
+            pool.submit(lambda value: function(value.result()), scanner.submit(next, scanned))
+            if index >= count:
+                next(scanner.results())
+                yield next(pool.results())
+        yield from pool.results()
 
 
 def prefetch(items: Iterable[Item]) -> Generator[Item]:

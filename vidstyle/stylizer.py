@@ -169,7 +169,7 @@ class Stylizer:
     ) -> Generator[Any]:
         """Lazily yields the stylized frames of a video, which may have cuts.
 
-        Another thread reads `frames` ahead, by a few keyframe intervals.
+        `frames` are read ahead by a few keyframe intervals, on the calling thread.
         To stop early, close the generator. For the errors, see `__call__`.
 
         Args:

@@ -25,7 +25,8 @@ def test_flash_is_not_mistaken_for_motion() -> None:
     reference_frame = frames[0].rgb / np.float32(255)
     layout = ShotLayout(np.s_[:, :], ColorReference(reference_frame))
     context = Engine([procedural_image(40, 40)], Settings())._context
-    described = describe_frames(frames, layout, None, context)
+    pairs = [(frame, context.blend_at(frame)) for frame in frames]
+    described = describe_frames(pairs, layout, None, context)
     for pair in described:
         analysis = add_flow(create_flow_estimator("farneback"), False, pair)
         assert analysis.has_changed

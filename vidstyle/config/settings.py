@@ -298,12 +298,12 @@ class MethodSettings(_Section):
     patches: bool = _setting(
         True,
         "--patches",
-        "replace patches of the image by those of the style, for crisper strokes",
+        "replace patches of the image by those of the style, rotated along the contours",
     )
     contours: bool = _setting(
         True,
         "--contours",
-        "smooth faces, skin and fast-moving regions along their contours, so that they look drawn",
+        "smooth faces, skin and what the optimiser adds along the contours",
     )
     coarse_to_fine: bool = _setting(
         True,

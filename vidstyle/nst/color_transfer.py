@@ -93,8 +93,8 @@ class ColorTransfer:
         original = _to_analysis_size(image)
         skin = self._skin(original)
         target = torch.lerp(target, limit_skin_colors(target, original), skin)
-        result = mapped + resize((target - small).to(image), size_of(image))
-        skin = resize(skin.to(image), size_of(image), "bilinear")
+        result = mapped + resize(target - small, size_of(image))
+        skin = resize(skin, size_of(image), "bilinear")
         result = torch.lerp(self._gamut.clamp(result), self.full_gamut.clamp(result), skin)
         return (result + self._offset).clamp(0, 1)
 
@@ -111,8 +111,8 @@ class ColorTransfer:
         Returns:
             Weights over a thumbnail of the style, (1, 1, h, w).
         """
-        assignment = self._style_assignment.soft_assignment(_thumbnail_pixels(content).cpu())
-        weights = _thumbnail_pixels(mask).T @ assignment.to(mask)
+        assignment = self._style_assignment.soft_assignment(_thumbnail_pixels(content))
+        weights = _thumbnail_pixels(mask).T @ assignment
         size = fit_size(size_of(self._style), _THUMBNAIL_SIDE_PX, min_side=1)
         return weights.view(1, 1, *size)
 
@@ -234,7 +234,7 @@ def _boost_detail(image: torch.Tensor) -> torch.Tensor:
 
 
 def _to_analysis_size(image: torch.Tensor) -> torch.Tensor:
-    return resize(image, fit_size(size_of(image), _ANALYSIS_SIDE_PX, min_side=1)).cpu()
+    return resize(image, fit_size(size_of(image), _ANALYSIS_SIDE_PX, min_side=1))
 
 
 def _sample_colors(image: torch.Tensor) -> torch.Tensor:

@@ -16,6 +16,7 @@ from vidstyle.nst.levels import LevelRunner
 from vidstyle.nst.saliency import Saliency, SaliencyEstimator
 from vidstyle.nst.schedule import Level, Schedule, plan_image
 from vidstyle.nst.style_bank import StyleBank
+from vidstyle.ops.atlas import Atlas
 from vidstyle.ops.contours import smooth_along_contours
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import low_pass, resize, size_of
@@ -32,7 +33,8 @@ _INITIAL_NOISE_STD = 0.15
 class ImageStylizer:
     """Stylizes the frames of one shot, or a single image.
 
-    Images are (1, 3, H, W) float32 RGB in [0, 1], on the network's device.
+    Images are (1, 3, H, W) float32 RGB in [0, 1], on the CPU. The optimiser and the patch search
+    run on the network's device.
 
     Args:
         bank: shared between shots.
@@ -57,7 +59,6 @@ class ImageStylizer:
         if not settings.style.weight:  # content reconstruction: the additions all serve a style
             disabled = MethodSettings(**dict.fromkeys(MethodSettings.model_fields, False))
             settings = settings.model_copy(update={"method": disabled})
-        self.device = bank.network.device
         self.settings = settings
         self._colors = colors
         self._init_image = init_image
@@ -122,20 +123,29 @@ class ImageStylizer:
         """
         (level,) = schedule.fine
         small = resize(frame, size_of(masks.update), "bilinear")
-        # Only the luminance needs the full size.
-        gain = self._colors.contrast_gain
-        colors = self._colors.apply(small, blend) - gain * small.mean(dim=1)
-        content = resize(colors, level.size, "bilinear").add_(gain * frame.mean(dim=1)).clamp_(0, 1)
-        skin = resize(self._colors.detect_skin(small), level.size, "bilinear")
+        colors = self._colors.apply(small, blend)
+        if inpaint:
+            colors = inpaint_colors(colors, resize(warped, size_of(small)), masks.update)
+        skin = self._colors.detect_skin(small)
         weight = self.settings.content.weight * masks.reinitialize
         saliency = Saliency(weight, foreground=skin, faces=skin, people=skin)
-        inputs = StylizationInputs(blend, content, warped, *masks, *saliency).resize(level.size)
-        if inpaint:
-            inputs = inputs._replace(content=inpaint_colors(content, warped, inputs.update_mask))
-        image = torch.lerp(warped, inputs.content, inputs.reinitialize_mask)
-        image = self._runner.refine(level, image, inputs, progress)
-        image = self._colors.clamp_chroma(image, blend)
-        return self._smooth_contours(image, inputs, inputs.people * inputs.reinitialize_mask)
+        inputs = StylizationInputs(blend, colors, warped, *masks, *saliency)
+        strokes = self._runner.sample_strokes(level, colors, inputs)
+
+        atlas = Atlas(masks.update, level.size)
+        inputs = inputs.transform(atlas.pack)
+        # Only the luminance needs the full resolution.
+        detail = (atlas.pack(frame) - atlas.pack(small)).mean(dim=1)
+        inputs = inputs._replace(
+            content=(inputs.content + self._colors.contrast_gain * detail).clamp(0, 1)
+        )
+        image = torch.lerp(inputs.warped, inputs.content, inputs.reinitialize_mask)
+        image = (image + atlas.pack(strokes)).clamp(0, 1)
+        if level.steps:
+            image = self._runner.optimize_tile(level, image, inputs, atlas.weights, progress)
+        image = self._colors.clamp_chroma(image, inputs.blend)
+        image = self._smooth_contours(image, inputs, inputs.people * inputs.reinitialize_mask)
+        return atlas.unpack(image, warped)
 
     def _run(
         self,
@@ -188,7 +198,9 @@ class ImageStylizer:
         new = _CONTENT_DETAIL_WEIGHT * self.settings.content.amount * new.mean(dim=1)
         image = resize(image, level.size) + torch.lerp(old, new, inputs.reinitialize_mask)
         image = torch.lerp(inputs.warped, image.clamp(0, 1), inputs.update_mask)
-        return self._runner.refine(level, image, inputs, progress)
+        image = (image + self._runner.sample_strokes(level, image, inputs)).clamp(0, 1)
+        image = self._runner.replace_patches(level, image, inputs)
+        return self._runner.optimize(level, image, inputs, progress)
 
     def _smooth_contours(
         self, image: torch.Tensor, inputs: StylizationInputs, subject: torch.Tensor
@@ -198,7 +210,7 @@ class ImageStylizer:
 
         def smooth(tile: Region, *_: object) -> torch.Tensor:
             arrays = (to_array(crop(one, tile), np.float32) for one in (image, inputs.content))
-            smoothed = to_tensor(smooth_along_contours(*arrays), self.device)
+            smoothed = to_tensor(smooth_along_contours(*arrays)).clamp(0, 1)
             return torch.lerp(crop(image, tile), smoothed, crop(subject, tile))
 
         return update_tiles(image, subject, smooth) if self.settings.method.contours else image
@@ -213,7 +225,7 @@ class ImageStylizer:
             image = (0.5 + _INITIAL_NOISE_STD * noise).clamp(0, 1)
         elif init == "style" and blend.weights:
             image = self._runner.bank.images[blend.weights.index(max(blend.weights))]
-        return resize(image, size).to(self.device)
+        return resize(image, size)
 
 
 def _share_progress(

@@ -32,7 +32,7 @@ class StyleBlend:
     def weight_maps(self, image: torch.Tensor) -> torch.Tensor:
         """Returns the per-pixel weights at the size and on the device of an image."""
         if self.masks is not None:
-            return resize(self.masks.to(image.device), size_of(image), "bilinear")
+            return resize(self.masks, size_of(image), "bilinear").to(image.device)
         weights = image.new_tensor(self.weights)
         return weights.view(-1, 1, 1, 1).expand(-1, 1, *size_of(image))
 
@@ -83,14 +83,15 @@ class StylizationInputs(NamedTuple):
 
     def resize(self, size: Size) -> StylizationInputs:
         """Resizes all images and masks."""
-        return self._transform(
+        return self.transform(
             lambda one: resize(one, size, "bilinear" if one.shape[1] == 1 else "bicubic")
         )
 
     def crop(self, tile: Region) -> StylizationInputs:
         """Crops all images and masks."""
-        return self._transform(partial(crop, tile=tile))
+        return self.transform(partial(crop, tile=tile))
 
-    def _transform(self, function: Callable[[torch.Tensor], torch.Tensor]) -> StylizationInputs:
+    def transform(self, function: Callable[[torch.Tensor], torch.Tensor]) -> StylizationInputs:
+        """Applies a function to all images and masks."""
         blend, *tensors = self
         return StylizationInputs(blend.transform(function), *map(function, tensors))

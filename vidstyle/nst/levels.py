@@ -20,7 +20,7 @@ from vidstyle.nst.schedule import Level, PatchBlend
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.nst.terms import TERMS, Tile
 from vidstyle.nst.vgg import VGG, Features
-from vidstyle.ops.contours import blur_along_contours, contour_angles
+from vidstyle.ops.contours import contour_angles, smooth_along_contours
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import luminance_detail
 from vidstyle.ops.resize import resize
@@ -44,18 +44,6 @@ class LevelRunner:
     colors: ShotColors
     _energies: dict[object, Features] = field(default_factory=dict)
 
-    def refine(
-        self,
-        level: Level,
-        image: torch.Tensor,
-        inputs: StylizationInputs,
-        progress: ProgressCallback,
-    ) -> torch.Tensor:
-        """Runs a fine level."""
-        image = self.add_strokes(level, image, inputs)
-        image = self.replace_patches(level, image, inputs)
-        return self.optimize(level, image, inputs, progress)
-
     def optimize(
         self,
         level: Level,
@@ -66,44 +54,57 @@ class LevelRunner:
         """Minimises the level's loss terms within the update mask, tile by tile."""
         if not level.steps:
             return image
-        network = self.bank.pruned_network if level.is_pruned else self.bank.network
 
         def update(region: Region, before: torch.Tensor, report: ProgressCallback) -> torch.Tensor:
-            mask = crop(inputs.update_mask, region)
-            feather = feather_weights(region, level.size).to(mask)
-            tile = Tile(
-                level,
-                network,
-                inputs.crop(region),
-                initial=crop(image, region),
-                style_mask=feather * (level.context_weight + (1 - level.context_weight) * mask),
-                styles=self.bank.features(network, level.size, level.style_layers),
-                style_loss=STYLE_LOSSES[self.settings.style.loss],
-                colors=self.colors,
-                content_energies=self._measure_energies(level, network, inputs.blend),
-            )
-            after = self._minimize(tile, before, report)
-            if level.is_fine and self.settings.method.contours:
-                after = _smooth_change(before, after, tile.inputs.content)
-            return torch.lerp(before, after, mask)
+            feather = feather_weights(region, level.size)
+            return self.optimize_tile(level, before, inputs.crop(region), feather, report)
 
         max_pixels = MAX_TILE_PIXELS if level.is_fine else math.inf
-        return update_tiles(image, inputs.update_mask, update, progress, max_pixels)
+        return update_tiles(
+            image, inputs.update_mask, update, progress, max_pixels, is_rounded=True
+        )
 
-    def add_strokes(
+    def optimize_tile(
+        self,
+        level: Level,
+        image: torch.Tensor,
+        inputs: StylizationInputs,
+        weights: torch.Tensor,
+        progress: ProgressCallback,
+    ) -> torch.Tensor:
+        """Like `optimize`, for a part of the level. `weights`, (h, w), are 0 where it was cut."""
+        network = self.bank.pruned_network if level.is_pruned else self.bank.network
+        mask = inputs.update_mask
+        tile = Tile(
+            level,
+            network,
+            inputs,
+            initial=image,
+            style_mask=weights * (level.context_weight + (1 - level.context_weight) * mask),
+            styles=self.bank.features(network, level.size, level.style_layers),
+            style_loss=STYLE_LOSSES[self.settings.style.loss],
+            colors=self.colors,
+            content_energies=self._measure_energies(level, network, inputs.blend),
+        )
+        optimized = self._minimize(tile, progress)
+        if level.is_fine and self.settings.method.contours:
+            optimized = _smooth_change(image, optimized, inputs.content)
+        return torch.lerp(image, optimized, mask)
+
+    def sample_strokes(
         self, level: Level, image: torch.Tensor, inputs: StylizationInputs
     ) -> torch.Tensor:
-        """Gives the reinitialised region strokes; see `nst.strokes`."""
+        """Returns what gives the reinitialised region strokes; see `StrokeSampler.sample`."""
+        strokes = torch.zeros(1, 3, *level.size)
         if level.stroke_blend is None or not self.settings.method.patches:
-            return image
+            return strokes
         amount = self.settings.style.amount * _spare_subjects(level.stroke_blend, inputs)
         # Independent strokes add up in variance.
         masks = inputs.blend.weight_maps(image).sqrt() * amount * inputs.reinitialize_mask
-        result = image
         for style, mask in zip(self.bank.scaled(level.size), masks[:, None], strict=True):
             if mask.any():
-                result = result + style.strokes.sample(image, inputs.content, mask)
-        return result.clamp(0, 1)
+                strokes += style.strokes.sample(image, inputs.content, mask)
+        return strokes
 
     def replace_patches(
         self, level: Level, image: torch.Tensor, inputs: StylizationInputs
@@ -126,7 +127,14 @@ class LevelRunner:
                 style = self.bank.scaled(level.size)[index]
                 parts = self.colors.style_weights(index, tile.content, mask)
                 matched = match_patches(
-                    guide, angles, mask, style, parts, level.patch_px, level.patch_search
+                    guide,
+                    angles,
+                    mask,
+                    style,
+                    parts,
+                    level.patch_px,
+                    level.patch_search,
+                    self.bank.network.device,
                 )
                 after = torch.lerp(guide, matched, _spare_subjects(blend, tile))
                 # Faces keep the rare colours that the colour transfer has left them.
@@ -136,16 +144,14 @@ class LevelRunner:
 
         return update_tiles(image, inputs.reinitialize_mask, update)
 
-    def _minimize(
-        self, tile: Tile, image: torch.Tensor, progress: ProgressCallback
-    ) -> torch.Tensor:
+    def _minimize(self, tile: Tile, progress: ProgressCallback) -> torch.Tensor:
         level = tile.level
         terms = {}
         for name, weight in level.weights._asdict().items():
             if weight and (loss := TERMS[name](tile)):
                 terms[name] = weight, loss
         if level.weights.style and "style" not in terms:  # the masks leave this tile unstylized
-            return image
+            return tile.initial
         objective = Objective(tile.network, level.style_layers + level.content_layers, terms)
         step_numbers = count(1)
 
@@ -154,8 +160,9 @@ class LevelRunner:
 
         optimize = OPTIMIZERS[self.settings.optimize.optimizer]
         max_step = _MAX_PRUNED_PIXEL_STEP if level.is_pruned else math.inf
+        image = tile.upload(tile.initial)
         image = optimize(objective, image, level.steps, on_step, level.step_blur_px, max_step)
-        return image.clamp(0, 1)
+        return image.clamp(0, 1).cpu()
 
     def _measure_energies(self, level: Level, network: VGG, blend: StyleBlend) -> Features:
         key = level, blend.weights
@@ -186,8 +193,8 @@ def _smooth_change(
     The style loss would restore the directions that the rotated patches lack, as hatching.
     """
     change = to_array(after - before, np.float32)
-    change = blur_along_contours(change, _find_angles(before, content))
-    return (before + to_tensor(change, before.device)).clamp(0, 1)
+    change = smooth_along_contours(change, to_array(content, np.float32), _find_angles(before))
+    return (before + to_tensor(change)).clamp(0, 1)
 
 
 def _find_angles(*images: torch.Tensor) -> FloatArray:

@@ -221,4 +221,5 @@ def _position_weights(activations: torch.Tensor, mask: torch.Tensor | None) -> t
     if mask is None:
         mask = torch.ones_like(activations[:, :1])
     weights = resize(mask.to(activations.dtype), size_of(activations), "bilinear").flatten(2)
+    weights = weights.to(activations.device)
     return weights / weights.sum(dim=2, keepdim=True).clamp_min(_EPSILON)

@@ -56,10 +56,10 @@ def lbfgs(
     best_loss = math.inf
     best_gradient = torch.zeros_like(start)
     step = torch.zeros_like(start)
-    for _ in range(steps):
+    for index in range(steps):
         loss, gradient = objective(image)
         change = gradient - best_gradient
-        if (step * change).sum() > 1e-10 * change.square().sum():
+        if index and (step * change).sum() > 1e-10 * change.square().sum():
             history.append((step, change))
         if loss < best_loss:
             best_loss = loss

@@ -41,6 +41,7 @@ def match_patches(
     style_weights: torch.Tensor,
     patch_size: int,
     search: PatchSearch,
+    device: torch.device | str = "cpu",
 ) -> torch.Tensor:
     """Rebuilds an image from style patches. The result is not clamped.
 
@@ -51,13 +52,14 @@ def match_patches(
             it is 0, patches are not replaced.
         style_weights: like `mask`, for the style.
         patch_size: even, in pixels.
+        device: runs the search. The images are on the CPU.
     """
     generator = torch.Generator().manual_seed(0)
     sources = Poses.draw(style.angles, style_weights, search.candidates, generator)
     sources.angles[::2] += math.pi  # an orientation has no sign
     candidates = sources.cut(style.enlarged, patch_size)
     axes = principal_axes(candidates[:_SAMPLE_COUNT])
-    targets = candidates @ axes
+    targets = (candidates @ axes).to(device)
     std = float(targets.var(dim=0).sum().sqrt()) + _MIN_STD
 
     grid = PatchGrid(angles, mask, math.ceil(patch_size / search.overlap))
@@ -66,8 +68,9 @@ def match_patches(
     matched = image
     for _ in range(search.iterations):
         samples = Poses.draw(angles, mask, _SAMPLE_COUNT, generator).cut(matched, patch_size)
-        transport = SinkhornTransport(samples @ axes, targets, _RELATIVE_SIGMA * std)
-        best = transport.hard_assignment(grid.poses.cut(matched, patch_size) @ axes)
+        transport = SinkhornTransport((samples @ axes).to(device), targets, _RELATIVE_SIGMA * std)
+        queries = grid.poses.cut(matched, patch_size) @ axes
+        best = transport.hard_assignment(queries.to(device)).cpu()
         patches = sources.align(best, grid.poses).cut(style.enlarged, patch_size)
         matched = torch.where(coverage > 0, grid.paste(patches, ramp) / coverage, image)
     return matched - _LOW_FREQUENCY_WEIGHT * blur(matched - image, _LOW_PASS_PX)
@@ -75,6 +78,6 @@ def match_patches(
 
 def principal_axes(patches: torch.Tensor) -> torch.Tensor:
     """Returns the leading principal axes, (D, components), of patches, (N, D)."""
-    covariance = torch.cov(patches.T).cpu().double()  # MPS has no `eigh`
+    covariance = torch.cov(patches.T).double()
     _, axes = torch.linalg.eigh(covariance)
     return axes[:, -_PCA_COMPONENTS:].to(patches)

@@ -87,13 +87,13 @@ class SaliencyEstimator:
         image = self._normalize_exposure(frame)
         objects = torch.zeros_like(mask)
         faces = torch.zeros_like(mask)
-        for tile in split_into_tiles(dilate(mask, _CONTEXT_PX)):
+        for tile in split_into_tiles(dilate(mask, _CONTEXT_PX), is_rounded=True):
             tile_image = crop(image, tile)
             size = size_of(tile_image)
-            features = self._network(tile_image, self._layers)
-            maps = [saliency(features[name], self._energies[name]) for name in self._layers]
+            features = self._network(tile_image.to(self._network.device), self._layers)
+            maps = [saliency(features[name], self._energies[name]).cpu() for name in self._layers]
             crop(objects, tile).copy_(resize(torch.stack(maps).mean(dim=0), size, "bilinear"))
-            tile_faces = detect_faces(features[FACE_LAYER], self._network)
+            tile_faces = detect_faces(features[FACE_LAYER], self._network).cpu()
             crop(faces, tile).copy_(resize(tile_faces, size, "bilinear"))
         return objects, dilate(faces, _FACE_DILATION_PX)
 

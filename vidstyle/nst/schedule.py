@@ -165,9 +165,11 @@ def plan_keyframe(settings: Settings, size: Size) -> Schedule:
     return _plan_regions(settings, size, _KEYFRAME_COARSE_WEIGHTS, _KEYFRAME_FINE_WEIGHTS)
 
 
-def _plan_regions(settings: Settings, size: Size, *weights: LossWeights) -> Schedule:
+def _plan_regions(
+    settings: Settings, size: Size, coarse: LossWeights, fine: LossWeights
+) -> Schedule:
     steps = settings.optimize.iterations
-    budget = _Budget(steps, steps, steps, *weights)
+    budget = _Budget(steps, steps, steps, coarse, fine)
     if settings.method.coarse_to_fine:
         budget = budget._replace(
             working_steps=max(steps // _WORKING_STEP_DIVISOR, 1),
@@ -191,7 +193,7 @@ def plan_new_pixels(settings: Settings, size: Size) -> Schedule:
     """Returns the schedule between keyframes. Coarse levels would dissolve a fast subject."""
     if not settings.method.refine:
         weights = _COARSE_WEIGHTS._replace(temporal=_NEW_PIXEL_WEIGHTS.temporal)
-        return _plan_regions(settings, size, weights)
+        return _plan_regions(settings, size, weights, _NEW_PIXEL_WEIGHTS)
     size = fit_size(size, round(_MAX_NEW_PIXEL_SCALE * settings.run.working_size), MIN_SIDE_PX)
     layers = _select_shallow_layers(settings)[:_NEW_PIXEL_LAYERS]
     level = Level(

@@ -59,4 +59,4 @@ def _skin_likelihood(image: torch.Tensor) -> torch.Tensor:
     likelihood = np.exp(-np.square(np.square(hue_distance / _HUE_RADIUS_DEGREES)))
     saturation *= value / (value + 0.1)  # that of nearly black pixels is noise
     likelihood *= np.interp(saturation, _SATURATIONS, (0, 1, 1, 0))
-    return to_tensor(gaussian_blur(likelihood, 1), image.device)
+    return to_tensor(gaussian_blur(likelihood, 1))

@@ -13,7 +13,7 @@ import torch
 from vidstyle.ops.contours import contour_angles, orientation_field
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.patches import PatchGrid, Poses, enlarge
-from vidstyle.ops.resize import blur, fit_size, resize, size_of
+from vidstyle.ops.resize import blur, fit_size, resize
 from vidstyle.types import Size
 
 _CELLS_PER_SIDE = 36
@@ -39,13 +39,14 @@ class StrokeSampler:
     """The strokes of one style, which is scaled for images of `size`."""
 
     def __init__(self, style: torch.Tensor, size: Size) -> None:
+        self._size = size
         self._cell_px = max(round(math.sqrt(math.prod(size)) / _CELLS_PER_SIDE), _MIN_CELL_PX)
         generator = torch.Generator().manual_seed(0)
         pixels = to_array(style, np.float32)
         coherence = to_tensor(np.linalg.norm(orientation_field(pixels), axis=2))
         weights = coherence**_COHERENCE_EXPONENT + 1e-6  # the style may be a flat colour
         self._sources = Poses.draw(contour_angles(pixels), weights, _CANDIDATES, generator)
-        self._detail = enlarge(self._high_pass(style))
+        self._detail = enlarge(style - blur(style, _DETAIL_CELLS * self._cell_px))
         self._keys = self._cut_keys(style, self._sources)
         jitter = torch.rand(_JITTER_PERIOD_CELLS, len(self._keys), generator=generator)
         self._jitter = _JITTER_DISTANCE * jitter
@@ -53,27 +54,26 @@ class StrokeSampler:
     def sample(
         self, image: torch.Tensor, content: torch.Tensor, mask: torch.Tensor
     ) -> torch.Tensor:
-        """Returns what to add to an image, weighted by a mask, (1, 1, H, W).
+        """Returns what to add to an image of `size`, weighted by a mask, (1, 1, h, w).
 
-        The strokes suit the colours of `image`, and follow the contours of `content`.
+        The strokes suit the colours of `image`, and follow the contours of `content`. All three
+        may be at a lower resolution.
         """
-        size = size_of(image)
+        size = self._size
         small = resize(content, fit_size(size, _ORIENTATION_SIDE_PX), "bilinear")
         angles = resize(contour_angles(to_array(small, np.float32)), size, "nearest")
         grid = PatchGrid(angles, mask, self._cell_px)
         distances = torch.cdist(self._cut_keys(image, grid.poses), self._keys)
-        distances += self._jitter[grid.indices % _JITTER_PERIOD_CELLS].to(distances)
+        distances += self._jitter[grid.indices % _JITTER_PERIOD_CELLS]
         poses = self._sources.align(distances.argmin(dim=1), grid.poses)
         side = 2 * self._cell_px
         # The squares of this window sum to 1, which keeps the variance (Heitz & Neyret 2018).
         ramp = torch.sin(math.pi / 2 * torch.hann_window(side))
         strokes = grid.paste(poses.cut(self._detail, side), ramp)
-        detail = self._high_pass(content.mean(dim=1, keepdim=True))
-        variance = blur(detail.square(), _DETAIL_CELLS * self._cell_px).clamp_min(0)
-        return mask / (1 + variance / _BUSY_CONTRAST**2) * strokes
-
-    def _high_pass(self, image: torch.Tensor) -> torch.Tensor:
-        return image - blur(image, _DETAIL_CELLS * self._cell_px)
+        detail_px = _DETAIL_CELLS * self._cell_px * content.shape[2] / size[0]
+        luminance = content.mean(dim=1, keepdim=True)
+        variance = blur((luminance - blur(luminance, detail_px)).square(), detail_px).clamp_min(0)
+        return strokes * resize(mask / (1 + variance / _BUSY_CONTRAST**2), size, "bilinear")
 
     def _cut_keys(self, image: torch.Tensor, poses: Poses) -> torch.Tensor:
         spacing = self._cell_px / _KEY_SAMPLES_PER_CELL

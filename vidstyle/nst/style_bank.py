@@ -117,7 +117,7 @@ class StyleBank:
         features = self._features.get(key)
         if features is None:
             features = self._features[key] = [
-                self._extract(network(style.image, layers), positions)
+                self._extract(network(style.image.to(network.device), layers), positions)
                 for style in self.scaled(size)
             ]
         return features
@@ -132,7 +132,7 @@ class StyleBank:
         max_scale = (_MAX_STYLE_PIXELS / (height * width)) ** 0.5
         scale = min(min(equal_area_scale, 1.0) * self._scale, max_scale)
         scaled_size = max(16, round(height * scale)), max(16, round(width * scale))
-        return resize(style, scaled_size).clamp(0, 1).to(self.network.device)
+        return resize(style, scaled_size).clamp(0, 1)
 
 
 def _subsample(features: Features, positions: int) -> Features:

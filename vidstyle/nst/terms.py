@@ -5,7 +5,7 @@ The formulas are in `nst.losses`, and the weights in `nst.schedule`.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import NamedTuple
 
@@ -35,7 +35,10 @@ _STRUCTURE_POOL_PX = 4
 
 
 class Tile(NamedTuple):
-    """What the terms know about the part of a level that is being optimised."""
+    """What the terms know about the part of a level that is being optimised.
+
+    Images and masks are on the CPU, and activations on the device of the network.
+    """
 
     level: Level
     network: VGG
@@ -51,12 +54,20 @@ class Tile(NamedTuple):
     """The reference frame's mean squared activation per content layer. Normalising by a tile's own
     would suppress all strokes in a flat tile."""
 
+    def upload(self, tensor: torch.Tensor) -> torch.Tensor:
+        """Copies a tensor to the device of the network. Call it once, not in every step."""
+        return tensor.to(self.network.device)
+
+    def upload_mask(self, mask: torch.Tensor, layers: Iterable[str]) -> Features:
+        """Uploads a mask, (1, 1, h, w), at the size of each layer."""
+        sizes = {name: layer_size(size_of(mask), name) for name in layers}
+        return {name: self.upload(resize(mask, size, "bilinear")) for name, size in sizes.items()}
+
 
 def build_content_term(tile: Tile) -> Loss | None:
     """Compares the activations with those of the content image."""
-    targets = tile.network(tile.inputs.content, tile.level.content_layers)
-    weight = tile.inputs.content_weight
-    weights = {name: resize(weight, size_of(targets[name]), "bilinear") for name in targets}
+    targets = tile.network(tile.upload(tile.inputs.content), tile.level.content_layers)
+    weights = tile.upload_mask(tile.inputs.content_weight, targets)
 
     def loss(features: Features) -> torch.Tensor:
         return sum_losses(
@@ -72,9 +83,7 @@ def build_style_term(tile: Tile) -> Loss | None:
     regions = []
     for weights, mask in tile.inputs.blend.split(tile.style_mask):
         targets = _blend_statistics(tile, weights, mask)
-        size = size_of(mask)
-        masks = {name: resize(mask, layer_size(size, name), "bilinear") for name in targets}
-        regions.append((mask.mean(), masks, targets))
+        regions.append((float(mask.mean()), tile.upload_mask(mask, targets), targets))
     total_area = sum(area for area, _, _ in regions)
 
     def loss(features: Features) -> torch.Tensor:
@@ -109,7 +118,8 @@ def build_temporal_term(tile: Tile) -> Loss | None:
     mask = tile.inputs.temporal_mask
     if not mask.any():
         return None
-    return lambda features: temporal_loss(features["input"], tile.inputs.warped, mask)
+    warped, mask = tile.upload(tile.inputs.warped), tile.upload(mask)
+    return lambda features: temporal_loss(features["input"], warped, mask)
 
 
 def build_total_variation_term(tile: Tile) -> Loss:
@@ -120,13 +130,14 @@ def build_total_variation_term(tile: Tile) -> Loss:
 def build_structure_term(tile: Tile) -> Loss:
     """Ties the low frequencies to the result of the coarse levels."""
     pool = partial(functional.avg_pool2d, kernel_size=_STRUCTURE_POOL_PX, ceil_mode=True)
-    target = pool(tile.initial)
+    target = tile.upload(pool(tile.initial))
     return lambda features: (pool(features["input"]) - target).square().mean()
 
 
 def build_edge_term(tile: Tile) -> Loss:
     """Keeps the strongest edges of the content image."""
-    return lambda features: edge_loss(features["input"], tile.inputs.content)
+    content = tile.upload(tile.inputs.content)
+    return lambda features: edge_loss(features["input"], content)
 
 
 TERMS: dict[str, Callable[[Tile], Loss | None]] = {

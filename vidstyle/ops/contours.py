@@ -52,25 +52,27 @@ def contour_angles(image: FloatArray, fallback: FloatArray | None = None) -> Flo
     field = orientation_field(image)
     if fallback is not None:
         field += _FALLBACK_WEIGHT * orientation_field(fallback)
-    return np.asarray(cv2.phase(*cv2.split(field)) / 2, np.float32)
+    return np.asarray(cv2.phase(field[..., 0], field[..., 1]) / 2, np.float32)
 
 
-def blur_along_contours(image: FloatArray, angles: FloatArray) -> FloatArray:
-    """Line integral convolution (Cabral & Leedom 1993) along the `contour_angles`."""
+def smooth_along_contours(
+    image: FloatArray, content: FloatArray, angles: FloatArray | None = None
+) -> FloatArray:
+    """Line integral convolution (Cabral & Leedom 1993), except at the corners of `content`.
+
+    It follows the given `contour_angles`, or else those of `content`. The result is not clamped.
+    """
+    if angles is None:
+        angles = contour_angles(content, image)
     tangent: Any = _TAP_SPACING_PX * cv2.merge([-np.sin(angles), np.cos(angles)])
     blurred = (1 - 2 * sum(_TAP_WEIGHTS)) * image
     for distance, weight in enumerate(_TAP_WEIGHTS, 1):
         offset = distance * tangent
         blurred += weight * (sample(image, offset) + sample(image, -offset))
-    return blurred + _SHARPENING * high_pass(blurred, _SHARPENING_SIGMA_PX)
-
-
-def smooth_along_contours(image: FloatArray, content: FloatArray) -> FloatArray:
-    """Blurs an image along the edges of `content`, except at its corners."""
-    smoothed = blur_along_contours(image, contour_angles(content, image))
+    smoothed = blurred + _SHARPENING * high_pass(blurred, _SHARPENING_SIGMA_PX)
     cosine, sine, trace = _structure_tensor(cv2.cvtColor(content, cv2.COLOR_RGB2GRAY))
-    corner_strength = (trace - np.hypot(cosine, sine)) / _CORNER_SLOPE**2
-    return blend_images(image, smoothed, 1 / (1 + np.square(corner_strength))).clip(0, 1)
+    corner_strength = (trace - cv2.magnitude(cosine, sine)) / _CORNER_SLOPE**2
+    return blend_images(image, smoothed, 1 / (1 + np.square(corner_strength)))
 
 
 def _structure_tensor(luma: Any) -> list[FloatArray]:

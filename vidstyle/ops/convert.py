@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import cv2
 import numpy as np
 import numpy.typing as npt
 import torch
@@ -14,9 +15,9 @@ def to_tensor(array: npt.NDArray[Any], device: torch.device | str = "cpu") -> to
 
     uint8 and uint16 are scaled to [0, 1]. float32 is kept as it is.
     """
-    if array.dtype.kind == "u":
-        array = array.astype(np.float32) / float(np.iinfo(array.dtype).max)
     channels_first = np.ascontiguousarray(np.atleast_3d(array).transpose(2, 0, 1))
+    if array.dtype.kind == "u":
+        channels_first = channels_first / np.float32(np.iinfo(array.dtype).max)
     return torch.from_numpy(channels_first)[None].to(device)
 
 
@@ -28,5 +29,6 @@ def to_array(image: torch.Tensor, dtype: npt.DTypeLike = np.uint8) -> npt.NDArra
     target = np.dtype(dtype)
     values = image.detach()
     if target.kind == "u":
-        values = values.clamp(0, 1).mul(256**target.itemsize - 1).round()
-    return np.ascontiguousarray(values[0].permute(1, 2, 0).cpu().numpy(), target)
+        values = values.clamp(0, 1).mul_(256**target.itemsize - 1).round_()
+    planes = values[0].cpu().numpy().astype(target, copy=False)
+    return np.atleast_3d(cv2.merge([*planes]))  # several times faster than a transposed copy

@@ -9,11 +9,12 @@ from torch.nn import functional
 
 from vidstyle.ops.filters import dilate
 from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.warp import remap_tensor
 from vidstyle.types import FloatArray, Size
 
 
 class Poses(NamedTuple):
-    """Where patches lie in an image of `size`. The tensors are on the CPU."""
+    """Where patches lie in an image of `size`."""
 
     size: Size
     centers: torch.Tensor
@@ -34,14 +35,13 @@ class Poses(NamedTuple):
     ) -> Poses:
         """Draws up to `count` poses, with a density like `weights`, (1, 1, h, w) of any size."""
         height, width = size_of(angles)
-        probabilities = resize(weights.cpu(), (height, width), "bilinear").flatten()
+        probabilities = resize(weights, (height, width), "bilinear").flatten()
         count = min(count, height * width // 4)  # adjacent patches are nearly equal
         indices = torch.multinomial(probabilities, count, replacement=True, generator=generator)
         return cls.along(angles, torch.stack([indices // width, indices % width], dim=1))
 
     def align(self, indices: torch.Tensor, targets: Poses) -> Poses:
         """Selects a pose for each target, rotated so that its patch has the target's direction."""
-        indices = indices.cpu()
         return Poses(self.size, self.centers[indices], self.angles[indices] - targets.angles)
 
     def cut(self, image: torch.Tensor, side: int, spacing: float = 1) -> torch.Tensor:
@@ -55,10 +55,10 @@ class Poses(NamedTuple):
         # What the row, column, cosine and sine of a pose add to the (x, y) of each sample.
         terms = (zeros, ones), (ones, zeros), (x, y), (-y, x)
         basis = torch.stack([torch.stack(pair, dim=1) for pair in terms])
-        basis *= 2 / torch.tensor(self.size[::-1])
+        basis *= (torch.tensor(size_of(image)) / torch.tensor(self.size)).flip(0)
         poses = torch.column_stack([self.centers, self.angles.cos(), self.angles.sin()])
-        grid = (poses.to(image) @ basis.flatten(1).to(image)).sub_(1).view(1, -1, side**2, 2)
-        samples = functional.grid_sample(image, grid, "bilinear", "reflection", False)
+        positions = (poses @ basis.flatten(1)).sub_(0.5).view(-1, side**2, 2)
+        samples = remap_tensor(image, positions.numpy())
         return samples[0].transpose(0, 1).flatten(1)
 
 
@@ -75,7 +75,7 @@ class PatchGrid:
 
     def __init__(self, angles: FloatArray, mask: torch.Tensor, stride: int) -> None:
         rows, columns = (torch.arange(0, side + stride, stride) for side in size_of(angles))
-        covered = dilate(resize(mask.cpu(), (len(rows), len(columns)), "bilinear"), 2)
+        covered = dilate(resize(mask, (len(rows), len(columns)), "bilinear"), 2)
         self.indices = covered.flatten().nonzero()[:, 0]
         self.poses = Poses.along(angles, torch.cartesian_prod(rows, columns)[self.indices])
         self._stride = stride
@@ -88,9 +88,11 @@ class PatchGrid:
         strides = torch.tensor([width + margin, 1])
         offsets = torch.cartesian_prod(torch.arange(side), torch.arange(side)) @ strides
         pixels = (self.poses.centers @ strides)[:, None] + offsets
-        values = patches.unflatten(1, (-1, side**2)) * ramp.outer(ramp).flatten().to(patches)
+        values = (
+            patches.reshape(-1, patches.shape[1] // side**2, side**2) * ramp.outer(ramp).flatten()
+        )
         canvas = patches.new_zeros(values.shape[1], height + margin, width + margin)
-        pixels = pixels.flatten().to(patches.device)
+        pixels = pixels.flatten()
         for plane, channel in zip(canvas, values.unbind(1), strict=True):
             plane.view(-1).index_add_(0, pixels, channel.flatten())
         return canvas[None, :, side // 2 :, side // 2 :][..., :height, :width]

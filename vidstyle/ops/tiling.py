@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 import cv2
 import numpy as np
@@ -18,15 +18,43 @@ MAX_TILE_PIXELS = 300_000
 """Largest tile for refinement and patch replacement. It bounds their memory."""
 _TILE_OVERHEAD_PIXELS = 2000
 """The fixed cost of one more tile, as an equivalent area."""
+_ROUNDED_SIDES = 4
+_MAX_ROUNDING_PX = 256
 _MARGIN_PX = 16
 """Context around the masked pixels of a tile. Neighbouring tiles overlap in it."""
 
 
-def split_into_tiles(mask: torch.Tensor, max_pixels: float = math.inf) -> list[Region]:
-    """Covers the nonzero pixels of a mask, (1, 1, H, W), with tiles that include a margin."""
+def split_into_tiles(
+    mask: torch.Tensor, max_pixels: float = math.inf, is_rounded: bool = False
+) -> list[Region]:
+    """Covers the nonzero pixels of a mask, (1, 1, H, W), with tiles that include a margin.
+
+    With `is_rounded`, their sides are quarters of the image's, plus margins, which gives at most 16
+    shapes up to 1024 pixels. GPU backends compile and keep a convolution for each shape.
+    """
     height, width = size_of(mask)
-    binary = (mask[0, 0] > 0).byte().cpu().numpy()
-    return _cover((slice(0, height), slice(0, width)), binary, max_pixels)
+    binary = (mask[0, 0] > 0).byte().numpy()
+    is_rounded = is_rounded and not binary.all()  # a whole image is always split alike
+
+    def enlarge(tile: Region) -> Region:
+        if is_rounded and _area(tile):
+            return _round_up(tile[0], height), _round_up(tile[1], width)
+        return tile
+
+    def cost(regions: Iterable[Region]) -> int:
+        return sum(_area(enlarge(_bounding_tile(region, binary))) for region in regions)
+
+    def cover(region: Region) -> list[Region]:
+        """Splits a region if that saves pixels, or if it is too large."""
+        tile = _bounding_tile(region, binary)
+        if not _area(tile):
+            return []
+        halves = min(_candidate_splits(tile), key=cost)
+        if _area(tile) <= max_pixels and cost([region]) <= cost(halves) + _TILE_OVERHEAD_PIXELS:
+            return [enlarge(tile)]
+        return [tile for half in halves for tile in cover(half)]
+
+    return cover((slice(0, height), slice(0, width)))
 
 
 def update_tiles(
@@ -35,6 +63,7 @@ def update_tiles(
     update: Callable[[Region, torch.Tensor, ProgressCallback], torch.Tensor],
     progress: ProgressCallback = ignore_progress,
     max_pixels: float = MAX_TILE_PIXELS,
+    is_rounded: bool = False,
 ) -> torch.Tensor:
     """Returns a copy of (1, C, H, W) in which the tiles that cover a mask are blended with updates.
 
@@ -42,11 +71,11 @@ def update_tiles(
     of the progress. It returns the new pixels.
     """
     result = image.clone()
-    tiles = split_into_tiles(mask, max_pixels)
+    tiles = split_into_tiles(mask, max_pixels, is_rounded)
     for index, tile in enumerate(tiles):
         share = sub_progress(progress, index / len(tiles), 1 / len(tiles), len(tiles) == 1)
         pixels = crop(result, tile)
-        pixels.lerp_(update(tile, pixels, share), feather_weights(tile, size_of(image)).to(image))
+        pixels.lerp_(update(tile, pixels, share), feather_weights(tile, size_of(image)))
     return result
 
 
@@ -65,20 +94,12 @@ def feather_weights(tile: Region, size: Size) -> torch.Tensor:
     return _ramp(rows, size[0])[:, None] * _ramp(columns, size[1])
 
 
-def _cover(region: Region, mask: npt.NDArray[np.uint8], max_pixels: float) -> list[Region]:
-    """Covers the mask within a region, splitting it if that saves pixels or it is too large."""
-
-    def cost(halves: tuple[Region, Region]) -> int:
-        return sum(_area(_bounding_tile(half, mask)) for half in halves)
-
-    tile = _bounding_tile(region, mask)
-    area = _area(tile)
-    if not area:
-        return []
-    halves = min(_candidate_splits(tile), key=cost)
-    if area <= max_pixels and area <= cost(halves) + _TILE_OVERHEAD_PIXELS:
-        return [tile]
-    return [tile for half in halves for tile in _cover(half, mask, max_pixels)]
+def _round_up(span: slice, length: int) -> slice:
+    unit = min(math.ceil(length / _ROUNDED_SIDES), _MAX_ROUNDING_PX)
+    units = max(math.ceil((span.stop - span.start - 2 * _MARGIN_PX) / unit), 1)
+    side = min(units * unit + 2 * _MARGIN_PX, length)
+    start = min(span.start, length - side)
+    return slice(start, start + side)
 
 
 def _candidate_splits(region: Region) -> Iterator[tuple[Region, Region]]:

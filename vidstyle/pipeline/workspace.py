@@ -25,6 +25,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Self
 
+import cv2
 import numpy as np
 from filelock import FileLock, Timeout
 
@@ -35,8 +36,7 @@ from vidstyle.types import ImageArray, MediaInfo
 logger = logging.getLogger(__name__)
 
 MASKS_DIRECTORY = "masks"
-_PNG_BYTES_PER_PIXEL = 2
-"""Typical for a stylized frame."""
+_PNG_BYTES_PER_PIXEL = 3
 
 
 def read_manifest(directory: Path) -> dict[str, Any]:
@@ -280,9 +280,10 @@ class ShotWorkspace:
 
 
 def _write_png(path: Path, image: ImageArray) -> None:
-    """OpenCV's default, run-length coding, is several times faster than Pillow's lowest level."""
+    """Strokes compress by only a quarter, so the file is not compressed."""
+    options = cv2.IMWRITE_PNG_COMPRESSION, 0, cv2.IMWRITE_PNG_FILTER, cv2.IMWRITE_PNG_FILTER_NONE
     with atomic_write(path) as temporary:
-        write_with_opencv(temporary, image)
+        write_with_opencv(temporary, image, *options)
 
 
 def read_stylized_frame(file: Path) -> ImageArray:

@@ -91,14 +91,17 @@ class FrameAnalysis(NamedTuple):
 
 
 def describe_frames(
-    frames: Iterable[Frame], layout: ShotLayout, previous: FrameContent | None, context: ShotContext
+    frames: Iterable[tuple[Frame, StyleBlend]],
+    layout: ShotLayout,
+    previous: FrameContent | None,
+    context: ShotContext,
 ) -> Iterator[tuple[FrameAnalysis, FrameContent | None]]:
     """Yields each analysis, still with zero flow, and the content of the frame before."""
     area = layout.active_area
     size = size_of(layout.reference.image)
     zero_flow = np.zeros((*size, 2), np.float32)
     colors = context.fit_colors(layout.reference.image)
-    for frame in frames:
+    for frame, blend in frames:
         layout = layout.follow(frame, context.settings)
         if layout.reference.rate:
             colors = context.fit_colors(layout.reference.image)
@@ -112,7 +115,6 @@ def describe_frames(
             brightness = fade_brightness(image, layout.reference.image, layout.highlights)
             is_empty_ground = layout.highlights is not None and brightness == 1
             opacity = 1.0 if is_empty_ground else style_opacity(frame)
-        blend = context.blend_at(frame)
         blend = blend.transform(lambda masks: resize(crop(masks, area), size, "bilinear"))
         content = _describe(frame.rgb[area], image, brightness, blend, colors, layout.noise)
         may_repeat = user_keyframe is None

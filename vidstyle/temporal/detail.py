@@ -12,7 +12,7 @@ import cv2
 import numpy as np
 import numpy.typing as npt
 
-from vidstyle.ops.filters import add_saturated, blend_images
+from vidstyle.ops.filters import add_saturated
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import ImageUint8, Size
 
@@ -66,13 +66,12 @@ def restore_thin_edges(
     side = 2 * math.ceil(len(detail) / working_size[0]) + 1
     density = cv2.blur(mask, (side, side))
     mask = np.asarray(cv2.LUT(density, _THIN_EDGE_RAMP), np.uint8)
-    strokes = np.dstack([image, np.full_like(detail, 128)])
-    return replace_detail(image, strokes, detail, mask, working_size)
+    return replace_detail(image, np.full_like(detail, 128), detail, mask, working_size)
 
 
 def replace_detail(
     image: npt.NDArray[Any],
-    strokes: npt.NDArray[Any],
+    depicted: npt.NDArray[Any],
     detail: Detail,
     mask: ImageUint8,
     working_size: Size,
@@ -80,20 +79,21 @@ def replace_detail(
     """Gives a stylized image, (H, W, 3) in [0, 255], a frame's detail within a mask.
 
     Args:
-        strokes: (H, W, 4): a stylized image and the detail that it depicts. What that does not
-            explain of its high frequencies is added too.
+        depicted: the detail that the image shows. The rest of its high frequencies are strokes.
     """
-    if not mask.any():
+    indices = np.flatnonzero(mask > 0)  # mostly a few per cent of the frame
+    if not len(indices):
         return image
-    colors = cv2.cvtColor(strokes, cv2.COLOR_RGBA2RGB)
-    base = _low_pass(colors, working_size)
-    texture = cv2.addWeighted(colors, _STROKE_WEIGHT, base, -_STROKE_WEIGHT, 0, dtype=cv2.CV_16S)
-    depicted = cv2.extractChannel(strokes, 3)
-    offset = -256 * (1 - _STROKE_WEIGHT)
-    edges = cv2.addWeighted(detail, 2, depicted, -2 * _STROKE_WEIGHT, offset, dtype=cv2.CV_16S)
-    high = cv2.add(texture, cv2.merge([edges] * 3))
-    replaced = add_saturated(_low_pass(image, working_size), high, image.dtype)
-    return blend_images(image, replaced, np.divide(mask, 255, dtype=np.float32))
+    colors, base, old, new, alpha = (
+        one.reshape(mask.size, -1).take(indices, axis=0).astype(np.float32)
+        for one in (image, _low_pass(image, working_size), depicted, detail, mask)
+    )
+    strokes = colors - base - 2 * (old - 128)
+    replaced = (base + 2 * (new - 128) + _STROKE_WEIGHT * strokes).clip(0, 255)
+    result = image.copy()
+    change = alpha / 255 * (replaced - colors)
+    result.reshape(-1, 3)[indices] = add_saturated(colors, change, image.dtype)
+    return result
 
 
 def _distance_from_range(detail: Detail, other: Detail) -> npt.NDArray[Any]:

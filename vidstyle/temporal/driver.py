@@ -1,4 +1,4 @@
-"""Runs `temporal.loop` or `temporal.ruder` over a shot, while a thread analyses the next interval.
+"""Runs `temporal.loop` or `temporal.ruder` over a shot, while threads analyse the next interval.
 
 The loops see only the frames that have changed, without their bars and fades.
 """
@@ -12,7 +12,7 @@ from functools import lru_cache, partial
 from itertools import chain, dropwhile, islice, takewhile
 from typing import NamedTuple
 
-from vidstyle.concurrency import parallel_map, prefetch
+from vidstyle.concurrency import map_ahead
 from vidstyle.config.settings import FLOW_ESTIMATORS
 from vidstyle.errors import UsageError
 from vidstyle.nst.schedule import MIN_SIDE_PX
@@ -135,8 +135,12 @@ def _stylize_intervals(
     if end is not None:
         end = end._replace(frame=replace(end.frame))  # a loop has the same frame at its start
         frames = chain(frames, [end.frame])
-    described = describe_frames(frames, layout, content, context)
-    analyses = parallel_map(partial(add_flow, context.estimate_flow, exact_forward), described)
+    analyses = map_ahead(
+        partial(describe_frames, layout=layout, previous=content, context=context),
+        partial(add_flow, context.estimate_flow, exact_forward),
+        ((frame, context.blend_at(frame)) for frame in frames),
+        context.settings.temporal.keyframe_interval,
+    )
     intervals = split_into_intervals(
         analyses,
         checkpoint is None,
@@ -145,8 +149,8 @@ def _stylize_intervals(
         has_given_end=end is not None,
     )
     get_stylizer = lru_cache(maxsize=1)(context.create_stylizer)
-    with closing(analyses), closing(prefetch(intervals)) as prefetched:
-        for members in prefetched:
+    with closing(analyses):
+        for members in intervals:
             last = members[-1]
             count = len(members)
             if end is not None and last.source is end.frame:

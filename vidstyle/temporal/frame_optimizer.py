@@ -61,12 +61,14 @@ class FrameOptimizer:
             return warped
         stylizer = self.get_stylizer(frame.colors)
         schedule = plan(stylizer.settings, frame.size)
-        initial = resize(warped.image, schedule.size)[..., :3] / np.float32(255)
+        initial = to_tensor(resize(warped.image, schedule.size)[..., :3])
+        if warped.image.dtype != np.uint8:  # `to_tensor` scales integers only
+            initial = (initial / 255).clamp(0, 1)
         arguments = (
             schedule,
-            to_tensor(initial, stylizer.device).clamp(0, 1),
+            initial,
             self._remove_fade(frame, schedule.size),
-            UpdateMasks(*(to_tensor(mask, stylizer.device) for mask in masks)),
+            UpdateMasks(*(to_tensor(mask) for mask in masks)),
             frame.blend,
             sub_progress(partial(self._report, frame), 0, 1, pass_image=False),
         )
@@ -79,8 +81,7 @@ class FrameOptimizer:
     def _remove_fade(self, frame: FrameAnalysis, size: Size) -> torch.Tensor:
         """Returns the active area of a frame at full brightness, (1, 3, *size) in [0, 1]."""
         image = resize(frame.source.image[frame.layout.active_area], size)
-        device = self.get_stylizer(frame.colors).device
-        return (to_tensor(image, device) / frame.brightness).clamp(0, 1)
+        return (to_tensor(image) / frame.brightness).clamp(0, 1)
 
     def _to_stylization(
         self, image: torch.Tensor, frame: FrameAnalysis, dtype: npt.DTypeLike

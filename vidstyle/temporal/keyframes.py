@@ -46,7 +46,7 @@ def advance_keyframe(
     flow = _accumulate_flows(one.backward_flow for one in frames)[-1]
     is_static = all(one.is_camera_static for one in frames)
     warped, confidence, flow, _ = warp_reference(
-        frames[-1], keyframe.stylization, flow, is_static, keyframe.validity, always_lanczos=True
+        frames[-1], keyframe.stylization, flow, is_static, keyframe.validity, is_lasting=True
     )
     magnification = sample(keyframe.log_magnification, flow) + log_magnification(flow)
     if not is_static:

@@ -6,10 +6,11 @@ The first frame of a shot is stylized like an image. The others come in interval
 1. Its last frame is stylized ahead as a keyframe, starting from the keyframe before.
 2. Each frame, the last included, starts as a blend of the warped previous frame and the two warped
    keyframes. These long-term references keep repeated warping from blurring the strokes.
-3. The pixels that none of the three shows are optimised against a pruned VGG, under the content,
-   style and temporal losses. All others are reused. (`draft` skips the steps, not the patches.)
+3. The pixels that none of the three shows start from the content image and strokes of the style.
+   They are optimised against a pruned VGG, under the content, style and temporal losses (except in
+   `draft`). All others are reused.
 4. For the output, `Stylization.render` adds what has changed in the content since the strokes were
-   made, such as lighting. That correction is not carried to the next frame.
+   made, such as lighting, and restores their contrast. This is not carried to the next frame.
 
 `--temporal-weight` scales both the temporal loss and the previous frame's share of the blend.
 
@@ -23,10 +24,12 @@ Each pixel has one flow vector, so in a dissolve or a reflection the strokes fol
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import closing
 from itertools import islice
 
 import numpy as np
 
+from vidstyle.concurrency import prefetch
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import UpdateMasks
 from vidstyle.nst.schedule import plan_keyframe, plan_new_pixels
@@ -57,9 +60,11 @@ def stylize_interval(
     """Yields the state after each changed frame of an interval."""
     start, previous = state.keyframe, state.previous
     end = stylize_keyframe(interval, start, optimizer)
-    for frame, keyframes in warp_keyframes(interval.changed, start, end, _KEYFRAME_WEIGHT):
-        previous, maps = stylize_frame(frame, previous, keyframes, optimizer)
-        yield LoopState(previous, end, maps)
+    references = warp_keyframes(interval.changed, start, end, _KEYFRAME_WEIGHT)
+    with closing(prefetch(references)) as prefetched:  # a thread warps them one frame ahead
+        for frame, keyframes in prefetched:
+            previous, maps = stylize_frame(frame, previous, keyframes, optimizer)
+            yield LoopState(previous, end, maps)
 
 
 def stylize_frame(
@@ -81,7 +86,7 @@ def stylize_frame(
     region = clean_mask(new)  # isolated pixels are not worth optimising
     new = np.minimum(new, region)
 
-    # Restart those pixels from the content image and style patches, and take a few steps.
+    # Restart those pixels from the content image and strokes, and optimise them.
     masks = UpdateMasks(update=new, reinitialize=np.ceil(region), temporal=confidence)
     optimized = optimizer.optimize(frame, warped, masks, plan_new_pixels)
     return warped.blend(optimized, new), DebugMaps(frame.backward_flow, confidence, new)

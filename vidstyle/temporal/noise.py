@@ -70,7 +70,7 @@ def measure_noise(images: Sequence[ImageUint8], working_size: Size) -> Noise:
         flow = farneback(*small)
         if np.median(np.linalg.norm(flow, axis=2)) < _MAX_MOTION_PX:
             levels.append([_measure_residual(*small, flow), _measure_residual(*large, flow)])
-    noise = Noise(*np.median(levels or [Noise()], axis=0).tolist())
+    noise = Noise(*np.median(levels or [[0, 0]], axis=0).tolist())
     return noise if noise.fine < _MAX_NOISE_LEVELS else Noise()
 
 

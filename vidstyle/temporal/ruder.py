@@ -38,7 +38,7 @@ def stylize_frames(
     previous = state.previous
     for frame in interval.changed:
         # Warp the previous result (section 4.1).
-        reference = warp_reference(frame, previous, frame.backward_flow, always_lanczos=True)
+        reference = warp_reference(frame, previous, frame.backward_flow, is_lasting=True)
 
         # c is 0 where the two flows disagree, and on motion boundaries (eq. 5 and 6).
         flows = to_tensor(frame.backward_flow), to_tensor(frame.forward_flow)

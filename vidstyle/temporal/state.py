@@ -91,7 +91,8 @@ class Stylization(NamedTuple):
         colors = restore_variance(cv2.cvtColor(self.image, cv2.COLOR_RGBA2RGB), self.variance)
         image = add_saturated(colors, change, colors.dtype)
         mask = self.changed_detail(content)
-        return replace_detail(image, self.image, content.detail, mask, size_of(self.descriptor))
+        depicted = cv2.extractChannel(self.image, 3)
+        return replace_detail(image, depicted, content.detail, mask, size_of(self.descriptor))
 
 
 class Keyframe(NamedTuple):

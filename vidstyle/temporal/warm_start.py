@@ -38,7 +38,7 @@ def warp_reference(
     flow: Flow,
     is_camera_static: bool = False,
     validity: Mask | None = None,
-    always_lanczos: bool = False,
+    is_lasting: bool = False,
 ) -> Reference:
     """Warps a stylized frame to the current one, and rates the flow; see `select_flow`.
 
@@ -52,7 +52,7 @@ def warp_reference(
     else:  # the flow of a single frame has dragged little
         confidence = warp_confidence(*descriptors, flow, noise)
     descriptor = sample(stylization.descriptor, flow, cv2.INTER_CUBIC)
-    image = warp_array(stylization.image, flow, always_lanczos)
+    image = warp_array(stylization.image, flow, is_lasting)
     warped = Stylization(image, descriptor, sample(stylization.variance, flow))
     if validity is not None:
         confidence *= sample(validity, flow)

@@ -1,0 +1,79 @@
+"""Tests for the strokes of new pixels, for how they last, and for the shapes they come in."""
+
+import threading
+
+import cv2
+import numpy as np
+import torch
+
+from tests.nst.test_patches import stripes
+from tests.scenes import Scene
+from tests.temporal.test_stylizer import PANORAMA, make_stylizer, stack_images, to_frames
+from vidstyle import Stylizer
+from vidstyle.nst.strokes import StrokeSampler
+from vidstyle.ops.atlas import Atlas
+from vidstyle.ops.tiling import crop, split_into_tiles
+
+RAMP = torch.linspace(0.2, 0.8, 96).view(96, 1).repeat(1, 3, 1, 96)
+
+
+def test_strokes_follow_the_contours_within_the_mask():
+    mask = torch.zeros(1, 1, 96, 96)
+    mask[..., :48] = 1
+    strokes = StrokeSampler(stripes(64), (96, 96)).sample(RAMP, RAMP, mask)
+    assert not strokes[..., 48:].any()
+    assert strokes.diff(dim=2).std() > 1.5 * strokes.diff(dim=3).std()
+
+
+def test_flat_style_adds_no_strokes():
+    sampler = StrokeSampler(torch.full((1, 3, 16, 16), 0.5), (96, 96))
+    assert sampler.sample(RAMP, RAMP, RAMP[:, :1]).abs().max() < 1e-4
+
+
+def test_smooth_subject_between_keyframes_gets_strokes_unless_it_is_skin():
+    details = []
+    for color in (60, 110, 200), (200, 150, 120):
+        images = [PANORAMA[:, :96].copy() for _ in range(3)]
+        images[1][:, :48] = color
+        stylizer = make_stylizer(optimize={"frame_iterations": 0})
+        _, result, _ = stack_images(stylizer.video(to_frames(images)))
+        details.append(np.diff(result[:, :36], axis=1).std())
+    cloth, skin = details
+    assert cloth > 15
+    assert skin < 0.5 * cloth
+
+
+def test_finest_detail_outlasts_many_warps():
+    scene = Scene(size=(48, 64), pan=(0.25, 0.25), zoom=1, turn=0, disc_radius=0)
+    frames = to_frames([scene.frame(t) for t in range(15)])
+    images = stack_images(make_stylizer(temporal={"keyframe_interval": 2}).video(frames))
+    first, last = (cv2.Laplacian(one, -1) for one in images[[0, -1]].mean(axis=3))
+    assert 0.72 < last[4:-12, 4:-12].var() / first[8:-8, 8:-8].var() < 1.1  # 0.6 unrestored
+
+
+def test_atlases_and_rounded_tiles_cover_any_mask_in_few_shapes():
+    random = np.random.default_rng(0)
+    image = torch.rand(1, 3, 216, 384)
+    atlas_shapes, tile_shapes = set(), set()
+    for _ in range(60):
+        mask = torch.zeros(1, 1, 216, 384)
+        for top, left, height, width in random.integers(1, (216, 384, 120, 200), (2, 4)):
+            mask[..., top : top + height, left : left + width] = 1
+        atlas = Atlas(mask, (216, 384))
+        assert torch.equal(mask * atlas.unpack(atlas.pack(image), 0 * image), mask * image)
+        atlas_shapes.add(atlas.weights.shape)
+        for tile in split_into_tiles(mask, is_rounded=True):
+            tile_shapes.add(crop(mask, tile).zero_().shape)
+        assert not mask.any()
+    assert len(atlas_shapes) <= 6
+    assert len(tile_shapes) <= 16
+
+
+def test_frames_are_read_on_the_calling_thread():
+    def read_frames():
+        for _ in range(90):  # beyond the lookahead for the first frame
+            assert threading.current_thread() is caller
+            yield PANORAMA[:16, :16]
+
+    caller = threading.current_thread()
+    assert len([*Stylizer(PANORAMA, preset="draft").video(read_frames())]) == 90
