@@ -5,7 +5,9 @@ import pytest
 import torch
 
 from benchmarks.styles import SAMPLES
+from benchmarks.video import read_clip
 from tests.engine import count_multiplications, measure_cost
+from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style
 from vidstyle.nst.color_transfer import ShotColors
@@ -49,6 +51,13 @@ def test_pruned_channels_follow_those_of_the_full_network(network):
 def test_draft_is_finite_for_any_style(network, style):
     result = make_stylizer(network, style, Settings.preset("draft")).stylize(PHOTO, BLEND)
     assert result.isfinite().all()
+
+
+def test_subtle_draft_leaves_no_specks_on_a_face():
+    dog = resize(next(read_clip(SAMPLES / "clip.mp4")), (135, 201))
+    style = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), (180, 240))
+    change = Stylizer(style, preset="draft", style_weight=0.1)(dog) - dog.astype(int)
+    assert np.diff(change[55:85, 65:100], axis=1).std() < 8
 
 
 def test_preview_predicts_colors_and_layout_at_a_fraction_of_the_cost(network):

@@ -28,8 +28,6 @@ from vidstyle.ops.tiling import MAX_TILE_PIXELS, crop, feather_weights, update_t
 from vidstyle.progress import ProgressCallback
 from vidstyle.types import FloatArray, Region
 
-_MAX_PRUNED_PIXEL_STEP = 0.15
-"""Limit for each pixel. A pruned network can concentrate a step on a few, and leave specks."""
 _GUIDE_DETAIL_WEIGHT = 0.5
 """Weight of the content's detail in the patch search, so that patches follow its contours."""
 _GUIDE_DETAIL_PX = 9
@@ -159,7 +157,9 @@ class LevelRunner:
             progress(next(step_numbers) / level.steps, image, objective.losses)
 
         optimize = OPTIMIZERS[self.settings.optimize.optimizer]
-        max_step = _MAX_PRUNED_PIXEL_STEP if level.is_pruned else math.inf
+        max_step = math.inf
+        if level.is_pruned:  # a subtle style has no strokes to hide specks in
+            max_step = level.max_pruned_step * (self.settings.style.amount or 1)
         image = tile.upload(tile.initial)
         image = optimize(objective, image, level.steps, on_step, level.step_blur_px, max_step)
         return image.clamp(0, 1).cpu()

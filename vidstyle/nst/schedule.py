@@ -72,6 +72,8 @@ class Level(NamedTuple):
     content_layers: tuple[str, ...] = ()
     step_blur_px: float = 0.65
     """Sigma of the optimiser's preconditioner. With less, pooling leaves a grid pattern."""
+    max_pruned_step: float = 0.15
+    """For each pixel, in [0, 1]. A pruned network can concentrate a step on a few, as specks."""
     context_weight: float = 0.3
     """Weight of pixels outside the update mask in a tile's statistics. Without them, a small region
     would have to reproduce the contrast of the whole style."""
@@ -130,6 +132,8 @@ _MIN_PYRAMID_SIDES_PX = 80, 16
 _MAX_UPSAMPLING_FACTOR = 2.5
 _FIRST_DEEP_LAYER = "relu4_1"
 """From here on, layers are too slow for the output size."""
+_MAX_NEW_PIXEL_STEP = 0.06
+"""More leaves wiry lines beside a moving subject."""
 _NEW_PIXEL_LAYERS = 2
 MIN_SIDE_PX = 4
 """The shallow layers halve the size twice."""
@@ -204,6 +208,7 @@ def plan_new_pixels(settings: Settings, size: Size) -> Schedule:
         style_layers=layers,
         content_layers=layers[-1:],
         stroke_blend=_NEW_PIXEL_STROKES,
+        max_pruned_step=_MAX_NEW_PIXEL_STEP,
         patch_blend=None,
         patch_search=_FAST_SEARCH,
         patch_px=_choose_patch_px(size),
