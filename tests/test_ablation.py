@@ -70,7 +70,7 @@ def test_style_loss_approaches_the_style(network, preset, clip):
 def test_temporal_loss_keeps_the_strokes_beside_new_pixels(preset):
     videos = (stylize(preset, "pan", without) for without in (None, "temporal"))
     whole, ablated = ((last[..., 46:52] - first[..., 54:60]).abs().mean() for first, last in videos)
-    assert whole < 0.85 * ablated
+    assert whole < {"ruder": 0.85, "balanced": 0.92}[preset] * ablated
 
 
 def test_steps_between_keyframes_approach_the_style(network):

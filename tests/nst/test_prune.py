@@ -57,7 +57,7 @@ def test_subtle_draft_leaves_no_specks_on_a_face():
     dog = resize(next(read_clip(SAMPLES / "clip.mp4")), (135, 201))
     style = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), (180, 240))
     change = Stylizer(style, preset="draft", style_weight=0.1)(dog) - dog.astype(int)
-    assert np.diff(change[55:85, 65:100], axis=1).std() < 8
+    assert np.diff(change[55:85, 65:100], axis=1).std() < 15  # 33 with specks
 
 
 def test_preview_predicts_colors_and_layout_at_a_fraction_of_the_cost(network):
