@@ -20,6 +20,7 @@ os.environ.update(
     MKL_CBWR="AUTO",  # as in the CLI, so that Ray workers give bit-identical results
     OMP_NUM_THREADS="1",
     OMP_WAIT_POLICY="PASSIVE",
+    OPENCV_FOR_THREADS_NUM="1",
     VIDSTYLE_DEVICE="cpu",  # results on a GPU are not bit-identical
 )
 

@@ -13,7 +13,7 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.warp import remap_tensor
 from vidstyle.types import FloatArray, Size
 
-_CORE_PX = 52
+_CORE_PX = 48
 _MARGIN_PX = 6
 """Context around the core of a block: about the receptive field of VGG's second block."""
 _BLOCK_PX = _CORE_PX + 2 * _MARGIN_PX
@@ -24,7 +24,7 @@ _SEAM_PX = 4
 class Atlas:
     """A square of the blocks that cover a mask, or the whole frame if that is smaller.
 
-    A video thus has few shapes: at most one for every 64 pixels of a square frame's side.
+    A video thus has few shapes: at most one for every 60 pixels of a square frame's side.
 
     Args:
         mask: (1, 1, h, w) of any size, not all zero. All tensors are on the CPU.

@@ -25,7 +25,6 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Self
 
-import cv2
 import numpy as np
 from filelock import FileLock, Timeout
 
@@ -36,7 +35,8 @@ from vidstyle.types import ImageArray, MediaInfo
 logger = logging.getLogger(__name__)
 
 MASKS_DIRECTORY = "masks"
-_PNG_BYTES_PER_PIXEL = 3
+_PNG_BYTES_PER_PIXEL = 2
+"""Typical for a stylized frame."""
 
 
 def read_manifest(directory: Path) -> dict[str, Any]:
@@ -280,10 +280,9 @@ class ShotWorkspace:
 
 
 def _write_png(path: Path, image: ImageArray) -> None:
-    """Strokes compress by only a quarter, so the file is not compressed."""
-    options = cv2.IMWRITE_PNG_COMPRESSION, 0, cv2.IMWRITE_PNG_FILTER, cv2.IMWRITE_PNG_FILTER_NONE
+    """OpenCV's default, run-length coding, is several times faster than Pillow's lowest level."""
     with atomic_write(path) as temporary:
-        write_with_opencv(temporary, image, *options)
+        write_with_opencv(temporary, image)
 
 
 def read_stylized_frame(file: Path) -> ImageArray:
