@@ -30,11 +30,11 @@ _BLEED_PX = 2
 STABLE_BAR_FRAMES = 32
 """Number of frames over which bars must not move."""
 _BORDER_FRACTION = 0.1
-"""Width of the border through which things leave the view, relative to the frame."""
+"""Width of the border through which objects leave the view, relative to the frame."""
 
 
 class Highlights(NamedTuple):
-    """Tells a fade from bright things that leave a black ground, such as rolling credits.
+    """Tells a fade from bright objects that leave a black ground, such as rolling credits.
 
     A fade dims the brightest pixel of the frame and that of its interior at once. What moves away
     leaves first one, then the other, and crosses the edge of the frame.

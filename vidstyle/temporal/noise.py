@@ -26,7 +26,7 @@ _CALM_QUANTILE = 0.25
 _MAX_RESIDUAL_PER_GRAIN = 2.0
 """Noise also shows as the finest detail of a single frame. Fast motion does not."""
 _MAX_NOISE_LEVELS = 20
-"""Frames that differ by more show different things."""
+"""Frames that differ by more show different content."""
 _LIGHTING_SIGMA_PX = 8
 """A change that is smoother than this is lighting."""
 _CLIPPED_LEVELS = 2, 253

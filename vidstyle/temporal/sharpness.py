@@ -35,8 +35,8 @@ def restore_variance(image: npt.NDArray[Any], target: FloatArray) -> npt.NDArray
     """Amplifies the finest band of (H, W, 3) where its `measure_variance` is below the target."""
     band = _extract_band(image)
     variance = resize(np.square(band), size_of(target), "area")
-    wanted, actual = (cv2.blur(one, _WINDOW_PX) + _FLAT_VARIANCE for one in (target, variance))
-    gain = np.sqrt(wanted / actual).clip(1, _MAX_GAIN)
+    before, after = (cv2.blur(one, _WINDOW_PX) + _FLAT_VARIANCE for one in (target, variance))
+    gain = np.sqrt(before / after).clip(1, _MAX_GAIN)
     band *= resize(gain - 1, size_of(image), "bilinear")
     return add_saturated(image, cv2.merge([band] * 3), image.dtype)
 
