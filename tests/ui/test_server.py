@@ -37,9 +37,10 @@ def test_opencv_needs_no_display_libraries():
 def test_sigterm_stops_a_job_that_then_resumes(monkeypatch, capsys):
     signals = iter([signal.SIGTERM])
 
-    def terminate(*_):
+    def terminate(stylized, *_):
         for number in signals:  # only once, since a second signal would end this process
             signal.raise_signal(number)
+        return stylized  # another thread may deliver its frame before the signal arrives
 
     previous = signal.signal(signal.SIGTERM, signal.SIG_IGN)  # as for process 1
     try:
