@@ -147,4 +147,4 @@ def test_insufficient_disk_space_logs_warning(
     info = MediaInfo(Path("in.mp4"), "video", 4000, 2000, Fraction(25), 10**6, Fraction(1))
     with Workspace(directory, FINGERPRINT) as workspace:
         workspace.check_disk_space(info)
-    assert "needs about 16000.0 GB of temporary disk space" in caplog.text
+    assert "needs about 24000.0 GB of temporary disk space" in caplog.text

@@ -60,7 +60,7 @@ _CONTAINERS = {
 _ENCODER_OPTIONS: dict[str, dict[str, str]] = {
     # At these CRFs, strokes are intact at full size. With x264, fine texture softens from 26 on.
     # Its mbtree makes stylized videos larger and non-deterministic.
-    "libx264": {"crf": "23", "preset": "slow", "mbtree": "0"},
+    "libx264": {"crf": "23", "preset": "medium", "mbtree": "0"},
     "libx265": {"crf": "23", "x265-params": "log-level=error"},
     "libvpx-vp9": {"crf": "38", "b": "0", "deadline": "good", "cpu-used": "2", "row-mt": "1"},
     "libsvtav1": {"crf": "35", "preset": "6"},

@@ -387,10 +387,10 @@ def write_image(path: Path, image: ImageArray, **metadata: Any) -> None:
             converted.save(temporary, quality=95, subsampling=0, compress_level=1, **metadata)
 
 
-def write_with_opencv(path: Path, image: ImageArray) -> None:
-    """Writes a PNG or TIFF with 8 or 16 bits per channel."""
+def write_with_opencv(path: Path, image: ImageArray, *options: int) -> None:
+    """Writes a PNG or TIFF with 8 or 16 bits per channel. `options` are `cv2.imwrite`'s."""
     conversion = cv2.COLOR_RGBA2BGRA if image.shape[2] == 4 else cv2.COLOR_RGB2BGR
-    _, data = cv2.imencode(path.suffix, cv2.cvtColor(image, conversion))
+    _, data = cv2.imencode(path.suffix, cv2.cvtColor(image, conversion), options)
     path.write_bytes(data.data)
 
 

@@ -161,7 +161,11 @@ class Source:
         Raises:
             MediaError: a frame cannot be decoded.
         """
-        for index, scaled in enumerate(self.read(self.numbers[first:]), first):
+        yield from self.to_frames(self.read(self.numbers[first:]), first)
+
+    def to_frames(self, images: Iterable[npt.NDArray[Any]], first: int = 0) -> Iterator[Frame]:
+        """Gives images, (H, W, 3 or 4), the times and names of the frames from index `first`."""
+        for index, scaled in enumerate(images, first):
             yield Frame(
                 index,
                 self._timeline[index].start,

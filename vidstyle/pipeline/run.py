@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from vidstyle.concurrency import parallel_map
 from vidstyle.config.flags import resolve_settings
-from vidstyle.config.settings import Settings
+from vidstyle.config.settings import ColorSettings, Settings
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.media.encode import check_no_overlap, write_frames
 from vidstyle.media.sequences import warn_about_stale_frames
@@ -149,9 +149,14 @@ def _encode(inputs: JobInputs, workspace: Workspace, progress: Progress) -> None
         return replace(frame, image=composite(stylized, frame, masks, job.settings))
 
     def output_frames() -> Iterator[Frame]:
-        # The schedule is stateful, so the masks are read on this thread.
-        items = ((frame, inputs.schedule.composite_masks(frame)) for frame in source.frames())
-        for frame in parallel_map(read_and_composite, items):
+        if info.has_alpha or inputs.schedule.shows_content or job.settings.color != ColorSettings():
+            # The schedule is stateful, so the masks are read on this thread.
+            items = ((frame, inputs.schedule.composite_masks(frame)) for frame in source.frames())
+            frames: Iterator[Frame] = parallel_map(read_and_composite, items)
+        else:  # spares decoding the source again
+            paths = (files[index] for index in range(info.frames))
+            frames = source.to_frames(parallel_map(read_stylized_frame, paths))
+        for frame in frames:
             progress.stage("encoding", frame.index / source.info.frames)
             yield frame
 

@@ -25,6 +25,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Self
 
+import cv2
 import numpy as np
 from filelock import FileLock, Timeout
 
@@ -35,8 +36,9 @@ from vidstyle.types import ImageArray, MediaInfo
 logger = logging.getLogger(__name__)
 
 MASKS_DIRECTORY = "masks"
-_PNG_BYTES_PER_PIXEL = 2
-"""Typical for a stylized frame."""
+_PNG_BYTES_PER_PIXEL = 3
+_PNG_OPTIONS = cv2.IMWRITE_PNG_COMPRESSION, 0, cv2.IMWRITE_PNG_FILTER, cv2.IMWRITE_PNG_FILTER_NONE
+"""Compressing strokes saves about a quarter of the space, and takes ten times as long."""
 
 
 def read_manifest(directory: Path) -> dict[str, Any]:
@@ -280,9 +282,8 @@ class ShotWorkspace:
 
 
 def _write_png(path: Path, image: ImageArray) -> None:
-    """OpenCV's default, run-length coding, is several times faster than Pillow's lowest level."""
     with atomic_write(path) as temporary:
-        write_with_opencv(temporary, image)
+        write_with_opencv(temporary, image, *_PNG_OPTIONS)
 
 
 def read_stylized_frame(file: Path) -> ImageArray:

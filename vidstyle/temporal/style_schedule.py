@@ -45,10 +45,11 @@ class StyleSchedule:
         if settings.style.schedule:
             self._style_starts = [start for start, _ in schedule_entries(settings.style.schedule)]
         self._has_background_style = len(masks) < num_styles
+        self.shows_content = bool(masks) and not self._has_background_style
 
     def composite_masks(self, frame: Frame) -> torch.Tensor | None:
         """Returns the masks outside which a frame stays unstylized. None if the styles cover it."""
-        return None if self._has_background_style else self.at(frame).masks
+        return self.at(frame).masks if self.shows_content else None
 
     def at(self, frame: Frame) -> StyleBlend:
         """Returns the style weights of a frame and, if there are any, its masks.
