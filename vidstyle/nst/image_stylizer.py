@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
+from functools import cache
 
 import numpy as np
 import torch
@@ -133,9 +134,9 @@ class ImageStylizer:
         strokes = self._runner.sample_strokes(level, colors, inputs)
 
         atlas = Atlas(masks.update, level.size)
-        inputs = inputs.transform(atlas.pack)
+        inputs = inputs.transform(cache(atlas.pack))  # several masks are the same tensor
         # Only the luminance needs the full resolution.
-        detail = (atlas.pack(frame) - atlas.pack(small)).mean(dim=1)
+        detail = atlas.pack(frame.mean(1, keepdim=True)) - atlas.pack(small.mean(1, keepdim=True))
         inputs = inputs._replace(
             content=(inputs.content + self._colors.contrast_gain * detail).clamp(0, 1)
         )

@@ -12,6 +12,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 
 import torch
+from torch.nn import functional
 
 from vidstyle.nst.objective import Objective
 
@@ -30,6 +31,7 @@ _MAX_STEP = 0.02
 """The same for later steps. Early curvature estimates are poor, and can give steps a hundred times
 too long."""
 _UNBLURRED_STEP_WEIGHT = 0.1
+_BLUR_RADIUS_SIGMAS = 4.5
 _MAX_FIRST_LEARNING_RATE = 10.0
 """Keeps an image with a small gradient nearly unchanged."""
 
@@ -131,16 +133,13 @@ def _mean_change(step: torch.Tensor) -> torch.Tensor:
 
 def _build_preconditioner(image: torch.Tensor, blur_sigma: float) -> Preconditioner:
     """Returns a symmetric Gaussian blur. `blur_sigma` is its standard deviation in pixels."""
-    height, width = image.shape[-2:]
-    vertical = _blur_matrix(height, blur_sigma, image.device)
-    horizontal = _blur_matrix(width, blur_sigma, image.device)
-    return lambda step: vertical @ step @ horizontal + _UNBLURRED_STEP_WEIGHT * step
+    radius = math.ceil(_BLUR_RADIUS_SIGMAS * blur_sigma)
+    distances = torch.arange(-radius, radius + 1, device=image.device) / blur_sigma
+    taps = (-distances.square() / 2).softmax(dim=0).repeat(3, 1, 1, 1)
 
+    def blur(values: torch.Tensor) -> torch.Tensor:
+        values = functional.conv2d(values, taps, padding=(0, radius), groups=3)
+        return functional.conv2d(values, taps.view(3, 1, -1, 1), padding=(radius, 0), groups=3)
 
-def _blur_matrix(length: int, blur_sigma: float, device: torch.device) -> torch.Tensor:
-    """Returns the matrix, (length, length), that blurs a row of pixels."""
-    positions = torch.arange(length, device=device, dtype=torch.float32)
-    distances = (positions[:, None] - positions) / blur_sigma
-    weights = distances.square_().clamp_(max=40).div_(-2).exp_()  # subnormal numbers are slow
-    scale = weights.sum(dim=1).rsqrt()
-    return scale[:, None] * weights * scale
+    scale = blur(torch.ones_like(image)).rsqrt()  # makes up for the padding
+    return lambda step: scale * blur(scale * step) + _UNBLURRED_STEP_WEIGHT * step

@@ -50,7 +50,7 @@ def split_into_tiles(
         if not _area(tile):
             return []
         halves = min(_candidate_splits(tile), key=cost)
-        if _area(tile) <= max_pixels and cost([region]) <= cost(halves) + _TILE_OVERHEAD_PIXELS:
+        if cost([region]) <= min(max_pixels, cost(halves) + _TILE_OVERHEAD_PIXELS):
             return [enlarge(tile)]
         return [tile for half in halves for tile in cover(half)]
 
