@@ -1,40 +1,80 @@
-"""Prints the README's comparison of the methods: `python -m benchmarks.methods [FLAGS ...]`.
+"""Prints the README's comparison of the methods: `python -m benchmarks.methods`.
 
-Each stylizes 24 frames of the cockatoo at 256×144, with its own step counts. `ruder` takes most of
-the time. `benchmarks.metrics` defines the figures, which are measured before video compression.
+Each stylizes the same 73 frames of the cockatoo at 256×144, with its own step counts. `ruder` takes
+most of the time. `benchmarks.metrics` defines the figures, which are measured before compression.
+The time and the share of pixels that get optimiser steps are means over the frames after the first.
 """
 
-import sys
-import tempfile
+import argparse
+import time
 from pathlib import Path
+from unittest.mock import patch
+
+import numpy as np
 
 from benchmarks.metrics import GAPS, measure
-from benchmarks.report import SAMPLES, measure_run
+from benchmarks.report import SAMPLES
+from vidstyle import cli
 from vidstyle.config.settings import RunSettings
-from vidstyle.media.source import open_pair
+from vidstyle.media.source import open_source
+from vidstyle.types import Frame
 
+CLIP = Path(__file__).with_name("cockatoo.mp4")
 METHODS = {
-    "default": [],
-    "`draft`": ["--preset", "draft"],
-    "`ruder`": ["--preset", "ruder"],
-    "each frame by itself": ["--temporal-weight", "0"],
+    "default": {},
+    "draft": {"preset": "draft"},
+    "ruder": {"preset": "ruder"},
+    "independent": {"temporal_weight": 0},
 }
 
 
+def run_method(frames: list[Frame], keywords: dict) -> tuple[list[np.ndarray], float, float]:
+    """Returns the stylized frames, and per later frame the seconds and the share optimised."""
+    from vidstyle import Stylizer
+    from vidstyle.temporal.frame_optimizer import FrameOptimizer
+
+    stylize, optimize = FrameOptimizer.stylize, FrameOptimizer.optimize
+    is_optimized = [False] * len(frames)  # a mask for each; a keyframe is optimised twice
+
+    def record_stylize(self, frame):
+        is_optimized[frame.source.index] = True
+        return stylize(self, frame)
+
+    def record_optimize(self, frame, warped, masks, plan):
+        schedule = plan(self.settings, frame.size)
+        if any(level.steps for level in schedule.coarse + schedule.fine):
+            is_optimized[frame.source.index] |= masks.update > 0
+        return optimize(self, frame, warped, masks, plan)
+
+    stylizer = Stylizer(SAMPLES / "styles" / "auvers.jpg", model="vgg16", **keywords)
+    with patch.multiple(FrameOptimizer, stylize=record_stylize, optimize=record_optimize):
+        results = stylizer.video(frame.rgb for frame in frames)
+        first = next(results)
+        start = time.perf_counter()
+        later = list(results)
+        seconds = time.perf_counter() - start
+    share = np.mean([np.mean(mask) for mask in is_optimized[1:]])
+    return [first, *later], seconds / len(later), share
+
+
+def print_row(frames: list[Frame], images: list[np.ndarray], *cells: str) -> None:
+    metrics = measure(frames, images)
+    errors = (f"{metrics.rms_errors[gap]:.1f}" for gap in GAPS)
+    print("|", " | ".join([*cells, *errors, f"{metrics.detail_left:.2f}"]), "|", flush=True)
+
+
 def main() -> None:
-    clip, style = SAMPLES / "cockatoo.mp4", SAMPLES / "styles" / "auvers.jpg"
-    argv = [str(clip), str(style), "--size", "256", "--end", "24f", "--model", "vgg16"]
-    print("| method | time per frame | warping error, 1 frame | 10 frames | sharpness | fidelity |")
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--methods", nargs="+", choices=METHODS, default=[*METHODS])
+    names = parser.parse_args().methods
+    cli.configure_runtime()
+    frames = [*open_source(CLIP, RunSettings()).frames()]
+    print("| | time per frame | pixels optimised | error, 1 frame | 10 frames | detail left |")
     print("|---" * 6 + "|")
-    for name, flags in METHODS.items():
-        with tempfile.TemporaryDirectory() as directory:
-            output = f"{directory}/frames/"
-            seconds = measure_run([*argv, *flags, *sys.argv[1:]], output)["later frame (s)"]
-            source, stylized = open_pair(clip, Path(output), RunSettings())
-            metrics = measure(source.frames(), (frame.rgb for frame in stylized.frames()))
-        figures = *(metrics.errors[gap] for gap in GAPS), metrics.sharpness, metrics.fidelity
-        cells = name, f"{seconds:.1f} s", *(f"{figure:.2f}" for figure in figures)
-        print(f"| {' | '.join(cells)} |", flush=True)
+    print_row(frames, [frame.rgb for frame in frames], "source", "", "")
+    for name in names:
+        images, seconds, share = run_method(frames, METHODS[name])
+        print_row(frames, images, name, f"{seconds:.2f} s", f"{100 * share:.1f} %")
 
 
 if __name__ == "__main__":

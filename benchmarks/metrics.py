@@ -1,18 +1,23 @@
 """Measures the temporal consistency, fidelity and evenness of a stylized video, at its own size.
 
     python -m benchmarks.metrics source.mp4 stylized.mp4 [--keyframes 0 24 48]
+    python -m benchmarks.metrics clean/alley_2 stylized/ \\
+        --flow flow/alley_2 --occlusions occlusions/alley_2
 
-The two videos must cover the same frames. The stylized one may come from any program.
+The two videos must start with the same frame. The stylized one may come from any program.
 
-**Warping error** (Lai et al. 2018, arXiv 1808.00449): the mean squared difference between a frame
-and an earlier frame warped by the source's optical flow, excluding occlusions and motion
-boundaries. A gap of 1 frame measures flicker, and a gap of 10 frames measures slow drift. It is
-relative to that of the source, which has noise and lighting changes of its own.
+**Warping error** (Lai et al. 2018, arXiv 1808.00449): the RMS difference, in levels of 255, between
+two frames, one of them warped bilinearly by the source's optical flow. Occlusions are excluded. A
+gap of 1 frame measures flicker, and a gap of 10 frames slow drift. Blur lowers it, so read it
+together with the sharpness. Ruder et al. 2016 report the mean square in [0, 1]: (error / 255)².
+
+The flow is estimated, and then motion boundaries are excluded too. Or it is the ground truth, in
+the layout of MPI Sintel: `frame_0001.flo` leads from the first frame into the second, and
+`frame_0001.png` is white where the first is occluded in the second. Longer gaps chain these.
 
 **Sharpness**: the variance of the Laplacian, relative to that of the source.
 
-**Normalised warping error**: the warping error divided by the sharpness, because blur lowers the
-warping error and sharp strokes amplify small flow errors. Lower is better; the source scores 1.
+**Detail left**: that variance in the last third of the frames, relative to the first frame's.
 
 **Fidelity**: where the source's detail differs from that of 4 frames earlier, the fraction of the
 pixels at which the result's detail correlates better with the current one. The source scores 1,
@@ -26,6 +31,8 @@ subject that turns into a photograph between keyframes scores near 0.
 from __future__ import annotations
 
 import argparse
+import re
+import sys
 from collections import defaultdict, deque
 from collections.abc import Container, Iterable
 from pathlib import Path
@@ -35,11 +42,15 @@ import cv2
 import numpy as np
 
 from vidstyle.config.settings import RunSettings
+from vidstyle.errors import MediaError, UsageError, VidstyleError
+from vidstyle.flow.estimators import read_flow_file
+from vidstyle.media.images import read_image
 from vidstyle.media.source import open_pair
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.ops.warp import resize_flow
 from vidstyle.temporal.shots import split_shots
-from vidstyle.types import Frame
+from vidstyle.types import Frame, Size
 
 GAPS = (1, 10)
 """Distances between the frames that the warping error compares."""
@@ -50,6 +61,8 @@ MIN_CHANGE_LEVELS = 8
 """Local RMS difference of the source's detail, in 8-bit levels, that counts as a change."""
 MIN_OBJECT_SPEED_PX = 1
 """Per frame, relative to the camera."""
+MIN_COVERAGE = 0.99
+"""Share of an interpolated pixel that must come from valid ones."""
 FLOW_GRID_POINTS = 128
 """Tracked points along the longer side."""
 
@@ -60,43 +73,104 @@ Pair = tuple[np.ndarray, np.ndarray]
 class VideoMetrics(NamedTuple):
     """Metrics of a stylized video. Each is NaN if the video has nothing to measure it on."""
 
-    errors: dict[int, float]
-    """Warping error by gap."""
+    rms_errors: dict[int, float]
+    """Warping error by gap, in levels of 255."""
+    source_rms_errors: dict[int, float]
     sharpness: float
+    detail_left: float
     fidelity: float
     evenness: float
 
     def normalized_error(self, gap: int) -> float:
-        """Returns the warping error divided by the sharpness."""
-        return self.errors[gap] / self.sharpness
+        """Returns the squared warping error over the source's, divided by the sharpness."""
+        return (self.rms_errors[gap] / self.source_rms_errors[gap]) ** 2 / self.sharpness
 
     def __str__(self) -> str:
-        normalized = ", ".join(f"{self.normalized_error(gap):.2f} at gap {gap}" for gap in GAPS)
-        errors = ", ".join(f"{self.errors[gap]:.2f} at gap {gap}" for gap in GAPS)
+        errors = ", ".join(
+            f"{self.rms_errors[gap]:.2f} at gap {gap} (source {self.source_rms_errors[gap]:.2f})"
+            for gap in GAPS
+        )
         return (
-            f"normalised error {normalized}; raw error {errors}; sharpness {self.sharpness:.2f}; "
+            f"warping error {errors}; sharpness {self.sharpness:.2f}; "
+            f"detail left {self.detail_left:.2f}; "
             f"fidelity {self.fidelity:.2f}; evenness {self.evenness:.2f}"
         )
 
 
+class GroundTruth(NamedTuple):
+    """The directories of one scene in the layout of MPI Sintel."""
+
+    flows: Path
+    occlusions: Path
+    first_number: int = 1
+    """In the names of the files that belong to the source's first frame."""
+
+    def read(self, index: int, size: Size) -> tuple[np.ndarray, np.ndarray]:
+        """Returns the flow from a frame into the next, (H, W, 2), and what stays visible, (H, W).
+
+        Raises:
+            MediaError: a file is missing, damaged, or not of the source's `size`.
+        """
+        stem = f"frame_{self.first_number + index:04}"
+        flow_path, mask_path = self.flows / f"{stem}.flo", self.occlusions / f"{stem}.png"
+        for flag, path in ("--flow", flow_path), ("--occlusions", mask_path):
+            if not path.is_file():
+                raise MediaError(
+                    f"{path}: missing; {flag} needs a file for all frames but the last"
+                )
+        flow, mask = read_flow_file(flow_path), read_image(mask_path)
+        for path, values in (flow_path, flow), (mask_path, mask):
+            if size_of(values) != size:
+                raise MediaError(
+                    f"{path}: not of the source's size, {size[1]}×{size[0]}; "
+                    "give the frames that it belongs to as the source"
+                )
+        return flow, (mask[..., 0] == 0).astype(np.float32)
+
+    def track(self, frame: Frame, gap: int, size: Size) -> tuple[np.ndarray, np.ndarray]:
+        """Returns the flow from `gap` frames ago into a frame, and where it holds, at `size`."""
+        source_size = size_of(frame.rgb)
+        flow = np.zeros((*source_size, 2), np.float32)
+        visibility = np.ones(source_size, np.float32)
+        for index in range(frame.index - gap, frame.index):
+            step, step_visibility = self.read(index, source_size)
+            visibility *= warp(step_visibility, flow)
+            flow += warp(step, flow)
+        flow = resize_flow(flow, size, "area")
+        return flow, (resize(visibility, size, "area") > MIN_COVERAGE) & in_view_mask(flow)
+
+
 def measure(
-    source: Iterable[Frame], stylized: Iterable[np.ndarray], keyframes: Container[int] = ()
+    source: Iterable[Frame],
+    stylized: Iterable[np.ndarray],
+    keyframes: Container[int] = (),
+    truth: GroundTruth | None = None,
 ) -> VideoMetrics:
     """Computes the metrics of stylized frames, (H, W, 3) uint8 RGB, within each shot.
 
-    Only the evenness needs the indices of the `keyframes`.
+    Only the evenness needs the indices of the `keyframes`. With a `truth`, the video is one shot.
     """
     sums: dict[object, np.ndarray] = defaultdict(lambda: np.zeros(2))  # denominator, numerator
+    details = []
     outputs = iter(stylized)
-    for shot in split_shots(source):
+    for shot in [source] if truth else (shot.frames for shot in split_shots(source)):
         history: deque[Pair] = deque(maxlen=max(GAPS))
-        for frame, output in zip(shot.frames, outputs, strict=False):
+        for frame, output in zip(shot, outputs, strict=False):
             original = resize(frame.rgb, size_of(output), "area")
             pair = original, output
-            sums["sharpness"] += sharpness(original), sharpness(output)
-            for gap in GAPS:
-                if len(history) >= gap:
-                    sums[gap] += warping_errors(pair, history[-gap])
+            details.append(sharpness(output))
+            sums["sharpness"] += sharpness(original), details[-1]
+            for gap in (gap for gap in GAPS if gap <= len(history)):
+                if truth:  # its flow leads forwards
+                    target, other = history[-gap], pair
+                    flow, is_valid = truth.track(frame, gap, size_of(output))
+                else:
+                    target, other = pair, history[-gap]
+                    flow = estimate_flow(target[0], other[0])
+                    is_valid = valid_flow_mask(flow, estimate_flow(other[0], target[0]))
+                if is_valid.any():
+                    sums["source", gap] += 1, squared_error(target[0], other[0], flow, is_valid)
+                    sums["result", gap] += 1, squared_error(target[1], other[1], flow, is_valid)
             if len(history) >= FIDELITY_GAP_FRAMES:
                 sums["fidelity"] += count_faithful_pixels(pair, history[-FIDELITY_GAP_FRAMES][0])
             if history and keyframes:
@@ -110,9 +184,14 @@ def measure(
         return numerator / denominator
 
     with np.errstate(invalid="ignore", divide="ignore"):
-        errors = {gap: ratio(gap) for gap in GAPS}
-        evenness = ratio("between") / ratio("keyframe")
-        return VideoMetrics(errors, ratio("sharpness"), ratio("fidelity"), evenness)
+        return VideoMetrics(
+            rms_errors={gap: np.sqrt(ratio(("result", gap))) for gap in GAPS},
+            source_rms_errors={gap: np.sqrt(ratio(("source", gap))) for gap in GAPS},
+            sharpness=ratio("sharpness"),
+            detail_left=np.mean(details[-len(details) // 3 :]) / details[0],
+            fidelity=ratio("fidelity"),
+            evenness=ratio("between") / ratio("keyframe"),
+        )
 
 
 def sharpness(image: np.ndarray) -> float:
@@ -161,19 +240,12 @@ def moving_object_mask(flow: np.ndarray) -> np.ndarray:
     return speed > MIN_OBJECT_SPEED_PX
 
 
-def warping_errors(current: Pair, previous: Pair) -> tuple[float, float]:
-    """Returns the source and stylized warping errors between two (source, stylized) pairs."""
-    flow = estimate_flow(current[0], previous[0])
-    reverse_flow = estimate_flow(previous[0], current[0])
-    is_valid = valid_flow_mask(flow, reverse_flow)
-    if not is_valid.any():
-        return 0.0, 0.0
-    differences = [
-        (image / 255 - warp(earlier / 255, flow))[is_valid]
-        for image, earlier in zip(current, previous, strict=True)
-    ]
-    original, output = (float(np.square(difference).mean()) for difference in differences)
-    return original, output
+def squared_error(
+    image: np.ndarray, other: np.ndarray, flow: np.ndarray, is_valid: np.ndarray
+) -> float:
+    """Returns the mean squared difference of an image and another, which is warped to it."""
+    difference = image - warp(other.astype(np.float32), flow)
+    return float(np.square(difference[is_valid]).mean())
 
 
 def estimate_flow(current: np.ndarray, reference: np.ndarray) -> np.ndarray:
@@ -210,8 +282,12 @@ def valid_flow_mask(flow: np.ndarray, reverse_flow: np.ndarray) -> np.ndarray:
         np.square(derivative).sum(axis=2) for derivative in np.gradient(flow, axis=(0, 1))
     )
     is_smooth = gradient <= 0.01 * squared_norm + 0.002
-    is_inside = warp(np.ones(flow.shape[:2]), flow) > 0.99
-    return is_consistent & is_smooth & is_inside
+    return is_consistent & is_smooth & in_view_mask(flow)
+
+
+def in_view_mask(flow: np.ndarray) -> np.ndarray:
+    """Returns the pixels, (H, W), whose flow ends within the image."""
+    return warp(np.ones(size_of(flow), np.float32), flow) > MIN_COVERAGE
 
 
 def warp(image: np.ndarray, flow: np.ndarray) -> np.ndarray:
@@ -226,9 +302,34 @@ def main() -> None:
     parser.add_argument("source", type=Path, help="the input video")
     parser.add_argument("stylized", type=Path, help="the stylized video")
     parser.add_argument("--keyframes", type=int, nargs="+", default=(), help="counted from 0")
-    arguments = parser.parse_args()
+    parser.add_argument("--flow", type=Path, help="a directory of ground-truth .flo files")
+    parser.add_argument("--occlusions", type=Path, help="a directory of their occlusion masks")
+    try:
+        print(report(parser.parse_args()))
+    except VidstyleError as error:
+        sys.exit(f"error: {error}")
+
+
+def report(arguments: argparse.Namespace) -> str:
+    """Measures the files that the command line names."""
+    if bool(arguments.flow) != bool(arguments.occlusions):
+        raise UsageError("--flow and --occlusions need each other; give both directories")
     source, stylized = open_pair(arguments.source, arguments.stylized, RunSettings())
-    print(measure(source.frames(), (frame.rgb for frame in stylized.frames()), arguments.keyframes))
+    count, total = stylized.info.frames, source.info.frames
+    if count > total:
+        raise UsageError(
+            f"{arguments.stylized}: has {count} frames, but the source {total}; give its own source"
+        )
+    truth = None
+    if arguments.flow:
+        numbered = re.match(r"frame_(\d{4})\.", source.names[0])  # a part of a Sintel scene
+        truth = GroundTruth(
+            arguments.flow, arguments.occlusions, int(numbered[1]) if numbered else 1
+        )
+    images = (frame.rgb for frame in stylized.frames())
+    return (
+        f"{count} of {total} frames: {measure(source.frames(), images, arguments.keyframes, truth)}"
+    )
 
 
 if __name__ == "__main__":

@@ -58,7 +58,7 @@ def pans(request):
 
 def test_temporal_weight_lowers_warping_error(pans):
     frames, videos = pans
-    errors = [measure(frames, video).errors[1] for video in videos]
+    errors = [measure(frames, video).rms_errors[1] ** 2 for video in videos]
     assert errors[0] > errors[1] > errors[2]
     assert errors[2] < 0.5 * errors[0]
 

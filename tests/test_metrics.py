@@ -1,12 +1,15 @@
 """Tests of `benchmarks/metrics.py` on a synthetic video."""
 
 from fractions import Fraction
+from pathlib import Path
 
+import cv2
 import numpy as np
 import pytest
 
-from benchmarks.metrics import measure
+from benchmarks.metrics import GroundTruth, main, measure
 from tests.scenes import Scene
+from vidstyle.media.images import write_image
 from vidstyle.types import Frame
 
 VIDEO = [Scene(size=(64, 96)).frame(t) for t in range(12)]
@@ -19,7 +22,7 @@ def evaluate(stylized):
 
 def test_unchanged_video_scores_1():
     metrics = evaluate(VIDEO)
-    assert metrics.errors == {1: pytest.approx(1), 10: pytest.approx(1)}
+    assert metrics.rms_errors == metrics.source_rms_errors
     assert metrics.sharpness == pytest.approx(1)
 
 
@@ -49,3 +52,69 @@ def test_evenness_detects_a_subject_that_turns_into_a_photograph():
     uneven = [np.where(scene.on_disc(t)[..., None], frames[t].rgb, even[t]) for t in range(4)]
     assert measure(frames, even, keyframes={0, 4}).evenness == pytest.approx(1, abs=0.1)
     assert measure(frames, [*uneven, even[4]], keyframes={0, 4}).evenness < 0.6
+
+
+def test_detail_left_compares_the_end_with_the_first_frame():
+    assert evaluate(8 * VIDEO[:1] + 4 * [VIDEO[0] // 2]).detail_left == pytest.approx(
+        0.25, abs=0.01
+    )
+
+
+@pytest.fixture
+def sintel(tmp_path, monkeypatch):
+    """Renders a square that crosses an unsteady pan, with its exact flow. Returns the frames."""
+    monkeypatch.chdir(tmp_path)
+    Path("flow").mkdir()
+    ground, square = np.random.default_rng(0).integers(0, 200, (2, 48, 160, 3), np.uint8)
+    frames = []
+    offset = 0
+    for index in range(12):
+        left, pan = 4 * index, 2 * (index % 3)
+        image = ground[:, offset : offset + 96].copy()
+        image[16:32, left : left + 16] = square[:16, :16]
+        flow = np.full((48, 96, 2), (-pan, 0), np.float32)
+        flow[16:32, left : left + 16] = 4, 0
+        occluded = np.zeros((48, 96), np.uint8)
+        occluded[16:32, left + 16 : left + 20 + pan] = 255
+        stem = f"frame_{index + 1:04}"
+        write_image(Path(f"clean/{stem}.png"), image)
+        write_image(Path(f"stylized/{stem}.png"), image + 3 * index)
+        if index < 11:
+            cv2.writeOpticalFlow(f"flow/{stem}.flo", flow)
+            write_image(Path(f"occlusions/{stem}.png"), occluded)
+        frames.append(Frame(index, Fraction(index, 24), image))
+        offset += pan
+    command = "metrics clean stylized --flow flow --occlusions occlusions"
+    monkeypatch.setattr("sys.argv", command.split())
+    return frames
+
+
+@pytest.mark.parametrize("has_first_frame", [True, False])
+def test_true_flow_gives_the_exact_error_in_levels(sintel, capsys, has_first_frame):
+    if not has_first_frame:
+        Path("clean/frame_0001.png").unlink()
+        Path("stylized/frame_0001.png").unlink()
+    main()
+    assert " 3.00 at gap 1 (source 0.00), 30.00 at gap 10 (source 0.00)" in capsys.readouterr().out
+
+
+def test_true_flow_is_scaled_to_a_smaller_result(sintel):
+    halves = [frame.rgb[::2, ::2] for frame in sintel]
+    truth = GroundTruth(Path("flow"), Path("occlusions"))
+    assert measure(sintel, halves, truth=truth).rms_errors == {1: 0, 10: 0}
+
+
+@pytest.mark.parametrize("name", ["flow/frame_0003.flo", "occlusions/frame_0003.png"])
+@pytest.mark.parametrize("fault", ["missing", "truncated", "signature", "size"])
+def test_bad_ground_truth_is_named_in_one_line(sintel, name, fault):
+    path = Path(name)
+    data = path.read_bytes()
+    if fault == "missing":
+        path.unlink()
+    elif fault == "size":
+        write = cv2.writeOpticalFlow if path.suffix == ".flo" else cv2.imwrite
+        write(name, np.zeros((8, 8, 2), np.float32) if path.suffix == ".flo" else VIDEO[0])
+    else:
+        path.write_bytes(data[:50] if fault == "truncated" else b"JUNK" + data[4:])
+    with pytest.raises(SystemExit, match=rf"^error: .*{path.name}.*$"):
+        main()

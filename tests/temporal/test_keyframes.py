@@ -47,7 +47,7 @@ def test_weight_of_the_previous_frame_lowers_the_warping_error() -> None:
     errors = []
     for weight in (0.1, 1, 10):
         results = make_stylizer(temporal={"weight": weight}).video(frames)
-        errors.append(measure(frames, [result.image for result in results]).errors[1])
+        errors.append(measure(frames, [result.image for result in results]).rms_errors[1] ** 2)
     assert errors[1] < 0.95 * errors[0]
     assert errors[2] < errors[1]
 

@@ -40,6 +40,7 @@ _DIS_MIN_SIDE_PX = 64
 _RAFT_MIN_SIDE_PX = 128
 _RAFT_STRIDE_PX = 8
 """RAFT needs sides that are multiples of this."""
+_FLO_SIGNATURE = b"PIEH"
 _OUT_OF_VIEW_PX = 1e4
 """A displacement that leaves any image. It replaces the unknown vectors of .flo files."""
 
@@ -75,16 +76,27 @@ def read_flow(directory: Path, current: Frame, reference: Frame) -> Flow:
     """
     direction = "backward" if reference.index < current.index else "forward"
     path = directory / f"{direction}_{current.index + 1}_{reference.index + 1}.flo"
+    flow = read_flow_file(path)
+    return resize_flow(flow, size_of(current.rgb), "nearest")  # unknown vectors must not bleed
+
+
+def read_flow_file(path: Path) -> Flow:
+    """Reads a Middlebury .flo file, (H, W, 2) in pixels. Unknown vectors point out of the image.
+
+    Raises:
+        MediaError: the file is missing or damaged.
+    """
     try:  # without OpenCV, which opens only ASCII paths on Windows
         values = np.fromfile(path, np.float32)
-        width, height = values[1:3].view(np.int32)  # after a magic number
+        width, height = values[1:3].view(np.int32)
+        if values[:1].tobytes() != _FLO_SIGNATURE or min(width, height) < 1:
+            raise ValueError("invalid header")
         flow = values[3:].reshape(height, width, 2)
     except (OSError, ValueError):
         raise MediaError(
             f"cannot read {path}: missing, damaged, or not a .flo file; regenerate it"
         ) from None
-    known = np.nan_to_num(flow, nan=_OUT_OF_VIEW_PX).clip(-_OUT_OF_VIEW_PX, _OUT_OF_VIEW_PX)
-    return resize_flow(known, size_of(current.rgb), "nearest")  # unknown vectors must not bleed
+    return np.nan_to_num(flow, nan=_OUT_OF_VIEW_PX).clip(-_OUT_OF_VIEW_PX, _OUT_OF_VIEW_PX)
 
 
 class Raft:
