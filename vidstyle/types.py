@@ -98,6 +98,8 @@ class MediaInfo:
     has_alpha: bool = False
     number: int = 0
     """Number of the first frame, as users see it: its position in the whole input, from 0."""
+    bytes_per_channel: int = 1
+    """Of the first decoded frame."""
     file_offset: int = 0
     """What the file names of a numbered sequence (`shot.1001.png`) add to the frame numbers."""
 

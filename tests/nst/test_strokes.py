@@ -6,11 +6,14 @@ import cv2
 import numpy as np
 import torch
 
+from benchmarks.styles import SAMPLES
 from tests.nst.test_patches import stripes
 from tests.scenes import Scene
 from tests.temporal.test_stylizer import PANORAMA, make_stylizer, stack_images, to_frames
 from vidstyle import Stylizer
+from vidstyle.media.images import read_style
 from vidstyle.nst.strokes import StrokeSampler
+from vidstyle.nst.vgg import VGG
 from vidstyle.ops.atlas import Atlas
 from vidstyle.ops.tiling import crop, split_into_tiles
 
@@ -77,3 +80,30 @@ def test_frames_are_read_on_the_calling_thread():
 
     caller = threading.current_thread()
     assert len([*Stylizer(PANORAMA, preset="draft").video(read_frames())]) == 90
+
+
+def test_thin_strip_of_a_large_frame_is_covered_by_rounded_tiles():
+    mask = torch.zeros(1, 1, 1080, 1920)
+    mask[..., :20] = 1
+    for tile in split_into_tiles(mask, 300_000, is_rounded=True):
+        crop(mask, tile).zero_()
+    assert not mask.any()
+
+
+def test_keyframes_repeat_their_convolution_shapes(monkeypatch):
+    """The pan speeds up, so each keyframe has a wider strip of new pixels."""
+    shapes = []
+    forward = VGG.forward
+
+    def record(self, image, layers):
+        shapes.append((self.is_pruned, image.shape))
+        return forward(self, image, layers)
+
+    monkeypatch.setattr(VGG, "forward", record)
+    photo = read_style(SAMPLES / "photo.jpg")
+    frames = [photo[300:332, left : left + 144] for left in (0, 2, 4, 7, 10, 14, 18, 23, 28)]
+    results = Stylizer(PANORAMA, preset="draft", keyframe_interval=2).video(frames)
+    counts = [len(shapes) for _ in results]
+    early, late = set(shapes[: counts[4]]), set(shapes[counts[4] :])
+    assert late
+    assert late <= early

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import shutil
+from dataclasses import replace
 from fractions import Fraction
 from pathlib import Path
 
 import numpy as np
 import pytest
 
+from vidstyle.config.settings import RunSettings
 from vidstyle.errors import UsageError, WorkspaceError
+from vidstyle.media.images import write_image
+from vidstyle.media.source import open_source
 from vidstyle.pipeline.workspace import Workspace, read_stylized_frame
 from vidstyle.types import MediaInfo
 
@@ -148,3 +152,11 @@ def test_insufficient_disk_space_logs_warning(
     with Workspace(directory, FINGERPRINT) as workspace:
         workspace.check_disk_space(info)
     assert "needs about 24000.0 GB of temporary disk space" in caplog.text
+
+
+def test_16_bit_frames_need_twice_the_disk_space(directory, tmp_path, caplog) -> None:
+    write_image(tmp_path / "deep.png", np.full((20, 50, 3), 1000, np.uint16))
+    info = open_source(tmp_path / "deep.png", RunSettings()).info
+    with Workspace(directory, FINGERPRINT) as workspace:
+        workspace.check_disk_space(replace(info, frames=10**10))
+    assert "needs about 60000.0 GB" in caplog.text

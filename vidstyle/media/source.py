@@ -138,7 +138,8 @@ class Source:
         if isinstance(reader, ImageSequenceReader):
             self.names = [reader.paths[entry.number].name for entry in timeline]
             file_offset = reader.first_number
-        height, width, channels = next(reader.read([0])).shape
+        first = next(reader.read([0]))
+        height, width, channels = first.shape
         self._aspect_ratio = Fraction(width, height)
         height, width = scale_size((height, width), run.size)
         self.info = MediaInfo(
@@ -153,6 +154,7 @@ class Source:
             has_alpha=channels == 4,
             number=number,
             file_offset=file_offset,
+            bytes_per_channel=first.itemsize,
         )
 
     def frames(self, first: int = 0) -> Iterator[Frame]:

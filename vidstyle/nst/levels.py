@@ -165,10 +165,11 @@ class LevelRunner:
         return image.clamp(0, 1).cpu()
 
     def _measure_energies(self, level: Level, network: VGG, blend: StyleBlend) -> Features:
-        key = level, blend.weights
+        weights = tuple(round(one, 1) for one in blend.weights)  # a cross-fade has many
+        key = level, weights
         if level.content_layers and key not in self._energies:
             reference = resize(self.colors.reference_frame, level.size)
-            reference = self.colors.apply(reference, StyleBlend(blend.weights))
+            reference = self.colors.apply(reference, StyleBlend(weights))
             self._energies[key] = network.measure_energies(reference, level.content_layers)
         return self._energies.get(key, {})
 

@@ -15,7 +15,7 @@ from vidstyle.progress import ProgressCallback, ignore_progress, sub_progress
 from vidstyle.types import Region, Size
 
 MAX_TILE_PIXELS = 300_000
-"""Largest tile for refinement and patch replacement. It bounds their memory."""
+"""Largest tile for refinement and patch replacement, before rounding. It bounds their memory."""
 _TILE_OVERHEAD_PIXELS = 2000
 """The fixed cost of one more tile, as an equivalent area."""
 _ROUNDED_SIDES = 4
@@ -50,7 +50,7 @@ def split_into_tiles(
         if not _area(tile):
             return []
         halves = min(_candidate_splits(tile), key=cost)
-        if cost([region]) <= min(max_pixels, cost(halves) + _TILE_OVERHEAD_PIXELS):
+        if _area(tile) <= max_pixels and cost([region]) <= cost(halves) + _TILE_OVERHEAD_PIXELS:
             return [enlarge(tile)]
         return [tile for half in halves for tile in cover(half)]
 

@@ -36,7 +36,6 @@ from vidstyle.types import ImageArray, MediaInfo
 logger = logging.getLogger(__name__)
 
 MASKS_DIRECTORY = "masks"
-_PNG_BYTES_PER_PIXEL = 3
 _PNG_OPTIONS = cv2.IMWRITE_PNG_COMPRESSION, 0, cv2.IMWRITE_PNG_FILTER, cv2.IMWRITE_PNG_FILTER_NONE
 """Compressing strokes saves about a quarter of the space, and takes ten times as long."""
 
@@ -198,7 +197,7 @@ class Workspace:
     def check_disk_space(self, info: MediaInfo) -> None:
         """Logs a warning if the remaining frames are unlikely to fit on the disk."""
         remaining_frames = info.frames - self.count_saved()
-        required_bytes = _PNG_BYTES_PER_PIXEL * info.width * info.height * remaining_frames
+        required_bytes = 3 * info.bytes_per_channel * info.width * info.height * remaining_frames
         free_bytes = shutil.disk_usage(self.directory).free
         if required_bytes > free_bytes:
             logger.warning(
