@@ -10,7 +10,7 @@ unexport PYTHONDONTWRITEBYTECODE
 .PHONY: demo test coverage lint types docs notebook clean
 
 demo: $(VENV)/.installed
-	$(VENV)/bin/vidstyle sample_media/cockatoo.mp4 sample_media/styles/auvers.jpg -o out.mp4 -y --preset draft --size 480
+	$(VENV)/bin/vidstyle sample_media/clip.mp4 sample_media/style.jpg -o out.mp4 -y
 
 test: $(VENV)/.installed-test
 	$(VENV)/bin/python -m pytest -n 2 --dist loadfile --max-worker-restart 0

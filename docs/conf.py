@@ -55,6 +55,7 @@ docs/options
 docs/reference
 docs/how-it-works
 docs/performance
+docs/limitations
 ```
 ```{toctree}
 :hidden:
