@@ -2,7 +2,7 @@
 
 Each stylizes the same 73 frames of the cockatoo at 256×144, with its own step counts. `ruder` takes
 most of the time. `benchmarks.metrics` defines the figures, which are measured before compression.
-The time and the share of pixels that get optimiser steps are means over the frames after the first.
+The time is for all frames. The share of pixels that steps may change leaves out the first frame.
 """
 
 import argparse
@@ -29,7 +29,7 @@ METHODS = {
 
 
 def run_method(frames: list[Frame], keywords: dict) -> tuple[list[np.ndarray], float, float]:
-    """Returns the stylized frames, and per later frame the seconds and the share optimised."""
+    """Returns the stylized frames, their time in seconds, and the share of pixels optimised."""
     from vidstyle import Stylizer
     from vidstyle.temporal.frame_optimizer import FrameOptimizer
 
@@ -48,19 +48,18 @@ def run_method(frames: list[Frame], keywords: dict) -> tuple[list[np.ndarray], f
 
     stylizer = Stylizer(SAMPLES / "styles" / "auvers.jpg", model="vgg16", **keywords)
     with patch.multiple(FrameOptimizer, stylize=record_stylize, optimize=record_optimize):
-        results = stylizer.video(frame.rgb for frame in frames)
-        first = next(results)
         start = time.perf_counter()
-        later = list(results)
+        images = list(stylizer.video(frame.rgb for frame in frames))
         seconds = time.perf_counter() - start
     share = np.mean([np.mean(mask) for mask in is_optimized[1:]])
-    return [first, *later], seconds / len(later), share
+    return images, seconds, share
 
 
 def print_row(frames: list[Frame], images: list[np.ndarray], *cells: str) -> None:
     metrics = measure(frames, images)
     errors = (f"{metrics.rms_errors[gap]:.1f}" for gap in GAPS)
-    print("|", " | ".join([*cells, *errors, f"{metrics.detail_left:.2f}"]), "|", flush=True)
+    detail = f"{metrics.sharpness:.1f}", f"{metrics.detail_left:.2f}"
+    print("|", " | ".join([*cells, *errors, *detail]), "|", flush=True)
 
 
 def main() -> None:
@@ -69,12 +68,12 @@ def main() -> None:
     names = parser.parse_args().methods
     cli.configure_runtime()
     frames = [*open_source(CLIP, RunSettings()).frames()]
-    print("| | time per frame | pixels optimised | error, 1 frame | 10 frames | detail left |")
-    print("|---" * 6 + "|")
+    print("| | time | pixels optimised | error, 1 frame | 10 frames | sharpness | detail left |")
+    print("|---" * 7 + "|")
     print_row(frames, [frame.rgb for frame in frames], "source", "", "")
     for name in names:
         images, seconds, share = run_method(frames, METHODS[name])
-        print_row(frames, images, name, f"{seconds:.2f} s", f"{100 * share:.1f} %")
+        print_row(frames, images, name, f"{seconds:.0f} s", f"{100 * share:.1f} %")
 
 
 if __name__ == "__main__":

@@ -6,10 +6,10 @@
 
 The two videos must start with the same frame. The stylized one may come from any program.
 
-**Warping error** (Lai et al. 2018, arXiv 1808.00449): the RMS difference, in levels of 255, between
-two frames, one of them warped bilinearly by the source's optical flow. Occlusions are excluded. A
-gap of 1 frame measures flicker, and a gap of 10 frames slow drift. Blur lowers it, so read it
-together with the sharpness. Ruder et al. 2016 report the mean square in [0, 1]: (error / 255)².
+**Warping error** (after Lai et al. 2018, arXiv 1808.00449): the RMS difference, in levels of 255,
+between two frames, one of them warped bilinearly by the source's optical flow. Occlusions are
+excluded. A gap of 1 frame measures flicker, and a gap of 10 frames slow drift. Interpolation gives
+even steady strokes an error, which grows with their sharpness, so read the two together.
 
 The flow is estimated, and then motion boundaries are excluded too. Or it is the ground truth, in
 the layout of MPI Sintel: `frame_0001.flo` leads from the first frame into the second, and
@@ -63,6 +63,8 @@ MIN_OBJECT_SPEED_PX = 1
 """Per frame, relative to the camera."""
 MIN_COVERAGE = 0.99
 """Share of an interpolated pixel that must come from valid ones."""
+MAX_ROUNDING_PX = 4
+"""By which scaling and encoding can change the shape of a frame."""
 FLOW_GRID_POINTS = 128
 """Tracked points along the longer side."""
 
@@ -71,7 +73,7 @@ Pair = tuple[np.ndarray, np.ndarray]
 
 
 class VideoMetrics(NamedTuple):
-    """Metrics of a stylized video. Each is NaN if the video has nothing to measure it on."""
+    """Metrics of a stylized video. Each is NaN or infinite if there is nothing to measure it on."""
 
     rms_errors: dict[int, float]
     """Warping error by gap, in levels of 255."""
@@ -125,7 +127,10 @@ class GroundTruth(NamedTuple):
                     f"{path}: not of the source's size, {size[1]}×{size[0]}; "
                     "give the frames that it belongs to as the source"
                 )
-        return flow, (mask[..., 0] == 0).astype(np.float32)
+        is_visible = mask[..., 0] == 0
+        if not (is_visible & in_view_mask(flow)).any():
+            raise MediaError(f"{flow_path} and {mask_path} leave no pixel to compare; check both")
+        return flow, is_visible.astype(np.float32)
 
     def track(self, frame: Frame, gap: int, size: Size) -> tuple[np.ndarray, np.ndarray]:
         """Returns the flow from `gap` frames ago into a frame, and where it holds, at `size`."""
@@ -320,16 +325,29 @@ def report(arguments: argparse.Namespace) -> str:
         raise UsageError(
             f"{arguments.stylized}: has {count} frames, but the source {total}; give its own source"
         )
+    height, width = stylized.info.size
+    expected_height = width * source.info.height / source.info.width
+    if abs(height - expected_height) > MAX_ROUNDING_PX:
+        raise UsageError(f"{arguments.stylized}: not of the source's shape; crop both alike")
+    first, first_stylized = (parse_sintel_number(one.names[0]) for one in (source, stylized))
+    if first and first_stylized and first != first_stylized:
+        raise UsageError(
+            f"{arguments.stylized}: starts at frame {first_stylized}, but the source at {first}; "
+            "give the same frames"
+        )
     truth = None
     if arguments.flow:
-        numbered = re.match(r"frame_(\d{4})\.", source.names[0])  # a part of a Sintel scene
-        truth = GroundTruth(
-            arguments.flow, arguments.occlusions, int(numbered[1]) if numbered else 1
-        )
+        truth = GroundTruth(arguments.flow, arguments.occlusions, 1 if first is None else first)
     images = (frame.rgb for frame in stylized.frames())
     return (
         f"{count} of {total} frames: {measure(source.frames(), images, arguments.keyframes, truth)}"
     )
+
+
+def parse_sintel_number(name: str) -> int | None:
+    """Returns the number in a name such as `frame_0001.png`. A part of a scene starts later."""
+    match = re.match(r"frame_(\d{4})\.", name)
+    return int(match[1]) if match else None
 
 
 if __name__ == "__main__":

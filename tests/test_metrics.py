@@ -118,3 +118,28 @@ def test_bad_ground_truth_is_named_in_one_line(sintel, name, fault):
         path.write_bytes(data[:50] if fault == "truncated" else b"JUNK" + data[4:])
     with pytest.raises(SystemExit, match=rf"^error: .*{path.name}.*$"):
         main()
+
+
+def test_unknown_flow_and_misaligned_frames_are_refused(sintel):
+    cv2.writeOpticalFlow("flow/frame_0002.flo", np.full((48, 96, 2), np.nan, np.float32))
+    with pytest.raises(SystemExit, match=r"frame_0002\.flo .* no pixel"):
+        main()
+    Path("stylized/frame_0001.png").unlink()
+    with pytest.raises(SystemExit, match="starts at frame 2"):
+        main()
+    for path in [*Path("stylized").iterdir()]:
+        write_image(path, sintel[0].rgb[:, :50])
+    with pytest.raises(SystemExit, match="shape"):
+        main()
+
+
+def test_true_flow_is_chained_under_a_subpixel_zoom(sintel):
+    grid = np.dstack(np.meshgrid(np.arange(96), np.arange(48))).astype(np.float32)
+    frames = []
+    for index in range(12):
+        waves = 128 + 50 * np.sin(grid / 1.02**index / 5).sum(axis=2)
+        frames.append(Frame(index, Fraction(index), np.dstack([waves] * 3).astype(np.uint8)))
+        cv2.writeOpticalFlow(f"flow/frame_{index + 1:04}.flo", 0.02 * grid)
+    truth = GroundTruth(Path("flow"), Path("occlusions"))
+    errors = measure(frames, [frame.rgb for frame in frames], truth=truth).rms_errors
+    assert errors == pytest.approx({1: 0, 10: 0}, abs=0.5)
