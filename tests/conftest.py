@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+import platform
 import shutil
 from collections.abc import Iterator
 from contextlib import suppress
@@ -23,6 +24,9 @@ os.environ.update(
     OPENCV_FOR_THREADS_NUM="1",
     VIDSTYLE_DEVICE="cpu",  # results on a GPU are not bit-identical
 )
+if platform.machine() in ("x86_64", "AMD64"):
+    # L-BFGS amplifies rounding errors, which differ between processors with and without AVX-512.
+    os.environ.update(ATEN_CPU_CAPABILITY="avx2", MKL_CBWR="AVX2", ONEDNN_MAX_CPU_ISA="AVX2")
 
 
 def configure_hub(patch: pytest.MonkeyPatch, cache: str, offline: bool) -> None:

@@ -59,6 +59,14 @@ def test_content_loss_keeps_the_content(network, preset, clip):
     assert whole < 0.97 * ablated
 
 
+def test_strong_content_loss_keeps_the_content_in_the_published_method(network):
+    """At the preset's own weight, the effect in ten steps is as small as rounding errors."""
+    content = to_tensor(FACE)
+    results = (stylize("ruder", "flicker", loss, content_weight=30) for loss in (None, "content"))
+    whole, ablated = (content_error(network, frames[-1], content, "relu4_2") for frames in results)
+    assert whole < 0.6 * ablated
+
+
 @pytest.mark.parametrize("clip", ["still", "flicker"])
 @pytest.mark.parametrize("preset", PRESETS)
 def test_style_loss_approaches_the_style(network, preset, clip):
