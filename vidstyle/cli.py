@@ -96,7 +96,7 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     add("--config", metavar="FILE", help="TOML settings file, in the format of a preset")
     add_setting_flags(parser, None if full_help else _SHORT_HELP_FLAGS)
     add_boolean("--fresh", help="discard the frames of an earlier run instead of resuming")
-    add_boolean("--keep-workspace", help="keep the frames, to change strength or codec quickly")
+    add_boolean("--keep-workspace", help="keep all frames, to change strength or codec quickly")
     add("--workers", metavar="N", type=int, help="stylize N shots in parallel, with Ray")
     loss_log_help = "write the loss terms of every optimiser step as CSV"
     add(

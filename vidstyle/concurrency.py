@@ -28,7 +28,7 @@ def thread_count() -> int:
 class TaskQueue(Generic[Result]):
     """Runs tasks in threads and returns their results in the order of submission.
 
-    Leaving the `with` block cancels the tasks that have not started, and waits for the others.
+    As a context manager, the queue closes itself at the end of the `with` block.
     """
 
     def __init__(self, threads: int) -> None:
@@ -39,6 +39,10 @@ class TaskQueue(Generic[Result]):
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Cancels the tasks that have not started, and waits for the running tasks."""
         self._executor.shutdown(cancel_futures=True)
 
     def submit(self, function: Callable[..., Result], *arguments: Any) -> Future[Result]:

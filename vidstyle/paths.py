@@ -1,8 +1,9 @@
-"""Conversion of the path arguments of the command, the functions and the settings."""
+"""Converts the path arguments of the command and the Python API, and flushes files to disk."""
 
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeGuard
 
@@ -35,3 +36,21 @@ def to_path(name: PathLike, keyword: str | None = None) -> Path:
     raise UsageError(
         f"stylize takes paths, got {given}; for images in memory, use vidstyle.Stylizer"
     )
+
+
+def flush_to_disk(path: Path) -> None:
+    """Waits until a file's content, or a directory's list of names, would survive a power failure.
+
+    Raises:
+        OSError: the file cannot be written, for example because a network disk is full.
+    """
+    if not path.is_dir():
+        with path.open("r+b") as file:
+            os.fsync(file.fileno())
+        return
+    with suppress(OSError):  # Windows and some network file systems cannot flush a directory
+        descriptor = os.open(path, os.O_RDONLY)
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)

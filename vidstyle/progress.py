@@ -53,7 +53,11 @@ class Progress:
         """Called after every optimiser step."""
 
     def frame(self, index: int, file: Path) -> None:
-        """Called when the frame with this zero-based index has been saved as a PNG `file`."""
+        """Called when the frame with this zero-based index has been saved as a PNG `file`.
+
+        Read the file during the call: the file is deleted once its chunk has been encoded, unless
+        `keep_workspace` is set. With `workers`, a worker may have deleted the file already.
+        """
 
     def stage(self, name: str, fraction: float = 0.0) -> None:
         """Called during other stages, such as "encoding", with their completed fraction."""

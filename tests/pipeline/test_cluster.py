@@ -11,7 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.clips import read_frames
+from tests.clips import make_clip, read_frames
 from tests.pipeline.helpers import (
     Recorder,
     fast_settings,
@@ -27,7 +27,7 @@ from vidstyle.pipeline.batch import stylize_batch
 from vidstyle.pipeline.cluster import task_resources
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.run import stylize
-from vidstyle.pipeline.workspace import Workspace
+from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
 
 
 class NodeKiller(Recorder):
@@ -43,7 +43,7 @@ class NodeKiller(Recorder):
             self.has_killed = True
             self._cluster.remove_node(next(iter(self._cluster.worker_nodes)), allow_graceful=False)
             with pytest.raises(WorkspaceError, match="in use"):
-                Workspace(file.parents[1], {}).clear()
+                Workspace(file.parents[1]).clear()
 
 
 @pytest.fixture(scope="module")
@@ -100,10 +100,29 @@ def test_workers_share_one_long_take(tmp_path: Path, caplog: pytest.LogCaptureFi
     job = take, style, tmp_path / "out", fast_settings(temporal={"keyframe_interval": 8})
     progress = Recorder()
     stylize(*job, progress=progress, workers=2, keep_workspace=True)
-    assert Job.create(*job).workspace().shot(0).load_split() == [24]
+    assert Job.create(*job).workspace().load_split(0) == [24]
     assert sorted(progress.frames) == list(range(48))
     assert progress.steps == []  # nothing was left to this process
     assert "a worker failed" not in caplog.text
+
+
+@pytest.mark.usefixtures("cluster")
+def test_workers_encode_all_chunks(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The second job only encodes. The third finds a damaged frame, which a worker reports."""
+    clip = make_clip(tmp_path / "clip.mp4", 2 * CHUNK_FRAMES + 20, audio="aac")
+    job = clip, [], tmp_path / "out.mp4", fast_settings(style={"weight": 0})
+    options: dict[str, Any] = {"workers": 2, "keep_workspace": True, "overwrite": True}
+    expected = {crf: stylize(*job, crf=crf, overwrite=True).read_bytes() for crf in (20, 30)}
+    with monkeypatch.context() as patch:
+        patch.delattr("vidstyle.pipeline.encoder.write_chunk")  # only in this process
+        for crf in (20, 30):
+            assert stylize(*job, crf=crf, **options).read_bytes() == expected[crf]
+    assert not caplog.messages
+    Job.create(*job).workspace().frame_file(300).write_bytes(b"damaged")
+    assert stylize(*job, crf=20, **options).read_bytes() == expected[20]
+    assert "0000300.png is damaged" in caplog.text
 
 
 def test_parallel_batch_survives_killed_node_and_corrupt_input(
@@ -137,6 +156,7 @@ def resources(monkeypatch: pytest.MonkeyPatch) -> dict[str, int]:
         nodes=lambda: [{"Alive": True, "Resources": resources}],
         remote=lambda function: Mock(options=lambda **_: Mock(remote=function)),
         wait=lambda tasks, timeout: (tasks, []),
+        get=lambda result: result,
     )
     monkeypatch.setattr("vidstyle.pipeline.cluster._connect_ray", lambda: nullcontext(ray))
     return resources

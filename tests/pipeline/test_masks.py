@@ -126,11 +126,11 @@ def test_interrupted_tracking_continues_from_the_last_mask(tmp_path: Path) -> No
     video = make_video(tmp_path, (SCENE, range(0, 15, 3)))
     settings = fast_settings(mask={"select": ["38,54"]})
     job = Job(video, (), tmp_path / "out.mp4", settings)
-    with pytest.raises(KeyboardInterrupt), job.workspace(5):
+    with pytest.raises(KeyboardInterrupt), job.workspace():
         track_masks(job, Interrupt())
     saved = {file: file.stat().st_mtime_ns for file in tracked_masks_path(job).glob("0/*")}
     assert len(saved) == 3
-    with job.workspace(5):
+    with job.workspace():
         track_masks(job, Progress())
     assert all(file.stat().st_mtime_ns == time for file, time in saved.items())
     masks = read_stack(tracked_masks_path(job) / "0")[..., 0] > 127

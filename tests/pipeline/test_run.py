@@ -95,7 +95,7 @@ def test_killed_job_resumes_from_checkpoint_with_identical_frames(
     assert list(output.parent.iterdir()) == [output]
 
 
-def test_job_resumes_with_earlier_end_but_not_with_different_style_scale(
+def test_job_with_another_end_or_style_scale_is_refused_and_loses_nothing(
     video: Path, style: Path, expected: list[bytes], tmp_path: Path
 ) -> None:
     output = tmp_path / "out"
@@ -105,13 +105,11 @@ def test_job_resumes_with_earlier_end_but_not_with_different_style_scale(
     assert stopped.is_closed  # otherwise a notebook keeps a stale progress bar
     with pytest.raises(UsageError, match=r"stylized with a different --style-scale"):
         stylize(video, style, output, fast_settings(style={"scale": 2.0}))
+    for end in ("2f", "5f"):
+        with pytest.raises(UsageError, match=r"stylized with a different --end"):
+            stylize(video, style, output, fast_settings(run={"end": end}))
     progress = Recorder()
-    stylize(
-        video, style, output, fast_settings(run={"end": "2f", "device": "cpu"}), progress=progress
-    )
-    assert read_files(output) == expected[:2]
-    assert progress.frames == []
-    stylize(video, style, output, fast_settings(), progress=progress, overwrite=True)
+    stylize(video, style, output, fast_settings(run={"device": "cpu"}), progress=progress)
     assert read_files(output) == expected
     assert progress.frames == [4, 5]
 

@@ -15,9 +15,9 @@ from vidstyle.types import Frame
 
 
 @pytest.fixture
-def shot(tmp_path, monkeypatch):
+def store(tmp_path, monkeypatch):
     monkeypatch.setattr(saving, "thread_count", lambda: 3)
-    return workspace.ShotWorkspace(tmp_path, 0)
+    return workspace.Workspace(tmp_path)
 
 
 def stylized(index):
@@ -37,7 +37,7 @@ def call_before_writing(monkeypatch, hook):
     monkeypatch.setattr(workspace, "_write_png", hook_and_write)
 
 
-def test_saving_overlaps_stylization_and_is_bounded_and_reported_in_order(shot, monkeypatch):
+def test_saving_overlaps_stylization_and_is_bounded_and_reported_in_order(store, monkeypatch):
     has_continued = threading.Event()
     reported = []
 
@@ -62,11 +62,11 @@ def test_saving_overlaps_stylization_and_is_bounded_and_reported_in_order(shot, 
 
     calling_thread = threading.current_thread()
     call_before_writing(monkeypatch, stall)
-    save_frames(frames(), shot, on_frame)
+    save_frames(frames(), store, 0, on_frame)
     assert reported == list(range(50))
 
 
-def test_failed_frame_raises_and_prevents_later_checkpoints(shot, monkeypatch):
+def test_failed_frame_raises_and_prevents_later_checkpoints(store, monkeypatch):
     def fail_late(index):
         if index == 7:
             time.sleep(0.2)
@@ -74,17 +74,17 @@ def test_failed_frame_raises_and_prevents_later_checkpoints(shot, monkeypatch):
 
     call_before_writing(monkeypatch, fail_late)
     with pytest.raises(WorkspaceError, match="No space left"):
-        save_frames(map(stylized, range(13)), shot, lambda index, file: None)
-    assert shot.load_checkpoint()[0] == 4
+        save_frames(map(stylized, range(13)), store, 0, lambda index, file: None)
+    assert store.find_checkpoints(range(99)) == [4]
 
 
-def test_interrupt_flushes_frames_and_checkpoint(shot, monkeypatch):
+def test_interrupt_flushes_frames_and_checkpoint(store, monkeypatch):
     def frames():
         yield from map(stylized, range(10))
         raise KeyboardInterrupt
 
     call_before_writing(monkeypatch, lambda index: time.sleep(0.03))
     with pytest.raises(KeyboardInterrupt):
-        save_frames(frames(), shot, lambda index, file: None)
-    assert shot.saved_indices() == set(range(10))
-    assert shot.load_checkpoint()[0] == 8
+        save_frames(frames(), store, 0, lambda index, file: None)
+    assert store.saved_frames() == set(range(10))
+    assert store.find_checkpoints(range(99)) == [8]

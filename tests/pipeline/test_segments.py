@@ -1,8 +1,5 @@
 """Tests of split shots and of loops, which both blend into a frame that is stylized elsewhere."""
 
-import shutil
-from contextlib import suppress
-
 import cv2
 import numpy as np
 import pytest
@@ -20,7 +17,9 @@ from tests.pipeline.helpers import (
 )
 from tests.scenes import Scene
 from vidstyle.config.settings import TemporalSettings
+from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.cluster import plan_segments
+from vidstyle.pipeline.encoder import ChunkEncoder
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.run import stylize
@@ -59,14 +58,17 @@ def split_output(take, style, tmp_path_factory):
 
 def plan(job, workers):
     source = JobInputs(job).source
-    with job.workspace(source.info.frames) as workspace:
+    with job.workspace() as workspace:
         return [*plan_segments(job, source, workspace, source.info.frames / workers)]
 
 
 def run_segments(job, segments, stop_after=None):
     """Does what workers do."""
     for segment in segments:
-        stylize_segment(JobInputs(job), segment, job.workspace(), Recorder(stop_after).frame)
+        inputs = JobInputs(job)
+        with ChunkEncoder(inputs, ChunkStore(job, inputs.source.info, False)) as encoder:
+            stylize_segment(inputs, segment, encoder, Recorder(stop_after).frame)
+            encoder.finish()
 
 
 def run(job, stop_after=None):
@@ -119,24 +121,6 @@ def test_split_survives_resuming_with_other_workers_or_none(split_output, take, 
     assert resumed.frames == list(range(1, LENGTH))
     assert 0 not in resumed.steps
     assert read_files(job.output) == read_files(split_output)
-
-
-@pytest.mark.parametrize(
-    ("end", "stop_after"), [(5, None), (SEAM, None), (SEAM + 3, None), (SEAM + 1, 2)]
-)
-def test_job_resumes_after_a_shorter_one(end, stop_after, split_output, take, style, tmp_path):
-    job = Job.create(take, style, tmp_path / "out", make_settings())
-    for segment, count in zip(plan(job, workers=2), (stop_after, 1), strict=True):
-        with suppress(Interrupted):
-            run_segments(job, [segment], count)
-    saved = {0, *range(SEAM, SEAM + 1 if stop_after else LENGTH)}
-    shorter = Recorder()
-    stylize(take, style, job.output, job.settings, end=f"{end}f", progress=shorter)
-    assert len(read_files(job.output)) == end
-    shutil.rmtree(job.output)
-    assert saved.isdisjoint(run(job).steps)
-    assert read_files(job.output) == read_files(split_output)
-    assert shorter.started == [(end, end - len(shorter.frames))]
 
 
 def test_workers_split_the_rest_of_a_sequential_job(style, tmp_path):

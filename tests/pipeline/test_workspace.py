@@ -3,19 +3,13 @@
 from __future__ import annotations
 
 import shutil
-from dataclasses import replace
-from fractions import Fraction
 from pathlib import Path
 
 import numpy as np
 import pytest
 
-from vidstyle.config.settings import RunSettings
-from vidstyle.errors import UsageError, WorkspaceError
-from vidstyle.media.images import write_image
-from vidstyle.media.source import open_source
-from vidstyle.pipeline.workspace import Workspace, read_stylized_frame
-from vidstyle.types import MediaInfo
+from vidstyle.errors import MediaError, UsageError, WorkspaceError
+from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
 
 FINGERPRINT = {"input": "a", "setting": "b"}
 
@@ -32,49 +26,34 @@ def random_image(index: int, dtype: type = np.uint8) -> np.ndarray:
 @pytest.mark.parametrize("dtype", [np.uint8, np.uint16])
 def test_frames_and_checkpoints_round_trip(dtype: type, directory: Path) -> None:
     with Workspace(directory, FINGERPRINT) as workspace:
-        shot = workspace.shot(0)
         for index in range(3):
-            checkpoint = {"stylized": np.full(3, index, np.float32)}
-            shot.save_frame(index, random_image(index, dtype))
-            shot.save_checkpoint(index, checkpoint)
+            workspace.save_frame(index, random_image(index, dtype))
+            workspace.save_checkpoint(index, {"stylized": np.full(3, index, np.float32)}, 0)
     with Workspace(directory, FINGERPRINT) as workspace:
-        last, loaded = workspace.shot(0).load_checkpoint()
-        assert last == 2
-        assert loaded is not None
+        next_index, loaded = workspace.load_checkpoint(range(9))
+        assert next_index == 3
         np.testing.assert_array_equal(loaded["stylized"], [2, 2, 2])
-        assert set(workspace.files()) == {0, 1, 2}
-        for index, file in workspace.files().items():
-            saved = read_stylized_frame(file)
+        assert workspace.finished_frames() == {0, 1, 2}
+        for index in range(3):
+            saved = workspace.read_frame(index)
             assert saved.dtype == dtype
             np.testing.assert_array_equal(saved, random_image(index, dtype))
 
 
+def test_each_segment_keeps_its_last_checkpoint_of_each_chunk(directory: Path) -> None:
+    with Workspace(directory, FINGERPRINT) as workspace:
+        for index, segment_start in (0, 0), (9, 0), (10, 10), (20, 10), (CHUNK_FRAMES, 10):
+            workspace.save_checkpoint(index, {}, segment_start)
+        assert workspace.find_checkpoints(range(999)) == [9, 20, CHUNK_FRAMES]
+
+
 def test_frames_with_different_fingerprint_are_rejected_and_kept(directory: Path) -> None:
     with Workspace(directory, FINGERPRINT) as workspace:
-        shot = workspace.shot(0)
-        shot.save_frame(0, random_image(0))
+        workspace.save_frame(0, random_image(0))
     other = Workspace(directory, {**FINGERPRINT, "setting": "c"})
     with pytest.raises(UsageError, match="stylized with a different setting"), other:
         pass
-    assert set(other.files()) == {0}
-
-
-def test_earlier_end_reuses_frames_and_keeps_later_ones(directory: Path) -> None:
-    with Workspace(directory, FINGERPRINT, frames=9) as workspace:
-        shot = workspace.shot(0)
-        for index in range(4):
-            shot.save_frame(index, random_image(index))
-    with Workspace(directory, FINGERPRINT, frames=3) as workspace:
-        assert workspace.is_complete
-        workspace.remove()
-    with Workspace(directory, FINGERPRINT, frames=6) as workspace:
-        assert not workspace.is_complete
-        assert set(workspace.files()) == {0, 1, 2, 3}
-    with (
-        pytest.raises(UsageError, match=r"a different --end"),
-        Workspace(directory, FINGERPRINT, frames=9),
-    ):
-        pass
+    assert other.finished_frames() == {0}
 
 
 def test_workspace_is_locked_while_in_use(directory: Path) -> None:
@@ -93,43 +72,38 @@ def test_failure_before_first_frame_removes_workspace(directory: Path) -> None:
 def test_frames_left_by_interrupted_deletion_are_discarded(
     directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with Workspace(directory, FINGERPRINT, frames=1) as workspace:
-        shot = workspace.shot(0)
-        shot.save_frame(0, random_image(0))
-        shot.mark_complete()
+    with Workspace(directory, FINGERPRINT) as workspace:
+        workspace.save_frame(0, random_image(0))
         with monkeypatch.context() as patch:
             patch.setattr(shutil, "rmtree", lambda path, **_: None)
             workspace.remove()
-    with Workspace(directory, FINGERPRINT, frames=1) as workspace:
-        assert not workspace.files()
-        assert not workspace.is_complete
-
-
-@pytest.mark.parametrize("corrupt_data", [b"", b"\x89PNG nonsense"])
-def test_corrupt_frame_deletes_only_its_shot(corrupt_data: bytes, directory: Path) -> None:
-    with Workspace(directory, FINGERPRINT, frames=2) as workspace:
-        for number in range(2):
-            shot = workspace.shot(number)
-            shot.save_frame(number, random_image(number))
-            shot.mark_complete()
-        file = workspace.files()[1]
-        file.write_bytes(corrupt_data)
-        with pytest.raises(
-            WorkspaceError, match=r"0000001\.png: corrupt frame; run the same command again"
-        ):
-            read_stylized_frame(file)
-        assert workspace.shot(0).is_complete
-        assert not workspace.shot(1).is_complete
-        assert not workspace.is_complete
-
-
-def test_corrupt_checkpoint_restarts_shot(directory: Path) -> None:
     with Workspace(directory, FINGERPRINT) as workspace:
-        shot = workspace.shot(0)
-        shot.save_checkpoint(0, {"stylized": np.ones(1000)})
-        path = shot.directory / "state-0.npz"
-        path.write_bytes(path.read_bytes()[:500])
-        assert shot.load_checkpoint() == (-1, None)
+        assert not workspace.finished_frames()
+
+
+@pytest.mark.parametrize("damage", ["empty", "nonsense", "flipped bit"])
+def test_damaged_frame_cannot_be_read(damage: str, directory: Path) -> None:
+    with Workspace(directory, FINGERPRINT) as workspace:
+        workspace.save_frame(0, np.zeros((300, 300, 3), np.uint8))
+        data = bytearray(workspace.frame_file(0).read_bytes())
+        data[1000] ^= 1
+        versions = {"empty": b"", "nonsense": b"\x89PNG nonsense", "flipped bit": data}
+        workspace.frame_file(0).write_bytes(versions[damage])
+        with pytest.raises(MediaError, match=r"0000000\.png"):
+            workspace.read_frame(0)
+
+
+def test_damaged_checkpoint_is_named_and_an_earlier_one_is_used(
+    directory: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    with Workspace(directory, FINGERPRINT) as workspace:
+        for index in (5, CHUNK_FRAMES):
+            workspace.save_checkpoint(index, {"stylized": np.ones(1000)}, 0)
+        for index, next_index in (CHUNK_FRAMES, 6), (5, 0):
+            path = workspace.checkpoint_file(index)
+            path.write_bytes(path.read_bytes()[:500])
+            assert workspace.load_checkpoint(range(999))[0] == next_index
+            assert f"{path} is damaged" in caplog.text
 
 
 def test_full_disk_error_explains_how_to_resume(
@@ -139,24 +113,6 @@ def test_full_disk_error_explains_how_to_resume(
         raise OSError(28, "No space left on device")
 
     with Workspace(directory, FINGERPRINT) as workspace:
-        shot = workspace.shot(0)
         monkeypatch.setattr("vidstyle.pipeline.workspace._write_png", write)
         with pytest.raises(WorkspaceError, match=r"No space left on device.* resume.*--workspace"):
-            shot.save_frame(0, random_image(0))
-
-
-def test_insufficient_disk_space_logs_warning(
-    directory: Path, caplog: pytest.LogCaptureFixture
-) -> None:
-    info = MediaInfo(Path("in.mp4"), "video", 4000, 2000, Fraction(25), 10**6, Fraction(1))
-    with Workspace(directory, FINGERPRINT) as workspace:
-        workspace.check_disk_space(info)
-    assert "needs about 24000.0 GB of temporary disk space" in caplog.text
-
-
-def test_16_bit_frames_need_twice_the_disk_space(directory, tmp_path, caplog) -> None:
-    write_image(tmp_path / "deep.png", np.full((20, 50, 3), 1000, np.uint16))
-    info = open_source(tmp_path / "deep.png", RunSettings()).info
-    with Workspace(directory, FINGERPRINT) as workspace:
-        workspace.check_disk_space(replace(info, frames=10**10))
-    assert "needs about 60000.0 GB" in caplog.text
+            workspace.save_frame(0, random_image(0))

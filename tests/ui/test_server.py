@@ -16,7 +16,7 @@ from PIL import Image
 from tests.clips import make_clip, moving, read_frames
 from vidstyle import cli
 from vidstyle.media.images import read_image, write_image
-from vidstyle.pipeline.workspace import ShotWorkspace
+from vidstyle.pipeline.workspace import Workspace
 
 COMMAND = ["clip.mp4", "style.png", "--style-weight", "0", "--quiet"]
 
@@ -45,14 +45,14 @@ def test_sigterm_stops_a_job_that_then_resumes(monkeypatch, capsys):
     previous = signal.signal(signal.SIGTERM, signal.SIG_IGN)  # as for process 1
     try:
         with monkeypatch.context() as patch:
-            patch.setattr("vidstyle.pipeline.run.read_stylized_frame", terminate)
+            patch.setattr("vidstyle.pipeline.workspace.read_image", terminate)
             assert cli.main([*COMMAND, "-o", "a.mp4"]) == 143
         assert signal.getsignal(signal.SIGTERM) == signal.SIG_IGN
     finally:
         signal.signal(signal.SIGTERM, previous)
     assert "To resume, run the same command" in capsys.readouterr().err
     assert sorted(os.listdir()) == ["a.mp4.vidstyle", "clip.mp4", "style.png"]
-    monkeypatch.delattr(ShotWorkspace, "save_frame")
+    monkeypatch.delattr(Workspace, "save_frame")
     assert cli.main([*COMMAND, "-o", "a.mp4"]) == 0
 
 
@@ -95,9 +95,9 @@ def test_workspace_flag_moves_frames_and_masks_and_cleans_up(monkeypatch, sam):
     for output, seed in outputs.items():
         assert cli.main([*command, "-o", output, "--seed", seed, "--keep-workspace"]) == 0
     assert os.listdir("a") == ["out.mp4"]
-    assert len([*Path("disk").glob("*out.mp4.vidstyle/00000/*.png")]) == 6
+    assert len([*Path("disk").glob("*out.mp4.vidstyle/frames/*.png")]) == 6
     assert len([*Path("disk").glob("*out.mp4.vidstyle/masks")]) == 2
-    monkeypatch.delattr(ShotWorkspace, "save_frame")  # the frames must be reused
+    monkeypatch.delattr(Workspace, "save_frame")  # the frames must be reused
     for output, seed in outputs.items():
         assert cli.main([*command, "-o", output, "--seed", seed, "-y"]) == 0
         assert len(read_frames(Path(output))) == 3

@@ -590,8 +590,8 @@ class RunSettings(_Section):
     workspace: NewPath | None = _setting(
         None,
         "--workspace",
-        "directory, such as one on another disk, that holds the stylized frames until the output "
-        "is written (default: that of the output)",
+        "directory, such as one on another disk, that holds the job's temporary files until the "
+        "output is written (default: that of the output)",
         affects_frames=False,
     )
     debug: NewPath | None = _setting(
@@ -717,6 +717,14 @@ class Settings(_Section):
     def frame_values(self) -> dict[str, str]:
         """Returns the flags and values of the settings that affect the stylized frames."""
         return {info.flag: str(info.value_in(self)) for info in flag_table() if info.affects_frames}
+
+    def output_values(self) -> dict[str, str]:
+        """Returns the flags and values of the settings of compositing and encoding."""
+        return {
+            info.flag: str(info.value_in(self))
+            for info in flag_table()
+            if not info.affects_frames and info.section != "run"
+        }
 
 
 @dataclass(frozen=True, slots=True)

@@ -130,6 +130,18 @@ def is_animated(path: Path) -> bool:
         return bool(getattr(image, "is_animated", False))
 
 
+def has_alpha_channel(path: Path) -> bool:
+    """Returns whether an image's header allows for transparency, as that of any EXR file does.
+
+    Raises:
+        MediaError: the file is not an image or is corrupt.
+    """
+    if path.suffix.lower() == ".exr":
+        return True
+    with open_image(path) as image:
+        return image.has_transparency_data
+
+
 def read_image_size(path: Path) -> Size:
     """Reads the size from the header, without applying the EXIF orientation.
 

@@ -8,9 +8,8 @@ import re
 from collections.abc import Iterable
 from itertools import pairwise
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
-from vidstyle.errors import MediaError, UsageError
+from vidstyle.errors import UsageError
 from vidstyle.media.images import (
     READABLE_SUFFIXES,
     WRITABLE_SUFFIXES,
@@ -165,24 +164,17 @@ def frame_name(number: int) -> str:
     return f"frame_{number:06d}.png"
 
 
-def write_sequence(path: Path, frames: Iterable[Frame], info: MediaInfo) -> None:
-    """Writes frames to a directory or a numbered sequence.
+def write_sequence_chunk(
+    directory: Path, output: Path, frames: Iterable[Frame], info: MediaInfo
+) -> None:
+    """Writes frames into `directory`, under the names that the frames will have in `output`.
 
-    A sequence keeps the input's numbers. The files are moved into the directory only after all of
-    them have been written. Existing files with other names are kept, with a warning.
+    If `output` is a numbered sequence, the frames keep the numbers of the source `info`.
 
     Raises:
-        MediaError: the frames cannot be written.
+        MediaError: a frame cannot be written.
     """
-    is_numbered = is_sequence(path)
-    directory = path.parent if is_numbered else path
-    try:
-        directory.mkdir(parents=True, exist_ok=True)
-        with TemporaryDirectory(prefix=".vidstyle-", dir=directory) as temporary:
-            for number, frame in enumerate(frames, start=info.file_offset + info.number):
-                name = path.name % number if is_numbered else frame.name
-                write_image(_with_writable_suffix(Path(temporary, name)), stack_alpha(frame))
-            written = [file.replace(directory / file.name) for file in Path(temporary).iterdir()]
-        warn_about_stale_frames(path, written)
-    except OSError as error:
-        raise MediaError(f"cannot write to {path}: {error}") from error
+    first_number = info.file_offset + info.number
+    for frame in frames:
+        name = output.name % (first_number + frame.index) if is_sequence(output) else frame.name
+        write_image(_with_writable_suffix(directory / name), stack_alpha(frame))

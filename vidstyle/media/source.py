@@ -23,6 +23,7 @@ from vidstyle.media.exr import has_srgb_display
 from vidstyle.media.images import (
     READABLE_SUFFIXES,
     drop_opaque_alpha,
+    has_alpha_channel,
     is_animated,
     open_image,
     read_image,
@@ -118,6 +119,8 @@ class Source:
     """File name of each frame. Video frames get numbered names."""
     numbers: list[int]
     """Position of each frame in the whole input. `run.fps` drops or repeats some."""
+    times: list[Fraction]
+    """Presentation time of each frame in seconds."""
 
     def __init__(self, path: Path, kind: MediaKind, run: RunSettings) -> None:
         self._reader = reader = _open_reader(path, kind, run)
@@ -128,7 +131,7 @@ class Source:
                 f"{path}: no frame between --start and --end (the input has {length}); "
                 "choose another range"
             )
-        self._timeline = timeline
+        self.times = [entry.start for entry in timeline]
         self._cuts = cut_numbers(reader.times, run)
         self._detect_cuts = "none" not in run.cuts
         self.numbers = [entry.number for entry in timeline]
@@ -170,7 +173,7 @@ class Source:
         for index, scaled in enumerate(images, first):
             yield Frame(
                 index,
-                self._timeline[index].start,
+                self.times[index],
                 image=np.ascontiguousarray(scaled[..., :3]),
                 is_still=self.info.kind == "image",
                 name=self.names[index],
@@ -190,10 +193,13 @@ class Source:
         return [*map(frame_name, range(len(self._reader.times) - 1))]
 
     def has_transparency(self) -> bool:
-        """Returns whether any frame has alpha. `info.has_alpha` describes only the first."""
-        if isinstance(self._reader, VideoDecoder):  # its pixel format tells
+        """Returns whether any frame has alpha. `info.has_alpha` describes only the first frame."""
+        reader, numbers = self._reader, self.numbers
+        if isinstance(reader, VideoDecoder):  # the pixel format tells
             return self.info.has_alpha
-        return any(image.shape[2] == 4 for image in self._reader.read(self.numbers))
+        if isinstance(reader, ImageSequenceReader):  # spares decoding most sequences
+            numbers = [number for number in numbers if has_alpha_channel(reader.paths[number])]
+        return any(image.shape[2] == 4 for image in reader.read(numbers))
 
     def _fit(self, image: ImageArray) -> npt.NDArray[Any]:
         """Scales an image to the frame size, with black bars if its shape is not the first's."""

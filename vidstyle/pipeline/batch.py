@@ -75,7 +75,7 @@ def stylize_batch(
     if workers is not None and pending:
         from vidstyle.pipeline.cluster import on_local_device, stylize_on_ray  # loads torch
 
-        ready = stylize_on_ray(pending, workers, progress)
+        ready = stylize_on_ray(pending, workers, progress, keep_workspace)
         settings = on_local_device(jobs[0]).settings
     outputs = []
     with closing(ready):
@@ -83,14 +83,12 @@ def stylize_batch(
             try:
                 if submission_error is not None:
                     raise submission_error
-                # A job that was killed while it wrote its frames still has its workspace.
-                is_interrupted = job.output.is_dir() and job.workspace_directory.exists()
                 output = stylize(
                     job.source,
                     styles,
                     job.output,
                     settings,
-                    overwrite=overwrite or is_interrupted,
+                    overwrite=overwrite,
                     progress=progress,
                     keep_workspace=keep_workspace,
                 )

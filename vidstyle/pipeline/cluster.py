@@ -1,7 +1,9 @@
 """Parallel stylization of shots with Ray, on one machine or several with a shared file system.
 
-Each task stylizes one shot, or one segment of a long shot, and writes its frames to the job's
-workspace, so no images pass through Ray. If a worker dies, another resumes from its checkpoint.
+Each task stylizes one shot, or one segment of a long shot, and encodes the chunks that its frames
+complete. Tasks write to the job's workspace, so no images pass through Ray. If a worker dies,
+another worker resumes from the last checkpoint. Chunks that are ready but not encoded after that,
+or from the start, get tasks of their own.
 """
 
 from __future__ import annotations
@@ -10,10 +12,12 @@ import logging
 import math
 import os
 import signal
+import sys
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from functools import lru_cache
-from typing import Any
+from logging.handlers import BufferingHandler
+from typing import Any, NamedTuple
 from uuid import UUID, uuid4
 
 import cv2
@@ -22,12 +26,15 @@ import torch
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.media.source import Source
+from vidstyle.pipeline.chunks import ChunkStore
+from vidstyle.pipeline.encoder import ChunkEncoder
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import track_masks
 from vidstyle.pipeline.segments import (
     Segment,
     decode_shots,
+    find_gaps,
     frame_range,
     load_segments,
     split_evenly,
@@ -43,38 +50,136 @@ Resources = Mapping[str, float]
 """Amounts of "CPU" and "GPU", which a node has or a task reserves."""
 
 _MAX_LOCKED_JOBS = 128
-"""Each lock is an open file, and macOS allows a process 256."""
+"""Jobs of a batch that are submitted at once. Each job's lock is an open file, and macOS allows a
+process 256 open files."""
+_MAX_TASK_RETRIES = 20
+"""How often Ray restarts a task whose worker has died."""
+
+
+class _WorkOrder(NamedTuple):
+    """What a worker needs to know about a job, apart from the frames of its task."""
+
+    job: Job
+    submission_id: UUID
+    keep_workspace: bool
+    working_directory: str
+    """The directory to which the job's paths are relative."""
+    threads: int
 
 
 class _Submission:
     """A job and its tasks on Ray."""
 
-    def __init__(self, job: Job) -> None:
+    def __init__(self, job: Job, keep_workspace: bool, ray: Any, resources: Resources) -> None:
         self.job = job
-        self.id = uuid4()
         self.tasks: list[Any] = []
-        """One `ray.ObjectRef` per segment that has not ended."""
+        """One `ray.ObjectRef` per task that has not ended."""
         self.error: Exception | None = None
         """Why the job could not be submitted, in whole or in part."""
         self.lock = ExitStack()
-        """Closing it cancels the tasks, then unlocks the workspace."""
+        """Closing the stack cancels the tasks, then unlocks the workspace."""
+        self._ray = ray
+        self._resources = resources
+        threads = max(int(resources["CPU"]), 1)
+        self._order = _WorkOrder(job, uuid4(), keep_workspace, os.getcwd(), threads)
         try:
-            self.frame_count = job.check_inputs().frames
+            info = job.check_inputs()
+            self.frame_count = info.frames
+            self._chunks = ChunkStore(job, info, keep_workspace)
         except Exception as error:  # a corrupt input must not stop the others
             self.frame_count, self.error = 0, error
 
+    def start(self, frames_per_worker: float) -> None:
+        """Locks the workspace, and submits each segment as soon as the end of its shot is found."""
+        if self.error is not None:
+            return
+        try:
+            with ExitStack() as lock:
+                workspace = lock.enter_context(self.job.workspace())
+                lock.callback(self._cancel)
+                self._chunks.prepare()
+                if self._chunks.open_chunks():
+                    track_masks(on_local_device(self.job), Progress())
+                self._submit_ready_chunks()
+                if find_gaps(workspace, range(self.frame_count)):
+                    self._chunks.check_disk_space()
+                    source = self.job.open_source()
+                    for segment in plan_segments(self.job, source, workspace, frames_per_worker):
+                        if find_gaps(workspace, segment.frames):
+                            self._submit(segment)
+                self.lock.push(lock.pop_all())
+        except Exception as error:  # a job that cannot start must not stop the others
+            self.tasks.clear()
+            self.error = error
+
+    def finish(self, progress: Progress) -> None:
+        """Waits for the tasks, has the remaining chunks encoded, and unlocks the workspace."""
+        with self.lock:
+            if self.tasks and self._wait(progress):
+                self._submit_ready_chunks()
+                self._wait(Progress())
+
+    def _submit(self, work: Segment | range) -> None:
+        """Submits a task that stylizes a segment, or encodes the chunk with these frames."""
+        remote_function = self._ray.remote(_run_task).options(
+            num_cpus=self._resources["CPU"],
+            num_gpus=self._resources["GPU"],
+            scheduling_strategy="SPREAD",
+            max_retries=_MAX_TASK_RETRIES,
+        )
+        self.tasks.append(remote_function.remote(self._order, work))
+
+    def _submit_ready_chunks(self) -> None:
+        for chunk in filter(self._chunks.is_ready, self._chunks.ranges):
+            self._submit(chunk)
+
+    def _cancel(self) -> None:
+        for task in self.tasks:
+            self._ray.cancel(task, force=True)
+
+    def _wait(self, progress: Progress) -> bool:
+        """Reports frames as they appear in the workspace, until all tasks of the job have ended.
+
+        Returns:
+            False if the cluster has become too small to run the tasks.
+        """
+        name = self.job.source.name
+        workspace = self._chunks.workspace
+        reported = workspace.finished_frames()
+        progress.start(self.job.source, self.frame_count, len(reported))
+        while self.tasks:
+            if not any(_fits(self._resources, node) for node in _live_nodes(self._ray)):
+                logger.warning(  # Ray would wait for ever
+                    "%s: no remaining node is large enough for a worker; "
+                    "continuing on this machine",
+                    name,
+                )
+                return False
+            ended, self.tasks = self._ray.wait(self.tasks, timeout=0.5)
+            new_frames = workspace.finished_frames() - reported
+            for index in sorted(new_frames):
+                progress.frame(index, workspace.frame_file(index))
+            reported |= new_frames
+            for task in ended:
+                try:
+                    for message in self._ray.get(task):
+                        logger.warning("%s", message)
+                except Exception as error:
+                    logger.warning("%s: a worker failed: %s", name, str(error).splitlines()[-1])
+        return True
+
 
 def stylize_on_ray(
-    jobs: Sequence[Job], workers: int, progress: Progress
+    jobs: Sequence[Job], workers: int, progress: Progress, keep_workspace: bool
 ) -> Generator[tuple[Job, Exception | None], None, None]:
-    """Stylizes jobs on the same device into their workspaces, which are locked meanwhile.
+    """Stylizes and encodes jobs on the same device into their workspaces, which stay locked.
 
     Yields each job once its tasks have ended, with the error that prevented its submission, if any.
-    A failed task is logged and leaves frames missing, for `stylize` to compute. Closing the
-    generator cancels the remaining tasks.
+    A failed task is logged and leaves chunks open, for `stylize` to complete. Closing the generator
+    cancels the remaining tasks.
 
-    Uses the cluster at `RAY_ADDRESS`, else the one that this machine belongs to, else starts Ray
-    for the duration of the call.
+    Uses the cluster at `RAY_ADDRESS`, else the cluster that this machine belongs to, else starts
+    Ray for the duration of the call.
 
     Raises:
         UsageError: the cluster does not respond, or lacks CPUs or the device.
@@ -84,16 +189,14 @@ def stylize_on_ray(
         resources = task_resources(_live_nodes(ray), workers, device)
         if not resources["GPU"]:
             resolve_device(device)  # raises, rather than let every worker fall back to its CPU
-        submissions = [_Submission(job) for job in jobs]
+        submissions = [_Submission(job, keep_workspace, ray, resources) for job in jobs]
         frames_per_worker = sum(submission.frame_count for submission in submissions) / workers
         for number, submission in enumerate(submissions):
             if number % _MAX_LOCKED_JOBS == 0:
                 for upcoming in submissions[number : number + _MAX_LOCKED_JOBS]:
                     locks.enter_context(upcoming.lock)
-                    _submit(upcoming, ray, resources, frames_per_worker)
-            with submission.lock:
-                if submission.tasks:
-                    _wait(submission, ray, resources, progress)
+                    upcoming.start(frames_per_worker)
+            submission.finish(progress)
             yield submission.job, submission.error
 
 
@@ -147,106 +250,66 @@ def _fits(resources: Resources, node: Resources) -> bool:
     return all(node.get(name, 0) >= amount for name, amount in resources.items())
 
 
-def _submit(
-    submission: _Submission, ray: Any, resources: Resources, frames_per_worker: float
-) -> None:
-    """Locks the workspace, and submits each segment as soon as the end of its shot is detected."""
-    job = submission.job
-    if submission.error is not None:
-        return
-    remote_function = ray.remote(_stylize_segment).options(
-        num_cpus=resources["CPU"],
-        num_gpus=resources["GPU"],
-        scheduling_strategy="SPREAD",
-        max_retries=20,
-    )
-    threads = max(int(resources["CPU"]), 1)
-
-    def cancel() -> None:
-        for task in submission.tasks:
-            ray.cancel(task, force=True)
-
-    try:
-        with ExitStack() as lock:
-            workspace = lock.enter_context(job.workspace(submission.frame_count))
-            lock.callback(cancel)
-            if not workspace.is_complete:
-                source = job.open_source()
-                workspace.check_disk_space(source.info)
-                track_masks(on_local_device(job), Progress())
-                for segment in plan_segments(job, source, workspace, frames_per_worker):
-                    task = remote_function.remote(job, submission.id, segment, os.getcwd(), threads)
-                    submission.tasks.append(task)
-            submission.lock.push(lock.pop_all())
-    except Exception as error:  # as above
-        submission.tasks.clear()
-        submission.error = error
-
-
 def plan_segments(
     job: Job, source: Source, workspace: Workspace, frames_per_worker: float
 ) -> Iterator[Segment]:
-    """Splits the unsaved frames of long shots, unless an earlier run has, and yields all segments.
+    """Splits the unfinished end of each long shot, unless an earlier run has. Yields all segments.
 
     A shot's segments come last to first, so that each finds its end keyframe in the workspace.
     """
     keyframes = read_keyframes(job.settings.style.keyframes, source)
+    finished = workspace.finished_frames()
     for shot in decode_shots(source):
         frames = frame_range(shot)
-        shot_workspace = workspace.shot(shot.index)
         # A user keyframe determines the rest of its shot, which other segments would not see.
-        if not (shot_workspace.load_split() or any(index in frames for index in keyframes)):
-            last_saved = max(shot_workspace.saved_indices(), default=frames.start - 1)
+        if not (workspace.load_split(shot.first) or any(index in frames for index in keyframes)):
+            last_finished = max(finished.intersection(frames), default=frames.start - 1)
             count = round(len(frames) / frames_per_worker)
-            unsaved = range(last_saved + 1, frames.stop)
-            shot_workspace.save_split(split_evenly(unsaved, count, job.settings.temporal))
-        yield from reversed(load_segments(workspace, shot.index, frames))
-
-
-def _wait(submission: _Submission, ray: Any, resources: Resources, progress: Progress) -> None:
-    """Reports frames as they appear in the workspace, until all tasks of the job have ended."""
-    job = submission.job
-    workspace = job.workspace(submission.frame_count)
-    reported = set(workspace.files())
-    progress.start(job.source, submission.frame_count, workspace.count_saved())
-    while submission.tasks:
-        if not any(_fits(resources, node) for node in _live_nodes(ray)):  # Ray would wait for ever
-            logger.warning(
-                "%s: no remaining node is large enough for a worker; continuing on this machine",
-                job.source.name,
-            )
-            return
-        finished, submission.tasks = ray.wait(submission.tasks, timeout=0.5)
-        files = workspace.files()
-        for index in sorted(files.keys() - reported):
-            progress.frame(index, files[index])
-        reported |= files.keys()
-        for task in finished:
-            try:
-                ray.get(task)
-            except Exception as error:
-                reason = str(error).splitlines()[-1]
-                logger.warning("%s: a worker failed: %s", job.source.name, reason)
+            unfinished = range(last_finished + 1, frames.stop)
+            if starts := split_evenly(unfinished, count, job.settings.temporal):
+                workspace.save_split(shot.first, starts)
+        yield from reversed(load_segments(workspace, frames))
 
 
 @translate_memory_errors()
-def _stylize_segment(
-    job: Job, submission_id: UUID, segment: Segment, working_directory: str, threads: int
-) -> None:
-    """Stylizes the missing frames of a segment. Runs in a worker."""
-    os.chdir(working_directory)  # the job's paths may be relative
-    os.environ["OMP_NUM_THREADS"] = str(threads)  # for `thread_count`
-    torch.set_num_threads(threads)
-    cv2.setNumThreads(threads)
-    job = job.with_saved_model()  # this machine may be able to download another model
-    inputs = _cached_inputs(on_local_device(job), submission_id)
-    stylize_segment(inputs, segment, job.workspace(), Progress().frame)
+def _run_task(order: _WorkOrder, work: Segment | range) -> list[str]:
+    """Stylizes a segment, or encodes the chunk with these frames. Runs in a worker.
+
+    Returns:
+        The warnings that were logged, such as those about damaged files, for the user to see.
+    """
+    os.chdir(order.working_directory)
+    os.environ["OMP_NUM_THREADS"] = str(order.threads)  # for `thread_count`
+    torch.set_num_threads(order.threads)
+    cv2.setNumThreads(order.threads)
+    job = order.job.with_saved_model()  # this machine may be able to download another model
+    inputs = _cached_inputs(on_local_device(job), order.submission_id)
+    chunks = ChunkStore(job, inputs.source.info, order.keep_workspace)
+    with _collect_warnings() as records, ChunkEncoder(inputs, chunks) as encoder:
+        if isinstance(work, Segment):
+            stylize_segment(inputs, work, encoder, Progress().frame)
+            encoder.finish()
+        else:
+            encoder.encode(work)
+        return [record.getMessage() for record in records]
 
 
 @lru_cache(maxsize=1)
 def _cached_inputs(job: Job, _submission_id: UUID) -> JobInputs:
-    """Reads the files once for all segments of a submission. They may change before the next."""
+    """Reads a job's files once per submission. The files may change before the next submission."""
     return JobInputs(job)
+
+
+@contextmanager
+def _collect_warnings() -> Iterator[list[logging.LogRecord]]:
+    """Yields a list that receives the warnings that vidstyle logs during the block."""
+    handler = BufferingHandler(capacity=sys.maxsize)
+    handler.setLevel(logging.WARNING)
+    logging.getLogger("vidstyle").addHandler(handler)
+    try:
+        yield handler.buffer
+    finally:
+        logging.getLogger("vidstyle").removeHandler(handler)
 
 
 @contextmanager

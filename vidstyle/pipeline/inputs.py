@@ -20,7 +20,7 @@ from vidstyle.temporal.composite import composite
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.driver import StylizedFrame, stylize_shot
 from vidstyle.temporal.style_schedule import StyleSchedule
-from vidstyle.types import Frame, ImageArray
+from vidstyle.types import Frame, ImageArray, MediaInfo
 
 
 class JobInputs:
@@ -60,8 +60,20 @@ class JobInputs:
         self._on_step = on_step
 
     @cached_property
+    def output_info(self) -> MediaInfo:
+        """The properties of the source, with `has_alpha` set if any frame has alpha."""
+        return replace(self.source.info, has_alpha=self.source.has_transparency())
+
+    @cached_property
     def schedule(self) -> StyleSchedule:
-        """The style weights and masks of each frame. Call `track_masks` before the first access."""
+        """The result of `open_schedule` for the thread that stylizes."""
+        return self.open_schedule()
+
+    def open_schedule(self) -> StyleSchedule:
+        """Returns the style weights and masks of each frame. Call `track_masks` first.
+
+        A schedule keeps its position in the mask files, so each thread needs its own schedule.
+        """
         info = self.source.info
         masks = open_masks(self.job, info)
         return StyleSchedule(self.job.settings, len(self._styles), masks, info.rate, info.start)

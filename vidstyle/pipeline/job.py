@@ -14,10 +14,16 @@ from typing import Any, Self
 from vidstyle._version import __version__
 from vidstyle.config.settings import Settings, schedule_entries
 from vidstyle.errors import UsageError
-from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_path
+from vidstyle.media.encode import (
+    check_no_overlap,
+    check_output,
+    check_parent_writable,
+    output_kind,
+    output_path,
+)
 from vidstyle.media.images import read_image_size, shorten_name
 from vidstyle.media.masks import check_mask
-from vidstyle.media.sequences import existing_frames, frame_files, written_paths
+from vidstyle.media.sequences import existing_frames, frame_files, is_sequence, written_paths
 from vidstyle.media.source import Source, check_init_image, input_kind, open_source
 from vidstyle.paths import PathLike, is_path, to_path
 from vidstyle.pipeline.user_keyframes import check_keyframes, find_keyframe_files
@@ -175,8 +181,6 @@ class Job:
 
         settings = self.settings
         values = settings.frame_values()
-        if not settings.temporal.loop:  # only a loop's frames depend on where it ends
-            del values["--end"]
         values["--mask"] = _hash_files(settings.mask.paths)
         if settings.optimize.init_image:
             values["--init"] = _hash_files([settings.optimize.init_image])
@@ -200,13 +204,23 @@ class Job:
             **values,
         }
 
-    def workspace(self, frames: int = 0) -> Workspace:
-        """Returns the job's workspace. Pass the job's number of `frames` in order to enter it."""
+    @property
+    def chunk_settings(self) -> dict[str, str]:
+        """The settings of compositing and encoding, by flag. All chunks of an output share them."""
+        is_directory = output_kind(self.output) == "frames" and not is_sequence(self.output)
+        output_format = self.output.name if is_sequence(self.output) else self.output.suffix.lower()
+        return {
+            "the output format": "directory" if is_directory else output_format,
+            **self.settings.output_values(),
+        }
+
+    def workspace(self) -> Workspace:
+        """Returns the job's workspace, without creating or locking it."""
         from vidstyle.nst.weights import resolve_model  # loads torch
 
         run = self.settings.run
         model = None if run.weights else resolve_model(run.model)
-        return Workspace(self.workspace_directory, self.fingerprint, frames, model)
+        return Workspace(self.workspace_directory, self.fingerprint, model)
 
     def with_saved_model(self) -> Self:
         """Returns the job with the model on which its workspace began, if it may use either."""

@@ -34,7 +34,7 @@ class LossLog:
         self._path = path
         self._first_number = job.open_source().info.number
         self._steps: Counter[int] = Counter()
-        saved_frames = Workspace(job.workspace_directory, {}).files()
+        saved_frames = Workspace(job.workspace_directory).finished_frames()
         self._append = resume and bool(saved_frames) and path.exists() and _is_loss_log(path)
         check_file(path, overwrite or self._append)
 

@@ -1,30 +1,30 @@
-"""The entry point that runs a job: validate, stylize into the workspace, composite and encode."""
+"""The entry point that runs a job: validate, stylize, encode the chunks, and join them."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack, closing
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from vidstyle.concurrency import parallel_map
 from vidstyle.config.flags import resolve_settings
-from vidstyle.config.settings import ColorSettings, Settings
-from vidstyle.errors import UsageError, translate_memory_errors
-from vidstyle.media.encode import check_no_overlap, write_frames
+from vidstyle.config.settings import Settings
+from vidstyle.errors import UsageError, WorkspaceError, translate_memory_errors
+from vidstyle.media.encode import check_no_overlap
 from vidstyle.media.sequences import warn_about_stale_frames
 from vidstyle.paths import PathLike, to_path
+from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.job import Job, check_workers
 from vidstyle.pipeline.loss_log import LossLog
-from vidstyle.pipeline.workspace import Workspace, read_stylized_frame
-from vidstyle.progress import Progress, Step, record_stage_times, timed
-from vidstyle.types import Frame
+from vidstyle.pipeline.workspace import Workspace
+from vidstyle.progress import Progress, Step, record_stage_times
 
 if TYPE_CHECKING:
-    import torch
-
     from vidstyle.pipeline.inputs import JobInputs
+
+_MAX_PASSES = 3
+"""How often a run stylizes and encodes what is missing. Passes after the first repair damaged
+files. The limit keeps a failing disk from making the run endless."""
 
 # torch takes seconds to load, so modules that need it are imported after validation.
 
@@ -47,9 +47,10 @@ def stylize(
 ) -> Path:
     """Stylizes a video, an image or an image sequence, and writes the result.
 
-    Stylized frames are kept in the workspace `OUTPUT.vidstyle/`, or in one under `run.workspace`,
-    until the output is written, so repeating an interrupted call resumes it. Shots and stage times
-    are logged at level INFO.
+    Frames are encoded in chunks while the job runs. The chunks, and the frames that wait for their
+    chunk, are kept in the workspace `OUTPUT.vidstyle/`, or in a workspace under `run.workspace`.
+    Repeating an interrupted call therefore resumes the job. Shots and stage times are logged at
+    level INFO.
 
     Args:
         source: a video, an image, a directory of frames, or a pattern such as `shot.%04d.png`.
@@ -60,8 +61,8 @@ def stylize(
         preset: the name of a preset, or the path of a settings file.
         overwrite: replace an existing output.
         fresh: delete the workspace of an earlier run instead of resuming.
-        keep_workspace: keep the workspace when the job has finished. A later job with the same
-            frames and output then only composites and encodes them.
+        keep_workspace: keep all stylized frames, also when the job has finished. A later job with
+            the same frames and output then only composites and encodes the frames.
         progress: receives progress events and intermediate images.
         workers: the number of shots, or segments of long shots, to stylize in parallel. Requires
             Ray.
@@ -80,7 +81,7 @@ def stylize(
         WeightsError: the model weights cannot be loaded.
     """
     job = Job.create(source, styles, output, resolve_settings(stylize, settings, preset, keywords))
-    job.check(overwrite)
+    job.check(overwrite or (not fresh and Workspace(job.workspace_directory).move_marker.exists()))
     check_workers(workers)
     log = None
     if loss_log is not None:
@@ -101,68 +102,62 @@ def stylize(
         from vidstyle.device import default_torch_state
         from vidstyle.pipeline.cluster import on_local_device, stylize_on_ray
         from vidstyle.pipeline.inputs import JobInputs
-        from vidstyle.pipeline.masks import track_masks
-        from vidstyle.pipeline.segments import stylize_shots
 
         stack.enter_context(default_torch_state())
         if not fresh:
             job = job.with_saved_model()
         inputs = JobInputs(on_local_device(job) if workers else job, on_step)
-        info = inputs.source.info
-        workspace = job.workspace(info.frames)
+        workspace = job.workspace()
         if fresh:
             workspace.clear()
-        if workers is not None and not workspace.is_complete:
-            [(_, error)] = stylize_on_ray([job], workers, progress)
+        if workers is not None:
+            [(_, error)] = stylize_on_ray([job], workers, progress, keep_workspace)
             if error is not None:
                 raise error
         with workspace:
+            chunks = ChunkStore(job, inputs.source.info, keep_workspace)
+            chunks.prepare()
             if log is not None:
                 log.start()
-            if not workspace.is_complete:
-                workspace.check_disk_space(info)
-                track_masks(inputs.job, progress)
-                progress.start(job.source, info.frames, workspace.count_saved())
-                stylize_shots(inputs, workspace, progress.frame)
-            _encode(inputs, workspace, progress)
+            _complete_chunks(inputs, chunks, progress)
+            progress.stage("joining the chunks")
+            chunks.join(inputs.source.times)
             if not keep_workspace:
                 workspace.remove()
+    if job.debug_directory is not None:
+        directory = job.debug_directory / "flow"
+        written = (directory / f"{Path(name).stem}.png" for name in inputs.source.names)
+        warn_about_stale_frames(directory, written)
     return job.output
 
 
-@timed("encoding")
-def _encode(inputs: JobInputs, workspace: Workspace, progress: Progress) -> None:
-    """Composites the frames of a complete workspace and writes the output.
+def _complete_chunks(inputs: JobInputs, chunks: ChunkStore, progress: Progress) -> None:
+    """Stylizes and encodes on this machine until all chunks of a job exist and are intact.
 
     Raises:
-        MediaError: the output cannot be written.
-        WorkspaceError: a saved frame is corrupt.
+        WorkspaceError: the workspace cannot be written, or its files are damaged again and again.
     """
-    from vidstyle.temporal.composite import composite
+    from vidstyle.pipeline.encoder import ChunkEncoder
+    from vidstyle.pipeline.masks import track_masks
+    from vidstyle.pipeline.segments import stylize_shots
 
-    job, source = inputs.job, inputs.source
-    files = workspace.files()
-
-    def read_and_composite(item: tuple[Frame, torch.Tensor | None]) -> Frame:
-        frame, masks = item
-        stylized = read_stylized_frame(files[frame.index])
-        return replace(frame, image=composite(stylized, frame, masks, job.settings))
-
-    def output_frames() -> Iterator[Frame]:
-        if info.has_alpha or inputs.schedule.shows_content or job.settings.color != ColorSettings():
-            # The schedule is stateful, so the masks are read on this thread.
-            items = ((frame, inputs.schedule.composite_masks(frame)) for frame in source.frames())
-            frames: Iterator[Frame] = parallel_map(read_and_composite, items)
-        else:  # spares decoding the source again
-            paths = (files[index] for index in range(info.frames))
-            frames = source.to_frames(parallel_map(read_stylized_frame, paths))
-        for frame in frames:
-            progress.stage("encoding", frame.index / source.info.frames)
-            yield frame
-
-    info = replace(source.info, has_alpha=source.has_transparency())
-    write_frames(job.output, output_frames(), info, job.settings.encode)
-    if job.debug_directory is not None:
-        directory = job.debug_directory / "flow"
-        written = (directory / f"{Path(name).stem}.png" for name in source.names)
-        warn_about_stale_frames(directory, written)
+    if not chunks.open_chunks():
+        return
+    track_masks(inputs.job, progress)
+    frame_count = inputs.source.info.frames
+    with ChunkEncoder(inputs, chunks) as encoder:
+        encoder.encode_ready_chunks(progress)  # an interrupted run may have left some
+        for _ in range(_MAX_PASSES):
+            finished_count = len(chunks.workspace.finished_frames())
+            if finished_count < frame_count:
+                chunks.check_disk_space()
+                progress.start(inputs.job.source, frame_count, finished_count)
+                stylize_shots(inputs, encoder, progress.frame)
+            encoder.encode_ready_chunks(progress)
+            chunks.discard_damaged()
+            if not chunks.open_chunks():
+                return
+    raise WorkspaceError(
+        f"{chunks.workspace.directory}: files keep getting damaged; "
+        "check the disk and run the same command again, or choose another disk with --workspace"
+    )

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from vidstyle.concurrency import TaskQueue, thread_count
 from vidstyle.pipeline.checkpoints import to_arrays
-from vidstyle.pipeline.workspace import ShotWorkspace
+from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import timed
 from vidstyle.temporal.driver import Checkpoint, StylizedFrame
 from vidstyle.types import ImageArray
@@ -21,12 +21,20 @@ _MAX_PENDING_FRAMES = 32
 
 
 def save_frames(
-    frames: Iterable[StylizedFrame], workspace: ShotWorkspace, on_frame: FrameCallback
+    frames: Iterable[StylizedFrame],
+    workspace: Workspace,
+    segment_start: int,
+    on_frame: FrameCallback,
 ) -> None:
-    """Saves frames and their checkpoints. If it is interrupted, it saves those it has received.
+    """Saves frames and their checkpoints. An interrupted call saves the frames it has received.
 
-    `on_frame` is called on the calling thread, in order, for each frame that was not saved before:
-    at once for the first frame, and for the others when a later one arrives or `frames` ends.
+    Frames that are finished already are skipped: an earlier run may have got past its checkpoint.
+
+    Args:
+        frames: consecutive frames of one segment.
+        segment_start: the index of the segment's first frame.
+        on_frame: called on the calling thread, in order, for each frame that is saved: at once for
+            the first frame, and for the others when a later frame arrives or `frames` ends.
 
     Raises:
         WorkspaceError: a frame or checkpoint cannot be saved.
@@ -35,21 +43,22 @@ def save_frames(
     def save(
         index: int, image: ImageArray, checkpoint: Checkpoint | None, previous: Future[int] | None
     ) -> int:
-        with timed("saving"):
-            workspace.save_frame(index, image)
+        if index not in finished:
+            with timed("saving"):
+                workspace.save_frame(index, image)
         if previous is not None:
             previous.result()  # a checkpoint implies that all earlier frames are on disk
         if checkpoint is not None:
             with timed("saving"):
-                workspace.save_checkpoint(index, to_arrays(checkpoint))
+                workspace.save_checkpoint(index, to_arrays(checkpoint), segment_start)
         return index
 
     def report(indices: Iterable[int]) -> None:
         for index in indices:
-            if index not in saved_before:
-                on_frame(index, workspace.file(index))
+            if index not in finished:
+                on_frame(index, workspace.frame_file(index))
 
-    saved_before = workspace.saved_indices()  # an earlier run may have got past its checkpoint
+    finished = workspace.finished_frames()
     last: Future[int] | None = None
     with TaskQueue[int](thread_count()) as tasks:
         try:
@@ -61,3 +70,5 @@ def save_frames(
         finally:
             if last is not None:
                 wait([last])  # leaving the queue would cancel the pending frames
+    if last is not None:  # the frames after the last frame are finished, or begin a segment
+        workspace.checkpoint_file(last.result()).unlink(missing_ok=True)

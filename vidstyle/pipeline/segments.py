@@ -10,18 +10,19 @@ import logging
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
-from itertools import islice, pairwise
+from itertools import chain, islice, pairwise
+from pathlib import Path
 from typing import NamedTuple
 
 from vidstyle.config.settings import TemporalSettings
 from vidstyle.errors import MediaError
-from vidstyle.media.images import read_image
 from vidstyle.media.source import Source
 from vidstyle.pipeline.checkpoints import from_arrays
 from vidstyle.pipeline.debug import write_debug_images
+from vidstyle.pipeline.encoder import ChunkEncoder
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.saving import FrameCallback, save_frames
-from vidstyle.pipeline.workspace import Workspace
+from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
 from vidstyle.progress import timed_iterator
 from vidstyle.temporal.driver import Checkpoint, EndKeyframe, StylizedFrame, stylize_shot
 from vidstyle.temporal.intervals import END_BLEND_FRAMES
@@ -35,55 +36,91 @@ _MIN_SEGMENT_INTERVALS = 3
 
 
 class Segment(NamedTuple):
-    """Consecutive frames of one shot, or all of them. The ranges hold frame indices."""
+    """Consecutive frames of one shot, or all frames of the shot. The ranges hold frame indices."""
 
-    shot_index: int
     shot: range
-    number: int
-    """Position in the shot, from 0."""
     frames: range
 
 
-def stylize_shots(inputs: JobInputs, workspace: Workspace, on_frame: FrameCallback) -> None:
-    """Calls `stylize_segment` for the whole video. A shot that was split keeps its segments."""
+def stylize_shots(inputs: JobInputs, encoder: ChunkEncoder, on_frame: FrameCallback) -> None:
+    """Stylizes the unfinished frames of a whole video, and hands them to the encoder.
+
+    A shot that an earlier run has split keeps its segments.
+    """
+    workspace = encoder.workspace
     for shot in decode_shots(inputs.source):
-        if inputs.job.settings.temporal.loop or workspace.shot(shot.index).load_split():
-            # These need to know where the shot ends, which costs a second decoding pass.
-            for segment in load_segments(workspace, shot.index, frame_range(shot)):
-                stylize_segment(inputs, segment, workspace, on_frame)
-        else:
-            rest = range(shot.first, inputs.source.info.frames)
-            segment = Segment(shot.index, rest, 0, rest)
-            stylize_segment(inputs, segment, workspace, on_frame, shot.frames)
+        rest = range(shot.first, inputs.source.info.frames)
+        gaps = find_gaps(workspace, rest)
+        if not gaps:
+            return
+        has_end_keyframe = inputs.job.settings.temporal.loop or workspace.load_split(shot.first)
+        if has_end_keyframe or gaps[0].stop < rest.stop:
+            # These cases need to know where the shot ends, which costs a second decoding pass.
+            for segment in load_segments(workspace, frame_range(shot)):
+                stylize_segment(inputs, segment, encoder, on_frame)
+        elif frames := _skip_to(shot.frames, gaps[0].start):
+            _fill_gap(inputs, Segment(rest, rest), gaps[0], frames, encoder, on_frame)
 
 
 def stylize_segment(
-    inputs: JobInputs,
-    segment: Segment,
-    workspace: Workspace,
-    on_frame: FrameCallback,
-    frames: Iterator[Frame] | None = None,
+    inputs: JobInputs, segment: Segment, encoder: ChunkEncoder, on_frame: FrameCallback
 ) -> None:
-    """Stylizes a segment into the workspace, from its last checkpoint. Segments need no order.
+    """Stylizes the unfinished frames of a segment, and hands them to the encoder.
 
-    Args:
-        on_frame: see `save_frames`.
-        frames: those of the segment, if they are being decoded anyway. It ends where they do.
+    Segments can be stylized in any order. For `on_frame`, see `save_frames`.
 
     Raises:
-        WorkspaceError: a frame cannot be saved.
+        WorkspaceError: a frame or a chunk cannot be saved.
     """
-    shot_workspace = workspace.shot(segment.shot_index, segment.number)
-    if shot_workspace.is_complete:
-        return
-    checkpoint_index, arrays = shot_workspace.load_checkpoint()
-    checkpoint = from_arrays(Checkpoint, arrays or {})
-    start = max(segment.frames.start, checkpoint_index + 1)
-    frames = frames or _decode(inputs, range(start, segment.frames.stop))
-    remaining = (frame for frame in frames if frame.index >= start)
-    results = _stylize(inputs, segment, workspace, remaining, checkpoint)
-    save_frames(write_debug_images(inputs.job, results), shot_workspace, on_frame)
-    shot_workspace.mark_complete()
+    for gap in find_gaps(encoder.workspace, segment.frames):
+        frames = _decode(inputs, range(gap.start, segment.frames.stop))
+        _fill_gap(inputs, segment, gap, frames, encoder, on_frame)
+
+
+def find_gaps(workspace: Workspace, frames: range) -> list[range]:
+    """Returns ranges that cover the unfinished frames among `frames`.
+
+    Ranges less than a chunk apart are merged, since no checkpoint may lie between them.
+    """
+    gaps: list[range] = []
+    for index in sorted(set(frames) - workspace.finished_frames()):
+        is_near = gaps and index - gaps[-1].stop < CHUNK_FRAMES
+        gaps.append(range(gaps.pop().start if is_near else index, index + 1))
+    return gaps
+
+
+def _skip_to(frames: Iterator[Frame], index: int) -> Iterator[Frame] | None:
+    """Returns the frames from `index` on, or None if `frames` end before that index."""
+    for frame in frames:
+        if frame.index == index:
+            return chain([frame], frames)
+    return None
+
+
+def _fill_gap(
+    inputs: JobInputs,
+    segment: Segment,
+    gap: range,
+    frames: Iterator[Frame],
+    encoder: ChunkEncoder,
+    on_frame: FrameCallback,
+) -> None:
+    """Stylizes a gap, starting from the segment's last checkpoint before the gap.
+
+    Args:
+        frames: from the start of the gap to the end of the segment.
+    """
+
+    def report(index: int, file: Path) -> None:
+        on_frame(index, file)
+        encoder.advance(index)
+
+    workspace = encoder.workspace
+    start, arrays = workspace.load_checkpoint(range(segment.frames.start, gap.start))
+    frames = chain(_decode(inputs, range(start, gap.start)), frames)
+    results = _stylize(inputs, segment, workspace, frames, from_arrays(Checkpoint, arrays))
+    needed = write_debug_images(inputs.job, islice(results, gap.stop - start))
+    save_frames(needed, workspace, segment.frames.start, report)
 
 
 def decode_shots(source: Source) -> Iterator[Shot]:
@@ -116,12 +153,10 @@ def split_evenly(frames: range, count: int, temporal: TemporalSettings) -> list[
     return [frames[len(frames) * number // count] for number in range(1, count)]
 
 
-def load_segments(workspace: Workspace, shot_index: int, shot: range) -> list[Segment]:
+def load_segments(workspace: Workspace, shot: range) -> list[Segment]:
     """Returns the segments of a shot as the workspace records them: one, unless it was split."""
-    # With an earlier `run.end`, the shot may end before some of them.
-    starts = [start for start in workspace.shot(shot_index).load_split() if start in shot]
-    bounds = pairwise([shot.start, *starts, shot.stop])
-    return [Segment(shot_index, shot, number, range(*pair)) for number, pair in enumerate(bounds)]
+    bounds = pairwise([shot.start, *workspace.load_split(shot.start), shot.stop])
+    return [Segment(shot, range(start, stop)) for start, stop in bounds]
 
 
 def _stylize(
@@ -143,19 +178,20 @@ def _decode(inputs: JobInputs, indices: range) -> Iterator[Frame]:
 def _end_keyframe(inputs: JobInputs, segment: Segment, workspace: Workspace) -> EndKeyframe | None:
     """Returns the first frame of the next segment, or of the video if this closes a loop."""
     if segment.frames.stop < segment.shot.stop:
-        shot_index, number, index = segment.shot_index, segment.number + 1, segment.frames.stop
+        index = segment.frames.stop
     elif _closes_loop(inputs, segment.shot):
-        shot_index, number, index = 0, 0, 0
+        index = 0
     else:
         return None
 
     def read_or_stylize() -> ImageArray:
         with suppress(MediaError):  # not saved yet
-            return read_image(workspace.shot(shot_index).file(index))
+            return workspace.read_frame(index)
         shot = segment.shot
         if index not in shot:
             shot = frame_range(next(split_shots(inputs.source.frames())))
-        following = load_segments(workspace, shot_index, shot)[number]
+        segments = load_segments(workspace, shot)
+        following = next(other for other in segments if other.frames.start == index)
         return next(_stylize(inputs, following, workspace, _decode(inputs, following.frames))).image
 
     return EndKeyframe(next(inputs.source.frames(index)), read_or_stylize)

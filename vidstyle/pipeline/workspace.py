@@ -1,17 +1,19 @@
-"""On-disk storage of stylized frames and checkpoints, from which a job resumes bit-identically.
+"""The temporary files of a job, from which an interrupted job resumes bit-identically.
 
     OUTPUT.vidstyle/
-      job.json            the job's fingerprint, frame count and model, and the ends of shorter runs
-      00003/              one directory per shot
-        0000012.png       a stylized frame, before compositing
-        split.json        if the shot is split, the first frames of its segments 1, 2, …
-        state-0.npz       the checkpoint of the last saved keyframe of segment 0
-        state-0.48        its copy from before a shorter run, of 48 frames
-        complete-0        marks a segment whose frames are all saved
-      masks/              tracked masks; see `vidstyle.pipeline.masks`
+      job.json                      the job's fingerprint and model
+      frames/0000512.png            a stylized frame, before compositing
+      checkpoints/0000504.npz       the state after a keyframe
+      chunks/0000250-0000499.mp4    a chunk: these frames, composited and encoded
+      chunks/0000250-0000499.json   the chunk's record; see `vidstyle.pipeline.chunks`
+      splits/0000400.json           where the shot that starts at this frame is split into segments
+      masks/                        tracked masks; see `vidstyle.pipeline.masks`
+
+The numbers are frame indices. A frame is *finished* if the frame is in `frames/` or in a chunk.
+No other record of progress exists, so deleting a damaged file makes the job compute it again.
 
 The process that runs the job locks the directory. Ray workers do not: two workers that stylize the
-same segment write identical frames.
+same segment write identical files.
 """
 
 from __future__ import annotations
@@ -19,9 +21,8 @@ from __future__ import annotations
 import json
 import logging
 import shutil
-from bisect import bisect_right
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Self
 
@@ -30,18 +31,24 @@ import numpy as np
 from filelock import FileLock, Timeout
 
 from vidstyle.errors import MediaError, UsageError, WorkspaceError
-from vidstyle.media.images import atomic_write, read_image, write_with_opencv
-from vidstyle.types import ImageArray, MediaInfo
+from vidstyle.media.images import atomic_write, open_image, read_image, write_with_opencv
+from vidstyle.paths import flush_to_disk
+from vidstyle.types import ImageArray
 
 logger = logging.getLogger(__name__)
 
+CHUNK_FRAMES = 250
+"""Frames per chunk. x264 inserts a keyframe this often anyway, so shorter chunks would enlarge the
+output. Longer chunks would need more temporary space: 250 frames of 1080p take 1.6 GB."""
 MASKS_DIRECTORY = "masks"
+"""Name of the subdirectory of a workspace that holds the tracked masks."""
 _PNG_OPTIONS = cv2.IMWRITE_PNG_COMPRESSION, 0, cv2.IMWRITE_PNG_FILTER, cv2.IMWRITE_PNG_FILTER_NONE
-"""Compressing strokes saves about a quarter of the space, and takes ten times as long."""
+"""OpenCV's options for an uncompressed PNG. Compressing a stylized frame saves about a quarter of
+the space, and takes ten times as long."""
 
 
 def read_manifest(directory: Path) -> dict[str, Any]:
-    """Returns the contents of a workspace's `job.json`, which are empty if there is none."""
+    """Returns the contents of a workspace's `job.json`, or an empty dict if the file is missing."""
     try:
         return json.loads((directory / "job.json").read_bytes())
     except (FileNotFoundError, NotADirectoryError):
@@ -51,25 +58,28 @@ def read_manifest(directory: Path) -> dict[str, Any]:
 
 
 class Workspace:
-    """The stylized frames of a job. As a context manager, it holds the job's lock.
+    """The directory with a job's temporary files. As a context manager, it holds the job's lock.
 
     Args:
         directory: see `Job.workspace_directory`.
-        fingerprint: see `Job.fingerprint`. Saved frames are reused only if it matches.
-        frames: the job's number of frames.
+        fingerprint: see `Job.fingerprint`. Needed only to enter the workspace.
         model: the name of the job's network, for `Job.with_saved_model`.
+
+    Attributes:
+        move_marker: a file that exists while finished frames are being moved into an output
+            directory. A resumed job may then continue to write there without `--overwrite`.
     """
 
     def __init__(
         self,
         directory: Path,
-        fingerprint: Mapping[str, str],
-        frames: int = 0,
+        fingerprint: Mapping[str, str] | None = None,
         model: str | None = None,
     ) -> None:
         self.directory = directory
-        self._fingerprint = fingerprint
-        self._frame_indices = set(range(frames))
+        self.chunk_directory = directory / "chunks"
+        self.move_marker = self.chunk_directory / "moving"
+        self._fingerprint = fingerprint or {}
         self._model = model
         self._lock = FileLock(self.directory / "lock", timeout=0)
 
@@ -77,8 +87,8 @@ class Workspace:
         """Creates or reopens the workspace, and locks it.
 
         Raises:
-            WorkspaceError: it is locked by another process, or cannot be written.
-            UsageError: it contains frames with a different fingerprint.
+            WorkspaceError: the workspace is locked by another process, or cannot be written.
+            UsageError: the workspace contains frames of a job with another fingerprint.
         """
         with translate_write_errors(self.directory):
             self.directory.mkdir(parents=True, exist_ok=True)
@@ -89,195 +99,166 @@ class Workspace:
 
     def __exit__(self, exception_type: type[BaseException] | None, *_: object) -> None:
         """Releases the lock. Removes the workspace if the job failed before saving anything."""
-        has_masks = any(self.directory.glob(f"{MASKS_DIRECTORY}/*/*.png"))
-        if exception_type is not None and not (self.files() or has_masks):
-            self.remove()
+        if exception_type is not None:
+            has_masks = any(self.directory.glob(f"{MASKS_DIRECTORY}/*/*.png"))
+            if not (self._has_frames() or has_masks):
+                self.remove()
         self._lock.release()
 
+    def _has_frames(self) -> bool:
+        """Returns whether any frame is saved or encoded, also by another version of vidstyle."""
+        frames = self.directory.glob("*/[0-9]*.png")
+        return any(frames) or bool(self.encoded_chunks())
+
     def _prepare(self) -> None:
-        frames = len(self._frame_indices)
-        manifest: dict[str, Any] = {"frames": frames, "ends": [], "model": self._model}
-        manifest.update(self._fingerprint)
+        """Checks the saved manifest against this job's, or starts an empty workspace."""
+        manifest = {"model": self._model, **self._fingerprint}
         saved = read_manifest(self.directory)
-        if self.files() and saved:
-            self._check_manifest(saved)
-            manifest["ends"] = self._update_ends(saved.get("ends", []))
-            if self._has_extra_frames():
-                manifest["frames"] = saved["frames"]
-        else:  # without frames, or left over from an interrupted deletion
-            for subdirectory in self.directory.glob("*/"):
-                if subdirectory.name != MASKS_DIRECTORY or saved != manifest:
-                    shutil.rmtree(subdirectory)
-        with atomic_write(self.directory / "job.json") as temporary:
-            temporary.write_text(json.dumps(manifest, indent=2), "utf-8")
-
-    def _update_ends(self, ends: list[int]) -> list[int]:
-        """Undoes the ends of runs that were shorter than this one, and returns those that remain.
-
-        A run with an earlier `run.end` completes its last segment as if the shot ended there.
-        """
-        frames = len(self._frame_indices)
-        for end in sorted(ends):
-            if end < frames and (segment := self._find_segment(end - 1)):
-                segment.roll_back(end)
-        ends = [end for end in ends if end >= frames]
-        last = self._find_segment(frames - 1)
-        has_end = frames in ends or self.is_complete or (last and last.is_complete)
-        if self._has_extra_frames() and not has_end:
-            for checkpoint in self.directory.glob("*/state-*.npz"):
-                shutil.copyfile(checkpoint, checkpoint.with_suffix(f".{frames}"))
-            ends.append(frames)
-        return ends
-
-    def _find_segment(self, index: int) -> ShotWorkspace | None:
-        """Returns the segment of a frame, if that has been saved."""
-        file = self.files().get(index)
-        if file is None:
-            return None
-        shot = int(file.parent.name)
-        return self.shot(shot, bisect_right(self.shot(shot).load_split(), index))
-
-    def _check_manifest(self, manifest: dict[str, Any]) -> None:
-        """Raises UsageError unless this job can reuse the frames that `manifest` describes."""
-        changed = [name for name, value in self._fingerprint.items() if manifest.get(name) != value]
-        # A job cannot be extended: its last frame was stylized as the end of a shot.
-        if len(self._frame_indices) > manifest["frames"]:
-            changed.append("--end")
-        if changed:
-            raise UsageError(
-                f"{self.directory}: contains {len(self.files())} frames "
-                f"stylized with a different {' and '.join(changed)}; "
-                "use --fresh to delete them, or choose another output"
-            )
-
-    def files(self) -> dict[int, Path]:
-        """Returns the files of the saved frames, by frame index."""
-        return {int(path.stem): path for path in self.directory.glob("*/[0-9]*.png")}
-
-    def shot(self, index: int, segment: int = 0) -> ShotWorkspace:
-        """Returns the part of the workspace that holds one shot."""
-        return ShotWorkspace(self.directory / f"{index:05}", segment)
-
-    @property
-    def is_complete(self) -> bool:
-        """Whether every frame of the job has been saved."""
-        return self.files().keys() >= self._frame_indices
-
-    def count_saved(self) -> int:
-        """Returns how many of the job's frames have been saved."""
-        return len(self.files().keys() & self._frame_indices)
-
-    def _has_extra_frames(self) -> bool:
-        """Returns whether the workspace has frames past this job's end."""
-        return not self.files().keys() <= self._frame_indices
+        if saved and self._has_frames():
+            changed = [
+                name for name, value in self._fingerprint.items() if saved.get(name) != value
+            ]
+            if changed:
+                raise UsageError(
+                    f"{self.directory}: contains frames stylized with a different "
+                    f"{' and '.join(changed)}; repeat the earlier command to finish that job, "
+                    "use --fresh to delete the frames, or choose another output"
+                )
+            return
+        for subdirectory in self.directory.glob("*/"):  # an interrupted deletion leaves some
+            if subdirectory.name != MASKS_DIRECTORY or saved != manifest:
+                shutil.rmtree(subdirectory)
+        _write_json(self.directory / "job.json", manifest)
 
     def clear(self) -> None:
         """Deletes the workspace of an earlier run. Raises WorkspaceError if it is locked."""
         if self.directory.exists():
             with translate_write_errors(self.directory):
                 self._lock.acquire()
-                self._delete()
+                self.remove()
 
     def remove(self) -> None:
-        """Deletes the workspace, unless it has frames past this job's end."""
-        if self._has_extra_frames():
-            logger.warning(
-                "keeping %s, which contains later frames; run without --end to resume from them",
-                self.directory,
-            )
-        else:
-            self._delete()
-
-    def _delete(self) -> None:
+        """Deletes the workspace, which this process must have locked."""
         # Delete the manifest first, so that the remains of an interrupted deletion are not reused.
         (self.directory / "job.json").unlink(missing_ok=True)
         self._lock.release()  # Windows cannot delete a locked file
         shutil.rmtree(self.directory, ignore_errors=True)
 
-    def check_disk_space(self, info: MediaInfo) -> None:
-        """Logs a warning if the remaining frames are unlikely to fit on the disk."""
-        remaining_frames = info.frames - self.count_saved()
-        required_bytes = 3 * info.bytes_per_channel * info.width * info.height * remaining_frames
-        free_bytes = shutil.disk_usage(self.directory).free
-        if required_bytes > free_bytes:
-            logger.warning(
-                "%s: needs about %.1f GB of temporary disk space, but only %.1f GB are free; "
-                "free some, or choose another disk with --workspace",
-                self.directory,
-                required_bytes / 1e9,
-                free_bytes / 1e9,
-            )
+    # Frames and chunks ------------------------------------------------------------------------
 
+    def frame_file(self, index: int) -> Path:
+        """Returns the path under which the stylized frame with this index is saved."""
+        return self.directory / "frames" / f"{index:07}.png"
 
-class ShotWorkspace:
-    """The stylized frames of one shot, and the checkpoint of one of its segments."""
+    def record_file(self, chunk: range) -> Path:
+        """Returns the path of a chunk's record, which exists once the chunk has been encoded."""
+        return self.chunk_directory / f"{chunk[0]:07}-{chunk[-1]:07}.json"
 
-    def __init__(self, directory: Path, segment: int) -> None:
-        self.directory = directory
-        self._segment = segment
-        self._checkpoint_file = directory / f"state-{segment}.npz"
-        self._complete_file = directory / f"complete-{segment}"
-        self._split_file = directory / "split.json"
+    def saved_frames(self) -> set[int]:
+        """Returns the indices of the frames that exist as files."""
+        return {int(file.stem) for file in self.directory.glob("frames/[0-9]*.png")}
 
-    @property
-    def is_complete(self) -> bool:
-        """Whether `mark_complete` has been called for the segment."""
-        return self._complete_file.exists()
+    def encoded_chunks(self) -> list[range]:
+        """Returns the frame indices of each chunk that has a record, in order."""
+        records = sorted(self.chunk_directory.glob("[0-9]*-[0-9]*.json"))
+        bounds = (map(int, record.stem.split("-")) for record in records)
+        return [range(first, last + 1) for first, last in bounds]
 
-    def load_split(self) -> list[int]:
-        """Returns the first frames of the shot's segments, except the first one."""
-        return json.loads(self._split_file.read_bytes()) if self._split_file.exists() else []
-
-    def save_split(self, starts: list[int]) -> None:
-        """Records the result of `load_split`. Raises WorkspaceError if it cannot be written."""
-        with translate_write_errors(self.directory), atomic_write(self._split_file) as temporary:
-            temporary.write_text(json.dumps(starts), "utf-8")
-
-    def saved_indices(self) -> set[int]:
-        """Returns the indices of the shot's saved frames."""
-        return {int(path.stem) for path in self.directory.glob("[0-9]*.png")}
-
-    def file(self, index: int) -> Path:
-        """Returns the path of a frame, which exists once the frame has been saved."""
-        return self.directory / f"{index:07}.png"
-
-    def load_checkpoint(self) -> tuple[int, dict[str, Any] | None]:
-        """Returns the frame index and arrays of the last checkpoint, or (-1, None)."""
-        with suppress(Exception):  # missing or corrupt: restart the segment
-            with self._checkpoint_file.open("rb") as file:
-                checkpoint = dict(np.load(file))
-            return int(checkpoint.pop("after_frame")), checkpoint
-        return -1, None
+    def finished_frames(self) -> set[int]:
+        """Returns the indices of the frames that are saved or encoded."""
+        # List the frames first: a frame is deleted only after its chunk has been recorded.
+        return self.saved_frames().union(*self.encoded_chunks())
 
     def save_frame(self, index: int, image: ImageArray) -> None:
         """Saves a stylized frame. Raises WorkspaceError if the disk is full or not writable."""
-        path = self.file(index)
+        path = self.frame_file(index)
         with translate_write_errors(path):
             _write_png(path, image)
 
-    def save_checkpoint(self, index: int, checkpoint: Mapping[str, Any]) -> None:
-        """Saves the checkpoint of a frame, after `save_frame` for it and all earlier ones."""
-        path = self._checkpoint_file
-        arrays: dict[str, Any] = {**checkpoint, "after_frame": index}
-        with translate_write_errors(path), atomic_write(path) as temporary:
-            np.savez(temporary, **arrays)
+    def read_frame(self, index: int) -> ImageArray:
+        """Reads a saved frame. Raises MediaError if its file is missing or damaged."""
+        file = self.frame_file(index)
+        with open_image(file) as image:
+            image.verify()  # decoding alone ignores the checksums
+        return read_image(file)
 
-    def mark_complete(self) -> None:
-        """Records that all frames of the segment are saved, and deletes its checkpoint."""
+    # Checkpoints ------------------------------------------------------------------------------
+
+    def checkpoint_file(self, index: int) -> Path:
+        """Returns the path of the checkpoint after the keyframe with this index."""
+        return self.directory / "checkpoints" / f"{index:07}.npz"
+
+    def find_checkpoints(self, frames: range) -> list[int]:
+        """Returns the indices of those `frames` that have a checkpoint, in ascending order."""
+        indices = (int(file.stem) for file in self.directory.glob("checkpoints/[0-9]*.npz"))
+        return sorted(index for index in indices if index in frames)
+
+    def load_checkpoint(self, frames: range) -> tuple[int, dict[str, Any]]:
+        """Loads the last intact checkpoint among `frames`.
+
+        Returns:
+            The index of the first frame after the checkpoint, and the checkpoint's arrays. Without
+            a checkpoint, the start of `frames` and an empty dict.
+        """
+        for index in reversed(self.find_checkpoints(frames)):
+            path = self.checkpoint_file(index)
+            try:
+                with path.open("rb") as file:
+                    return index + 1, dict(np.load(file))
+            except MemoryError:
+                raise
+            except Exception:  # damaged files raise errors of many kinds
+                logger.warning("%s is damaged; resuming from an earlier frame", path)
+                path.unlink(missing_ok=True)
+        return frames.start, {}
+
+    def save_checkpoint(self, index: int, arrays: Mapping[str, Any], segment_start: int) -> None:
+        """Saves the checkpoint of a keyframe, after `save_frame` for it and for all earlier frames.
+
+        The checkpoint replaces the segment's earlier checkpoints in the same chunk. Each chunk thus
+        keeps its last checkpoint, from which a damaged frame of the next chunk is recomputed.
+
+        Raises:
+            WorkspaceError: the disk is full or not writable.
+        """
+        path = self.checkpoint_file(index)
+        chunk_start = index - index % CHUNK_FRAMES
+        with translate_write_errors(path):
+            with atomic_write(path) as temporary:
+                np.savez(temporary, **arrays)
+            self.delete_checkpoints(range(max(segment_start, chunk_start), index))
+
+    def delete_checkpoints(self, frames: range) -> None:
+        """Deletes the checkpoints of these frames."""
+        for index in self.find_checkpoints(frames):
+            self.checkpoint_file(index).unlink(missing_ok=True)
+
+    # Segments ---------------------------------------------------------------------------------
+
+    def load_split(self, shot_start: int) -> list[int]:
+        """Returns the first frames of a shot's segments, except the first segment's.
+
+        Raises:
+            WorkspaceError: the file with the split is damaged.
+        """
+        file = self._split_file(shot_start)
+        try:
+            return json.loads(file.read_bytes()) if file.exists() else []
+        except ValueError:
+            raise WorkspaceError(f"{file} is damaged; delete the file and run again") from None
+
+    def save_split(self, shot_start: int, starts: list[int]) -> None:
+        """Records the result of `load_split`. Raises WorkspaceError if it cannot be written."""
         with translate_write_errors(self.directory):
-            self._complete_file.touch()
-            self._checkpoint_file.unlink(missing_ok=True)
+            _write_json(self._split_file(shot_start), starts)
 
-    def roll_back(self, end: int) -> None:
-        """Returns the segment to its checkpoint from before the run that stopped at frame `end`."""
-        self._complete_file.unlink(missing_ok=True)
-        self._checkpoint_file.unlink(missing_ok=True)
-        with suppress(FileNotFoundError):  # it had none
-            self._checkpoint_file.with_suffix(f".{end}").replace(self._checkpoint_file)
-        first = [0, *self.load_split()][self._segment]
-        checkpoint_index, _ = self.load_checkpoint()
-        for index in range(max(first, checkpoint_index + 1), end):
-            self.file(index).unlink(missing_ok=True)
+    def split_frames(self) -> set[int]:
+        """Returns the indices of all frames at which a shot is split."""
+        shot_starts = (int(file.stem) for file in self.directory.glob("splits/[0-9]*.json"))
+        return {index for shot_start in shot_starts for index in self.load_split(shot_start)}
+
+    def _split_file(self, shot_start: int) -> Path:
+        return self.directory / "splits" / f"{shot_start:07}.json"
 
 
 def _write_png(path: Path, image: ImageArray) -> None:
@@ -285,19 +266,10 @@ def _write_png(path: Path, image: ImageArray) -> None:
         write_with_opencv(temporary, image, *_PNG_OPTIONS)
 
 
-def read_stylized_frame(file: Path) -> ImageArray:
-    """Reads a frame from a workspace.
-
-    Raises:
-        WorkspaceError: the file is corrupt. Its shot is deleted, so the next run recomputes it.
-    """
-    try:
-        return read_image(file)
-    except MediaError:
-        shutil.rmtree(file.parent, ignore_errors=True)  # another thread may be deleting it too
-        raise WorkspaceError(
-            f"{file}: corrupt frame; run the same command again to recompute its shot"
-        ) from None
+def _write_json(path: Path, value: object) -> None:
+    with atomic_write(path) as temporary:
+        temporary.write_text(json.dumps(value, indent=2), "utf-8")
+        flush_to_disk(temporary)
 
 
 @contextmanager

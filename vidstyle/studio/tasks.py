@@ -104,8 +104,7 @@ class VideoJob(Task):
         job = self.parameters.job
         self._inputs = JobInputs(job, None, PREVIEW_SIDE_PX)
         self._frames = self._inputs.source.frames()
-        identity = job.fingerprint, job.settings.run.end  # the fingerprint leaves out the end
-        digest = hashlib.sha256(repr(identity).encode()).hexdigest()
+        digest = hashlib.sha256(repr(job.fingerprint).encode()).hexdigest()
         output = stylize(
             job.source,
             job.styles,

@@ -16,6 +16,11 @@ _POISSON_PADDING_PX = 8
 """Keeps the image border from acting as a boundary of the blended region."""
 
 
+def shows_content(has_masks: bool, settings: Settings) -> bool:
+    """Returns whether `composite` uses the content frame. If not, it returns the stylized image."""
+    return has_masks or settings.color != ColorSettings()
+
+
 def composite(
     stylized: ImageArray, frame: Frame, masks: torch.Tensor | None, settings: Settings
 ) -> ImageArray:
@@ -30,9 +35,9 @@ def composite(
         masks: the style masks, (num_styles, 1, H, W). None if the styles cover the frame.
         settings: `color` and `mask.blend` are used.
     """
-    color = settings.color
-    if color == ColorSettings() and masks is None:
+    if not shows_content(masks is not None, settings):
         return stylized
+    color = settings.color
     image = to_tensor(stylized)
     content = to_tensor(frame.image)
     if color.preserve:

@@ -1,0 +1,125 @@
+"""Tests of encoding a video in chunks and joining them."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from fractions import Fraction
+from itertools import accumulate, islice
+from pathlib import Path
+from typing import Any
+
+import av
+import numpy as np
+import pytest
+
+from tests.clips import make_clip, moving, read_packets, read_times
+from tests.media.helpers import convert, matches_frame, mean_abs_error, read
+from vidstyle.config.settings import EncodeSettings
+from vidstyle.errors import MediaError
+from vidstyle.media.encode import join_chunks, write_chunk
+from vidstyle.media.images import write_image
+from vidstyle.media.source import open_source
+from vidstyle.types import to_uint8
+
+LENGTHS = 5, 4, 3
+FRAMES = sum(LENGTHS)
+FORMATS = [
+    ("a.mp4", {}),
+    ("a.mkv", {}),
+    ("a.webm", {}),
+    ("a.mov", {}),
+    ("a.mov", {"codec_profile": "4444"}),
+    ("a.mkv", {"codec": "ffv1"}),
+    ("a.mp4", {"codec": "libx265", "codec_profile": "main10"}),
+    ("a.mkv", {"codec": "libx265"}),
+    ("a.mp4", {"codec": "libsvtav1"}),
+    ("a.mkv", {"codec": "libx264rgb"}),
+    ("a.mov", {"codec": "qtrle"}),
+    ("a.mkv", {"codec": "rawvideo"}),
+]
+DURATIONS = {
+    "constant": [10] * FRAMES,
+    "variable": [10, 20, 10, 300, 10, 10, 10, 40, 90, 10, 10, 10],
+    # The mean rate is nominal, so B-frames are used. The second chunk starts with long frames.
+    "uneven": [10, 10, 4, 4, 4, 19, 19, 10, 10, 10, 10, 10],
+}
+"""Frame durations in units of 1/250 s."""
+
+
+def convert_in_chunks(source: Path, output: Path, *settings: dict[str, Any]) -> Path:
+    """Transcodes in chunks of `LENGTHS` frames. There may be one setting, or one per chunk."""
+    opened = open_source(source)
+    frames = opened.frames()
+    files = []
+    for number, length in enumerate(LENGTHS):
+        directory = output.with_name(f"chunk{number}")
+        directory.mkdir()
+        encode = EncodeSettings(**settings[number % len(settings)])
+        files += write_chunk(directory, "a", output, islice(frames, length), opened.info, encode)
+    join_chunks(output, files, opened.times, opened.info)
+    return output
+
+
+def describe(path: Path) -> tuple[Any, ...]:
+    with av.open(str(path)) as container:
+        video = container.streams.video[0]
+        codec = video.codec_context
+        colors = codec.colorspace, codec.color_range, codec.color_primaries, codec.color_trc
+        return codec.name, codec.codec_tag, codec.profile, codec.pix_fmt, colors, container.duration
+
+
+@pytest.mark.parametrize("timing", DURATIONS)
+@pytest.mark.parametrize(("name", "encode"), FORMATS, ids=str)
+def test_joined_chunks_have_the_frames_times_and_audio_of_a_single_chunk(
+    name: str, encode: dict[str, Any], timing: str, tmp_path: Path
+) -> None:
+    pts = [0, *accumulate(DURATIONS[timing][:-1])]
+    timeline = {"pts": pts, "time_base": Fraction(1, 250), "options": {"bf": "0"}}
+    source = make_clip(tmp_path / "in.mp4", FRAMES, audio="aac", **timeline)
+    whole = convert(source, tmp_path / f"whole{Path(name).suffix}", encode)
+    joined = convert_in_chunks(source, tmp_path / name, encode)
+    assert read_times(joined) == read_times(whole)
+    first = read_times(joined)[0]  # Matroska shifts everything by the priming of the audio
+    errors = np.subtract(read_times(joined), read_times(source)) - first
+    assert np.abs(errors).max() < Fraction(1, 90_000)  # the resolution of the output's clock
+    assert all(matches_frame(frame.rgb, frame.index) for frame in read(joined))
+    assert read_packets(joined, "audio") == read_packets(whole, "audio")
+    assert describe(joined) == describe(whole)
+
+
+@pytest.mark.skipif(not shutil.which("ffmpeg"), reason="needs the ffmpeg command")
+@pytest.mark.parametrize(("name", "encode"), FORMATS, ids=str)
+def test_ffmpeg_decodes_joined_chunks(name: str, encode: dict[str, Any], tmp_path: Path) -> None:
+    joined = convert_in_chunks(make_clip(tmp_path / "in.mp4", FRAMES), tmp_path / name, encode)
+    command = ["ffmpeg", "-v", "error", "-i", str(joined), "-f", "framecrc", "-"]
+    result = subprocess.run(command, capture_output=True, text=True, check=True)
+    assert result.stderr == ""
+    assert sum(line.startswith("0,") for line in result.stdout.splitlines()) == FRAMES
+
+
+@pytest.mark.parametrize(
+    ("name", "encode"), [("a.webm", {}), ("a.mov", {}), ("a.mkv", {"codec": "ffv1"})], ids=str
+)
+def test_alpha_survives_joining(name: str, encode: dict[str, Any], tmp_path: Path) -> None:
+    alphas = [moving(index)[..., 0] // 200 * 255 for index in range(FRAMES)]
+    for index, alpha in enumerate(alphas):
+        write_image(tmp_path / "in" / f"{index}.png", np.dstack([moving(0), alpha]))
+    joined = convert_in_chunks(tmp_path / "in", tmp_path / name, encode)
+    for frame, alpha in zip(read(joined), alphas, strict=True):
+        assert frame.alpha is not None
+        assert mean_abs_error(to_uint8(frame.alpha), alpha) < 3
+
+
+def test_chunks_with_different_headers_are_not_joined(tmp_path: Path) -> None:
+    source = make_clip(tmp_path / "in.mp4", FRAMES)
+    with pytest.raises(MediaError, match=r"chunk1.a\.mp4 has other codec headers"):
+        convert_in_chunks(source, tmp_path / "a.mp4", {}, {"pix_fmt": "yuv444p"})
+    assert not (tmp_path / "a.mp4").exists()
+
+
+@pytest.mark.parametrize("suffix", [".mp4", ".mkv", ".webm", ".mov"])
+def test_encoding_is_reproducible(suffix: str, tmp_path: Path) -> None:
+    source = make_clip(tmp_path / "in.mp4", 4, audio="aac")
+    first, second = (convert(source, tmp_path / f"{stem}{suffix}") for stem in "ab")
+    assert first.read_bytes() == second.read_bytes()

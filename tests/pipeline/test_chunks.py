@@ -1,0 +1,311 @@
+"""Tests of jobs that encode chunks while they run: space, interruptions, settings and damage."""
+
+from __future__ import annotations
+
+import errno
+import shutil
+import subprocess
+import time
+from dataclasses import replace
+from itertools import count
+from pathlib import Path
+from types import SimpleNamespace
+
+import numpy as np
+import pytest
+
+from tests.clips import make_clip, read_packets, read_times
+from tests.pipeline.helpers import (
+    Interrupted,
+    Recorder,
+    fast_settings,
+    make_style,
+    make_take,
+    read_files,
+    read_stack,
+    write_png,
+)
+from vidstyle.errors import UsageError, WorkspaceError
+from vidstyle.media.images import write_image
+from vidstyle.pipeline import encoder
+from vidstyle.pipeline.chunks import ChunkStore
+from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.run import stylize
+from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
+
+CHUNK = 8
+"""Frames per chunk under the fixture `short_chunks`."""
+LENGTH = 5 * CHUNK
+SETTINGS = fast_settings(temporal={"keyframe_interval": 4})
+NO_STYLE = fast_settings(style={"weight": 0})
+
+
+@pytest.fixture
+def short_chunks(monkeypatch):
+    for module in ("workspace", "chunks", "segments"):
+        monkeypatch.setattr(f"vidstyle.pipeline.{module}.CHUNK_FRAMES", CHUNK)
+    monkeypatch.setattr(encoder, "MAX_BACKLOG_FRAMES", 2)
+
+
+@pytest.fixture(scope="module")
+def inputs(tmp_path_factory):
+    """A single take of five chunks, and a style."""
+    directory = tmp_path_factory.mktemp("inputs")
+    return make_take(directory / "take.mkv", LENGTH), make_style(directory / "style.png")
+
+
+@pytest.fixture
+def expected(inputs, short_chunks):
+    """The bytes of the video from an undisturbed job."""
+    output = inputs[0].with_name("expected.mp4")
+    if not output.exists():
+        stylize(*inputs, output, SETTINGS)
+    return output.read_bytes()
+
+
+def interrupt(inputs, output, frame_count, settings=SETTINGS, **options):
+    """Runs a job until it has saved `frame_count` frames, and returns its workspace."""
+    with pytest.raises(Interrupted):
+        stylize(*inputs, output, settings, progress=Recorder(frame_count), **options)
+    return Workspace(output.with_name(f"{output.name}.vidstyle"))
+
+
+def snapshot(directory):
+    files = (path for path in directory.rglob("*") if path.is_file() and path.name != "lock")
+    return {file: file.read_bytes() for file in files}
+
+
+def flip_bit(file):
+    data = bytearray(file.read_bytes())
+    data[len(data) // 2] ^= 1
+    file.write_bytes(data)
+
+
+@pytest.mark.parametrize("length", [1, 2, *range(CHUNK_FRAMES, CHUNK_FRAMES + 4)])
+def test_lengths_around_a_chunk_keep_frames_times_and_audio(length, tmp_path):
+    clip = make_clip(tmp_path / "in.mp4", length, audio="aac")
+    output = stylize(clip, [], tmp_path / "out.mp4", NO_STYLE)
+    assert read_times(output) == read_times(clip)
+    assert read_packets(output, "audio") == read_packets(clip, "audio")
+    assert np.abs(read_stack(output) - read_stack(clip)).mean(axis=(1, 2, 3)).max() < 3
+    if shutil.which("ffmpeg"):
+        command = ["ffmpeg", "-v", "error", "-i", output, "-an", "-f", "framecrc", "-"]
+        result = subprocess.run(command, capture_output=True, text=True, check=True)
+        assert result.stderr == ""
+        assert sum(line.startswith("0,") for line in result.stdout.splitlines()) == length
+
+
+@pytest.mark.usefixtures("short_chunks")
+@pytest.mark.parametrize("name", ["out.mp4", "out"])
+def test_slow_encoder_bounds_the_saved_frames_and_checkpoints(name, inputs, tmp_path, monkeypatch):
+    workspace = Workspace(tmp_path / f"{name}.vidstyle")
+    frame_counts, checkpoint_counts = [], []
+
+    def write_slowly(*arguments, write=encoder.write_chunk):
+        time.sleep(0.5)
+        frame_counts.append(len(workspace.saved_frames()))
+        checkpoint_counts.append(len(workspace.find_checkpoints(range(LENGTH))))
+        return write(*arguments)
+
+    monkeypatch.setattr(encoder, "write_chunk", write_slowly)
+    monkeypatch.setattr("vidstyle.pipeline.saving._MAX_PENDING_FRAMES", 1)
+    stylize(*inputs, tmp_path / name, SETTINGS)
+    assert len(frame_counts) == LENGTH // CHUNK
+    assert max(frame_counts) <= CHUNK + 4  # the backlog of 2, the frame that waits, and 1 pending
+    assert max(checkpoint_counts) <= 3
+
+
+@pytest.mark.usefixtures("short_chunks")
+def test_finished_chunks_can_be_played(inputs, tmp_path):
+    workspace = interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK + 4)
+    chunks = sorted(workspace.chunk_directory.glob("*.mp4"))
+    assert [chunk.name for chunk in chunks] == ["0000000-0000007.mp4", "0000008-0000015.mp4"]
+    played = np.concatenate([read_stack(chunk) for chunk in chunks])
+    output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS)
+    np.testing.assert_array_equal(played, read_stack(output)[: 2 * CHUNK])
+
+
+@pytest.mark.usefixtures("short_chunks")
+@pytest.mark.parametrize("name", ["out.mp4", "out.mkv", "out", "out.gif"])
+def test_job_resumes_identically_from_the_disk_as_it_is_before_any_renaming_or_deletion(
+    name, tmp_path, monkeypatch
+):
+    """A copy of the directory before each operation is what a kill at that moment would leave."""
+    clip = make_clip(tmp_path / "in.mp4", CHUNK + 3, audio="aac")
+    directory = tmp_path / "job"
+    directory.mkdir()
+    numbers = count()
+
+    def copy_first(operation):
+        def run(path, *arguments, **options):
+            if path.exists():
+                shutil.copytree(directory, tmp_path / "kills" / str(next(numbers)))
+            return operation(path, *arguments, **options)
+
+        return run
+
+    with monkeypatch.context() as patch:
+        patch.setattr(encoder.ChunkEncoder, "advance", lambda *_: None)  # no thread may interfere
+        patch.setattr("vidstyle.pipeline.saving._MAX_PENDING_FRAMES", 0)
+        patch.setattr(Path, "replace", copy_first(Path.replace))
+        patch.setattr(Path, "unlink", copy_first(Path.unlink))
+        stylize(clip, [], directory / name, NO_STYLE)
+    finished = {file.relative_to(directory): data for file, data in snapshot(directory).items()}
+    kills = list((tmp_path / "kills").iterdir())
+    assert len(kills) > 2 * CHUNK
+    for kill in kills:
+        stylize(clip, [], kill / name, NO_STYLE, overwrite=(kill / name).is_file())
+        assert {file.relative_to(kill): data for file, data in snapshot(kill).items()} == finished
+
+
+@pytest.mark.parametrize("frame_count", [CHUNK, CHUNK + 1, 3 * CHUNK + 6, LENGTH])
+def test_job_resumes_from_its_last_keyframe(frame_count, inputs, expected, tmp_path):
+    interrupt(inputs, tmp_path / "out.mp4", frame_count)
+    progress = Recorder()
+    output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=progress)
+    assert output.read_bytes() == expected
+    assert min(progress.steps, default=LENGTH) > frame_count - 1 - 4
+
+
+@pytest.mark.usefixtures("short_chunks")
+def test_compositing_and_loops_do_not_depend_on_the_chunks(inputs, tmp_path, monkeypatch):
+    for index in range(LENGTH):
+        mask = np.zeros((32, 48), np.uint8)
+        mask[:, index:] = 255
+        (tmp_path / "masks").mkdir(exist_ok=True)
+        write_png(tmp_path / "masks" / f"{index}.png", mask)
+    options = {"mask": [tmp_path / "masks"], "strength": 0.7, "loop": True}
+    progress = Recorder()
+    chunked = stylize(*inputs, tmp_path / "chunked", SETTINGS, progress=progress, **options)
+    assert progress.steps[progress.steps.count(0) :].count(0) == 0  # the first frame was kept
+    monkeypatch.undo()
+    assert read_files(chunked) == read_files(stylize(*inputs, tmp_path / "a", SETTINGS, **options))
+
+
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        ({"strength": 0.5}, r"with --strength 1\.0 \(now 0\.5\), and then deleted; repeat"),
+        ({"codec": "libx265"}, r"with --codec unset \(now libx265\)"),
+    ],
+)
+def test_other_output_settings_are_refused_once_frames_are_deleted(
+    change, message, inputs, expected, tmp_path
+):
+    workspace = interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK)
+    before = snapshot(workspace.directory)
+    with pytest.raises(UsageError, match=message):
+        stylize(*inputs, tmp_path / "out.mp4", SETTINGS, **change)
+    assert snapshot(workspace.directory) == before
+    assert stylize(*inputs, tmp_path / "out.mp4", SETTINGS).read_bytes() == expected
+
+
+def test_kept_frames_are_encoded_again_with_other_settings(inputs, expected, tmp_path):
+    interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK + 5, keep_workspace=True, strength=0.5)
+    progress = Recorder()
+    output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=progress)
+    assert output.read_bytes() == expected
+    assert min(progress.steps) > 2 * CHUNK
+
+
+@pytest.mark.parametrize("keep_workspace", [False, True])
+def test_damaged_frame_costs_at_most_a_chunk(keep_workspace, inputs, expected, tmp_path, caplog):
+    output = tmp_path / "out.mp4"
+    workspace = interrupt(inputs, output, 3 * CHUNK - 1, keep_workspace=keep_workspace)
+    saved = workspace.finished_frames()
+    flip_bit(workspace.frame_file(2 * CHUNK + 1))
+    progress = Recorder()
+    assert stylize(*inputs, output, SETTINGS, progress=progress).read_bytes() == expected
+    assert caplog.messages == [
+        f"{workspace.frame_file(2 * CHUNK + 1)} is damaged; recomputing the frame"
+    ]
+    assert saved.intersection(progress.frames) == {2 * CHUNK + 1}
+    assert min(progress.steps) > 2 * CHUNK - 4
+
+
+@pytest.mark.parametrize("damage", ["flipped bit", "deleted", "record"])
+def test_damaged_chunk_is_named_and_recomputed(damage, inputs, expected, tmp_path, caplog):
+    workspace = interrupt(inputs, tmp_path / "out.mp4", 4 * CHUNK + 5)
+    record = workspace.record_file(range(CHUNK, 2 * CHUNK))
+    file = record if damage == "record" else record.with_suffix(".mp4")
+    if damage == "flipped bit":
+        flip_bit(file)
+    elif damage == "deleted":
+        file.unlink()
+    else:
+        file.write_bytes(b"")
+    progress = Recorder()
+    output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=progress)
+    assert output.read_bytes() == expected
+    assert caplog.messages == [f"{file} is damaged; recomputing frames 8-15"]
+    assert not set(progress.steps) & set(range(2 * CHUNK + 1, 4 * CHUNK))
+
+
+def test_chunk_that_is_damaged_during_the_run_is_not_joined(inputs, expected, tmp_path):
+    class Damage(Recorder):
+        def frame(self, index, file):
+            if index == LENGTH - 1:
+                flip_bit(file.parents[1] / "chunks" / "0000000-0000007.mp4")
+
+    output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=Damage())
+    assert output.read_bytes() == expected
+
+
+def test_run_ends_if_frames_keep_getting_damaged(tmp_path):
+    class Damage(Recorder):
+        def frame(self, index, file):
+            if index == 1:
+                flip_bit(file)
+
+    clip = make_clip(tmp_path / "in.mp4", 3)
+    with pytest.raises(WorkspaceError, match="files keep getting damaged"):
+        stylize(clip, [], tmp_path / "out.mp4", NO_STYLE, progress=Damage())
+
+
+@pytest.mark.usefixtures("short_chunks")
+def test_frames_are_kept_if_their_chunk_cannot_be_flushed(tmp_path, monkeypatch):
+    def fail(path):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr("vidstyle.pipeline.chunks.flush_to_disk", fail)
+    with pytest.raises(WorkspaceError, match="No space left on device; saved frames are kept"):
+        stylize(make_clip(tmp_path / "in.mp4", LENGTH), [], tmp_path / "out.mp4", NO_STYLE)
+    workspace = Workspace(tmp_path / "out.mp4.vidstyle")
+    assert workspace.saved_frames() >= set(range(CHUNK))
+    assert not workspace.encoded_chunks()
+
+
+def test_frames_are_moved_to_another_disk_one_by_one(tmp_path, monkeypatch):
+    leftovers = []
+
+    def replace_within_disk(path, target, rename=Path.replace):
+        if "disk" in path.parts and "disk" not in Path(target).parts:
+            leftovers.append(len([*path.parent.glob("*.png")]))
+            raise OSError(errno.EXDEV, "Invalid cross-device link")
+        return rename(path, target)
+
+    monkeypatch.setattr(Path, "replace", replace_within_disk)
+    clip = make_clip(tmp_path / "in.mp4", 3)
+    output = stylize(clip, [], tmp_path / "out", NO_STYLE, workspace=tmp_path / "disk")
+    np.testing.assert_array_equal(read_stack(output), read_stack(clip))
+    assert leftovers == [3, 2, 1]
+
+
+@pytest.mark.parametrize(
+    ("name", "keep_frames", "dtype", "required"),
+    [
+        ("a.mp4", False, np.uint8, "846kB"),
+        ("a.mp4", False, np.uint16, "1.69MB"),
+        ("a.mp4", True, np.uint8, "3.00GB"),
+        ("frames", False, np.uint8, "3.00GB"),
+    ],
+)
+def test_insufficient_disk_space_is_reported_in_readable_sizes(
+    name, keep_frames, dtype, required, tmp_path, monkeypatch, caplog
+):
+    write_image(tmp_path / "in.png", np.full((20, 50, 3), 100, dtype))
+    job = Job.create(tmp_path / "in.png", [], tmp_path / name, NO_STYLE)
+    info = replace(job.open_source().info, frames=10**6)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=20_000))
+    ChunkStore(job, info, keep_frames).check_disk_space()
+    assert f"needs about {required} of temporary disk space, but only 20.0kB" in caplog.text

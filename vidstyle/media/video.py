@@ -1,0 +1,297 @@
+"""Video encoding in two steps: frames become chunks, and chunks are joined without re-encoding.
+
+A chunk is a playable video of consecutive frames, without audio. Each chunk has its own encoder,
+so a chunk starts with a keyframe and refers to no other chunk.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from fractions import Fraction
+from pathlib import Path
+from typing import Any
+
+import av
+from av.codec.context import Flags
+from av.container import OutputContainer
+from av.video.stream import VideoStream
+
+from vidstyle.config.settings import EncodeSettings
+from vidstyle.errors import MediaError
+from vidstyle.media.color import BT709, from_rgb, has_alpha
+from vidstyle.media.decode import demux_packets, open_video
+from vidstyle.media.images import READABLE_SUFFIXES, flatten_alpha, stack_alpha
+from vidstyle.media.tracks import mux_with_tracks
+from vidstyle.types import Frame, MediaInfo
+
+logger = logging.getLogger(__name__)
+os.environ.setdefault("SVT_LOG", "1")  # limit SVT-AV1's logging to errors
+
+CONTAINERS = {
+    ".mp4": ("mp4", "libx264"),
+    ".mkv": ("matroska", "libx264"),
+    ".webm": ("webm", "libvpx-vp9"),
+    ".mov": ("mov", "prores_ks"),
+}
+"""FFmpeg's container format and the default encoder for each suffix of a video output."""
+MIN_CHUNK_FRAMES = 3
+"""Fewest frames for which x264 and x265 give valid decoding timestamps when they use B-frames."""
+_ENCODER_OPTIONS: dict[str, dict[str, str]] = {
+    # At these CRFs, strokes are intact at full size. With x264, fine texture softens from 26 on.
+    # x264's mbtree makes stylized videos larger and non-deterministic. `stitchable` and `info`
+    # keep the codec headers independent of the content and of the machine, as joining requires.
+    "libx264": {"crf": "23", "preset": "medium", "mbtree": "0", "x264-params": "stitchable=1"},
+    "libx265": {"crf": "23", "x265-params": "log-level=error:info=0"},
+    "libvpx-vp9": {"crf": "38", "b": "0", "deadline": "good", "cpu-used": "2", "row-mt": "1"},
+    "libsvtav1": {"crf": "35", "preset": "6"},
+    "dnxhd": {"profile": "dnxhr_hq"},  # DNxHD proper allows only a few sizes and bit rates
+}
+"""FFmpeg's options for each encoder, unless `EncodeSettings` overrides an option."""
+_ENCODER_THREADS = 4
+"""Threads per encoder. The number is fixed because x264's output depends on it, and a chunk must
+be the same on whichever machine encodes the chunk."""
+_PIX_FMTS: dict[str, tuple[str, ...]] = {
+    **dict.fromkeys(("prores", "prores_aw", "prores_ks"), ("yuv422p10le", "yuva444p10le")),
+    "cfhd": ("yuv422p10le", "gbrap12le"),
+    "ffv1": ("bgr0", "bgra"),
+    "libvpx-vp9": ("yuv420p", "yuva420p"),
+    "libx264rgb": ("rgb24",),
+    "png": ("rgb24", "rgba"),
+    "qtrle": ("rgb24", "argb"),
+    # Profiles, which take precedence.
+    **dict.fromkeys(("proxy", "lt", "standard", "hq", "dnxhr_hqx"), ("yuv422p10le",)),
+    **dict.fromkeys(("4444", "4444xq"), ("yuv444p10le", "yuva444p10le")),
+    "dnxhr_444": ("yuv444p10le",),
+    "main10": ("yuv420p10le",),
+}
+"""Pixel formats by encoder or profile: for opaque frames, and then for frames with alpha, if the
+encoder supports alpha. Other encoders get yuv420p, or else the first format that they list."""
+_MIN_CLOCK_HZ = 90_000
+"""Lowest resolution of the output's timestamps, in ticks per second."""
+
+
+def container_format(path: Path) -> str:
+    """Returns FFmpeg's name of the container format that the suffix of a video output selects."""
+    return CONTAINERS[path.suffix.lower()][0]
+
+
+def has_container(info: MediaInfo) -> bool:
+    """Returns whether a source can have audio and other tracks, unlike images and animations."""
+    return info.kind == "video" and info.path.suffix.lower() not in READABLE_SUFFIXES
+
+
+def has_variable_rate(info: MediaInfo) -> bool:
+    """Returns whether a source's frame count differs by more than 1 from its nominal rate's."""
+    return abs(info.frames - info.duration * info.rate) > 1
+
+
+# Encoding a chunk -----------------------------------------------------------------------------
+
+
+def encode_video_chunk(
+    file: Path, output: Path, frames: Iterable[Frame], info: MediaInfo, encode: EncodeSettings
+) -> None:
+    """Encodes consecutive frames into `file`, and reads the file back to count its frames.
+
+    Args:
+        output: the video of which the chunk will be a part. Its suffix selects the format.
+        info: the properties of the whole video, so that all chunks get the same encoder settings.
+
+    Raises:
+        ValueError, av.FFmpegError: the encoder rejects the settings.
+        OSError, MediaError: the file cannot be written, or lacks frames.
+    """
+    frame_count = 0
+    with _open_container(file, output) as container:
+        stream = _add_encoder(container, output, encode, info)
+        for video_frame in _to_video_frames(frames, stream, info):
+            container.mux(stream.encode(video_frame))
+            frame_count += 1
+        container.mux(stream.encode(None))
+    with open_video(file) as (chunk, video):
+        packet_count = sum(not packet.is_discard for packet in demux_packets(chunk, [video]))
+    if packet_count != frame_count:
+        raise MediaError(
+            f"cannot encode {output}: the encoder wrote {packet_count} of {frame_count} frames; "
+            "choose another --codec"
+        )
+
+
+def _open_container(file: Path, output: Path) -> OutputContainer:
+    """Opens `file` for writing, in the container format of `output`."""
+    name = container_format(output)
+    options = {"fflags": "+bitexact"}  # otherwise, Matroska files contain random identifiers
+    if name in ("mp4", "mov"):
+        options["movflags"] = "+faststart"
+    return av.open(f"file:{file}", "w", format=name, container_options=options)
+
+
+def _clock(info: MediaInfo) -> Fraction:
+    """Returns the output's time base in seconds. The frame duration is a whole number of ticks."""
+    return Fraction(1, info.rate.numerator * (_MIN_CLOCK_HZ // info.rate.numerator + 1))
+
+
+def _add_encoder(
+    container: OutputContainer, output: Path, encode: EncodeSettings, info: MediaInfo
+) -> VideoStream:
+    """Adds the video stream and opens its encoder. Raises ValueError or FFmpegError."""
+    name = encode.codec or CONTAINERS[output.suffix.lower()][1]
+    try:
+        encoder = av.Codec(name, "w")
+    except ValueError:
+        raise ValueError(f"PyAV's FFmpeg has no encoder named {name}") from None
+    codec = encoder.name
+    if encoder.type != "video":
+        raise ValueError(f"{codec} is not a video codec")
+    options = dict(_ENCODER_OPTIONS.get(codec, {}))
+    if encode.crf is not None:
+        options["crf"] = f"{encode.crf:g}"
+    if encode.codec_profile is not None:
+        options["profile"] = encode.codec_profile
+    listed = [pixel_format.name for pixel_format in encoder.video_formats or ()]
+    fallback = "yuv420p" if "yuv420p" in listed or not listed else listed[0]
+    pix_fmts = _PIX_FMTS.get(options.get("profile", "")) or _PIX_FMTS.get(codec) or (fallback,)
+    stream: Any = container.add_stream(codec, rate=info.rate, options=options)
+    context = stream.codec_context
+    context.width = info.width
+    context.height = info.height
+    if codec.startswith("libx26"):  # few players support odd dimensions
+        context.width -= info.width % 2
+        context.height -= info.height % 2
+    context.pix_fmt = encode.pix_fmt or pix_fmts[-1 if info.has_alpha else 0]
+    context.time_base = stream.time_base = _clock(info)
+    is_rgb = stream.format.is_rgb
+    context.colorspace = 0 if is_rgb else BT709
+    context.color_range = 2 if is_rgb else 1
+    context.color_primaries = context.color_trc = BT709
+    if codec == "libx265":
+        context.codec_tag = "hvc1"  # required by Apple's players
+    # MP4 sums durations in decoding order, which B-frames permute.
+    if has_variable_rate(info) or info.frames < MIN_CHUNK_FRAMES:
+        context.max_b_frames = 0
+    context.thread_type = "AUTO"
+    context.thread_count = _ENCODER_THREADS
+    context.flags |= Flags.frame_duration
+    # When run as root, SVT-AV1 permanently gives the opening thread real-time priority. On the
+    # main thread, stylization would then starve all other processes.
+    with ThreadPoolExecutor(1) as executor:
+        executor.submit(context.open).result()
+    if "crf" in context.options:  # the options that the encoder has not taken
+        logger.warning("%s: %s ignores --crf", output, codec)
+    if info.has_alpha and not has_alpha(stream.format):
+        logger.warning(
+            "%s: this format has no alpha channel, so the background will be white;"
+            " use .webm or .mov to keep transparency",
+            output,
+        )
+    return stream
+
+
+def _to_video_frames(
+    frames: Iterable[Frame], stream: VideoStream, info: MediaInfo
+) -> Iterator[av.VideoFrame]:
+    """Converts frames to the size and pixel format of a stream, with timestamps from 0."""
+    clock = _clock(info)
+    start = None
+    for frame in frames:
+        start = frame.time if start is None else start
+        image = stack_alpha(frame)
+        if not has_alpha(stream.format):
+            image = flatten_alpha(image)
+        video_frame = from_rgb(image[: stream.height, : stream.width], stream.format.name)
+        video_frame.time_base = clock
+        video_frame.pts = round((frame.time - start) / clock)
+        video_frame.duration = round(1 / info.rate / clock)  # matters for the chunk's last frame
+        yield video_frame
+
+
+# Joining chunks -------------------------------------------------------------------------------
+
+
+def join_video_chunks(
+    file: Path, output: Path, chunks: Sequence[Path], times: Sequence[Fraction], info: MediaInfo
+) -> None:
+    """Copies the packets of chunks into `file`, with the source's audio, subtitles and metadata.
+
+    Args:
+        output: the path that the file will get. Its suffix selects the format.
+        chunks: files from `encode_video_chunk`, in order.
+        times: the presentation time of each frame in the source, in seconds.
+        info: the source.
+
+    Raises:
+        MediaError: a chunk cannot be read, or has other codec headers than the first chunk.
+        ValueError, av.FFmpegError, OSError: the file cannot be written.
+    """
+    with _open_container(file, output) as container:
+        with open_video(chunks[0]) as (_, template):
+            stream = _add_copied_stream(container, template, info)
+        packets = _retime_packets(chunks, stream, times, info)
+        if has_container(info):
+            mux_with_tracks(container, packets, info)
+        else:
+            for packet in packets:
+                container.mux(packet)
+
+
+def _add_copied_stream(
+    container: OutputContainer, template: VideoStream, info: MediaInfo
+) -> VideoStream:
+    """Adds a video stream for the packets of chunks, with the codec parameters of `template`."""
+    stream: Any = container.add_stream_from_template(template, opaque=True)
+    stream.time_base = _clock(info)
+    stream.codec_context.framerate = info.rate
+    stream.codec_context.codec_tag = template.codec_context.codec_tag  # such as ProRes's profile
+    if "alpha_mode" in template.metadata:  # VP9, whose alpha is side data of the packets
+        stream.codec_context.pix_fmt = "yuva420p"
+    return stream
+
+
+def _retime_packets(
+    chunks: Sequence[Path], stream: VideoStream, times: Sequence[Fraction], info: MediaInfo
+) -> Iterator[av.Packet[Any]]:
+    """Yields the packets of all chunks in decoding order, with the timestamps of the source.
+
+    A chunk's own timestamps only give the order of its frames: Matroska has rounded them, and at
+    an uneven frame rate the decoding times of two chunks can overlap.
+    """
+    clock = _clock(info)
+    ticks = [round((time - info.start) / clock) for time in (*times, info.start + info.duration)]
+    delay = stream.codec_context.reorder_depth  # frames by which decoding must precede display
+    frame_ticks = round(1 / info.rate / clock)
+    decode_ticks = [*range(-delay * frame_ticks, 0, frame_ticks), *ticks]
+    for decode_index, (index, packet) in enumerate(_read_packets(chunks, stream)):
+        packet.stream = stream
+        packet.time_base = clock
+        packet.pts = ticks[index]
+        packet.dts = decode_ticks[decode_index]
+        packet.duration = ticks[index + 1] - ticks[index]
+        yield packet
+
+
+def _read_packets(
+    chunks: Sequence[Path], stream: VideoStream
+) -> Iterator[tuple[int, av.Packet[Any]]]:
+    """Yields (frame index, packet) for all chunks, in decoding order. One chunk is open at a time.
+
+    Raises:
+        MediaError: a chunk cannot be read, or its codec headers differ from those of `stream`.
+    """
+    headers = stream.codec_context.extradata
+    first_index = 0
+    for chunk in chunks:
+        with open_video(chunk) as (container, video):
+            if video.codec_context.extradata != headers:
+                raise MediaError(
+                    f"{chunk} has other codec headers than {chunks[0].name}; "
+                    "delete the chunks that another version of PyAV encoded, and run again"
+                )
+            timestamps = sorted(packet.pts or 0 for packet in demux_packets(container, [video]))
+        indices = {pts: index for index, pts in enumerate(timestamps, first_index)}
+        with open_video(chunk) as (container, video):  # a chunk may be too large for the memory
+            for packet in demux_packets(container, [video]):
+                yield indices[packet.pts or 0], packet
+        first_index += len(timestamps)

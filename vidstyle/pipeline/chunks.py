@@ -1,0 +1,253 @@
+"""Keeps the encoded chunks of a job in its workspace: stores, verifies and joins them.
+
+A chunk is a fixed range of frame indices, whatever the shots and segments are. The output therefore
+depends neither on interruptions nor on the order of the work. A chunk is *open* until it is
+encoded, and an open chunk is *ready* when all its frames are saved.
+
+A chunk counts as encoded once its record exists. The record is a JSON file with the settings of
+compositing and encoding, and with the SHA-256 digest of each of the chunk's files.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import logging
+import shutil
+from collections.abc import Callable, Sequence
+from fractions import Fraction
+from itertools import pairwise
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+from tqdm import tqdm
+
+from vidstyle.errors import UsageError
+from vidstyle.media.encode import final_path, join_chunks, output_kind
+from vidstyle.media.video import MIN_CHUNK_FRAMES
+from vidstyle.paths import flush_to_disk
+from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace, translate_write_errors
+from vidstyle.progress import timed
+from vidstyle.types import MediaInfo
+
+logger = logging.getLogger(__name__)
+
+MAX_BACKLOG_FRAMES = 32
+"""Frames that may be stylized while a chunk is being encoded. Then stylization waits for the
+encoder, which bounds the temporary space."""
+_STAGING_PREFIX = ".encoding-"
+"""Start of the name of the temporary directory into which a chunk is encoded."""
+
+
+class ChunkRecord(NamedTuple):
+    """Describes an encoded chunk."""
+
+    settings: dict[str, str]
+    """The `Job.chunk_settings` with which the chunk was made."""
+    digests: dict[str, str]
+    """The SHA-256 digest of each of the chunk's files, by file name."""
+
+
+class ChunkStore:
+    """The chunks of one job. Several processes may store chunks of the job at once.
+
+    Args:
+        info: the job's source.
+        keep_frames: keep the frames and checkpoints of encoded chunks, as `--keep-workspace` does.
+
+    Attributes:
+        ranges: the frame indices of each chunk. An image or an animation is a single chunk.
+    """
+
+    def __init__(self, job: Job, info: MediaInfo, keep_frames: bool) -> None:
+        self.workspace = Workspace(job.workspace_directory)
+        self._job = job
+        self._info = info
+        self._keep_frames = keep_frames
+        self._kind = output_kind(job.output)
+        length = info.frames if self._kind == "image" else CHUNK_FRAMES
+        # A remainder that is too short to encode goes to the chunk before it.
+        later_starts = range(length, info.frames - MIN_CHUNK_FRAMES + 1, length)
+        self.ranges = [range(*bounds) for bounds in pairwise([0, *later_starts, info.frames])]
+
+    def chunk_of(self, index: int) -> range:
+        """Returns the chunk that contains the frame with this index."""
+        return self.ranges[min(index // len(self.ranges[0]), len(self.ranges) - 1)]
+
+    def is_encoded(self, chunk: range) -> bool:
+        """Returns whether a chunk has a record."""
+        return self.workspace.record_file(chunk).exists()
+
+    def is_ready(self, chunk: range) -> bool:
+        """Returns whether a chunk is open and all its frames are saved."""
+        return not self.is_encoded(chunk) and self._has_all_frames(chunk)
+
+    def open_chunks(self) -> list[range]:
+        """Returns the chunks that have not been encoded yet."""
+        return [chunk for chunk in self.ranges if not self.is_encoded(chunk)]
+
+    def prepare(self) -> None:
+        """Takes over the chunks of an earlier run. The workspace must be locked.
+
+        Chunks that are damaged, or were made with other settings, become open again.
+
+        Raises:
+            UsageError: a chunk has other settings, and its frames are gone. Nothing was deleted.
+        """
+        settings = self._job.chunk_settings
+        outdated = []
+        for chunk in self.workspace.encoded_chunks():
+            record = self._read_record(chunk)
+            if record is not None and record.settings != settings:
+                if not self._has_all_frames(chunk):
+                    raise UsageError(self._describe_conflict(record.settings))
+                outdated.append(chunk)
+        with translate_write_errors(self.workspace.chunk_directory):
+            for chunk in outdated:
+                self._discard(chunk)
+            for directory in self.workspace.chunk_directory.glob(f"{_STAGING_PREFIX}*"):
+                shutil.rmtree(directory)
+            self.discard_damaged()
+            for chunk in self.workspace.encoded_chunks():  # a kill may have interrupted this
+                self._delete_frames(chunk)
+
+    def store(self, chunk: range, write: Callable[[Path, str], list[Path]]) -> None:
+        """Writes a chunk, flushes it to disk, records it, and only then deletes its frames.
+
+        Args:
+            write: receives a directory and a file stem, as `write_chunk` does, and returns the
+                files that it has written there.
+
+        Raises:
+            WorkspaceError: the disk is full or not writable.
+        """
+        directory = self.workspace.chunk_directory
+        record_file = self.workspace.record_file(chunk)
+        with translate_write_errors(directory):
+            directory.mkdir(exist_ok=True)
+            with TemporaryDirectory(prefix=_STAGING_PREFIX, dir=directory) as staging:
+                files = write(Path(staging), record_file.stem)
+                digests = {file.name: _hash_file(file) for file in files}
+                record = ChunkRecord(self._job.chunk_settings, digests)
+                staged_record = Path(staging, record_file.name)
+                staged_record.write_text(json.dumps(record._asdict(), indent=2), "utf-8")
+                for file in [*files, staged_record]:
+                    flush_to_disk(file)
+                    file.replace(directory / file.name)
+            flush_to_disk(directory)
+            self._delete_frames(chunk)
+
+    @timed("verifying")
+    def discard_damaged(self) -> None:
+        """Reopens each chunk whose files do not match its record, with a warning that names it."""
+        for chunk in self.workspace.encoded_chunks():
+            damaged = self._find_damaged_file(chunk)
+            if damaged is None:
+                continue
+            if not self._has_all_frames(chunk):
+                first, last = (self._info.number + index for index in (chunk[0], chunk[-1]))
+                logger.warning("%s is damaged; recomputing frames %d-%d", damaged, first, last)
+            elif damaged.exists():  # a kept workspace has lost its images to the output
+                logger.warning("%s is damaged; encoding its frames again", damaged)
+            self._discard(chunk)
+
+    @timed("joining")
+    def join(self, times: Sequence[Fraction]) -> None:
+        """Writes the output from the chunks, which must all be encoded and intact.
+
+        Args:
+            times: the presentation time of each frame in the source, in seconds.
+
+        Raises:
+            MediaError: the output cannot be written.
+        """
+        files = [file for chunk in self.ranges for file in self._list_files(chunk)]
+        if self._kind == "frames":
+            with translate_write_errors(self.workspace.chunk_directory):
+                self.workspace.move_marker.touch()
+        join_chunks(self._job.output, files, times, self._info)
+        if self._keep_frames:  # otherwise, the marker goes with the workspace
+            self.workspace.move_marker.unlink(missing_ok=True)
+
+    def check_disk_space(self) -> None:
+        """Logs a warning if the frames that are still to be stylized are unlikely to fit."""
+        info = self._info
+        frame_count = info.frames - len(self.workspace.finished_frames())
+        if self._kind == "video" and not self._keep_frames:  # other outputs are as large as frames
+            frame_count = min(frame_count, CHUNK_FRAMES + MAX_BACKLOG_FRAMES)
+        required_bytes = 3 * info.bytes_per_channel * info.width * info.height * frame_count
+        free_bytes = shutil.disk_usage(self.workspace.directory).free
+        if required_bytes > free_bytes:
+            logger.warning(
+                "%s: needs about %s of temporary disk space, but only %s are free; "
+                "free some, or choose another disk with --workspace",
+                self.workspace.directory,
+                tqdm.format_sizeof(required_bytes, "B"),
+                tqdm.format_sizeof(free_bytes, "B"),
+            )
+
+    def _has_all_frames(self, chunk: range) -> bool:
+        return all(self.workspace.frame_file(index).exists() for index in reversed(chunk))
+
+    def _read_record(self, chunk: range) -> ChunkRecord | None:
+        """Returns the record of an encoded chunk, or None if the record is damaged."""
+        try:
+            return ChunkRecord(**json.loads(self.workspace.record_file(chunk).read_bytes()))
+        except (ValueError, TypeError):
+            return None
+
+    def _list_files(self, chunk: range) -> list[Path]:
+        """Returns the paths in the workspace of the files that a chunk's record names."""
+        record = self._read_record(chunk)
+        return [self.workspace.chunk_directory / name for name in record.digests] if record else []
+
+    def _find_damaged_file(self, chunk: range) -> Path | None:
+        """Returns the record of an encoded chunk or one of its files, if that is not intact."""
+        record = self._read_record(chunk)
+        if record is None:
+            return self.workspace.record_file(chunk)
+        for name, digest in record.digests.items():
+            file = location = self.workspace.chunk_directory / name
+            if self._kind != "video" and not file.exists():  # `join` may have moved the image
+                location = final_path(self._job.output, name)
+            if not location.is_file() or _hash_file(location) != digest:
+                return file
+        return None
+
+    def _describe_conflict(self, earlier: dict[str, str]) -> str:
+        """Returns the error message for chunks that were made with the `earlier` settings."""
+        differences = " and ".join(
+            f"{name} {earlier.get(name)} (now {value})".replace("None", "unset")
+            for name, value in self._job.chunk_settings.items()
+            if earlier.get(name) != value
+        )
+        return (
+            f"{self.workspace.directory}: frames have been encoded with {differences}, and then "
+            "deleted; repeat the earlier settings to resume, or use --fresh to start over"
+        )
+
+    def _discard(self, chunk: range) -> None:
+        for file in [*self._list_files(chunk), self.workspace.record_file(chunk)]:
+            file.unlink(missing_ok=True)
+
+    def _delete_frames(self, chunk: range) -> None:
+        """Deletes the frames of an encoded chunk, and the checkpoints that no open chunk needs."""
+        if self._keep_frames:
+            return
+        # The last frames of a loop, or of the previous segment, will blend into these frames.
+        end_keyframes = self.workspace.split_frames()
+        if self._job.settings.temporal.loop:
+            end_keyframes.add(0)
+        for index in set(chunk) - end_keyframes:
+            self.workspace.frame_file(index).unlink(missing_ok=True)
+        # The last checkpoint of a chunk serves to recompute the next chunk.
+        for earlier in (self.chunk_of(max(chunk.start - 1, 0)), chunk):
+            if self.is_encoded(earlier) and self.is_encoded(self.chunk_of(earlier.stop)):
+                self.workspace.delete_checkpoints(earlier)
+
+
+def _hash_file(file: Path) -> str:
+    with file.open("rb") as stream:
+        return hashlib.file_digest(stream, "sha256").hexdigest()

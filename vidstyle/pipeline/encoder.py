@@ -1,0 +1,173 @@
+"""Composites and encodes the chunks of a job in a background thread, while stylization goes on."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator
+from concurrent.futures import CancelledError
+from dataclasses import replace
+from functools import cached_property, partial
+from itertools import islice
+from pathlib import Path
+from typing import Self
+
+import torch
+
+from vidstyle.concurrency import TaskQueue, parallel_map
+from vidstyle.errors import MediaError
+from vidstyle.media.encode import write_chunk
+from vidstyle.pipeline.chunks import MAX_BACKLOG_FRAMES, ChunkStore
+from vidstyle.pipeline.inputs import JobInputs
+from vidstyle.progress import Progress, timed
+from vidstyle.temporal.composite import composite, shows_content
+from vidstyle.temporal.style_schedule import StyleSchedule
+from vidstyle.types import Frame, ImageArray
+
+logger = logging.getLogger(__name__)
+
+
+class _UnreadableFrameError(Exception):
+    """A saved frame is damaged, or another worker has encoded and deleted the frame."""
+
+
+class ChunkEncoder:
+    """Turns saved frames into chunks, one chunk at a time. Use it as a context manager.
+
+    Leaving the `with` block abandons a chunk that is being encoded, and keeps the chunk's frames.
+    """
+
+    def __init__(self, inputs: JobInputs, chunks: ChunkStore) -> None:
+        self.workspace = chunks.workspace
+        self._inputs = inputs
+        self._chunks = chunks
+        self._background = TaskQueue[None](1)
+        self._current_chunk: range | None = None
+        self._backlog_frames = 0
+        self._is_cancelled = False
+        self._content_frames: Iterator[Frame] = iter(())
+        self._next_content_index: int | None = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._is_cancelled = True
+        self._background.close()
+
+    def advance(self, index: int) -> None:
+        """Notes that a frame is saved. If the frame begins a chunk, encodes the previous chunk.
+
+        The call waits for the encoder if that is more than `MAX_BACKLOG_FRAMES` behind.
+
+        Raises:
+            WorkspaceError: an earlier chunk could not be written.
+        """
+        chunk = self._chunks.chunk_of(index)
+        if chunk != self._current_chunk:
+            self._submit_current_chunk()
+            self._current_chunk = chunk
+        self._backlog_frames += 1
+        self._collect(wait=self._backlog_frames > MAX_BACKLOG_FRAMES)
+
+    def finish(self) -> None:
+        """Encodes the chunk of the last saved frame if that chunk is ready, and waits for it."""
+        self._submit_current_chunk()
+        self._collect(wait=True)
+
+    def encode_ready_chunks(self, progress: Progress) -> None:
+        """Encodes all ready chunks on the calling thread, and reports the stage "encoding"."""
+        self._collect(wait=True)
+        self._current_chunk = None
+        frame_count = self._inputs.source.info.frames
+        for chunk in self._chunks.ranges:
+            self.encode(chunk, lambda index: progress.stage("encoding", index / frame_count))
+
+    def encode(self, chunk: range, on_frame: Callable[[int], object] | None = None) -> None:
+        """Encodes a chunk on the calling thread, if the chunk is ready.
+
+        Damaged frames are deleted with a warning. The chunk then stays open, for the next pass.
+
+        Args:
+            on_frame: receives the index of each frame before the frame is encoded.
+
+        Raises:
+            WorkspaceError: the chunk cannot be written.
+        """
+        if not self._chunks.is_ready(chunk):
+            return
+        try:
+            with timed("encoding"):
+                self._chunks.store(chunk, partial(self._write, chunk, on_frame))
+        except _UnreadableFrameError:
+            if not self._chunks.is_encoded(chunk):
+                self._delete_damaged_frames(chunk)
+
+    def _submit_current_chunk(self) -> None:
+        self._collect(wait=True)
+        self._backlog_frames = 0
+        if self._current_chunk is not None:
+            self._background.submit(self.encode, self._current_chunk)
+        self._current_chunk = None
+
+    def _collect(self, wait: bool) -> None:
+        """Raises the background thread's error, if any. With `wait`, first waits for the thread."""
+        for _ in self._background.results(max_pending=0 if wait else 1):
+            pass
+
+    def _write(
+        self, chunk: range, on_frame: Callable[[int], object] | None, directory: Path, stem: str
+    ) -> list[Path]:
+        def report_frames() -> Iterator[Frame]:
+            for frame in self._composite_frames(chunk):
+                if self._is_cancelled:
+                    raise CancelledError
+                if on_frame is not None:
+                    on_frame(frame.index)
+                yield frame
+
+        job, info = self._inputs.job, self._inputs.output_info
+        return write_chunk(directory, stem, job.output, report_frames(), info, job.settings.encode)
+
+    @cached_property
+    def _schedule(self) -> StyleSchedule:
+        return self._inputs.open_schedule()
+
+    def _composite_frames(self, chunk: range) -> Iterator[Frame]:
+        """Returns the frames of a chunk as the output shows them."""
+        settings = self._inputs.job.settings
+        has_alpha = self._inputs.output_info.has_alpha
+        if not (has_alpha or shows_content(self._schedule.shows_content, settings)):
+            images = parallel_map(self._read_frame, chunk)  # spares decoding the source again
+            return self._inputs.source.to_frames(images, chunk.start)
+
+        def read_and_composite(item: tuple[Frame, torch.Tensor | None]) -> Frame:
+            frame, masks = item
+            stylized = self._read_frame(frame.index)
+            return replace(frame, image=composite(stylized, frame, masks, settings))
+
+        # The schedule is stateful, so the masks are read on this thread.
+        items = ((frame, self._schedule.composite_masks(frame)) for frame in self._decode(chunk))
+        return parallel_map(read_and_composite, items)
+
+    def _decode(self, chunk: range) -> Iterator[Frame]:
+        """Yields a chunk's content frames. Consecutive chunks share a decoder, to avoid seeking."""
+        if self._next_content_index != chunk.start:
+            self._content_frames = self._inputs.source.frames(chunk.start)
+        self._next_content_index = None
+        yield from islice(self._content_frames, len(chunk))
+        self._next_content_index = chunk.stop
+
+    def _read_frame(self, index: int) -> ImageArray:
+        try:
+            return self.workspace.read_frame(index)
+        except MediaError:
+            raise _UnreadableFrameError from None
+
+    def _delete_damaged_frames(self, chunk: range) -> None:
+        for index in chunk:
+            try:
+                self.workspace.read_frame(index)
+            except MediaError:
+                file = self.workspace.frame_file(index)
+                logger.warning("%s is damaged; recomputing the frame", file)
+                file.unlink(missing_ok=True)
