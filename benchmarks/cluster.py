@@ -96,7 +96,7 @@ def start_ray(nodes: list[str], directory: Path) -> None:
 
 
 def run_job(nodes: list[str], arguments: list[object], output: Path, victim: str | None) -> bytes:
-    """Runs vidstyle on the head node, kills the node `victim` on the way, and returns the output."""
+    """Runs vidstyle on the head node, kills the node `victim` meanwhile, returns the output."""
     start = time.monotonic()
     job = start_on(nodes[0], "vidstyle", *arguments, "-o", output, "--workers", len(nodes))
     workspace = Workspace(output.with_name(f"{output.name}.vidstyle"))
