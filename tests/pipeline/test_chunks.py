@@ -223,22 +223,57 @@ def test_damaged_frame_costs_at_most_a_chunk(keep_workspace, inputs, expected, t
     assert min(progress.steps) > 2 * CHUNK - 4
 
 
-@pytest.mark.parametrize("damage", ["flipped bit", "deleted", "record"])
+@pytest.mark.parametrize("damage", ["flipped bit", "deleted", "empty record", "edited record"])
 def test_damaged_chunk_is_named_and_recomputed(damage, inputs, expected, tmp_path, caplog):
     workspace = interrupt(inputs, tmp_path / "out.mp4", 4 * CHUNK + 5)
     record = workspace.record_file(range(CHUNK, 2 * CHUNK))
-    file = record if damage == "record" else record.with_suffix(".mp4")
+    file = record if "record" in damage else record.with_suffix(".mp4")
     if damage == "flipped bit":
         flip_bit(file)
     elif damage == "deleted":
         file.unlink()
+    elif damage == "edited record":
+        file.write_text(file.read_text().replace("--strength", "--strengti"))
     else:
         file.write_bytes(b"")
     progress = Recorder()
     output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=progress)
     assert output.read_bytes() == expected
-    assert caplog.messages == [f"{file} is damaged; recomputing frames 8-15"]
+    (message,) = caplog.messages
+    assert message.startswith(f"{file} is damaged; recomputing frames 8-15")
     assert not set(progress.steps) & set(range(2 * CHUNK + 1, 4 * CHUNK))
+
+
+def test_interrupted_repair_resumes(inputs, expected, tmp_path):
+    class InterruptRepair(Recorder):
+        def step(self, step):
+            if step.frame > 2 * CHUNK:
+                raise Interrupted
+
+    workspace = interrupt(inputs, tmp_path / "out.mp4", 4 * CHUNK + 5)
+    flip_bit(workspace.record_file(range(3 * CHUNK, 4 * CHUNK)).with_suffix(".mp4"))
+    with pytest.raises(Interrupted):
+        stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=InterruptRepair())
+    progress = Recorder()
+    output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=progress)
+    assert output.read_bytes() == expected
+    assert min(progress.steps) > CHUNK
+
+
+def test_missing_frame_of_a_kept_workspace_is_recomputed(inputs, expected, tmp_path):
+    output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS, keep_workspace=True, strength=0.5)
+    Workspace(tmp_path / "out.mp4.vidstyle").frame_file(3 * CHUNK + 1).unlink()
+    progress = Recorder()
+    stylize(*inputs, output, SETTINGS, overwrite=True, progress=progress)
+    assert output.read_bytes() == expected
+    assert progress.frames == [3 * CHUNK + 1]
+
+
+@pytest.mark.usefixtures("short_chunks")
+def test_keeping_the_workspace_too_late_is_reported(inputs, tmp_path, caplog):
+    interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK)
+    interrupt(inputs, tmp_path / "out.mp4", 1, keep_workspace=True)
+    assert "an earlier run without this flag has deleted frames" in caplog.text
 
 
 def test_chunk_that_is_damaged_during_the_run_is_not_joined(inputs, expected, tmp_path):

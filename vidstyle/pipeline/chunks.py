@@ -14,6 +14,8 @@ import hashlib
 import json
 import logging
 import shutil
+import zlib
+from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from fractions import Fraction
 from itertools import pairwise
@@ -48,6 +50,11 @@ class ChunkRecord(NamedTuple):
     """The `Job.chunk_settings` with which the chunk was made."""
     digests: dict[str, str]
     """The SHA-256 digest of each of the chunk's files, by file name."""
+
+    def to_json(self) -> str:
+        """Returns the text of the record's file, with a checksum that reveals damage to it."""
+        checksum = zlib.crc32(json.dumps(self).encode())
+        return json.dumps({**self._asdict(), "checksum": checksum}, indent=2)
 
 
 class ChunkStore:
@@ -101,7 +108,7 @@ class ChunkStore:
         for chunk in self.workspace.encoded_chunks():
             record = self._read_record(chunk)
             if record is not None and record.settings != settings:
-                if not self._has_all_frames(chunk):
+                if self._are_frames_deleted(chunk):
                     raise UsageError(self._describe_conflict(record.settings))
                 outdated.append(chunk)
         with translate_write_errors(self.workspace.chunk_directory):
@@ -110,8 +117,14 @@ class ChunkStore:
             for directory in self.workspace.chunk_directory.glob(f"{_STAGING_PREFIX}*"):
                 shutil.rmtree(directory)
             self.discard_damaged()
-            for chunk in self.workspace.encoded_chunks():  # a kill may have interrupted this
-                self._delete_frames(chunk)
+            self._delete_frames(self.workspace.encoded_chunks())  # a kill may have interrupted this
+        if self._keep_frames and any(
+            map(self._are_frames_deleted, self.workspace.encoded_chunks())
+        ):
+            logger.warning(
+                "--keep-workspace: an earlier run without this flag has deleted frames, "
+                "so the strength and the codec cannot be changed later; to keep all, add --fresh"
+            )
 
     def store(self, chunk: range, write: Callable[[Path, str], list[Path]]) -> None:
         """Writes a chunk, flushes it to disk, records it, and only then deletes its frames.
@@ -132,12 +145,12 @@ class ChunkStore:
                 digests = {file.name: _hash_file(file) for file in files}
                 record = ChunkRecord(self._job.chunk_settings, digests)
                 staged_record = Path(staging, record_file.name)
-                staged_record.write_text(json.dumps(record._asdict(), indent=2), "utf-8")
+                staged_record.write_text(record.to_json(), "utf-8")
                 for file in [*files, staged_record]:
                     flush_to_disk(file)
                     file.replace(directory / file.name)
             flush_to_disk(directory)
-            self._delete_frames(chunk)
+            self._delete_frames([chunk])
 
     @timed("verifying")
     def discard_damaged(self) -> None:
@@ -148,8 +161,13 @@ class ChunkStore:
                 continue
             if not self._has_all_frames(chunk):
                 first, last = (self._info.number + index for index in (chunk[0], chunk[-1]))
-                logger.warning("%s is damaged; recomputing frames %d-%d", damaged, first, last)
-            elif damaged.exists():  # a kept workspace has lost its images to the output
+                logger.warning(
+                    "%s is damaged; recomputing frames %d-%d, possibly from the start of the shot",
+                    damaged,
+                    first,
+                    last,
+                )
+            elif damaged.exists():  # a missing file was moved into an earlier output by `join`
                 logger.warning("%s is damaged; encoding its frames again", damaged)
             self._discard(chunk)
 
@@ -191,12 +209,20 @@ class ChunkStore:
     def _has_all_frames(self, chunk: range) -> bool:
         return all(self.workspace.frame_file(index).exists() for index in reversed(chunk))
 
+    def _are_frames_deleted(self, chunk: range) -> bool:
+        """Returns whether most frames of a chunk are gone. A few may be missing through damage."""
+        saved_count = sum(self.workspace.frame_file(index).exists() for index in chunk)
+        return 2 * saved_count <= len(chunk)
+
     def _read_record(self, chunk: range) -> ChunkRecord | None:
         """Returns the record of an encoded chunk, or None if the record is damaged."""
         try:
-            return ChunkRecord(**json.loads(self.workspace.record_file(chunk).read_bytes()))
-        except (ValueError, TypeError):
+            text = self.workspace.record_file(chunk).read_text("utf-8")
+            fields = json.loads(text)
+            record = ChunkRecord(fields["settings"], fields["digests"])
+        except (ValueError, TypeError, KeyError):
             return None
+        return record if record.to_json() == text else None
 
     def _list_files(self, chunk: range) -> list[Path]:
         """Returns the paths in the workspace of the files that a chunk's record names."""
@@ -232,20 +258,24 @@ class ChunkStore:
         for file in [*self._list_files(chunk), self.workspace.record_file(chunk)]:
             file.unlink(missing_ok=True)
 
-    def _delete_frames(self, chunk: range) -> None:
-        """Deletes the frames of an encoded chunk, and the checkpoints that no open chunk needs."""
+    def _delete_frames(self, chunks: list[range]) -> None:
+        """Deletes the frames of encoded chunks, and the checkpoints that no open chunk needs."""
         if self._keep_frames:
             return
         # The last frames of a loop, or of the previous segment, will blend into these frames.
         end_keyframes = self.workspace.split_frames()
         if self._job.settings.temporal.loop:
             end_keyframes.add(0)
-        for index in set(chunk) - end_keyframes:
-            self.workspace.frame_file(index).unlink(missing_ok=True)
-        # The last checkpoint of a chunk serves to recompute the next chunk.
-        for earlier in (self.chunk_of(max(chunk.start - 1, 0)), chunk):
-            if self.is_encoded(earlier) and self.is_encoded(self.chunk_of(earlier.stop)):
-                self.workspace.delete_checkpoints(earlier)
+        for index in self.workspace.saved_frames() - end_keyframes:
+            if self.chunk_of(index) in chunks:
+                self.workspace.frame_file(index).unlink(missing_ok=True)
+        checkpoints = self.workspace.find_checkpoints(range(self._info.frames))
+        needed = set()
+        for chunk in self.open_chunks():  # needs its own checkpoints, and the last one before it
+            first, stop = (bisect_left(checkpoints, index) for index in (chunk.start, chunk.stop))
+            needed.update(checkpoints[max(first - 1, 0) : stop])
+        for index in set(checkpoints) - needed:
+            self.workspace.checkpoint_file(index).unlink(missing_ok=True)
 
 
 def _hash_file(file: Path) -> str:

@@ -226,12 +226,8 @@ class Workspace:
         with translate_write_errors(path):
             with atomic_write(path) as temporary:
                 np.savez(temporary, **arrays)
-            self.delete_checkpoints(range(max(segment_start, chunk_start), index))
-
-    def delete_checkpoints(self, frames: range) -> None:
-        """Deletes the checkpoints of these frames."""
-        for index in self.find_checkpoints(frames):
-            self.checkpoint_file(index).unlink(missing_ok=True)
+            for earlier in self.find_checkpoints(range(max(segment_start, chunk_start), index)):
+                self.checkpoint_file(earlier).unlink(missing_ok=True)
 
     # Segments ---------------------------------------------------------------------------------
 
@@ -248,7 +244,7 @@ class Workspace:
             raise WorkspaceError(f"{file} is damaged; delete the file and run again") from None
 
     def save_split(self, shot_start: int, starts: list[int]) -> None:
-        """Records the result of `load_split`. Raises WorkspaceError if it cannot be written."""
+        """Records where a shot is split, for `load_split`. May raise WorkspaceError."""
         with translate_write_errors(self.directory):
             _write_json(self._split_file(shot_start), starts)
 
@@ -283,6 +279,8 @@ def translate_write_errors(path: Path) -> Iterator[None]:
         ) from None
     except (OSError, MediaError) as error:
         cause = error.__cause__ or error
+        if isinstance(cause, MediaError):  # an input cannot be read, which has its own message
+            raise
         reason = getattr(cause, "strerror", cause)
         raise WorkspaceError(
             f"cannot write to {path}: {reason}; "
