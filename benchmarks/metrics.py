@@ -49,7 +49,7 @@ from vidstyle.media.source import open_pair
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.warp import resize_flow
-from vidstyle.temporal.shots import split_shots
+from vidstyle.shots.cuts import split_shots
 from vidstyle.types import Frame, Size
 
 GAPS = (1, 10)

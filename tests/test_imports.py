@@ -14,7 +14,8 @@ LEVELS = [
     {"_version", "errors", "paths", "types", "progress", "concurrency"},
     {"device", "config", "ops"},
     {"console", "nst", "flow", "media"},
-    {"tracking", "temporal"},
+    {"tracking", "shots"},
+    {"temporal"},
     {"stylizer"},
     {"pipeline"},
     {"studio"},
@@ -82,9 +83,9 @@ def test_confined_dependencies_are_imported_nowhere_else(graph):
             assert module.startswith(allowed), f"{module} imports {target}"
 
 
-def test_temporal_does_not_import_file_handling(graph):
+def test_shots_and_temporal_do_not_import_file_handling(graph):
     for module, targets in graph.items():
-        if subpackage_of(module) == "temporal":
+        if subpackage_of(module) in ("shots", "temporal"):
             assert "media" not in map(subpackage_of, targets & graph.keys()), module
 
 

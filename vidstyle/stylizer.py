@@ -56,10 +56,10 @@ from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.paths import PathLike, is_path
 from vidstyle.progress import StepCallback
+from vidstyle.shots.cuts import split_shots
 from vidstyle.temporal.composite import composite
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.driver import stylize_shot
-from vidstyle.temporal.shots import split_shots
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import (
     FloatArray,

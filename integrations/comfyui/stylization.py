@@ -27,7 +27,7 @@ from vidstyle.media.images import read_image
 from vidstyle.ops.convert import to_tensor
 from vidstyle.pipeline.job import Job
 from vidstyle.progress import ProgressCallback, Step
-from vidstyle.temporal.shots import split_shots
+from vidstyle.shots.cuts import split_shots
 from vidstyle.tracking.segment import matte, refine_mask
 from vidstyle.tracking.track import track
 from vidstyle.types import Frame, Mask

@@ -19,7 +19,7 @@ from vidstyle.config.settings import RunSettings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.color import to_srgb
 from vidstyle.media.source import input_kind, open_source
-from vidstyle.temporal.black_regions import find_active_area
+from vidstyle.shots.bars import find_active_area
 
 
 @pytest.fixture(scope="module")

@@ -20,7 +20,7 @@ from vidstyle.concurrency import TaskQueue
 from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import flag_table
 from vidstyle.nst import weights
-from vidstyle.temporal.shots import split_shots
+from vidstyle.shots.cuts import split_shots
 
 STYLE, OTHER_STYLE = (procedural_image(32, 32, seed=seed) for seed in (3, 4))
 SCENES = [procedural_image(40, 64, seed=seed) for seed in (1, 2)]

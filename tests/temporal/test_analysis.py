@@ -10,9 +10,8 @@ from tests.engine import Engine
 from tests.scenes import procedural_image
 from vidstyle.config.settings import Settings
 from vidstyle.flow.estimators import create_flow_estimator
+from vidstyle.shots.state import analyze_shot, look_ahead
 from vidstyle.temporal.analysis import add_flow, describe_frames
-from vidstyle.temporal.color_reference import ColorReference
-from vidstyle.temporal.layout import ShotLayout
 from vidstyle.types import Frame
 
 
@@ -22,11 +21,11 @@ def test_flash_is_not_mistaken_for_motion() -> None:
     Without high-pass filtering, the flow is off by 19 pixels.
     """
     frames = [Frame(t, Fraction(t, 24), image) for t, image in enumerate(islice(lamps(), 5))]
-    reference_frame = frames[0].rgb / np.float32(255)
-    layout = ShotLayout(np.s_[:, :], ColorReference(reference_frame))
+    shot, _ = analyze_shot(iter(frames[:1]), 1, max(frames[0].rgb.shape), find_bars=False)
     context = Engine([procedural_image(40, 40)], Settings())._context
-    pairs = [(frame, context.blend_at(frame)) for frame in frames]
-    described = describe_frames(pairs, layout, None, context)
+    outlooks = look_ahead(frames, shot.active_area)
+    pairs = [(outlook, context.blend_at(outlook.frame)) for outlook in outlooks]
+    described = describe_frames(pairs, shot, None, context)
     for pair in described:
         analysis = add_flow(create_flow_estimator("farneback"), False, pair)
         assert analysis.has_changed

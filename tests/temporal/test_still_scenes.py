@@ -5,16 +5,16 @@ import numpy as np
 import pytest
 
 from benchmarks.styles import SAMPLES
-from tests.temporal.test_color_reference import dissolve
+from tests.shots.test_color_reference import dissolve
 from tests.temporal.test_loop import changing_square
 from tests.temporal.test_stylizer import make_stylizer, stack_images, to_frames
 from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
-from vidstyle.temporal.color_reference import ColorReference
+from vidstyle.shots.color_reference import ColorReference
+from vidstyle.shots.noise import measure_noise
 from vidstyle.temporal.driver import Checkpoint
-from vidstyle.temporal.noise import measure_noise
 
 PHOTO = resize(read_style(SAMPLES / "photo.jpg"), (72, 128))
 STYLE = read_style(SAMPLES / "styles" / "starry-night.jpg")
@@ -99,16 +99,16 @@ def test_segment_has_the_color_reference_of_a_sequential_run(color_transfer):
     stylizer = make_stylizer(method={"color_transfer": color_transfer})
     *_, sequential = stylizer.video(frames)
     *_, segment = stylizer.video(frames[76:], shot_frames=frames)
-    references = (one.checkpoint.layout.reference.image for one in (sequential, segment))
+    references = (one.checkpoint.shot.reference.image for one in (sequential, segment))
     np.testing.assert_array_equal(*references)
 
 
 def test_black_doorway_does_not_stop_the_colors_from_following_the_light():
     lit = PHOTO / np.float32(255)
     lit[:, :36] = 0
-    reference = ColorReference(0.2 * lit, anchor=0.2 * lit)
+    reference = ColorReference.start(0.2 * lit)
     for _ in range(40):
-        reference = reference.follow(lit)
+        reference = reference.follow(lit, brightness=1, seconds=1 / 20)
     assert reference.image.mean() > 0.9 * lit.mean()
 
 

@@ -28,9 +28,7 @@ class SinkhornTransport:
         self._targets = targets / sigma**2
         # −|p − t|² / 2σ², expanded. The point's own norm is constant in a row, so it is left out.
         self._offsets = -targets.square().sum(dim=1) / (2 * sigma**2)
-        scores = torch.addmm(self._offsets, points, self._targets.T)
-        scores -= scores.amax(dim=1, keepdim=True)
-        kernel = scores.clamp_(min=-50).softmax(dim=1) + 1e-20  # subnormal numbers are slow
+        kernel = _softmax(torch.addmm(self._offsets, points, self._targets.T)) + 1e-20
         target_scales = torch.ones_like(kernel[0])
         for _ in range(_ITERATIONS):
             point_scales = 1 / (kernel @ target_scales)
@@ -41,7 +39,7 @@ class SinkhornTransport:
 
     def soft_assignment(self, points: torch.Tensor) -> torch.Tensor:
         """Returns each point's weights over the targets, (N, M). Rows sum to 1."""
-        return torch.addmm(self._offsets + self._potential, points, self._targets.T).softmax(dim=1)
+        return _softmax(torch.addmm(self._offsets + self._potential, points, self._targets.T))
 
     def hard_assignment(self, points: torch.Tensor) -> torch.Tensor:
         """Returns the index of each point's target, (N,). Much faster than `soft_assignment`."""
@@ -50,6 +48,12 @@ class SinkhornTransport:
         targets = torch.cat([self._targets.T, offsets[None]])
         batches = torch.split(functional.pad(points, (0, 1), value=1.0), _BATCH_SIZE)
         return torch.cat([row_argmax(batch @ targets) for batch in batches])
+
+
+def _softmax(scores: torch.Tensor) -> torch.Tensor:
+    """Returns the softmax of each row of (N, M), without subnormal numbers, which are slow."""
+    scores -= scores.amax(dim=1, keepdim=True)
+    return scores.clamp_(min=-50).softmax(dim=1)
 
 
 def row_argmax(scores: torch.Tensor) -> torch.Tensor:

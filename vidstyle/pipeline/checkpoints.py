@@ -10,7 +10,7 @@ from vidstyle.types import Region
 
 
 def to_arrays(record: Any, prefix: str = "") -> dict[str, Any]:
-    """Returns the fields that are not None by their dotted names, such as `layout.noise.fine`."""
+    """Returns the fields that are not None by their dotted names, such as `shot.noise.fine`."""
     arrays: dict[str, Any] = {}
     for name, value in record._asdict().items():
         if hasattr(value, "_fields"):

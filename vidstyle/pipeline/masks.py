@@ -23,7 +23,7 @@ from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.workspace import MASKS_DIRECTORY, translate_write_errors
 from vidstyle.progress import Progress, timed
-from vidstyle.temporal.shots import split_shots
+from vidstyle.shots.cuts import split_shots
 from vidstyle.tracking.segment import Point, coarse_size, matte, refine_mask, segment
 from vidstyle.tracking.track import track
 from vidstyle.types import BoolMask, Frame, Mask, MaskReader, MediaInfo

@@ -24,9 +24,9 @@ from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.saving import FrameCallback, save_frames
 from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
 from vidstyle.progress import timed_iterator
+from vidstyle.shots.cuts import split_shots
 from vidstyle.temporal.driver import Checkpoint, EndKeyframe, StylizedFrame, stylize_shot
 from vidstyle.temporal.intervals import END_BLEND_FRAMES
-from vidstyle.temporal.shots import split_shots
 from vidstyle.types import Frame, ImageArray, Shot
 
 logger = logging.getLogger(__name__)

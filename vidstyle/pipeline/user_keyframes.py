@@ -20,7 +20,7 @@ from vidstyle.media.images import check_aspect_ratio, overlay_keyframe, read_ima
 from vidstyle.media.sequences import check_sequence_output, frame_files, warn_about_stale_frames
 from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import size_of
-from vidstyle.temporal.shots import split_shots
+from vidstyle.shots.cuts import split_shots
 from vidstyle.types import ImageArray, ImageUint8, to_uint8
 
 logger = logging.getLogger(__name__)

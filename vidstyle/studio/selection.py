@@ -22,7 +22,7 @@ from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import Source
 from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.masks import MAX_MASK_SIDE_PX, MaskDirectory, write_mask
-from vidstyle.temporal.shots import split_shots
+from vidstyle.shots.cuts import split_shots
 from vidstyle.tracking.segment import NEGATIVE, POSITIVE, Point, segment
 from vidstyle.types import BoolMask, Frame, Mask
 

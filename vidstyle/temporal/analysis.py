@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from fractions import Fraction
+from statistics import fmean
 from typing import Any, NamedTuple
 
 import cv2
@@ -20,14 +21,10 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.tiling import crop
 from vidstyle.ops.warp import invert_flow, sample
 from vidstyle.progress import timed
-from vidstyle.temporal.black_regions import (
-    fade_brightness,
-    style_opacity,
-)
+from vidstyle.shots.noise import Noise
+from vidstyle.shots.state import Outlook, ShotState
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
-from vidstyle.temporal.layout import ShotLayout
-from vidstyle.temporal.noise import Noise
 from vidstyle.types import FloatArray, Flow, Frame, ImageArray, ImageUint8, Size
 
 _SKIN_CONTRAST = 0.4
@@ -55,10 +52,10 @@ class FrameAnalysis(NamedTuple):
     """A frame and its relation to the previous one."""
 
     source: Frame
-    layout: ShotLayout
+    shot: ShotState
     """The other fields are cropped to its active area."""
     colors: ShotColors
-    """Fitted to the reference frame of the layout."""
+    """Fitted to the reference frame of the shot."""
     blend: StyleBlend
     given_keyframe: ImageArray | None
     """Its stylization, if that is painted by hand or computed elsewhere."""
@@ -83,7 +80,7 @@ class FrameAnalysis(NamedTuple):
     def restore(self, stylized: npt.NDArray[Any]) -> ImageArray:
         """Gives an image in [0, 255] the fade, the bars and the bit depth of the frame."""
         image = self.source.image.copy()
-        active = image[self.layout.active_area]
+        active = image[self.shot.active_area]
         gain = self.opacity * self.brightness * np.iinfo(image.dtype).max / 255
         depth = cv2.CV_8U if image.dtype == np.uint8 else cv2.CV_16U
         active[:] = cv2.addWeighted(stylized, gain, active, 1 - self.opacity, 0, dtype=depth)
@@ -91,38 +88,43 @@ class FrameAnalysis(NamedTuple):
 
 
 def describe_frames(
-    frames: Iterable[tuple[Frame, StyleBlend]],
-    layout: ShotLayout,
+    frames: Iterable[tuple[Outlook, StyleBlend]],
+    shot: ShotState,
     previous: FrameContent | None,
     context: ShotContext,
 ) -> Iterator[tuple[FrameAnalysis, FrameContent | None]]:
-    """Yields each analysis, still with zero flow, and the content of the frame before."""
-    area = layout.active_area
-    size = size_of(layout.reference.image)
+    """Yields each frame's analysis, still with zero flow, and the content of the frame before.
+
+    Args:
+        shot: the state before the first frame.
+        previous: the content of the frame before the first frame, if there is one.
+    """
+    area = shot.active_area
+    size = size_of(shot.reference.image)
     zero_flow = np.zeros((*size, 2), np.float32)
-    colors = context.fit_colors(layout.reference.image)
-    for frame, blend in frames:
-        layout = layout.follow(frame, context.settings)
-        if layout.reference.rate:
-            colors = context.fit_colors(layout.reference.image)
-        image = layout.shrink(frame)
+    colors = context.fit_colors(shot.reference.image)
+    for outlook, blend in frames:
+        frame, reference_image = outlook.frame, shot.reference.image
+        noise = shot.noise.follow(frame.index, outlook.images, size)
+        shot = shot.follow(outlook, context.settings)._replace(noise=noise)
+        if shot.reference.image is not reference_image:
+            colors = context.fit_colors(shot.reference.image)
+        image = shot.shrink(frame)
         brightness = opacity = 1.0
         user_keyframe = context.user_keyframes.get(frame.index)
         if user_keyframe is not None:
             user_keyframe = user_keyframe[area]
-            layout = layout._replace(is_painted=True)
-        elif context.settings.method.keep_black:
-            brightness = fade_brightness(image, layout.reference.image, layout.highlights)
-            is_empty_ground = layout.highlights is not None and brightness == 1
-            opacity = 1.0 if is_empty_ground else style_opacity(frame)
+            shot = shot._replace(is_painted=True)
+        elif context.settings.method.keep_black and not frame.is_still:
+            brightness, opacity = shot.exposure.brightness, shot.exposure.opacity
         blend = blend.transform(lambda masks: resize(crop(masks, area), size, "bilinear"))
-        content = _describe(frame.rgb[area], image, brightness, blend, colors, layout.noise)
+        content = _describe(frame.rgb[area], image, brightness, blend, colors, shot.noise)
         may_repeat = user_keyframe is None
         if previous and may_repeat and not (opacity and _differ(content, previous)):
             content = previous  # lets slow motion accumulate
         analysis = FrameAnalysis(
             frame,
-            layout,
+            shot,
             colors,
             blend,
             user_keyframe,
@@ -153,8 +155,9 @@ def _describe(
     if blend.masks is not None or len(blend.weights) > 1:
         channels.append(blend.weight_maps(tensor).transpose(0, 1))
     descriptor = np.dstack([to_array(one, np.float32) for one in channels])
-    detail = extract_detail(large, colors.contrast_gain / brightness, size_of(image))
-    return FrameContent(image, descriptor, detail, noise.amplify(colors.contrast_gain))
+    gain = colors.contrast_gain / brightness
+    detail = extract_detail(large, gain, size_of(image))
+    return FrameContent(image, descriptor, detail, noise.amplify(gain))
 
 
 @timed("optical flow")
@@ -193,6 +196,15 @@ def add_flow(
         forward_flow=forward,
         is_camera_static=is_camera_static(images[0], backward, analysis.content.noise.margin),
     )
+
+
+def stays_static(frames: Sequence[FrameAnalysis]) -> bool:
+    """Returns whether the camera is static throughout these frames.
+
+    In noisy footage, the majority decides, since noise makes the flow of single frames drift.
+    """
+    static_fraction = fmean(frame.is_camera_static for frame in frames)
+    return static_fraction > 0.5 if frames[-1].content.noise.margin else static_fraction == 1
 
 
 def _differ(content: FrameContent, other: FrameContent) -> bool:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import lru_cache, partial
-from itertools import chain, dropwhile, islice, takewhile
+from itertools import chain, islice, takewhile
 from typing import NamedTuple
 
 from vidstyle.concurrency import map_ahead
@@ -17,13 +17,13 @@ from vidstyle.config.settings import FLOW_ESTIMATORS
 from vidstyle.errors import UsageError
 from vidstyle.nst.schedule import MIN_SIDE_PX
 from vidstyle.ops.resize import size_of
+from vidstyle.shots.exposure import MAX_LOOKAHEAD_FRAMES, Levels
+from vidstyle.shots.state import ShotState, analyze_shot, look_ahead
 from vidstyle.temporal import loop, ruder
 from vidstyle.temporal.analysis import FrameContent, add_flow, describe_frames
-from vidstyle.temporal.black_regions import style_opacity
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval, split_into_intervals
-from vidstyle.temporal.layout import MAX_LOOKAHEAD_FRAMES, ShotLayout, analyze_shot
 from vidstyle.temporal.state import DebugMaps, LoopState
 from vidstyle.types import Frame, ImageArray
 
@@ -31,7 +31,7 @@ from vidstyle.types import Frame, ImageArray
 class Checkpoint(NamedTuple):
     """All that is needed to resume after a keyframe."""
 
-    layout: ShotLayout
+    shot: ShotState
     content: FrameContent
     state: LoopState
 
@@ -80,34 +80,54 @@ def stylize_shot(
     if end is not None and not _has_content(context, end.frame):
         end = None  # a black frame has no strokes to blend into
     if checkpoint is not None and context.settings.temporal.weight:
-        yield from _stylize_intervals(context, frames, checkpoint.layout, checkpoint, end)
+        yield from _stylize_intervals(context, frames, checkpoint.shot, checkpoint, end)
         return
-    has_flow_files = context.settings.flow.estimator not in FLOW_ESTIMATORS  # they include bars
-    find_bars = context.settings.method.keep_black and not has_flow_files
-    options = _lookahead(context), context.settings.run.working_size, find_bars
+    shot = leader = None
     for first in frames:
+        if shot_frames is not None and context.settings.temporal.weight:
+            shot, shot_frames = _replay_shot(iter(shot_frames), first.index, context), None
+        is_empty_stage = shot is not None and shot.exposure.opacity
         height, width = size_of(first.image)
-        if not _has_content(context, first):
+        if not (_has_content(context, first) or is_empty_stage):
+            leader = first
             yield StylizedFrame(first, first.image)
         elif min(height, width) < MIN_SIDE_PX:
             raise UsageError(f"an image of {width}×{height} pixels is too small to stylize")
         elif context.settings.temporal.weight:
-            break
+            frames = chain([first], frames)
+            if shot is None:
+                shot, frames = _analyze_shot(frames, context, leader)
+            yield from _stylize_intervals(context, frames, shot, None, end)
+            return
         else:  # every frame is a shot of its own
-            layout, single = analyze_shot(iter([first]), *options)
-            yield from _stylize_intervals(context, single, layout, None, None)
-    else:
-        return
-    frames = chain([first], frames)
-    if shot_frames is None:
-        layout, frames = analyze_shot(frames, *options)
-    else:
-        layout, earlier = analyze_shot(
-            dropwhile(lambda frame: not _has_content(context, frame), shot_frames), *options
-        )
-        for frame in takewhile(lambda frame: frame.index < first.index, earlier):
-            layout = layout.follow(frame, context.settings)
-    yield from _stylize_intervals(context, frames, layout, None, end)
+            single_shot, single_frame = _analyze_shot(iter([first]), context)
+            yield from _stylize_intervals(context, single_frame, single_shot, None, None)
+
+
+def _analyze_shot(
+    frames: Iterator[Frame], context: ShotContext, leader: Frame | None = None
+) -> tuple[ShotState, Iterator[Frame]]:
+    """Calls `analyze_shot` with the settings of a video."""
+    settings = context.settings
+    has_flow_files = settings.flow.estimator not in FLOW_ESTIMATORS  # the files include the bars
+    find_bars = settings.method.keep_black and not has_flow_files
+    return analyze_shot(frames, _lookahead(context), settings.run.working_size, find_bars, leader)
+
+
+def _replay_shot(frames: Iterator[Frame], stop: int, context: ShotContext) -> ShotState | None:
+    """Returns the state that a sequential run has before the frame with index `stop`.
+
+    Returns None if all earlier frames of the shot, which `frames` begin with, are black.
+    """
+    leader = None
+    for first in takewhile(lambda frame: frame.index < stop, frames):
+        if _has_content(context, first):
+            shot, frames = _analyze_shot(chain([first], frames), context, leader)
+            for outlook in islice(look_ahead(frames, shot.active_area), stop - first.index):
+                shot = shot.follow(outlook, context.settings)
+            return shot
+        leader = first
+    return None
 
 
 def _lookahead(context: ShotContext) -> int:
@@ -118,14 +138,15 @@ def _lookahead(context: ShotContext) -> int:
 def _has_content(context: ShotContext, frame: Frame) -> bool:
     if not context.has_effect:
         return False
-    stays_black = context.settings.method.keep_black and not style_opacity(frame)
+    may_stay_black = context.settings.method.keep_black and not frame.is_still
+    stays_black = may_stay_black and not Levels.measure(frame.rgb).opacity
     return frame.index in context.user_keyframes or not stays_black
 
 
 def _stylize_intervals(
     context: ShotContext,
     frames: Iterator[Frame],
-    layout: ShotLayout,
+    shot: ShotState,
     checkpoint: Checkpoint | None,
     end: EndKeyframe | None,
 ) -> Iterator[StylizedFrame]:
@@ -135,10 +156,11 @@ def _stylize_intervals(
     if end is not None:
         end = end._replace(frame=replace(end.frame))  # a loop has the same frame at its start
         frames = chain(frames, [end.frame])
+    outlooks = look_ahead(frames, shot.active_area)
     analyses = map_ahead(
-        partial(describe_frames, layout=layout, previous=content, context=context),
+        partial(describe_frames, shot=shot, previous=content, context=context),
         partial(add_flow, context.estimate_flow, exact_forward),
-        ((frame, context.blend_at(frame)) for frame in frames),
+        ((outlook, context.blend_at(outlook.frame)) for outlook in outlooks),
         context.settings.temporal.keyframe_interval,
     )
     intervals = split_into_intervals(
@@ -154,9 +176,9 @@ def _stylize_intervals(
             last = members[-1]
             count = len(members)
             if end is not None and last.source is end.frame:
-                members[-1] = last._replace(given_keyframe=end.read_image()[layout.active_area])
+                members[-1] = last._replace(given_keyframe=end.read_image()[shot.active_area])
                 count -= 1
-            is_painted = last.layout.is_painted
+            is_painted = last.shot.is_painted
             optimizer = FrameOptimizer(context.settings, get_stylizer, context.on_step, is_painted)
             for result in islice(_render_interval(Interval(members), state, optimizer), count):
                 if result.checkpoint is not None:
@@ -186,5 +208,5 @@ def _render_interval(
             maps = state.maps if pending else state.maps.add_renewed(state.keyframe.renewed)
         assert state is not None  # the first frame of a shot has changed
         image = frame.restore(state.previous.render(frame.content))
-        checkpoint = Checkpoint(frame.layout, frame.content, state) if frame is last else None
+        checkpoint = Checkpoint(frame.shot, frame.content, state) if frame is last else None
         yield StylizedFrame(frame.source, image, checkpoint, debug_maps=maps)

@@ -80,7 +80,7 @@ class FrameOptimizer:
 
     def _remove_fade(self, frame: FrameAnalysis, size: Size) -> torch.Tensor:
         """Returns the active area of a frame at full brightness, (1, 3, *size) in [0, 1]."""
-        image = resize(frame.source.image[frame.layout.active_area], size)
+        image = resize(frame.source.image[frame.shot.active_area], size)
         return (to_tensor(image) / frame.brightness).clamp(0, 1)
 
     def _to_stylization(

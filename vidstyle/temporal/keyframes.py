@@ -15,7 +15,7 @@ from vidstyle.flow.occlusion import (
 )
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.warp import compose_flows, log_magnification, out_of_view_mask, sample, warp_array
-from vidstyle.temporal.analysis import FrameAnalysis
+from vidstyle.temporal.analysis import FrameAnalysis, stays_static
 from vidstyle.temporal.detail import detail_change_mask
 from vidstyle.temporal.state import Keyframe, Stylization
 from vidstyle.temporal.warm_start import (
@@ -44,7 +44,7 @@ def advance_keyframe(
         0 where the strokes are worn, or of another style.
     """
     flow = _accumulate_flows(one.backward_flow for one in frames)[-1]
-    is_static = all(one.is_camera_static for one in frames)
+    is_static = stays_static(frames)
     warped, confidence, flow, _ = warp_reference(
         frames[-1], keyframe.stylization, flow, is_static, keyframe.validity, is_lasting=True
     )
@@ -63,7 +63,7 @@ def warp_keyframes(
     """Yields each frame with `start` and `end` warped to it. The nearer one weighs more."""
     to_start = _accumulate_flows(one.backward_flow for one in frames)
     to_end = _accumulate_flows([0 * to_start[0], *(one.forward_flow for one in frames[:0:-1])])
-    is_static = all(one.is_camera_static for one in frames)
+    is_static = stays_static(frames)
     for index, frame in enumerate(frames):
         end_weight = total_weight * ((index + 1) / len(frames))
         references = []

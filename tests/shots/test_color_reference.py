@@ -6,10 +6,11 @@ import pytest
 from tests.pipeline.helpers import stylize_still
 from tests.scenes import procedural_image
 from tests.temporal.test_stylizer import STYLE, make_stylizer, stack_images, to_frames
+from vidstyle.config.settings import Settings
 from vidstyle.nst.color_transfer import ColorTransfer
 from vidstyle.ops.convert import to_tensor
-from vidstyle.temporal.color_reference import ColorReference
-from vidstyle.temporal.shots import split_shots
+from vidstyle.shots.cuts import split_shots
+from vidstyle.shots.state import analyze_shot, look_ahead
 
 PHOTO = procedural_image(32, 48)
 
@@ -32,11 +33,12 @@ def test_colors_follow_a_walk_into_daylight_and_resume():
 
 
 def test_fade_leaves_the_reference_unchanged():
-    image = PHOTO / np.float32(255)
-    reference = ColorReference(image)
-    for gain in np.linspace(1, 0, 50, dtype=np.float32):
-        reference = reference.follow(gain * image)
-    assert reference.image is image
+    frames = dissolve(PHOTO, 0 * PHOTO, np.linspace(0, 1, 50))
+    shot, _ = analyze_shot(iter(frames), 24, 48, find_bars=False)
+    image = shot.reference.image
+    for outlook in look_ahead(frames, shot.active_area):
+        shot = shot.follow(outlook, Settings())
+    assert shot.reference.image is image
 
 
 @pytest.mark.parametrize(("fade_frames", "starts"), [(1, [0, 70]), (12, [0])])

@@ -18,7 +18,7 @@ import numpy as np
 
 from vidstyle.ops.filters import high_pass
 from vidstyle.ops.resize import resize
-from vidstyle.temporal.black_regions import (
+from vidstyle.shots.bars import (
     STABLE_BAR_FRAMES,
     do_bars_move,
     fills_bars,
@@ -35,7 +35,7 @@ _MAX_CUT_CORRELATION = 0.25
 _MIN_CORRELATION_RATIO = 2.5
 """Mean correlation of the neighbouring pairs over that at a cut. See docs/performance.md."""
 _MAX_CUT_UNCHANGED_FRACTION = 0.9
-"""With more, only a detail has changed, such as a line of credits."""
+"""With more unchanged pixels, the background stays, as when a subject enters a black stage."""
 _MAX_BLANK_STD = 1.0
 """Standard deviation, in 8-bit levels, below which a frame is blank, as in a fade through black."""
 _MAX_FADE_STEP = 16
@@ -108,8 +108,7 @@ def _is_cut(previous: _FrameGroup, group: _FrameGroup, following: _FrameGroup | 
     if group.correlation is None or group.correlation >= _MAX_CUT_CORRELATION:
         return False
     is_unchanged = np.abs(group.thumbnail - previous.thumbnail) <= _MAX_DUPLICATE_DIFFERENCE
-    is_center_blank = previous.thumbnail[_CENTER].std() < _MAX_BLANK_STD  # nothing to correlate
-    if is_center_blank and is_unchanged.mean() > _MAX_CUT_UNCHANGED_FRACTION:
+    if is_unchanged.mean() > _MAX_CUT_UNCHANGED_FRACTION:
         return False
     if following is not None:
         across = _correlation(previous.thumbnail, following.thumbnail)

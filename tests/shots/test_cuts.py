@@ -17,8 +17,8 @@ from vidstyle import Stylizer
 from vidstyle.config.settings import RunSettings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
-from vidstyle.temporal.layout import analyze_shot
-from vidstyle.temporal.shots import split_shots
+from vidstyle.shots.cuts import split_shots
+from vidstyle.shots.state import analyze_shot
 from vidstyle.types import Frame
 
 MEDIA = Path(__file__).parents[2] / "sample_media"
@@ -182,8 +182,8 @@ def test_zoom_on_black_is_one_uncropped_shot(margins: range, times: int) -> None
     ]
     images = repeat_frames(zoom, times)
     assert cuts(images) == []
-    layout, _ = analyze_shot(to_frames(images), 2, 32, find_bars=True)
-    assert layout.active_area == (slice(0, 180), slice(0, 320))
+    shot, _ = analyze_shot(to_frames(images), 2, 32, find_bars=True)
+    assert shot.active_area == (slice(0, 180), slice(0, 320))
 
 
 def test_cuts_none_leaves_only_named_cuts(tmp_path: Path) -> None:

@@ -16,6 +16,10 @@ from vidstyle.types import FloatArray, Flow, ImageUint8, Size
 
 NOISE_GAP_FRAMES = 2
 """Between two frames that are compared. A codec or a repetition can freeze the noise."""
+_MEASUREMENT_INTERVAL_FRAMES = 8
+"""Noise that sets in flickers for up to this many frames. A measurement costs an optical flow."""
+_DECAY = 0.8
+"""Fraction of the noise that outlasts a measurement without noise, as of frames that are frozen."""
 _PAIRS = 3
 _MAX_MOTION_PX = 6
 """With more between them, the flow may fail, and the motion hides the noise anyway."""
@@ -52,6 +56,13 @@ class Noise(NamedTuple):
     def margin(self) -> float:
         """The difference of colours in [0, 1] that noise can add. It is 0 for ordinary footage."""
         return _PEAK_TO_MEAN_RATIO * max(self.coarse - _CLEAN_NOISE_LEVELS, 0) / 255
+
+    def follow(self, index: int, images: Sequence[ImageUint8], working_size: Size) -> Noise:
+        """Returns the noise at the frame with this index, which begins `images`, (H, W, 3)."""
+        if index % _MEASUREMENT_INTERVAL_FRAMES:
+            return self
+        measured = measure_noise(images, working_size)
+        return Noise(*np.maximum(measured, self.amplify(_DECAY)).tolist())
 
     def remove(self, difference: FloatArray) -> FloatArray:
         """Denoises the difference of two frames in [0, 1], (h, w, C). Lighting remains."""

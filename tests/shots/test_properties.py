@@ -1,0 +1,148 @@
+"""Tests the two properties of `vidstyle.shots` on generated shots.
+
+Most tests skip the strokes, which have no mean colour, and inspect the colour-transferred frames as
+the output would show them. A few stylize the frames, to check that the output follows.
+"""
+
+import numpy as np
+import pytest
+
+from benchmarks.styles import SAMPLES
+from tests.engine import Engine
+from tests.shots.generated import (
+    BACKGROUNDS,
+    CAMERAS,
+    CHANGE_END,
+    CORNER,
+    LENGTH,
+    LIGHTS,
+    SUBJECTS,
+    WIDTH,
+    GeneratedShot,
+)
+from tests.temporal.test_stylizer import to_frames
+from vidstyle import Settings, Stylizer
+from vidstyle.media.images import read_style
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.resize import resize
+from vidstyle.shots.cuts import split_shots
+from vidstyle.temporal import driver
+from vidstyle.temporal.driver import StylizedFrame
+
+STYLE = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), (64, 80))
+MAX_STEP_LEVELS = 8
+
+
+@pytest.fixture(scope="module")
+def engine():
+    return Engine([STYLE], Settings.from_mapping({"flow": {"estimator": "none"}}))
+
+
+@pytest.fixture
+def transfer_colors(engine, monkeypatch):
+    """Returns a function that runs the whole analysis, but replaces strokes by colour transfer."""
+
+    def render(interval, *_):
+        for frame in interval.frames:
+            image = frame.colors.apply(to_tensor(frame.content.image), frame.blend, False)
+            yield StylizedFrame(frame.source, frame.restore(to_array(image)))
+
+    def run(images):
+        shots = split_shots(to_frames(images))
+        results = [result.image for shot in shots for result in engine.video(shot.frames)]
+        return np.stack(results).astype(float)
+
+    monkeypatch.setattr(driver, "_render_interval", render)
+    return run
+
+
+@pytest.fixture(scope="module")
+def stylize():
+    stylizer = Stylizer(STYLE, preset="draft", first_iterations=2, iterations=1)
+    return lambda images: np.stack([*stylizer.video(images)]).astype(float)
+
+
+def measure_steps(video):
+    """Returns the change of the mean level from each frame to the next."""
+    return np.abs(np.diff(video.mean(axis=(1, 2, 3))))
+
+
+def assert_no_jump(images, video):
+    """The result's corner may jump only in frames in which the input's corner changes."""
+    is_calm = measure_steps(images[CORNER]) < 1
+    assert measure_steps(video[CORNER])[is_calm].max() <= MAX_STEP_LEVELS
+
+
+def assert_like_fresh_shot(last, fresh):
+    assert 0.75 < last.std(axis=(0, 1)).mean() / fresh.std(axis=(0, 1)).mean() < 1.33
+    assert np.abs((last - fresh).mean(axis=(0, 1))).max() < 15
+
+
+@pytest.mark.parametrize("seed", range(24))
+def test_background_does_not_jump(transfer_colors, seed):
+    lights = LIGHTS if seed % 2 else ("steady",)
+    shot = GeneratedShot.draw(seed, background=BACKGROUNDS, subject=SUBJECTS, light=lights)
+    images = shot.render()
+    assert_no_jump(images, transfer_colors(images))
+
+
+@pytest.mark.parametrize("seed", range(100, 116))
+def test_colors_two_seconds_after_a_change_are_those_of_a_fresh_shot(transfer_colors, seed):
+    subjects = "none", "enters", "walks"
+    images = GeneratedShot.draw(seed, subject=subjects, light=LIGHTS, camera=CAMERAS).render()
+    assert_like_fresh_shot(transfer_colors(images)[-1], transfer_colors(images[-1:])[0])
+
+
+@pytest.mark.parametrize("seed", range(200, 206))
+def test_scenery_keeps_its_colors_while_an_object_passes(transfer_colors, seed):
+    """The object covers up to 45 % of the frame, and takes the whole shot to cross it."""
+    random = np.random.default_rng(seed)
+    images = GeneratedShot(seed).render()
+    color, length = random.integers(0, 256, 3), random.integers(WIDTH // 3, 2 * WIDTH // 3)
+    for image, front in zip(images, np.linspace(0, WIDTH + length, LENGTH, dtype=int), strict=True):
+        image[16:, max(front - length, 0) : front] = color
+    video = transfer_colors(images)[CORNER]
+    assert np.abs((video - video[0]).mean(axis=(1, 2))).max() < 1
+
+
+@pytest.mark.parametrize("seed", range(300, 312))
+def test_fades_start_and_end_in_black(transfer_colors, seed):
+    random = np.random.default_rng(seed)
+    subjects = "walks", "glint", "title changes"
+    shot = GeneratedShot.draw(seed, background=("black", "night", "lit"), subject=subjects)
+    images = shot.render()[CHANGE_END:]
+    fade_in, fade_out = random.integers(3, 20, 2)
+    knots = 0, fade_in, len(images) - 2 - fade_out, len(images) - 2
+    gains = np.interp(range(len(images)), knots, (0, 1, 1, 0))
+    video = transfer_colors((gains[:, None, None, None] * images).round().astype(np.uint8))
+    assert not video[[0, -2, -1]].any()
+    brightness = video.mean(axis=(1, 2, 3)) / transfer_colors(images).mean(axis=(1, 2, 3))
+    if shot.subject != "glint":  # a known limit: a blinking highlight can delay a fade
+        assert np.all(brightness < gains + 0.1)
+    assert brightness[gains == 1].min() > 0.85
+
+
+@pytest.mark.parametrize("subject", ["leaves", "enters", "title changes", "glint"])
+def test_stylized_black_background_does_not_jump(stylize, subject):
+    images = GeneratedShot(0, "black", subject).render()[:30]
+    video = stylize(images)
+    assert_no_jump(images, video)
+    assert video[-1].mean() > 40
+
+
+@pytest.mark.parametrize("change", [{"light": "switched off"}, {"camera": "wipe beside a panel"}])
+def test_stylized_frames_catch_up_gradually(stylize, change):
+    images = GeneratedShot(1, **change).render()
+    video = stylize(images)
+    assert_like_fresh_shot(video[-1], stylize(images[-1:])[0])
+    assert measure_steps(video)[measure_steps(images) < 1].max() <= MAX_STEP_LEVELS
+
+
+@pytest.mark.parametrize("onset", [10, 27])
+def test_noise_that_sets_in_is_not_amplified(stylize, onset):
+    images = GeneratedShot(onset, "night", "walks").render()[: onset + 36].astype(float)
+    images[onset:] += np.random.default_rng(onset).normal(0, 5, (*images[onset:].shape[:3], 1))
+    images = images.clip(0, 255).round()
+    video = stylize(images.astype(np.uint8))
+    before, after = (np.abs(np.diff(frames[-8:, :10], axis=0)).mean() for frames in (images, video))
+    assert after < before

@@ -1,0 +1,99 @@
+"""Lets the colour transfer follow lasting changes within a shot, as automatic exposure does.
+
+A background model separates lasting changes from passing objects: a pixel enters the model only
+after the pixel has differed from the model for a while. Once the colours of the model have left the
+colours of the reference frame, the reference frame turns into the current frame.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import numpy as np
+
+from vidstyle.ops.color import apply_color_map, fit_color_map
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.shots.exposure import measure_contrast
+from vidstyle.types import FloatArray
+
+_COLOR_TOLERANCE = 0.3
+"""Difference of colours, relative to the contrast, that counts as a change. With less, ordinary
+motion would make the colours drift. With more, a changed scene could stay dull."""
+_MIN_CONTRAST = 0.04
+"""Contrast, in RGB units, that is assumed of flatter frames, so that noise is no change."""
+_ADAPTATION_SECONDS = 2.0
+"""Time from a change to the end of the adaptation, including the delay."""
+_DELAY_SECONDS = 1.25, 0.25
+"""How long a pixel must differ from the background model, if up to half of all pixels differ and if
+all pixels differ. A change of the whole frame is no passing object, and need only outlast
+a flash."""
+_BACKGROUND_SIDE_PX = 64
+"""Longer side of the background model."""
+
+
+class ColorReference(NamedTuple):
+    """The reference frame of a shot, to which the colour transfer is fitted."""
+
+    image: FloatArray
+    """The reference frame, (h, w, 3) at the working resolution, roughly in [0, 1]."""
+    background: FloatArray
+    """A thumbnail of the scene without passing objects, (n, m, 3) in [0, 1]."""
+    changed_seconds: FloatArray
+    """For how long each pixel has differed from `background`, (n, m)."""
+    remaining_seconds: float = 0.0
+    """Time until `image` has become the current frame. It is 0 unless an adaptation is running."""
+
+    @classmethod
+    def start(cls, frame: FloatArray) -> ColorReference:
+        """Returns the reference that consists of a frame, (h, w, 3) in [0, 1]."""
+        thumbnail = resize(frame, fit_size(size_of(frame), _BACKGROUND_SIDE_PX), "area")
+        return cls(frame, thumbnail, np.zeros(size_of(thumbnail), np.float32))
+
+    def follow(self, frame: FloatArray, brightness: float, seconds: float) -> ColorReference:
+        """Returns the reference after a frame. Outside adaptations, `image` is the same object.
+
+        Args:
+            frame: (h, w, 3) in [0, 1].
+            brightness: the frame's `Exposure.brightness`.
+            seconds: the time since the previous frame.
+        """
+        if self.remaining_seconds:
+            return self._adapt(frame, brightness, seconds)
+        size = size_of(self.background)
+        thumbnail, reference = resize(frame, size, "area"), resize(self.image, size, "area")
+        contrast = min(measure_contrast(reference), measure_contrast(thumbnail))
+        tolerance = _COLOR_TOLERANCE * max(contrast, _MIN_CONTRAST)
+
+        is_changed = np.abs(thumbnail - self.background).mean(axis=2) > tolerance
+        changed_seconds = (self.changed_seconds + np.float32(seconds)) * is_changed
+        delay = float(np.interp(is_changed.mean(), (0.5, 1), _DELAY_SECONDS))
+        background = np.where(changed_seconds[..., None] > delay, thumbnail, self.background)
+
+        distance = np.sqrt(np.square(_match_colors(background, reference) - background).mean())
+        remaining_seconds = _ADAPTATION_SECONDS - delay if distance > tolerance else 0.0
+        return ColorReference(self.image, background, changed_seconds, remaining_seconds)
+
+    def _adapt(self, frame: FloatArray, brightness: float, seconds: float) -> ColorReference:
+        """Moves the reference frame one step towards a frame.
+
+        The colours move along the optimal transport map (McCann 1997, displacement interpolation).
+        A plain cross-fade would lose contrast half way.
+        """
+        if seconds >= self.remaining_seconds:
+            return self.start(frame)
+        # Every adaptation starts at the pace of the shortest, and so has most of its effect early.
+        step = seconds / min(self.remaining_seconds, _ADAPTATION_SECONDS - max(_DELAY_SECONDS))
+        # A scene that has dimmed is shown at 1 / ratio of its contrast, which should rise evenly.
+        ratio = max(measure_contrast(self.image) / (measure_contrast(frame) + 1e-3), 1)
+        step = step * ratio / (1 - step + step * ratio)
+        matched = _match_colors(frame / np.float32(brightness), self.image)
+        colors = matched + step * (frame - matched)
+        image = _match_colors(self.image + step * (frame - self.image), colors)
+        return self._replace(image=image, remaining_seconds=self.remaining_seconds - seconds)
+
+
+def _match_colors(image: FloatArray, target: FloatArray) -> FloatArray:
+    """Gives an image, (h, w, 3), the colour mean and covariance of `target`, without clamping."""
+    tensor = to_tensor(image)
+    return to_array(apply_color_map(tensor, fit_color_map(tensor, to_tensor(target))), np.float32)

@@ -1,0 +1,184 @@
+"""Follows fades and dimmed light, which darken the stylized video instead of changing its strokes.
+
+A dark frame is brightened before stylization and darkened afterwards. A black frame stays as it is.
+But the style gives a black background a colour, so a frame that turns black because its subject
+leaves must not make the background flash. Darkness therefore changes only as fast as the input's
+background does, or during a fade.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import islice
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from vidstyle.ops.resize import resize
+from vidstyle.shots.bars import MAX_BLACK_LEVEL
+from vidstyle.types import FloatArray, ImageUint8
+
+MAX_LOOKAHEAD_FRAMES = 64
+"""Most frames that are held in memory to find the end of a fade, or the next user keyframe."""
+_MIN_LIT_LEVEL = 40
+"""`Levels.highlight` from which a frame is fully stylized. Below `MAX_BLACK_LEVEL`, it is black."""
+_HIGHLIGHT_EXPONENT = 5
+"""Weights pixels by this power of their level. With less, a starry sky would count as black."""
+_BLACK_NOISE_LEVELS = 4
+"""Level that compression and sensor noise give a black background."""
+_GAINS = 0.05, 0.85, 0.95
+"""The lowest gain that is undone before stylization, and the two gains between which dimming stops
+counting. Ordinary motion changes the gain by a few per cent."""
+_RECOVERY_SECONDS = 1.0
+"""Time in which the style appears on a black background, if no fade sets the pace."""
+_MAX_REPEATED_FRAMES = 3
+"""Frames for which a fade may pause, as in animation or after a conversion of the frame rate."""
+_MIN_FADE_STEP = 0.005
+"""Smallest relative change of the contrast between two frames that are not repetitions."""
+_MAX_FADE_STEP = 0.6
+"""Largest step of a fade, as a fraction of the whole fade. A title that pops up has one step."""
+_MAX_SHAPE_CHANGE = 0.25
+"""Largest relative difference between the logarithmic changes of `Levels.contrast` and of
+`Levels.deviation` in a fade. For a subject that leaves the view, the difference is about 1."""
+
+
+class Levels(NamedTuple):
+    """Brightness statistics of a frame, in 8-bit levels. They do not depend on positions."""
+
+    highlight: float
+    """Level of the brightest parts, whatever their area (a Lehmer mean)."""
+    background: float
+    """Median level, less `_BLACK_NOISE_LEVELS`. It is 0 for a black background."""
+    contrast: float
+    """Standard deviation. On a flat background, it grows with the root of a subject's area."""
+    deviation: float
+    """Mean absolute deviation. On a flat background, it grows with a subject's area."""
+
+    @classmethod
+    def measure(cls, image: ImageUint8) -> Levels:
+        """Measures an image, (H, W, 3). The level of a pixel is its largest channel."""
+        red, green, blue = cv2.split(image)
+        values = cv2.max(cv2.max(red, green), blue)
+        counts = cv2.calcHist([values], [0], None, [256], [0, 256]).ravel()
+        levels = np.arange(256.0)
+        highlight = np.average(levels, weights=counts * (levels + 1) ** _HIGHLIGHT_EXPONENT)
+        median = np.interp(values.size / 2, counts.cumsum(), levels)
+        background = max(median - _BLACK_NOISE_LEVELS, 0)
+        distances = np.abs(levels - np.average(levels, weights=counts))
+        contrast = np.sqrt(np.average(distances**2, weights=counts))
+        deviation = np.average(distances, weights=counts)
+        return cls(*map(float, (highlight, background, contrast, deviation)))
+
+    @property
+    def opacity(self) -> float:
+        """How much of the style the frame gets by itself, in [0, 1]. It is 0 for a black frame."""
+        return float(np.interp(self.highlight, (MAX_BLACK_LEVEL, _MIN_LIT_LEVEL), (0, 1)))
+
+
+class Exposure(NamedTuple):
+    """How dark the latest frame of a shot is shown."""
+
+    levels: Levels
+    """The statistics of the latest frame."""
+    gain: float = 1.0
+    """Brightness of the frame relative to the shot's reference frame, in [0, 1]."""
+    opacity: float = 1.0
+    """Opacity of the stylized frame over the input frame, in [0, 1]."""
+    fade_frames: int = 0
+    """Remaining frames of the current fade, including the latest frame. It is 0 outside fades."""
+
+    @property
+    def brightness(self) -> float:
+        """The factor in (0, 1] that is removed before stylization, and restored afterwards."""
+        return float(np.interp(self.gain, _GAINS, (*_GAINS[:2], 1)))
+
+    def follow(
+        self,
+        levels: Levels,
+        fade_frames: int,
+        frame: FloatArray,
+        reference: FloatArray,
+        seconds: float,
+    ) -> Exposure:
+        """Returns the exposure of the next frame.
+
+        Args:
+            levels: the statistics of that frame.
+            fade_frames: the result of `count_fade_frames` from that frame on.
+            frame, reference: that frame and the shot's reference frame, (h, w, 3) in [0, 1].
+            seconds: the time since the latest frame.
+        """
+        fade_frames = max(fade_frames, self.fade_frames - 1)
+        backgrounds = self.levels.background, levels.background
+        steps = [0.0, _relative_change(*backgrounds, min_scale=_BLACK_NOISE_LEVELS)]
+        if fade_frames:
+            contrast = levels.contrast if levels.opacity else 0
+            steps.append(_relative_change(self.levels.contrast, contrast))
+            gain = min(measure_contrast(frame) / (measure_contrast(reference) + 1e-6), 1)
+        else:
+            gain = _measure_gain(frame, reference)
+        max_rise = max(steps) + seconds / _RECOVERY_SECONDS
+
+        def approach(value: float, target: float) -> float:
+            return float(np.clip(target, value * (1 + min(steps)), value + max_rise))
+
+        if self.opacity:  # otherwise, a jump of the gain cannot be seen
+            gain = approach(self.gain, gain)
+        return Exposure(levels, gain, approach(self.opacity, levels.opacity), fade_frames)
+
+
+def _measure_gain(frame: FloatArray, reference: FloatArray) -> float:
+    """Returns the factor, at most 1, by which a frame is darker than the reference frame.
+
+    Less light darkens the highlights and nine in ten blocks of an 8 × 8 grid, unlike a dark object.
+    """
+    images = [np.asarray(255 * image.clip(0, 1), np.uint8) for image in (frame, reference)]
+    highlight, reference_highlight = (Levels.measure(image).highlight for image in images)
+    blocks, reference_blocks = (resize(image, (8, 8), "area").mean(axis=2) for image in images)
+    block_gain = np.quantile(blocks / (reference_blocks + 1), 0.9)
+    return float(min(max(highlight / (reference_highlight + 1e-6), block_gain), 1))
+
+
+def count_fade_frames(upcoming: Iterable[Levels]) -> int:
+    """Returns the length of the fade that begins with the first of these frames, or 0.
+
+    In a fade, the same shapes get steadily darker or brighter over several frames, and the fade
+    ends or starts in black. Frames are read only for as long as their contrast keeps changing.
+    """
+    run: list[Levels] = []
+    length = 0
+    for index, levels in enumerate(islice(upcoming, MAX_LOOKAHEAD_FRAMES)):
+        step = _relative_change(run[-1].contrast, levels.contrast) if run else 1
+        if abs(step) < _MIN_FADE_STEP:
+            if index - length >= _MAX_REPEATED_FRAMES:
+                break
+        elif len(run) > 1 and step * (run[1].contrast - run[0].contrast) < 0:
+            break
+        else:
+            run.append(levels)
+            length = index + 1
+    return length if _is_fade(sorted(run, key=lambda levels: levels.contrast)) else 0
+
+
+def _is_fade(run: list[Levels]) -> bool:
+    """Returns whether distinct frames, sorted by rising contrast, are the steps of a fade."""
+    contrasts = np.array([levels.contrast for levels in run])
+    is_clear = contrasts > contrasts[-1] / 4  # rounding distorts the shapes of darker frames
+    if is_clear.sum() < 2 or np.diff(contrasts).max() > _MAX_FADE_STEP * np.ptp(contrasts):
+        return False
+    # The fade's black frame may lie one step outside the shot.
+    reaches_black = 2 * run[0].highlight - run[1].highlight <= MAX_BLACK_LEVEL
+    dim, bright = run[is_clear.argmax()], run[-1]
+    exponent = np.log(bright.deviation / dim.deviation) / np.log(bright.contrast / dim.contrast)
+    return bool(reaches_black and abs(exponent - 1) <= _MAX_SHAPE_CHANGE)
+
+
+def measure_contrast(image: np.ndarray) -> float:
+    """Returns the standard deviation of (H, W) or (H, W, 3), averaged over the channels."""
+    return float(cv2.meanStdDev(image)[1].mean())
+
+
+def _relative_change(before: float, after: float, min_scale: float = 1e-6) -> float:
+    """Returns the change between two values, relative to the larger value, in [-1, 1]."""
+    return (after - before) / max(before, after, min_scale)
