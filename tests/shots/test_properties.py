@@ -122,6 +122,30 @@ def test_fades_start_and_end_in_black(transfer_colors, seed):
     assert brightness[gains == 1].min() > 0.85
 
 
+@pytest.mark.parametrize("level", [2, 5, 8, 16])
+def test_noise_on_an_empty_stage_is_no_fade(transfer_colors, level):
+    """A codec makes the noise and the level of the background pulse."""
+    random = np.random.default_rng(level)
+    images = GeneratedShot(level, "black", "leaves").render().astype(float)
+    for index, image in enumerate(images):
+        sigma = 1 + np.sin(index / 3) / 2
+        image += level + random.integers(2) + random.normal(0, sigma, (*image.shape[:2], 1))
+    video = transfer_colors(images.clip(0, 255).astype(np.uint8))
+    assert measure_steps(video[CORNER]).max() <= MAX_STEP_LEVELS
+
+
+@pytest.mark.parametrize("kind", ["subtracted", "title on fives"])
+def test_unusual_fades_end_in_black(transfer_colors, kind):
+    gains = np.linspace(1, 0, 8)[:, None, None, None]
+    if kind == "subtracted":
+        images = (GeneratedShot(0).render()[0] - 255 * (1 - gains)).clip(0).repeat(2, axis=0)
+    else:
+        images = (gains * GeneratedShot(0, "black", "title pulses").render()[0]).repeat(5, axis=0)
+    video = transfer_colors(images.astype(np.uint8))
+    assert video[0].mean() > 40
+    assert not video[-1].any()
+
+
 @pytest.mark.parametrize("subject", ["leaves", "enters", "title changes", "glint"])
 def test_stylized_black_background_does_not_jump(stylize, subject):
     images = GeneratedShot(0, "black", subject).render()[:30]

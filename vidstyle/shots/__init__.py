@@ -3,13 +3,14 @@
 Read `state` first. Its `ShotState` carries the measurements from frame to frame, and is part of
 every checkpoint.
 
-| module            | measures                      | when                 | update              |
-|-------------------|-------------------------------|----------------------|---------------------|
-| `cuts`            | where a shot ends             | every frame          |                     |
-| `bars`            | letterbox bars                | at the shot's start  | new bars end a shot |
-| `exposure`        | fades and dimmed light        | every frame          | as the background   |
-| `color_reference` | colours, for colour transfer  | every frame          | within two seconds  |
-| `noise`           | sensor noise                  | every eighth frame   | at once if it rises |
+- `cuts` compares each frame with its neighbours, and ends the shot at a cut.
+- `bars` finds letterbox bars once, at the start of the shot. If bars come or go, the shot ends.
+- `exposure` measures fades and dimmed light in each frame. The result darkens only when the
+  background of the input does, or in a fade.
+- `color_reference` compares the colours of each frame with the reference frame of the colour
+  transfer. After a lasting change, the reference turns into the current frame within two seconds.
+- `noise` measures the sensor noise in every eighth frame. The estimate rises at once, and falls
+  slowly.
 
 The updates aim at two properties, which `tests/shots/test_properties.py` checks:
 

@@ -25,9 +25,9 @@ _MIN_CONTRAST = 0.04
 _ADAPTATION_SECONDS = 2.0
 """Time from a change to the end of the adaptation, including the delay."""
 _DELAY_SECONDS = 1.25, 0.25
-"""How long a pixel must differ from the background model, if up to half of all pixels differ and if
-all pixels differ. A change of the whole frame is no passing object, and need only outlast
-a flash."""
+"""Longest and shortest time for which a pixel must differ before it enters the background model.
+The longest applies while at most half of the frame has changed, which may be a passing object. The
+shortest applies once the whole frame has changed, and only has to outlast a flash."""
 _BACKGROUND_SIDE_PX = 64
 """Longer side of the background model."""
 
@@ -82,9 +82,9 @@ class ColorReference(NamedTuple):
         """
         if seconds >= self.remaining_seconds:
             return self.start(frame)
-        # Every adaptation starts at the pace of the shortest, and so has most of its effect early.
+        # An adaptation after a short delay has time to spare, and slows down towards its end.
         step = seconds / min(self.remaining_seconds, _ADAPTATION_SECONDS - max(_DELAY_SECONDS))
-        # A scene that has dimmed is shown at 1 / ratio of its contrast, which should rise evenly.
+        # The result's contrast is inverse to the reference's. This keeps a dark room's rise even.
         ratio = max(measure_contrast(self.image) / (measure_contrast(frame) + 1e-3), 1)
         step = step * ratio / (1 - step + step * ratio)
         matched = _match_colors(frame / np.float32(brightness), self.image)

@@ -16,7 +16,7 @@ from statistics import fmean
 import cv2
 import numpy as np
 
-from vidstyle.ops.filters import high_pass
+from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize
 from vidstyle.shots.bars import (
     STABLE_BAR_FRAMES,
@@ -42,8 +42,8 @@ _MAX_FADE_STEP = 16
 """Mean absolute difference, in 8-bit levels, between consecutive frames of a fade."""
 _MAX_DUPLICATE_DIFFERENCE = 0.5
 """Mean absolute difference, in 8-bit levels, up to which a frame is a duplicate."""
-_MAX_DUPLICATES = 7
-"""Animation on twos to eights and frame rate conversion produce duplicate frames."""
+MAX_DUPLICATES = 7
+"""Most repetitions of a frame that animation or a conversion of the frame rate explains."""
 
 
 @dataclass(slots=True)
@@ -126,10 +126,10 @@ def _group_duplicates(frames: Iterable[Frame]) -> Iterator[_FrameGroup]:
         if group is None:
             group = _FrameGroup([frame], thumbnail, None)
             continue
-        if thumbnail.std() < _MAX_BLANK_STD:
+        if _is_blank(thumbnail):
             thumbnail = group.thumbnail  # compare across blank frames
         is_duplicate = np.abs(thumbnail - group.thumbnail).mean() <= _MAX_DUPLICATE_DIFFERENCE
-        if is_duplicate and len(group.frames) <= _MAX_DUPLICATES:
+        if is_duplicate and len(group.frames) <= MAX_DUPLICATES:
             group.frames.append(frame)
             continue
         yield group
@@ -145,9 +145,14 @@ def _thumbnail(image: ImageUint8) -> FloatArray:
     return np.asarray(resize(gray, _THUMBNAIL_SIZE, "area"), np.float32)
 
 
+def _is_blank(thumbnail: FloatArray) -> bool:
+    """Returns whether a thumbnail is one flat colour, apart from noise."""
+    return bool(gaussian_blur(thumbnail, _HIGH_PASS_SIGMA_PX).std() < _MAX_BLANK_STD)
+
+
 def _correlation(previous: FloatArray, current: FloatArray) -> float:
     """Returns the peak normalised cross-correlation of two high-pass filtered thumbnails."""
-    if previous.std() < _MAX_BLANK_STD:  # a leading card ends with a cut, unless it fades
+    if _is_blank(previous):  # a leading card ends with a cut, unless it fades
         is_black = previous.mean() < _MAX_FADE_STEP
         return float(is_black or np.abs(current - previous).mean() < _MAX_FADE_STEP)
     template = high_pass(previous, _HIGH_PASS_SIGMA_PX)[_CENTER]

@@ -2,8 +2,8 @@
 
 A dark frame is brightened before stylization and darkened afterwards. A black frame stays as it is.
 But the style gives a black background a colour, so a frame that turns black because its subject
-leaves must not make the background flash. Darkness therefore changes only as fast as the input's
-background does, or during a fade.
+leaves must not make the background flash. The result therefore darkens only if the input's
+background has darkened too, or during a fade.
 """
 
 from __future__ import annotations
@@ -17,30 +17,32 @@ import numpy as np
 
 from vidstyle.ops.resize import resize
 from vidstyle.shots.bars import MAX_BLACK_LEVEL
+from vidstyle.shots.cuts import MAX_DUPLICATES
 from vidstyle.types import FloatArray, ImageUint8
 
 MAX_LOOKAHEAD_FRAMES = 64
 """Most frames that are held in memory to find the end of a fade, or the next user keyframe."""
-_MIN_LIT_LEVEL = 40
-"""`Levels.highlight` from which a frame is fully stylized. Below `MAX_BLACK_LEVEL`, it is black."""
+_OPACITY_LEVELS = 22, 30
+"""`Levels.highlight` up to which a frame is black, and from which a frame is fully stylized."""
 _HIGHLIGHT_EXPONENT = 5
 """Weights pixels by this power of their level. With less, a starry sky would count as black."""
-_BLACK_NOISE_LEVELS = 4
-"""Level that compression and sensor noise give a black background."""
-_GAINS = 0.05, 0.85, 0.95
-"""The lowest gain that is undone before stylization, and the two gains between which dimming stops
-counting. Ordinary motion changes the gain by a few per cent."""
+_MIN_BRIGHTNESS = 0.05
+"""Lowest gain that is undone before stylization. A lower gain would amplify rounding errors."""
+_DIMMING_GAINS = 0.85, 0.95
+"""Gain below which a frame counts as dimmed, and gain above which it counts as fully bright.
+Ordinary motion changes the gain by a few per cent."""
+_BACKGROUND_GAINS = 0.7, 0.9
+"""Gain of the background below which the result may turn black, and gain above which the result may
+not darken at all."""
 _RECOVERY_SECONDS = 1.0
 """Time in which the style appears on a black background, if no fade sets the pace."""
-_MAX_REPEATED_FRAMES = 3
-"""Frames for which a fade may pause, as in animation or after a conversion of the frame rate."""
 _MIN_FADE_STEP = 0.005
 """Smallest relative change of the contrast between two frames that are not repetitions."""
 _MAX_FADE_STEP = 0.6
 """Largest step of a fade, as a fraction of the whole fade. A title that pops up has one step."""
 _MAX_SHAPE_CHANGE = 0.25
-"""Largest relative difference between the logarithmic changes of `Levels.contrast` and of
-`Levels.deviation` in a fade. For a subject that leaves the view, the difference is about 1."""
+"""Tolerance on the exponent k in `Levels.deviation` ∝ `Levels.contrast` ** k. The exponent is 1 in
+a fade, and 2 for a subject that leaves the view."""
 
 
 class Levels(NamedTuple):
@@ -49,7 +51,7 @@ class Levels(NamedTuple):
     highlight: float
     """Level of the brightest parts, whatever their area (a Lehmer mean)."""
     background: float
-    """Median level, less `_BLACK_NOISE_LEVELS`. It is 0 for a black background."""
+    """Median level plus `MAX_BLACK_LEVEL`. The offset keeps noise on black from changing ratios."""
     contrast: float
     """Standard deviation. On a flat background, it grows with the root of a subject's area."""
     deviation: float
@@ -63,8 +65,7 @@ class Levels(NamedTuple):
         counts = cv2.calcHist([values], [0], None, [256], [0, 256]).ravel()
         levels = np.arange(256.0)
         highlight = np.average(levels, weights=counts * (levels + 1) ** _HIGHLIGHT_EXPONENT)
-        median = np.interp(values.size / 2, counts.cumsum(), levels)
-        background = max(median - _BLACK_NOISE_LEVELS, 0)
+        background = np.interp(values.size / 2, counts.cumsum(), levels) + MAX_BLACK_LEVEL
         distances = np.abs(levels - np.average(levels, weights=counts))
         contrast = np.sqrt(np.average(distances**2, weights=counts))
         deviation = np.average(distances, weights=counts)
@@ -73,7 +74,7 @@ class Levels(NamedTuple):
     @property
     def opacity(self) -> float:
         """How much of the style the frame gets by itself, in [0, 1]. It is 0 for a black frame."""
-        return float(np.interp(self.highlight, (MAX_BLACK_LEVEL, _MIN_LIT_LEVEL), (0, 1)))
+        return float(np.interp(self.highlight, _OPACITY_LEVELS, (0, 1)))
 
 
 class Exposure(NamedTuple):
@@ -81,6 +82,8 @@ class Exposure(NamedTuple):
 
     levels: Levels
     """The statistics of the latest frame."""
+    lit_background: float
+    """`Levels.background` of the latest frame that was fully bright."""
     gain: float = 1.0
     """Brightness of the frame relative to the shot's reference frame, in [0, 1]."""
     opacity: float = 1.0
@@ -91,7 +94,8 @@ class Exposure(NamedTuple):
     @property
     def brightness(self) -> float:
         """The factor in (0, 1] that is removed before stylization, and restored afterwards."""
-        return float(np.interp(self.gain, _GAINS, (*_GAINS[:2], 1)))
+        gains = _MIN_BRIGHTNESS, *_DIMMING_GAINS
+        return float(np.interp(self.gain, gains, (*gains[:2], 1)))
 
     def follow(
         self,
@@ -110,28 +114,39 @@ class Exposure(NamedTuple):
             seconds: the time since the latest frame.
         """
         fade_frames = max(fade_frames, self.fade_frames - 1)
-        backgrounds = self.levels.background, levels.background
-        steps = [0.0, _relative_change(*backgrounds, min_scale=_BLACK_NOISE_LEVELS)]
+        fade_step = 0.0
         if fade_frames:
             contrast = levels.contrast if levels.opacity else 0
-            steps.append(_relative_change(self.levels.contrast, contrast))
+            fade_step = _relative_change(self.levels.contrast, contrast)
             gain = min(measure_contrast(frame) / (measure_contrast(reference) + 1e-6), 1)
         else:
             gain = _measure_gain(frame, reference)
-        max_rise = max(steps) + seconds / _RECOVERY_SECONDS
+        is_lit = gain * levels.opacity >= max(_DIMMING_GAINS)
+        lit_background = levels.background if is_lit else self.lit_background
+
+        # The frame alone gives a gain and an opacity. The result follows as far as the background
+        # or a fade confirms them. Without a confirmation, it stays as bright, or brightens slowly.
+        floor = np.interp(levels.background / lit_background, _BACKGROUND_GAINS, (0, 1))
+        background_rise = 1 - np.interp(
+            self.levels.background / levels.background, _BACKGROUND_GAINS, (0, 1)
+        )
+        max_rise = max(background_rise, fade_step) + seconds / _RECOVERY_SECONDS
 
         def approach(value: float, target: float) -> float:
-            return float(np.clip(target, value * (1 + min(steps)), value + max_rise))
+            lowest = min(floor, value * (1 + min(fade_step, 0)))
+            return float(np.clip(target, lowest, value + max_rise))
 
         if self.opacity:  # otherwise, a jump of the gain cannot be seen
             gain = approach(self.gain, gain)
-        return Exposure(levels, gain, approach(self.opacity, levels.opacity), fade_frames)
+        opacity = approach(self.opacity, levels.opacity)
+        return Exposure(levels, lit_background, gain, opacity, fade_frames)
 
 
 def _measure_gain(frame: FloatArray, reference: FloatArray) -> float:
     """Returns the factor, at most 1, by which a frame is darker than the reference frame.
 
-    Less light darkens the highlights and nine in ten blocks of an 8 × 8 grid, unlike a dark object.
+    A dark object leaves some of the frame as bright as it was. The factor is therefore the larger
+    of the gain of the highlights, and the 90th percentile of the gains of 8 × 8 blocks.
     """
     images = [np.asarray(255 * image.clip(0, 1), np.uint8) for image in (frame, reference)]
     highlight, reference_highlight = (Levels.measure(image).highlight for image in images)
@@ -151,7 +166,7 @@ def count_fade_frames(upcoming: Iterable[Levels]) -> int:
     for index, levels in enumerate(islice(upcoming, MAX_LOOKAHEAD_FRAMES)):
         step = _relative_change(run[-1].contrast, levels.contrast) if run else 1
         if abs(step) < _MIN_FADE_STEP:
-            if index - length >= _MAX_REPEATED_FRAMES:
+            if index - length >= MAX_DUPLICATES:
                 break
         elif len(run) > 1 and step * (run[1].contrast - run[0].contrast) < 0:
             break
@@ -165,7 +180,12 @@ def _is_fade(run: list[Levels]) -> bool:
     """Returns whether distinct frames, sorted by rising contrast, are the steps of a fade."""
     contrasts = np.array([levels.contrast for levels in run])
     is_clear = contrasts > contrasts[-1] / 4  # rounding distorts the shapes of darker frames
-    if is_clear.sum() < 2 or np.diff(contrasts).max() > _MAX_FADE_STEP * np.ptp(contrasts):
+    is_visible = any(levels.opacity for levels in run)
+    if (
+        not is_visible
+        or is_clear.sum() < 2
+        or np.diff(contrasts).max() > _MAX_FADE_STEP * np.ptp(contrasts)
+    ):
         return False
     # The fade's black frame may lie one step outside the shot.
     reaches_black = 2 * run[0].highlight - run[1].highlight <= MAX_BLACK_LEVEL
@@ -179,6 +199,6 @@ def measure_contrast(image: np.ndarray) -> float:
     return float(cv2.meanStdDev(image)[1].mean())
 
 
-def _relative_change(before: float, after: float, min_scale: float = 1e-6) -> float:
+def _relative_change(before: float, after: float) -> float:
     """Returns the change between two values, relative to the larger value, in [-1, 1]."""
-    return (after - before) / max(before, after, min_scale)
+    return (after - before) / max(before, after, 1e-6)

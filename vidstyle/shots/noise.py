@@ -19,7 +19,7 @@ NOISE_GAP_FRAMES = 2
 _MEASUREMENT_INTERVAL_FRAMES = 8
 """Noise that sets in flickers for up to this many frames. A measurement costs an optical flow."""
 _DECAY = 0.8
-"""Fraction of the noise that outlasts a measurement without noise, as of frames that are frozen."""
+"""Most by which the estimate can fall per measurement, as a factor. Frozen frames hide noise."""
 _PAIRS = 3
 _MAX_MOTION_PX = 6
 """With more between them, the flow may fail, and the motion hides the noise anyway."""

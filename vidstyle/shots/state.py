@@ -115,7 +115,7 @@ def analyze_shot(
     state = ShotState(
         area,
         ColorReference.start(small),
-        Exposure(levels, opacity=levels.opacity),
+        Exposure(levels, levels.background, opacity=levels.opacity),
         measure_noise(images, size_of(small)),
         float((leader or candidates[0]).time),
     )

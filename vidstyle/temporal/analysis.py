@@ -61,7 +61,7 @@ class FrameAnalysis(NamedTuple):
     """Its stylization, if that is painted by hand or computed elsewhere."""
     content: FrameContent
     brightness: float
-    """Gain of a fade: 1 outside of fades."""
+    """The frame's `Exposure.brightness`: below 1 in a fade or in dimmed light."""
     opacity: float
     """Of the stylization over the frame: 0 for a black frame."""
     has_changed: bool

@@ -115,7 +115,7 @@ def _analyze_shot(
 
 
 def _replay_shot(frames: Iterator[Frame], stop: int, context: ShotContext) -> ShotState | None:
-    """Returns the state that a sequential run has before the frame with index `stop`.
+    """Returns a sequential run's state before the frame with index `stop`, except for the noise.
 
     Returns None if all earlier frames of the shot, which `frames` begin with, are black.
     """
