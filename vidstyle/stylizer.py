@@ -48,8 +48,10 @@ from vidstyle.media.source import (
     scale_size,
 )
 from vidstyle.nst.color_transfer import ShotColors
+from vidstyle.nst.faces import locate_faces
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.style_bank import StyleBank
+from vidstyle.nst.vgg import VGG
 from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_array, to_tensor
@@ -268,7 +270,7 @@ class Stylizer:
 
     def __getstate__(self) -> object:
         """Leaves out the device, networks and features, which a copy loads on first use."""
-        cached = "_device", "_estimate_flow", "_style_bank"
+        cached = "_cpu_network", "_device", "_estimate_flow", "_style_bank"
         attributes = {name: value for name, value in vars(self).items() if name not in cached}
         state = super().__getstate__()  # a pair if a subclass has slots
         return (attributes, state[1]) if isinstance(state, tuple) else attributes
@@ -298,8 +300,19 @@ class Stylizer:
         logger.info("device: %s", self._device)
         return StyleBank(styles, self._settings, load_vgg(run.weights, self._device, run.model))
 
+    @cached_property
+    def _cpu_network(self) -> VGG:
+        """The network for `_fit_colors`, which runs in a thread that must not use a GPU."""
+        if self._device.type == "cpu":
+            return self._style_bank.network
+        return load_vgg(self._settings.run.weights, "cpu", self._settings.run.model)
+
     def _fit_colors(self, reference_frame: FloatArray) -> ShotColors:
-        return ShotColors(self._style_bank.images, self._settings, to_tensor(reference_frame))
+        reference = to_tensor(reference_frame)
+        faces = None
+        if self._settings.method.color_transfer:
+            faces = locate_faces(reference, self._cpu_network)
+        return ShotColors(self._style_bank.images, self._settings, reference, faces)
 
     def _create_image_stylizer(self, colors: ShotColors) -> ImageStylizer:
         init_image = None if self._init_image is None else to_tensor(self._init_image)

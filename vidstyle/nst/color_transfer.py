@@ -14,7 +14,7 @@ from torch.nn import functional
 
 from vidstyle.config.settings import Settings
 from vidstyle.nst.inputs import StyleBlend
-from vidstyle.nst.skin import SkinDetector, limit_skin_colors
+from vidstyle.nst.skin import SkinDetector, SkinLimits
 from vidstyle.ops.color import Gamut, apply_color_map, fit_color_map
 from vidstyle.ops.filters import gaussian_blur, guided_filter
 from vidstyle.ops.resize import fit_size, resize, size_of
@@ -58,7 +58,9 @@ class ColorTransfer:
         full_gamut: includes the style's rare colours, which skin may need.
     """
 
-    def __init__(self, style: torch.Tensor, reference_frame: torch.Tensor) -> None:
+    def __init__(
+        self, style: torch.Tensor, reference_frame: torch.Tensor, skin: SkinDetector | None = None
+    ) -> None:
         self._style = style
         self._gamut = Gamut(style)
         self.full_gamut = Gamut(style, outlier_fraction=0.0)
@@ -72,7 +74,8 @@ class ColorTransfer:
         shadow_depth = self._mean_luminance - _black_point(mapped)
         style_depth = self._mean_luminance - _black_point(style)
         self._shadow_gain = min(style_depth / max(shadow_depth, 1e-3), 1.0)
-        self._skin = SkinDetector(reference_frame)
+        self._skin = skin or SkinDetector(reference_frame)
+        self._skin_limits = SkinLimits(reference_frame, style, self._skin)
         transferred = self.apply(reference_frame)
         self._style_assignment = SinkhornTransport(
             _thumbnail_pixels(transferred), _thumbnail_pixels(style), _COLOR_SIGMA
@@ -92,7 +95,8 @@ class ColorTransfer:
             target = (target + _apply_lut(self._palette, target)) / 2  # the full LUT flattens faces
         original = _to_analysis_size(image)
         skin = self._skin(original)
-        target = torch.lerp(target, limit_skin_colors(target, original), skin)
+        target = self._skin_limits.limit_shadows(target, original)
+        target = torch.lerp(target, self._skin_limits.limit_skin(target, original), skin)
         result = mapped + resize(target - small, size_of(image))
         skin = resize(skin, size_of(image), "bilinear")
         result = torch.lerp(self._gamut.clamp(result), self.full_gamut.clamp(result), skin)
@@ -129,20 +133,29 @@ class ColorTransfer:
 class ShotColors:
     """The `ColorTransfer` of each style, for a shot's reference frame, (1, 3, h, w) on the CPU.
 
+    Args:
+        faces: the result of `locate_faces` for the reference frame, for `SkinDetector`.
+
     Attributes:
         transfers: empty if colour transfer is disabled.
         contrast_gain: the highest of theirs, and at least 1.
     """
 
     def __init__(
-        self, styles: Sequence[torch.Tensor], settings: Settings, reference_frame: torch.Tensor
+        self,
+        styles: Sequence[torch.Tensor],
+        settings: Settings,
+        reference_frame: torch.Tensor,
+        faces: torch.Tensor | None = None,
     ) -> None:
         self.reference_frame = reference_frame
-        self.detect_skin = SkinDetector(reference_frame)
+        self.detect_skin = SkinDetector(reference_frame, faces)
         self._amount = settings.style.amount
         self.transfers = []
         if settings.method.color_transfer and self._amount:
-            self.transfers = [ColorTransfer(style, reference_frame) for style in styles]
+            self.transfers = [
+                ColorTransfer(style, reference_frame, self.detect_skin) for style in styles
+            ]
         self.contrast_gain = max([1.0, *(one.contrast_gain for one in self.transfers)])
 
     def apply(

@@ -16,7 +16,7 @@ from torch.nn import functional
 
 from vidstyle.nst.vgg import VGG
 from vidstyle.ops.convert import to_tensor
-from vidstyle.ops.resize import resize
+from vidstyle.ops.resize import fit_size, resize, size_of
 
 FACE_LAYER = "relu5_2"
 _TEMPLATE_SIZES = ((96, 192), (144, 288))
@@ -24,6 +24,14 @@ _MIN_SIMILARITY = 0.15
 """Cosine similarity that buildings and trees rarely reach."""
 _FULL_SIMILARITY = 0.3
 """Cosine similarity at which the confidence is 1."""
+_SEARCH_SIDES_PX = 224, 96
+"""Longer sides at which `locate_faces` looks for faces, in this order."""
+_PHOTO_MEAN = 0.45
+"""Mean of the pixels of a typical photo, in [0, 1]."""
+_PHOTO_STD = 0.25
+"""Standard deviation of the pixels of a typical photo."""
+_MIN_STD = 0.04
+"""Lowest standard deviation that is assumed of a frame, which may be a flat colour."""
 
 
 def detect_faces(activations: torch.Tensor, network: VGG) -> torch.Tensor:
@@ -34,6 +42,27 @@ def detect_faces(activations: torch.Tensor, network: VGG) -> torch.Tensor:
     # In flat regions the activations are weak, and their direction is arbitrary.
     similarity = similarity * (activations.norm(dim=1) / face_norm).clamp(max=1)
     return ((similarity - _MIN_SIMILARITY) / (_FULL_SIMILARITY - _MIN_SIMILARITY)).clamp(0, 1)
+
+
+def locate_faces(frame: torch.Tensor, network: VGG) -> torch.Tensor:
+    """Returns the face confidence, (1, 1, h, w) in [0, 1], of a frame, (1, 3, H, W) in [0, 1].
+
+    If no face is certain at the first scale, a smaller scale is searched for a close-up.
+    """
+    image = normalize_exposure(frame, frame)
+    confidences = []
+    for side in _SEARCH_SIDES_PX:
+        scaled = resize(image, fit_size(size_of(frame), side))
+        confidences.append(detect_faces(network(scaled, [FACE_LAYER])[FACE_LAYER], network))
+        if confidences[-1].max() == 1:
+            break
+    return max(confidences, key=lambda confidence: float(confidence.max()))
+
+
+def normalize_exposure(frame: torch.Tensor, reference_frame: torch.Tensor) -> torch.Tensor:
+    """Maps a frame so that `reference_frame` would get the mean and contrast of a typical photo."""
+    standardized = (frame - reference_frame.mean()) / reference_frame.std().clamp_min(_MIN_STD)
+    return (_PHOTO_MEAN + _PHOTO_STD * standardized).clamp(0, 1)
 
 
 def read_template() -> torch.Tensor:

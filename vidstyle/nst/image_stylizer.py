@@ -16,6 +16,7 @@ from vidstyle.nst.inputs import StyleBlend, StylizationInputs, UpdateMasks
 from vidstyle.nst.levels import LevelRunner
 from vidstyle.nst.saliency import Saliency, SaliencyEstimator
 from vidstyle.nst.schedule import Level, Schedule, plan_image
+from vidstyle.nst.skin import restore_skin_tone
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.atlas import Atlas
 from vidstyle.ops.contours import smooth_along_contours
@@ -63,7 +64,9 @@ class ImageStylizer:
         self.settings = settings
         self._colors = colors
         self._init_image = init_image
-        self._saliency = SaliencyEstimator(bank.network, colors.reference_frame, settings)
+        self._saliency = SaliencyEstimator(
+            bank.network, colors.reference_frame, settings, colors.detect_skin
+        )
         self._runner = LevelRunner(bank, settings, colors)
 
     @timed("optimisation")
@@ -129,7 +132,7 @@ class ImageStylizer:
             colors = inpaint_colors(colors, resize(warped, size_of(small)), masks.update)
         skin = self._colors.detect_skin(small)
         weight = self.settings.content.weight * masks.reinitialize
-        saliency = Saliency(weight, foreground=skin, faces=skin, people=skin)
+        saliency = Saliency(weight, foreground=skin, faces=skin, people=skin, skin=skin)
         inputs = StylizationInputs(blend, colors, warped, *masks, *saliency)
         strokes = self._runner.sample_strokes(level, colors, inputs)
 
@@ -169,6 +172,9 @@ class ImageStylizer:
             image = self._run_fine_level(level, image, inputs.resize(level.size), report)
         image = resize(image, schedule.size).clamp(0, 1)
         image = self._smooth_contours(image, inputs, small.people * small.reinitialize_mask)
+        if self._colors.transfers:
+            skin = small.skin * small.people * small.reinitialize_mask
+            image = restore_skin_tone(image, inputs.content, skin)
         update_mask = resize(inputs.update_mask, schedule.size, "bilinear")
         return torch.lerp(image, self._colors.clamp_chroma(image, inputs.blend), update_mask)
 

@@ -80,6 +80,7 @@ class StylizationInputs(NamedTuple):
     foreground: torch.Tensor
     faces: torch.Tensor
     people: torch.Tensor
+    skin: torch.Tensor
 
     def resize(self, size: Size) -> StylizationInputs:
         """Resizes all images and masks."""

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import torch
 
 from vidstyle.config.settings import Settings
-from vidstyle.nst.faces import FACE_LAYER, detect_faces
+from vidstyle.nst.faces import FACE_LAYER, detect_faces, normalize_exposure
 from vidstyle.nst.skin import SkinDetector
 from vidstyle.nst.vgg import VGG, Features
 from vidstyle.ops.filters import dilate
@@ -29,11 +29,6 @@ _FACE_DILATION_PX = 8
 _SKIN_DILATION_PX = 2
 _SKIN_WEIGHT = 0.6
 """How much skin on an object counts as a face. The template misses small faces, and hands."""
-_PHOTO_MEAN = 0.45
-_PHOTO_STD = 0.25
-"""Pixel statistics of a typical photo, to which frames are normalised."""
-_MIN_STD = 0.04
-"""The frame may be a flat colour."""
 
 
 class Saliency(NamedTuple):
@@ -46,6 +41,8 @@ class Saliency(NamedTuple):
     faces: torch.Tensor
     people: torch.Tensor
     """Faces, and skin on salient objects."""
+    skin: torch.Tensor
+    """All pixels with the colour of skin; see `SkinDetector`."""
 
 
 class SaliencyEstimator:
@@ -56,14 +53,20 @@ class SaliencyEstimator:
             scale of the saliency for the shot.
     """
 
-    def __init__(self, network: VGG, reference_frame: torch.Tensor, settings: Settings) -> None:
+    def __init__(
+        self,
+        network: VGG,
+        reference_frame: torch.Tensor,
+        settings: Settings,
+        skin: SkinDetector | None = None,
+    ) -> None:
         self._network = network
         self._reference_frame = reference_frame
         self._settings = settings
         self._size = fit_size(size_of(reference_frame), settings.run.working_size)
         if settings.optimize.network_width == "pruned":
             self._size = fit_size(self._size, _DRAFT_SIDE_PX)
-        self._skin = SkinDetector(reference_frame)
+        self._skin = skin or SkinDetector(reference_frame)
         self._layers = FACE_LAYER, max(network.convolutions)
 
     def estimate(self, frame: torch.Tensor, mask: torch.Tensor) -> Saliency:
@@ -71,20 +74,21 @@ class SaliencyEstimator:
         content = self._settings.content
         if not (self._settings.method.saliency and content.weight):
             zeros = torch.zeros_like(mask)
-            return Saliency(zeros + content.weight, zeros, zeros, zeros)
+            return Saliency(zeros + content.weight, zeros, zeros, zeros, zeros)
         frame = resize(frame, self._size)
         objects, faces = self._detect(frame, resize(mask, self._size, "bilinear"))
-        skin = dilate(self._skin(frame), _SKIN_DILATION_PX)
-        people = _MAX_SALIENCY * torch.maximum(faces, _SKIN_WEIGHT * skin * objects.clamp(max=1))
+        skin = self._skin(frame)
+        salient_skin = dilate(skin, _SKIN_DILATION_PX) * objects.clamp(max=1)
+        people = _MAX_SALIENCY * torch.maximum(faces, _SKIN_WEIGHT * salient_skin)
         weight = content.weight * torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), people)
         faces = content.amount * faces
         protection = 1 - 1 / (1 + (weight / _MAX_OBJECT_SALIENCY) ** 2)
         people = (people / _MAX_OBJECT_SALIENCY - 1).clamp(0, 1)  # drops weak detections
-        return Saliency(weight, protection * (1 + faces) / 2, faces, people)
+        return Saliency(weight, protection * (1 + faces) / 2, faces, people, skin)
 
     def _detect(self, frame: torch.Tensor, mask: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
         """Returns the saliency of objects, and the mask of faces."""
-        image = self._normalize_exposure(frame)
+        image = normalize_exposure(frame, self._reference_frame)
         objects = torch.zeros_like(mask)
         faces = torch.zeros_like(mask)
         for tile in split_into_tiles(dilate(mask, _CONTEXT_PX), is_rounded=True):
@@ -97,14 +101,9 @@ class SaliencyEstimator:
             crop(faces, tile).copy_(resize(tile_faces, size, "bilinear"))
         return objects, dilate(faces, _FACE_DILATION_PX)
 
-    def _normalize_exposure(self, frame: torch.Tensor) -> torch.Tensor:
-        std = self._reference_frame.std().clamp_min(_MIN_STD)
-        standardized = (frame - self._reference_frame.mean()) / std
-        return (_PHOTO_MEAN + _PHOTO_STD * standardized).clamp(0, 1)
-
     @cached_property
     def _energies(self) -> Features:
-        image = self._normalize_exposure(resize(self._reference_frame, self._size))
+        image = normalize_exposure(resize(self._reference_frame, self._size), self._reference_frame)
         return self._network.measure_energies(image, self._layers)
 
 

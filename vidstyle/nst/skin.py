@@ -1,6 +1,12 @@
-"""Detects skin by its colour, which needs no tracking and covers hands too, and protects it."""
+"""Detects skin by its colour, and keeps its tone through colour transfer and optimisation.
+
+Colour needs no tracking, and finds hands and small faces too. Two models are combined: a generic
+range of hues, and the colour of the faces that are detected in the shot's reference frame.
+"""
 
 from __future__ import annotations
+
+import math
 
 import cv2
 import numpy as np
@@ -8,55 +14,179 @@ import torch
 
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import gaussian_blur
+from vidstyle.ops.resize import blur, resize, size_of
+from vidstyle.types import FloatArray
 
 _HUE_DEGREES = 20.0
+"""HSV hue of skin. It is nearly the same for every tone."""
 _HUE_RADIUS_DEGREES = 28.0
+"""Distance from `_HUE_DEGREES` at which the likelihood of skin has fallen to 1/e."""
 _SATURATIONS = (0.06, 0.25, 0.7, 0.95)
 """HSV saturations at which the likelihood starts to rise, reaches 1, starts to fall and is 0."""
 _SCENERY_FRACTIONS = (0.3, 0.7)
-"""Skin-coloured fractions of a frame between which that colour stops counting as skin. Sand, fur or
+"""Skin-coloured fractions of a frame between which the generic model is switched off. Sand, fur or
 wood that fills the frame must change for the style to show."""
-_MIN_BRIGHTNESS = 0.7
+_FACE_CHROMA_TOLERANCE = 0.6
+"""Distance from a face's relative chroma, as a fraction of that chroma, at which a pixel stops
+counting as the same skin. At 1, grey would count."""
+_FACE_BRIGHTNESS_TOLERANCE = 3.0
+"""Factor by which shadows and highlights on skin may differ from a face's median brightness."""
+_HOLE_FRACTION = 1 / 20
+"""Diameter of the holes in the mask that are closed, relative to the frame's shorter side.
+Highlights on dark skin are nearly grey, and would otherwise become pale blotches."""
+_MAX_BRIGHTNESS_GAIN = 1.12
+"""Largest factor on the brightness of skin. An offset instead would flatten the shading."""
+_MAX_BRIGHTNESS_FALL = 0.05
+"""How much darker skin may become in any style, in RGB units. That is about 5 in CIE L*."""
+_DARK_STYLE_FRACTION = 0.5
+"""Fraction of the whole frame's darkening that skin may share, if that exceeds the fixed limit.
+With less, faces would glow in a dark style."""
+_MIN_WHITE_LEVEL = 0.5
+"""A frame whose highlights are below this level is underexposed, and its skin may brighten."""
 _CHROMA_GAINS = (0.9, 1.4)
-"""The range of brightness and chroma, relative to its own, in which skin still looks like skin."""
+"""Range of the factor on the chroma of skin in which the skin still looks like skin."""
 _COLOR_TOLERANCE = 0.05
-"""RGB distance by which it may leave that range, towards the colours of the style."""
+"""RGB distance by which skin may exceed the other limits, towards the colours of the style."""
+_TONE_CURVE_WIDTH = 0.25
+"""Range of brightness above a face's, in RGB units, over which `limit_shadows` ends. With less,
+highlights on dark skin would be blotches."""
+_TONE_CELL_FRACTION = 1 / 32
+"""Size of the areas whose mean colour is restored, relative to the frame's longer side. With less,
+the strokes would be removed too."""
 
 
 class SkinDetector:
-    """Finds skin in the frames of a shot, given its reference frame, (1, 3, h, w) in [0, 1]."""
+    """Finds skin in the frames of a shot.
 
-    def __init__(self, reference_frame: torch.Tensor) -> None:
-        fraction = float(_skin_likelihood(reference_frame).mean())
-        self._prior = float(np.interp(fraction, _SCENERY_FRACTIONS, (1, 0)))
+    Args:
+        reference_frame: (1, 3, h, w) in [0, 1].
+        faces: the result of `locate_faces` for the reference frame, if it is known.
+
+    Attributes:
+        face_confidence: how certain it is that the reference frame shows a face, in [0, 1].
+        face_color: the median RGB colour of the faces, (3,) in [0, 1].
+    """
+
+    def __init__(self, reference_frame: torch.Tensor, faces: torch.Tensor | None = None) -> None:
+        rgb = to_array(reference_frame, np.float32).clip(0, 1)
+        fraction = float(_match_skin_range(rgb).mean())
+        self._generic_weight = float(np.interp(fraction, _SCENERY_FRACTIONS, (1, 0)))
+        self.face_confidence = 0.0
+        self.face_color = np.ones(3, np.float32)
+        if faces is not None and faces.any():
+            confidence = to_array(resize(faces, size_of(rgb), "bilinear"), np.float32)[..., 0]
+            # Only the core of a detection is certain to be on the face.
+            weights = (confidence**4 * _match_skin_hue(rgb)).ravel()
+            self.face_confidence = float(weights.max())
+            is_face = weights >= self.face_confidence / 2
+            self.face_color = np.median(rgb.reshape(-1, 3)[is_face], axis=0)
 
     def __call__(self, image: torch.Tensor) -> torch.Tensor:
         """Returns the likelihood of skin, (1, 1, H, W) in [0, 1], for (1, 3, H, W) in [0, 1]."""
-        return self._prior * _skin_likelihood(image)
+        rgb = to_array(image, np.float32).clip(0, 1)
+        likelihood = self._generic_weight * _match_skin_range(rgb)
+        if self.face_confidence:
+            similarity = _match_face_color(rgb, self.face_color)
+            likelihood = np.maximum(likelihood, self.face_confidence * similarity)
+        diameter = round(_HOLE_FRACTION * min(size_of(rgb))) | 1
+        disc = cv2.getStructuringElement(cv2.MORPH_ELLIPSE, (diameter, diameter))
+        levels = cv2.convertScaleAbs(likelihood, alpha=255)  # morphology is faster in 8 bits
+        return to_tensor(np.asarray(cv2.morphologyEx(levels, cv2.MORPH_CLOSE, disc), np.uint8))
 
 
-def limit_skin_colors(mapped: torch.Tensor, original: torch.Tensor) -> torch.Tensor:
-    """Limits a change of colours, (1, 3, H, W), to what skin bears: paler, but not of another hue.
+class SkinLimits:
+    """How far one style may change the skin in a shot. Images are (1, 3, H, W) in [0, 1]."""
 
-    As the dark, warm tail of a bright room's colours, skin would turn black, olive or neon.
+    def __init__(
+        self, reference_frame: torch.Tensor, style: torch.Tensor, skin: SkinDetector
+    ) -> None:
+        self._skin = skin
+        darkening = float(reference_frame.mean() - style.mean())
+        self._max_fall = max(_MAX_BRIGHTNESS_FALL, _DARK_STYLE_FRACTION * darkening)
+        white_level = float(reference_frame.amax(dim=1).quantile(0.99))
+        self._max_gain = _MAX_BRIGHTNESS_GAIN * max(_MIN_WHITE_LEVEL / max(white_level, 1e-3), 1)
+
+    def limit_shadows(self, mapped: torch.Tensor, original: torch.Tensor) -> torch.Tensor:
+        """Darkens `mapped`, so that what is darker than a face in `original` stays darker.
+
+        Otherwise a bright style would make black hair paler than dark skin, and the face would look
+        like a mask. The limit is one tone curve for the whole frame, so it has no edges.
+        """
+        if not self._skin.face_confidence:
+            return mapped
+        face = float(self._skin.face_color.mean())
+        top = self._max_gain * face + _COLOR_TOLERANCE
+        knots = 0, face, face + _TONE_CURVE_WIDTH
+        ceiling = np.interp(original.mean(dim=1).numpy(), knots, (top / 2, top, max(top, 1)))
+        brightness = mapped.mean(dim=1, keepdim=True).clamp_min(1e-3)
+        gain = (torch.from_numpy(ceiling).to(mapped) / brightness).clamp(max=1)
+        return torch.lerp(mapped, gain * mapped, self._skin.face_confidence)
+
+    def limit_skin(self, mapped: torch.Tensor, original: torch.Tensor) -> torch.Tensor:
+        """Returns the colours nearest to `mapped` that keep the hue and tone of `original`.
+
+        Colour transfer alone turns dark skin pale in a bright style. In a bright room, it turns
+        skin black, olive or neon, since skin is the dark, warm tail of the colours.
+        """
+        own_brightness = original.mean(dim=1, keepdim=True)
+        own_chroma = original - own_brightness
+        projection = (mapped * own_chroma).sum(dim=1, keepdim=True)
+        gain = projection / own_chroma.square().sum(dim=1, keepdim=True).clamp_min(1e-6)
+        darkest = own_brightness - torch.clamp(own_brightness / 3, max=self._max_fall)
+        lightest = self._max_gain * own_brightness
+        brightness = mapped.mean(dim=1, keepdim=True).clamp(darkest, lightest)
+        nearest = brightness + gain.clamp(*_CHROMA_GAINS) * own_chroma
+        distance = (mapped - nearest).square().sum(dim=1, keepdim=True).sqrt()
+        return torch.lerp(nearest, mapped, _COLOR_TOLERANCE / distance.clamp_min(_COLOR_TOLERANCE))
+
+
+def restore_skin_tone(
+    stylized: torch.Tensor, content: torch.Tensor, skin: torch.Tensor
+) -> torch.Tensor:
+    """Gives stylized skin the local mean colour of the content image, and keeps the strokes.
+
+    The style loss and the patches pull skin towards the style's colours. They do so more in a first
+    frame than in new pixels, so a person would change colour during a shot.
+
+    Args:
+        stylized, content: (1, 3, H, W) in [0, 1]. `content` has had its colour transfer.
+        skin: (1, 1, h, w) in [0, 1], of any size.
     """
-    brightness = mapped.mean(dim=1, keepdim=True)
-    own_brightness = original.mean(dim=1, keepdim=True)
-    own_chroma = original - own_brightness
-    projection = (mapped * own_chroma).sum(dim=1, keepdim=True)
-    gain = projection / own_chroma.square().sum(dim=1, keepdim=True).clamp_min(1e-6)
-    brightness = torch.maximum(brightness, _MIN_BRIGHTNESS * own_brightness)
-    nearest = brightness + gain.clamp(*_CHROMA_GAINS) * own_chroma
-    distance = (mapped - nearest).square().sum(dim=1, keepdim=True).sqrt()
-    return torch.lerp(nearest, mapped, _COLOR_TOLERANCE / distance.clamp_min(_COLOR_TOLERANCE))
+    if not skin.any():
+        return stylized
+    size = size_of(skin)
+    cell_px = _TONE_CELL_FRACTION * max(size)
+    difference = resize(content, size, "bilinear") - resize(stylized, size, "bilinear")
+    mean_difference = blur(skin * difference, cell_px) / blur(skin, cell_px).clamp_min(0.1)
+    return (stylized + resize(skin * mean_difference, size_of(stylized), "bilinear")).clamp(0, 1)
 
 
-def _skin_likelihood(image: torch.Tensor) -> torch.Tensor:
-    """Skin of every tone has nearly the same hue, so the brightness is ignored."""
-    rgb = to_array(image, np.float32).clip(0, 1)
-    hue, saturation, value = cv2.split(cv2.cvtColor(rgb, cv2.COLOR_RGB2HSV))
+def _match_skin_hue(rgb: FloatArray) -> FloatArray:
+    """Returns how near the hue of each pixel of (H, W, 3) is to the hue of skin, in [0, 1]."""
+    hue = cv2.cvtColor(rgb, cv2.COLOR_RGB2HSV)[..., 0]
     hue_distance = (hue - _HUE_DEGREES + 180) % 360 - 180
-    likelihood = np.exp(-np.square(np.square(hue_distance / _HUE_RADIUS_DEGREES)))
-    saturation *= value / (value + 0.1)  # that of nearly black pixels is noise
-    likelihood *= np.interp(saturation, _SATURATIONS, (0, 1, 1, 0))
-    return to_tensor(gaussian_blur(likelihood, 1))
+    return np.exp(-np.square(np.square(hue_distance / _HUE_RADIUS_DEGREES)))
+
+
+def _match_skin_range(rgb: FloatArray) -> FloatArray:
+    """Returns the generic likelihood of skin, (H, W). It ignores the brightness of (H, W, 3)."""
+    _, saturation, value = cv2.split(cv2.cvtColor(rgb, cv2.COLOR_RGB2HSV))
+    saturation *= value / (value + 0.1)  # the saturation of nearly black pixels is noise
+    likelihood = _match_skin_hue(rgb) * np.interp(saturation, _SATURATIONS, (0, 1, 1, 0))
+    return gaussian_blur(likelihood.astype(np.float32), 1)
+
+
+def _match_face_color(rgb: FloatArray, face_color: FloatArray) -> FloatArray:
+    """Returns how similar each pixel of (H, W, 3) is to a face's RGB colour, in [0, 1]."""
+    rgb = gaussian_blur(rgb, 1) + np.float32(0.02)  # black pixels have no chroma of their own
+    face_color = face_color + np.float32(0.02)
+    channel_mean = np.full((1, 3), 1 / 3)
+    brightness = cv2.transform(rgb, channel_mean)
+    face_chroma = face_color / face_color.mean() - 1
+    chroma = rgb / brightness[..., None] - 1
+    squared_distance = cv2.transform(np.square(chroma - face_chroma), channel_mean)
+    squared_tolerance = _FACE_CHROMA_TOLERANCE**2 * np.square(face_chroma).mean() + 1e-6
+    chroma_error = squared_distance / squared_tolerance
+    log_ratio = np.log(brightness / face_color.mean())
+    brightness_error = np.square(log_ratio / math.log(_FACE_BRIGHTNESS_TOLERANCE))
+    return np.exp(-np.square(chroma_error) - np.square(brightness_error), dtype=np.float32)
