@@ -1,14 +1,19 @@
 """Tests for patch replacement."""
 
+import math
+
 import numpy as np
 import pytest
 import torch
 
+from benchmarks.styles import SAMPLES
+from vidstyle.media.images import read_style
 from vidstyle.nst.patches import match_patches
 from vidstyle.nst.schedule import PatchSearch
 from vidstyle.nst.style_bank import ScaledStyle
 from vidstyle.ops.contours import contour_angles
-from vidstyle.ops.convert import to_array
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.resize import resize
 
 UNIFORM_WEIGHTS = torch.ones(1, 1, 1, 1)
 
@@ -67,3 +72,16 @@ def test_flat_style_covers_image_of_any_size(size, patch_size):
         match(gray, style, UNIFORM_WEIGHTS, patch_size),
         gray,
     )
+
+
+@pytest.mark.parametrize("patch_size", [4, 6, 8])
+@pytest.mark.parametrize("name", ["great-wave.jpg", "auvers.jpg"])
+def test_flat_color_gets_texture_without_a_lattice(name, patch_size):
+    style = to_tensor(resize(read_style(SAMPLES / "styles" / name), (128, 192)))
+    flat = style.mean(dim=(2, 3), keepdim=True).expand(1, 3, 96, 96).contiguous()
+    texture = match(flat, style, UNIFORM_WEIGHTS, patch_size)[0, :, 12:84, 12:84].mean(dim=0)
+    stride = math.ceil(patch_size / PatchSearch().overlap)
+    cells = texture.unfold(0, stride, stride).unfold(1, stride, stride)
+    periodic_part = cells.mean(dim=(0, 1))
+    assert texture.std() > 0.003
+    assert periodic_part.std(correction=0) < 0.2 * texture.std()

@@ -314,6 +314,11 @@ def test_tiny_image_raises() -> None:
         stylize_still(make_stylizer(), PANORAMA[:3, :96])
 
 
+def test_style_layer_that_is_too_deep_for_the_image_raises() -> None:
+    with pytest.raises(UsageError, match="relu5_1 is too deep for an image of 64×12 pixels"):
+        stylize_still(make_stylizer(style={"layers": ["relu5_1"]}), PANORAMA[:12, :64])
+
+
 def test_keyframe_preserves_strokes_next_to_disocclusion() -> None:
     first, keyframe = stack_images(make_stylizer().video(panning(2, speed=8)))
     assert np.abs(keyframe[8:-8, 78:82] - first[8:-8, 86:90]).mean() < 4

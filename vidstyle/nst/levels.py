@@ -10,6 +10,7 @@ import numpy as np
 import torch
 
 from vidstyle.config.settings import Settings
+from vidstyle.errors import UsageError
 from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.inputs import MIN_STYLE_COVERAGE, StyleBlend, StylizationInputs
 from vidstyle.nst.losses import STYLE_LOSSES
@@ -19,7 +20,7 @@ from vidstyle.nst.patches import match_patches
 from vidstyle.nst.schedule import Level, PatchBlend
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.nst.terms import TERMS, Tile
-from vidstyle.nst.vgg import VGG, Features
+from vidstyle.nst.vgg import VGG, Features, layer_size
 from vidstyle.ops.contours import contour_angles, smooth_along_contours
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import luminance_detail
@@ -71,6 +72,7 @@ class LevelRunner:
         progress: ProgressCallback,
     ) -> torch.Tensor:
         """Like `optimize`, for a part of the level. `weights`, (h, w), are 0 where it was cut."""
+        _check_layers_fit(level)
         network = self.bank.pruned_network if level.is_pruned else self.bank.network
         mask = inputs.update_mask
         tile = Tile(
@@ -178,6 +180,17 @@ class LevelRunner:
         detail = luminance_detail(inputs.content, _GUIDE_DETAIL_PX)
         weight = _GUIDE_DETAIL_WEIGHT * self.settings.content.amount
         return (image + weight * inputs.reinitialize_mask * (1 - inputs.faces) * detail).clamp(0, 1)
+
+
+def _check_layers_fit(level: Level) -> None:
+    """Raises UsageError if pooling leaves nothing of the level's image at a style layer."""
+    for layer in level.style_layers:
+        if not min(layer_size(level.size, layer)):
+            height, width = level.size
+            raise UsageError(
+                f"--style-layers: {layer} is too deep for an image of {width}×{height} pixels; "
+                "add a shallow layer such as relu1_1, or raise --size"
+            )
 
 
 def _spare_subjects(blend: PatchBlend, inputs: StylizationInputs) -> torch.Tensor:

@@ -62,7 +62,7 @@ def match_patches(
     targets = (candidates @ axes).to(device)
     std = float(targets.var(dim=0).sum().sqrt()) + _MIN_STD
 
-    grid = PatchGrid(angles, mask, math.ceil(patch_size / search.overlap))
+    grid = PatchGrid(angles, mask, math.ceil(patch_size / search.overlap), generator)
     ramp = torch.hann_window(patch_size + 2, periodic=False)[1:-1].square()
     coverage = grid.paste(image.new_ones(len(grid.indices), patch_size**2), ramp)
     matched = image

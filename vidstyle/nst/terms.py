@@ -130,7 +130,7 @@ def build_total_variation_term(tile: Tile) -> Loss:
 def build_structure_term(tile: Tile) -> Loss:
     """Ties the low frequencies to the result of the coarse levels."""
     pool = partial(functional.avg_pool2d, kernel_size=_STRUCTURE_POOL_PX, ceil_mode=True)
-    target = tile.upload(pool(tile.initial))
+    target = pool(tile.upload(tile.initial))  # a device may pool the border unlike the CPU
     return lambda features: (pool(features["input"]) - target).square().mean()
 
 

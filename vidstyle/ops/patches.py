@@ -63,21 +63,33 @@ class Poses(NamedTuple):
 
 
 class PatchGrid:
-    """The patches of a regular grid that touch a mask, (1, 1, h, w) of any size.
+    """The patches of a grid that touch a mask, (1, 1, h, w) of any size.
 
     Args:
         angles: (H, W): the direction of the patches. It sets the size of the image.
         stride: the distance between the patches, in pixels.
+        generator: if given, moves each patch to a random pixel of its grid cell. On a regular grid,
+            a flat region gets copies of one patch, which form a lattice of dots.
 
     Attributes:
         indices: those of the patches in the whole grid, (N,).
     """
 
-    def __init__(self, angles: FloatArray, mask: torch.Tensor, stride: int) -> None:
+    def __init__(
+        self,
+        angles: FloatArray,
+        mask: torch.Tensor,
+        stride: int,
+        generator: torch.Generator | None = None,
+    ) -> None:
         rows, columns = (torch.arange(0, side + stride, stride) for side in size_of(angles))
         covered = dilate(resize(mask, (len(rows), len(columns)), "bilinear"), 2)
         self.indices = covered.flatten().nonzero()[:, 0]
-        self.poses = Poses.along(angles, torch.cartesian_prod(rows, columns)[self.indices])
+        centers = torch.cartesian_prod(rows, columns)
+        if generator is not None:
+            centers += torch.randint(stride, centers.shape, generator=generator)
+            centers = centers.minimum(torch.tensor(size_of(angles)))
+        self.poses = Poses.along(angles, centers[self.indices])
         self._stride = stride
 
     def paste(self, patches: torch.Tensor, ramp: torch.Tensor) -> torch.Tensor:

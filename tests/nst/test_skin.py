@@ -1,0 +1,114 @@
+"""Tests that people keep their skin tone, on a portrait in the ten tones of the Monk scale."""
+
+from functools import cache
+from pathlib import Path
+
+import cv2
+import numpy as np
+import pytest
+
+from benchmarks.styles import SAMPLES
+from vidstyle import Stylizer
+from vidstyle.media.images import read_style
+from vidstyle.nst.inputs import StyleBlend
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.resize import resize
+
+MONK_TONES = "f6ede4 f3e7db f7ead0 eadaba d7bd96 a07e56 825c43 604134 3a312a 292420".split()  # noqa: SIM905
+"""The Monk Skin Tone Scale (Monk 2019), from light to dark."""
+COLORED_STYLES = "auvers", "composition", "great-wave", "stained-glass", "starry-night"
+SIDE = 128
+FACE = np.s_[44:70, 52:78]
+MAX_SHIFT = 15
+"""In CIE L*."""
+
+
+@cache
+def read_sample_style(style):
+    return resize(read_style(SAMPLES / "styles" / f"{style}.jpg"), (128, 160))
+
+
+def make_portrait(tone):
+    """Returns a portrait whose face has its own shading, and `tone` as its median colour."""
+    photo = resize(read_style(Path(__file__).with_name("hopper.jpg")), (SIDE, SIDE))
+    oval = cv2.ellipse(np.zeros((SIDE, SIDE)), (65, 54), (24, 28), 0, 0, 360, 1, -1)
+    oval = cv2.GaussianBlur(oval, (0, 0), 1.5)[..., None]
+    grey = photo.mean(axis=2, keepdims=True)
+    shading = np.sqrt(grey / np.median(grey[FACE]))
+    color = np.array([*bytes.fromhex(tone)])
+    face = color * np.minimum(shading, 255 / color.max())
+    return (photo + oval * (face - photo)).round().astype(np.uint8)
+
+
+def measure_lab(image):
+    """Returns the mean CIE L*, a* and b*."""
+    return cv2.cvtColor(image / np.float32(255), cv2.COLOR_RGB2Lab).mean(axis=(0, 1))
+
+
+def transfer_colors(style, image):
+    colors = Stylizer(read_sample_style(style))._fit_colors(image / np.float32(255))
+    return to_array(colors.apply(to_tensor(image), StyleBlend((1.0,))))
+
+
+def assert_tone_is_kept(source, result, face=FACE):
+    shift = measure_lab(result[face])[0] - measure_lab(source[face])[0]
+    frame_shift = measure_lab(result)[0] - measure_lab(source)[0]
+    assert min(-MAX_SHIFT, frame_shift) <= shift <= MAX_SHIFT
+
+
+@pytest.mark.parametrize("tone", MONK_TONES)
+@pytest.mark.parametrize("style", COLORED_STYLES)
+def test_color_transfer_keeps_every_tone(style, tone):
+    portrait = make_portrait(tone)
+    assert_tone_is_kept(portrait, transfer_colors(style, portrait))
+
+
+@pytest.mark.parametrize(
+    ("style", "tone", "preset"),
+    [
+        ("composition", MONK_TONES[7], "balanced"),
+        ("great-wave", MONK_TONES[9], "draft"),
+        ("starry-night", MONK_TONES[4], "balanced"),
+    ],
+)
+def test_skin_has_one_tone_in_first_frames_new_pixels_and_keyframes(style, tone, preset):
+    """The face is hidden in frame 1 and back, elsewhere, in frame 2. Frame 4 is a keyframe."""
+    portrait = make_portrait(tone)
+    hidden = portrait.copy()
+    hidden[20:90, 36:94] = 60, 110, 200
+    shifts = 0, 0, 30, -30, -30
+    images = [np.roll(portrait, shift, axis=1) for shift in shifts]
+    images[1] = hidden
+    results = [*Stylizer(read_sample_style(style), preset=preset, cuts="none").video(images)]
+    colors = []
+    for index in (0, 2, 4):
+        result = np.roll(results[index], -shifts[index], axis=1)
+        assert_tone_is_kept(portrait, result)
+        colors.append(measure_lab(result[FACE]))
+    assert np.linalg.norm(np.ptp(colors, axis=0)) < 5
+
+
+def test_black_clothes_stay_darker_than_dark_skin():
+    result = transfer_colors("composition", make_portrait(MONK_TONES[7]))
+    assert measure_lab(result[100:116, 24:44])[0] < measure_lab(result[FACE])[0]
+
+
+def test_face_before_an_orange_wall_stays_warm_and_the_wall_takes_the_style():
+    portrait = make_portrait(MONK_TONES[5])
+    portrait[:, :38] = portrait[:, 92:] = 225, 125, 45
+    result = transfer_colors("starry-night", portrait)
+    red, green, blue = result[FACE].mean(axis=(0, 1))
+    assert red > green > blue
+    assert measure_lab(result[:, :30])[1] < 5  # no redness is left
+
+
+def test_close_up_stays_warm():
+    close_up = resize(make_portrait(MONK_TONES[5])[30:82, 42:88], (SIDE, SIDE))
+    red, green, blue = transfer_colors("starry-night", close_up)[32:96, 32:96].mean(axis=(0, 1))
+    assert red > green > blue
+
+
+def test_underexposed_skin_brightens():
+    portrait = make_portrait(MONK_TONES[4]) // 5
+    result = transfer_colors("composition", portrait)
+    assert measure_lab(result[FACE])[0] > measure_lab(portrait[FACE])[0] + MAX_SHIFT
