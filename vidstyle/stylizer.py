@@ -265,7 +265,7 @@ class Stylizer:
             on_step,
         )
         if context.has_effect:
-            _ = self._style_bank  # load it on the caller's thread, where Ctrl-C stops a download
+            _ = self._style_bank, self._cpu_network  # on this thread, Ctrl-C stops a download
         return context
 
     def __getstate__(self) -> object:

@@ -93,13 +93,28 @@ def test_black_clothes_stay_darker_than_dark_skin():
     assert measure_lab(result[100:116, 24:44])[0] < measure_lab(result[FACE])[0]
 
 
-def test_face_before_an_orange_wall_stays_warm_and_the_wall_takes_the_style():
-    portrait = make_portrait(MONK_TONES[5])
+def test_dark_face_beside_a_light_face_stays_lighter_than_black_clothes():
+    pair = np.hstack([make_portrait(MONK_TONES[7]), make_portrait(MONK_TONES[3])])
+    result = transfer_colors("composition", pair)
+    assert measure_lab(result[100:116, 24:44])[0] < measure_lab(result[FACE])[0]
+
+
+@pytest.mark.parametrize("tone", MONK_TONES[3:])
+def test_face_before_an_orange_wall_stays_warm_and_the_wall_takes_the_style(tone):
+    portrait = make_portrait(tone)
     portrait[:, :38] = portrait[:, 92:] = 225, 125, 45
     result = transfer_colors("starry-night", portrait)
-    red, green, blue = result[FACE].mean(axis=(0, 1))
-    assert red > green > blue
+    assert_tone_is_kept(portrait, result)
+    assert np.abs(measure_lab(result[FACE]) - measure_lab(portrait[FACE]))[1:].max() < 12
     assert measure_lab(result[:, :30])[1] < 5  # no redness is left
+
+
+def test_grey_footage_keeps_its_tone_without_counting_as_skin():
+    portrait = make_portrait(MONK_TONES[7]).mean(axis=2, keepdims=True).repeat(3, axis=2)
+    portrait = portrait.astype(np.uint8)
+    colors = Stylizer(read_sample_style("composition"))._fit_colors(portrait / np.float32(255))
+    assert not colors.detect_skin(to_tensor(portrait)).any()
+    assert_tone_is_kept(portrait, transfer_colors("composition", portrait))
 
 
 def test_close_up_stays_warm():

@@ -16,7 +16,7 @@ from torch.nn import functional
 
 from vidstyle.nst.vgg import VGG
 from vidstyle.ops.convert import to_tensor
-from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.ops.resize import blur, fit_size, resize, size_of
 
 FACE_LAYER = "relu5_2"
 _TEMPLATE_SIZES = ((96, 192), (144, 288))
@@ -26,6 +26,10 @@ _FULL_SIMILARITY = 0.3
 """Cosine similarity at which the confidence is 1."""
 _SEARCH_SIDES_PX = 224, 96
 """Longer sides at which `locate_faces` looks for faces, in this order."""
+_BRIGHTNESS_CELL_FRACTION = 1 / 14
+"""Size of the areas whose brightness `locate_faces` equalises, relative to the longer side."""
+_BRIGHTNESS_OFFSET = 0.1
+"""Added to the local brightness, in RGB units, so that the noise of shadows is not amplified."""
 _PHOTO_MEAN = 0.45
 """Mean of the pixels of a typical photo, in [0, 1]."""
 _PHOTO_STD = 0.25
@@ -49,7 +53,12 @@ def locate_faces(frame: torch.Tensor, network: VGG) -> torch.Tensor:
 
     If no face is certain at the first scale, a smaller scale is searched for a close-up.
     """
-    image = normalize_exposure(frame, frame)
+    # Without dividing by the local brightness, dark faces before a light background are missed.
+    brightness = blur(
+        frame.mean(dim=1, keepdim=True), _BRIGHTNESS_CELL_FRACTION * max(size_of(frame))
+    )
+    relative = frame / (brightness.clamp_min(0) + _BRIGHTNESS_OFFSET)
+    image = normalize_exposure(relative, relative)
     confidences = []
     for side in _SEARCH_SIDES_PX:
         scaled = resize(image, fit_size(size_of(frame), side))

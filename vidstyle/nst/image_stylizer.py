@@ -173,7 +173,9 @@ class ImageStylizer:
         image = resize(image, schedule.size).clamp(0, 1)
         image = self._smooth_contours(image, inputs, small.people * small.reinitialize_mask)
         if self._colors.transfers:
-            skin = small.skin * small.people * small.reinitialize_mask
+            # Arms are not salient, but in a shot with a face, skin colours are likely to be skin.
+            people = small.people.clamp_min(self._colors.detect_skin.face_confidence)
+            skin = small.skin * people * small.reinitialize_mask
             image = restore_skin_tone(image, inputs.content, skin)
         update_mask = resize(inputs.update_mask, schedule.size, "bilinear")
         return torch.lerp(image, self._colors.clamp_chroma(image, inputs.blend), update_mask)

@@ -24,8 +24,8 @@ _HUE_RADIUS_DEGREES = 28.0
 _SATURATIONS = (0.06, 0.25, 0.7, 0.95)
 """HSV saturations at which the likelihood starts to rise, reaches 1, starts to fall and is 0."""
 _SCENERY_FRACTIONS = (0.3, 0.7)
-"""Skin-coloured fractions of a frame between which the generic model is switched off. Sand, fur or
-wood that fills the frame must change for the style to show."""
+"""Fractions of a frame with skin hues, but unlike its faces, between which the generic model is
+switched off. Sand, fur or wood that fills the frame must change for the style to show."""
 _FACE_CHROMA_TOLERANCE = 0.6
 """Distance from a face's relative chroma, as a fraction of that chroma, at which a pixel stops
 counting as the same skin. At 1, grey would count."""
@@ -37,7 +37,7 @@ Highlights on dark skin are nearly grey, and would otherwise become pale blotche
 _MAX_BRIGHTNESS_GAIN = 1.12
 """Largest factor on the brightness of skin. An offset instead would flatten the shading."""
 _MAX_BRIGHTNESS_FALL = 0.05
-"""How much darker skin may become in any style, in RGB units. That is about 5 in CIE L*."""
+"""Darkening of skin that every style may cause, in RGB units. That is about 5 in CIE L*."""
 _DARK_STYLE_FRACTION = 0.5
 """Fraction of the whole frame's darkening that skin may share, if that exceeds the fixed limit.
 With less, faces would glow in a dark style."""
@@ -47,7 +47,7 @@ _CHROMA_GAINS = (0.9, 1.4)
 """Range of the factor on the chroma of skin in which the skin still looks like skin."""
 _COLOR_TOLERANCE = 0.05
 """RGB distance by which skin may exceed the other limits, towards the colours of the style."""
-_TONE_CURVE_WIDTH = 0.25
+_TONE_CURVE_WIDTH = 0.4
 """Range of brightness above a face's, in RGB units, over which `limit_shadows` ends. With less,
 highlights on dark skin would be blotches."""
 _TONE_CELL_FRACTION = 1 / 32
@@ -64,38 +64,47 @@ class SkinDetector:
 
     Attributes:
         face_confidence: how certain it is that the reference frame shows a face, in [0, 1].
-        face_color: the median RGB colour of the faces, (3,) in [0, 1].
+        face_level: the typical brightness of the darkest face, in [0, 1].
     """
 
     def __init__(self, reference_frame: torch.Tensor, faces: torch.Tensor | None = None) -> None:
         rgb = to_array(reference_frame, np.float32).clip(0, 1)
-        fraction = float(_match_skin_range(rgb).mean())
-        self._generic_weight = float(np.interp(fraction, _SCENERY_FRACTIONS, (1, 0)))
         self.face_confidence = 0.0
-        self.face_color = np.ones(3, np.float32)
+        self.face_level = 1.0
+        self._face_color = None
         if faces is not None and faces.any():
             confidence = to_array(resize(faces, size_of(rgb), "bilinear"), np.float32)[..., 0]
             # Only the core of a detection is certain to be on the face.
-            weights = (confidence**4 * _match_skin_hue(rgb)).ravel()
+            weights = confidence**4 * _match_skin_hue(rgb)
+            pixels = rgb[weights >= weights.max() / 2]
             self.face_confidence = float(weights.max())
-            is_face = weights >= self.face_confidence / 2
-            self.face_color = np.median(rgb.reshape(-1, 3)[is_face], axis=0)
+            self.face_level = float(np.quantile(pixels.mean(axis=1), 0.25))
+            color = np.median(pixels, axis=0)
+            if np.ptp(color) > _SATURATIONS[0] * color.max():  # grey would match any grey footage
+                self._face_color = color
+        scenery_fraction = np.mean(_match_skin_range(rgb) * (1 - self._match_face(rgb)))
+        self._generic_weight = float(np.interp(scenery_fraction, _SCENERY_FRACTIONS, (1, 0)))
 
     def __call__(self, image: torch.Tensor) -> torch.Tensor:
         """Returns the likelihood of skin, (1, 1, H, W) in [0, 1], for (1, 3, H, W) in [0, 1]."""
         rgb = to_array(image, np.float32).clip(0, 1)
-        likelihood = self._generic_weight * _match_skin_range(rgb)
-        if self.face_confidence:
-            similarity = _match_face_color(rgb, self.face_color)
-            likelihood = np.maximum(likelihood, self.face_confidence * similarity)
+        likelihood = np.maximum(
+            self._generic_weight * _match_skin_range(rgb), self._match_face(rgb)
+        )
         diameter = round(_HOLE_FRACTION * min(size_of(rgb))) | 1
         disc = cv2.getStructuringElement(cv2.MORPH_ELLIPSE, (diameter, diameter))
         levels = cv2.convertScaleAbs(likelihood, alpha=255)  # morphology is faster in 8 bits
         return to_tensor(np.asarray(cv2.morphologyEx(levels, cv2.MORPH_CLOSE, disc), np.uint8))
 
+    def _match_face(self, rgb: FloatArray) -> FloatArray | float:
+        """Returns the likelihood of skin, (H, W), according to the colour of the detected faces."""
+        if self._face_color is None:
+            return 0.0
+        return self.face_confidence * _match_face_color(rgb, self._face_color)
+
 
 class SkinLimits:
-    """How far one style may change the skin in a shot. Images are (1, 3, H, W) in [0, 1]."""
+    """The limits on one style's change of skin in a shot. Images are (1, 3, H, W) in [0, 1]."""
 
     def __init__(
         self, reference_frame: torch.Tensor, style: torch.Tensor, skin: SkinDetector
@@ -114,7 +123,7 @@ class SkinLimits:
         """
         if not self._skin.face_confidence:
             return mapped
-        face = float(self._skin.face_color.mean())
+        face = self._skin.face_level
         top = self._max_gain * face + _COLOR_TOLERANCE
         knots = 0, face, face + _TONE_CURVE_WIDTH
         ceiling = np.interp(original.mean(dim=1).numpy(), knots, (top / 2, top, max(top, 1)))
