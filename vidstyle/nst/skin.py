@@ -26,6 +26,9 @@ _SATURATIONS = (0.06, 0.25, 0.7, 0.95)
 _SCENERY_FRACTIONS = (0.3, 0.7)
 """Fractions of a frame with skin hues, but unlike its faces, between which the generic model is
 switched off. Sand, fur or wood that fills the frame must change for the style to show."""
+_FACE_SCORES = 0.05, 0.3
+"""Range over which a detection starts to count as a face. The score is the fourth power of the face
+confidence, times the match of the hue. A cat scores about 0.01."""
 _FACE_CHROMA_TOLERANCE = 0.6
 """Distance from a face's relative chroma, as a fraction of that chroma, at which a pixel stops
 counting as the same skin. At 1, grey would count."""
@@ -77,7 +80,7 @@ class SkinDetector:
             # Only the core of a detection is certain to be on the face.
             weights = confidence**4 * _match_skin_hue(rgb)
             pixels = rgb[weights >= weights.max() / 2]
-            self.face_confidence = float(weights.max())
+            self.face_confidence = float(np.interp(weights.max(), _FACE_SCORES, (0, 1)))
             self.face_level = float(np.quantile(pixels.mean(axis=1), 0.25))
             color = np.median(pixels, axis=0)
             if np.ptp(color) > _SATURATIONS[0] * color.max():  # grey would match any grey footage
