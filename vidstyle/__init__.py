@@ -5,6 +5,21 @@ Example:
 
     image = vidstyle.Stylizer("style.jpg", preset="draft")("photo.jpg")
     vidstyle.stylize("clip.mp4", "style.jpg", "stylized.mp4", progress=vidstyle.ProgressBar())
+
+To read the code, start with `stylizer`. Modules and packages, from the highest level down:
+
+- `cli`, `studio`: the command and the browser UI.
+- `pipeline`: resumable jobs on files, `stylize` and `stylize_batch`.
+- `stylizer`: `Stylizer`, which stylizes images and frames in memory.
+- `temporal`: temporally consistent stylization of one shot.
+- `shots`, `tracking`: cut detection and measurements of a shot; object masks.
+- `nst`: neural style transfer of one image: the network, the losses and the optimisers.
+- `flow`: optical flow and occlusion masks.
+- `media`: reading and writing of videos and images.
+- `ops`: stateless image operations.
+- `config`: settings, presets and flags.
+- `console`, `progress`: terminal output and progress events.
+- `concurrency`, `device`, `errors`, `paths`, `types`: shared utilities.
 """
 
 from __future__ import annotations
@@ -74,7 +89,7 @@ _LAZY_IMPORTS = {
     "stylize": "vidstyle.pipeline.run",
     "stylize_batch": "vidstyle.pipeline.batch",
 }
-"""Names that are imported on first use, because FFmpeg and torch take seconds to load."""
+"""Public name → module that is imported on first use: FFmpeg and torch take seconds to load."""
 
 
 def __getattr__(name: str) -> Any:

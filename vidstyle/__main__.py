@@ -7,7 +7,10 @@ import sys
 
 
 def main() -> int:
-    """Runs the command. Ctrl-C causes no traceback while Python imports it or shuts down."""
+    """Runs the `vidstyle` command and returns the exit code.
+
+    Ctrl-C causes no traceback while Python imports the command's modules or shuts down.
+    """
     if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
     from vidstyle import cli

@@ -49,6 +49,7 @@ Neural style transfer for videos and images.
   vidstyle clip.mp4 style.jpg -o stylized.mp4    stylize a video
   vidstyle photo.jpg style.jpg -o stylized.png   stylize an image
   vidstyle studio clip.mp4                       adjust the settings in a browser"""
+"""Summary and usage examples at the top of `--help`."""
 _SHORT_HELP_FLAGS = (
     "--size",
     "--style-scale",
@@ -57,13 +58,20 @@ _SHORT_HELP_FLAGS = (
     "--start",
     "--end",
 )
+"""Flags of the settings that `--help` lists. `--help-all` lists every setting."""
 _PREVIEW_PRESETS = "balanced,bold,broad-strokes,mosaic,own-colors"
 """The presets that `--preview` compares, unless `--preset` lists others."""
 _INTERRUPTED_MESSAGE = "Interrupted. To resume, run the same command without --fresh."
+"""Message that is printed after Ctrl-C or SIGTERM."""
 
 
 def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
-    """Builds the parser. Without `full_help`, its help lists only the most common settings."""
+    """Builds the argument parser of the `vidstyle` command.
+
+    Args:
+        full_help: whether the help lists every flag. By default, the help lists only the most
+            common settings. The parser accepts all flags either way.
+    """
     parser = argparse.ArgumentParser(
         "vidstyle",
         usage="vidstyle INPUT STYLE [STYLE ...] -o OUTPUT [options]",
@@ -84,20 +92,32 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     add("-o", "--output", metavar="FILE", type=expand_path, help="output path: .mp4, .png, …")
     add_boolean("-y", "--overwrite", help="replace the output if it exists")
     add_boolean("--preview", help="compare presets or styles on one frame")
-    add("--compare", metavar="FILE", type=to_path, help="also write input and output side by side")
+    add(
+        "--compare",
+        metavar="FILE",
+        type=to_path,
+        help="also write the input and the output side by side to FILE",
+    )
     add(
         "--export-keyframes",
         metavar="DIR",
         type=to_path,
-        help="export frames to paint over by hand",
+        help="export frames to paint over by hand and pass to --keyframes",
     )
     add_boolean("--batch", help="stylize every video and image in the directory INPUT")
     add("--preset", metavar="NAME", help=f"built-in settings: {', '.join(presets())}")
     add("--config", metavar="FILE", help="TOML settings file, in the format of a preset")
     add_setting_flags(parser, None if full_help else _SHORT_HELP_FLAGS)
     add_boolean("--fresh", help="discard the frames of an earlier run instead of resuming")
-    add_boolean("--keep-workspace", help="keep all frames, to change strength or codec quickly")
-    add("--workers", metavar="N", type=int, help="stylize N shots in parallel, with Ray")
+    add_boolean(
+        "--keep-workspace", help="keep the stylized frames, to change --strength or --codec quickly"
+    )
+    add(
+        "--workers",
+        metavar="N",
+        type=int,
+        help="stylize N shots or parts of shots in parallel, with Ray",
+    )
     loss_log_help = "write the loss terms of every optimiser step as CSV"
     add(
         "--loss-log",
@@ -106,7 +126,9 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
         help=loss_log_help if full_help else argparse.SUPPRESS,
     )
     add_boolean("-q", "--quiet", help="print errors only")
-    add_boolean("-v", "--verbose", help="log the device, the model, the shots and stage times")
+    add_boolean(
+        "-v", "--verbose", help="log the device, the model, the shots and the time of each stage"
+    )
     add_boolean("--help-all", help="show all settings")
     add(
         "--version",
@@ -118,7 +140,7 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
 
 
 def describe_versions() -> str:
-    """Returns the versions that a bug report needs."""
+    """Returns one line with the versions of vidstyle, torch, Python and the operating system."""
     python = f"Python {platform.python_version()}"
     return f"vidstyle {__version__}, torch {version('torch')}, {python}, {platform.platform()}"
 
@@ -127,7 +149,8 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
     """Parses a command line without the program name. Settings are validated by `settings_of`.
 
     Raises:
-        UsageError: a flag is unknown or has taken the files after it, or there is no input.
+        UsageError: a flag is unknown, INPUT is missing, or a flag with several values has
+            consumed INPUT or STYLE.
     """
     parser = build_parser()
     arguments, unknown = parser.parse_known_intermixed_args(expand_bare_flags(argv))
@@ -144,7 +167,7 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
 
 
 def _check_files_not_taken(arguments: argparse.Namespace) -> None:
-    """Raises UsageError if a flag with several values has taken the input or a style."""
+    """Raises UsageError if a flag with several values has consumed INPUT or STYLE."""
     has_style = arguments.styles or arguments.keyframes
     for info in flag_table():
         values = getattr(arguments, info.keyword)
@@ -175,7 +198,7 @@ class _Terminated(KeyboardInterrupt):
 
 @contextmanager
 def _interrupt_on_signals() -> Iterator[None]:
-    """Makes the first Ctrl-C or SIGTERM unwind the job, and the second end the process at once.
+    """Raises KeyboardInterrupt on the first Ctrl-C or SIGTERM, and exits at once on the second.
 
     A second exception would break the cleanup, whereas a workspace survives a kill. Without a
     handler, process 1 of a container ignores SIGTERM.
@@ -204,10 +227,14 @@ def _interrupt_on_signals() -> Iterator[None]:
 
 @_interrupt_on_signals()
 def main(argv: Sequence[str] | None = None) -> int:
-    """Runs the command.
+    """Runs the `vidstyle` command, and prints an expected error as one line on stderr.
+
+    Args:
+        argv: the command line without the program name. Defaults to `sys.argv[1:]`.
 
     Returns:
-        The exit code: 0, that of a `VidstyleError`, 130 after Ctrl-C, or 143 after SIGTERM.
+        The exit code: 0 on success, 1 if the job failed, 2 for a usage error, 130 after Ctrl-C,
+        or 143 after SIGTERM.
     """
     argv = sys.argv[1:] if argv is None else list(argv)
     configure_runtime()
@@ -229,13 +256,13 @@ def main(argv: Sequence[str] | None = None) -> int:
             summary = _dispatch(arguments, progress)
     except KeyboardInterrupt as interrupt:
         if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
-            signal.signal(signal.SIGINT, lambda *_: None)  # or the line could appear twice
+            signal.signal(signal.SIGINT, lambda *_: None)  # or the message could appear twice
         print_message(_INTERRUPTED_MESSAGE)
         return 128 + (signal.SIGTERM if isinstance(interrupt, _Terminated) else signal.SIGINT)
     except VidstyleError as error:
         print_message(f"error: {error}")
         return error.exit_code
-    except OSError as error:  # any access to a path can fail, even a test for its existence
+    except OSError as error:  # any access to a path can fail, even an existence check
         if error.filename is None:
             raise
         print_message(f"error: {error.filename}: {error.strerror}; check the path and permissions")
@@ -250,7 +277,7 @@ def configure_runtime() -> None:
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):  # the locale may not encode a file name
             stream.reconfigure(errors="backslashreplace")
-    warnings.filterwarnings("ignore", module="PIL")  # `media.diagnostics` logs them, once per file
+    warnings.filterwarnings("ignore", module="PIL")  # `media.diagnostics` logs Pillow's warnings
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")  # idle threads sleep instead of spinning
     os.environ.setdefault("MKL_CBWR", "AUTO")  # reproducible results
     os.environ.setdefault("THP_MEM_ALLOC_ENABLE", "1")  # huge pages cause fewer page faults
@@ -280,7 +307,7 @@ def _dispatch(arguments: argparse.Namespace, progress: Progress) -> str:
 
 
 def _run_studio(argv: Sequence[str]) -> None:
-    """Serves the studio until Ctrl-C is pressed. `argv` follows the word `studio`."""
+    """Serves the browser UI until Ctrl-C is pressed. `argv` is the arguments after `studio`."""
     from vidstyle.media.images import read_image_size
     from vidstyle.media.sequences import check_not_stream
     from vidstyle.media.source import open_source
@@ -290,13 +317,15 @@ def _run_studio(argv: Sequence[str]) -> None:
     )
     parser.add_argument("source", metavar="INPUT", type=to_path, nargs="?", help="video or image")
     parser.add_argument(
-        "styles", metavar="STYLE", type=to_path, nargs="*", help="extra style image"
+        "styles", metavar="STYLE", type=to_path, nargs="*", help="extra style image to offer"
     )
-    parser.add_argument("--device", default="auto", help="auto, cpu, cuda, cuda:1, or mps")
+    parser.add_argument(
+        "--device", default="auto", help="compute device: auto, cpu, cuda, cuda:1, or mps"
+    )
     parser.add_argument(
         "--host",
         metavar="ADDRESS",
-        help="accept other machines at this address, such as 0.0.0.0, with a generated password",
+        help="serve other machines on this address, such as 0.0.0.0, behind a generated password",
     )
     arguments = parser.parse_args(argv)
     for path in filter(None, [arguments.source, *arguments.styles]):
@@ -318,13 +347,13 @@ def _run_studio(argv: Sequence[str]) -> None:
     from vidstyle.device import resolve_device
 
     resolve_device(arguments.device)  # fail before the browser opens
-    # Exit at once, as the studio does on Ctrl-C: an exception would wait for its running job.
+    # Exit at once, as the studio does on Ctrl-C: an exception would wait for the running job.
     signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
     studio.main(arguments.source, arguments.styles, arguments.device, arguments.host)
 
 
 def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress: Progress) -> str:
-    """Stylizes one input, or with `--batch` every input in a directory."""
+    """Stylizes one input, or with `--batch` a directory of inputs, and returns a summary."""
     from vidstyle.media.encode import check_no_overlap, check_output
     from vidstyle.media.sequences import written_paths
     from vidstyle.pipeline.batch import stylize_batch
@@ -364,7 +393,7 @@ def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress
 def _run_comparison(
     arguments: argparse.Namespace, settings: Settings, stylized: Path, progress: Progress
 ) -> str:
-    """Writes the input and its stylized version side by side."""
+    """Writes the input and the `stylized` output side by side, and returns a summary."""
     from vidstyle.pipeline.compare import compare
 
     compare(
@@ -393,7 +422,7 @@ def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
 
 
 def _run_keyframe_export(arguments: argparse.Namespace, settings: Settings) -> str:
-    """Exports frames for the user to paint over."""
+    """Exports frames for the user to paint over, and returns instructions for the next step."""
     from vidstyle.pipeline.user_keyframes import export_keyframes
 
     if arguments.output:

@@ -1,4 +1,7 @@
-"""Bounded, order-preserving background work. OpenCV, NumPy, PyAV and torch release the GIL."""
+"""Thread pools that keep the order of their results and limit how far they run ahead.
+
+Threads give real parallelism here, because OpenCV, NumPy, PyAV and torch release the GIL.
+"""
 
 from __future__ import annotations
 
@@ -46,19 +49,28 @@ class TaskQueue(Generic[Result]):
         self._executor.shutdown(cancel_futures=True)
 
     def submit(self, function: Callable[..., Result], *arguments: Any) -> Future[Result]:
-        """Queues a call. It sees the caller's context variables, such as the stage timers."""
+        """Queues `function(*arguments)` and returns the future of the result.
+
+        The function sees the caller's context variables, such as the timers of `progress.timed`.
+        """
         future = self._executor.submit(copy_context().run, function, *arguments)
         self._futures.append(future)
         return future
 
     def results(self, max_pending: int = 0) -> Generator[Result]:
-        """Yields the results that are ready, and waits until at most `max_pending` tasks remain."""
+        """Yields finished results in order, waiting until at most `max_pending` tasks remain.
+
+        The exception of a failed task is raised in place of the task's result.
+        """
         while self._futures and (len(self._futures) > max_pending or self._futures[0].done()):
             yield self._futures.popleft().result()
 
 
 def parallel_map(function: Callable[[Item], Result], items: Iterable[Item]) -> Generator[Result]:
-    """Like `map`, with one thread per core. It reads at most that many items ahead."""
+    """Yields `function(item)` for each item, in order, computed with one thread per core.
+
+    At most one item per thread is read ahead, which bounds memory.
+    """
     threads = thread_count()
     with TaskQueue[Result](threads) as tasks:
         for item in items:
@@ -73,12 +85,14 @@ def map_ahead(
     items: Iterable[Item],
     count: int,
 ) -> Generator[Result]:
-    """Yields `map(function, scan(items))`, which threads compute `count` results ahead.
-
-    The items are read on the calling thread, since they may be tensors on a GPU.
+    """Yields `map(function, scan(items))` in order, computed ahead in background threads.
 
     Args:
-        scan: yields one value for each item, without reading ahead. It runs on a single thread.
+        scan: the sequential stage, which runs on a single thread and may keep state between items.
+            The scan must yield one value for each item, without reading ahead.
+        function: the parallel stage, which runs on a thread pool, once for each value of `scan`.
+        items: the inputs, which are read on the calling thread, since they may be tensors on a GPU.
+        count: the number of results that are computed ahead of the consumer.
     """
     inbox: deque[Item] = deque()
     scanned = scan(inbox.popleft() for _ in repeat(None))
@@ -93,7 +107,7 @@ def map_ahead(
 
 
 def prefetch(items: Iterable[Item]) -> Generator[Item]:
-    """Yields the items, while a thread produces the next one. No item may be None."""
+    """Yields the items, while a background thread produces the next item. No item may be None."""
     iterator = iter(items)
     with TaskQueue[Item | None](1) as tasks:
         tasks.submit(next, iterator, None)

@@ -14,12 +14,12 @@ from tqdm.auto import tqdm
 from vidstyle.progress import Progress, Step
 
 _LATER_FRAME_COST = 0.035
-"""Average cost of a shot's later frames, relative to its first frame."""
+"""Average time to stylize a later frame of a shot, as a fraction of the first frame's time."""
 _MIN_COST_FOR_ESTIMATE = 0.2
-"""Work after which the remaining time is estimated, in the same unit. Before that, the elapsed
-time is mostly model loading."""
+"""Completed work before the remaining time is shown, as a fraction of the first frame's cost.
+Any earlier, the elapsed time is mostly model loading."""
 _LINE_INTERVAL_SECONDS = 30
-"""Time between two lines of progress where a bar cannot be drawn."""
+"""Seconds between two plain progress lines, which replace the bar if stderr is redirected."""
 
 
 def format_duration(seconds: float) -> str:
@@ -33,17 +33,20 @@ def format_duration(seconds: float) -> str:
 
 
 def video_cost(frames: float) -> float:
-    """Estimates the cost of a video's first `frames` frames, relative to its first frame."""
+    """Estimates the time to stylize a video's first `frames` frames, with the first frame as 1."""
     return min(frames, 1) + _LATER_FRAME_COST * max(frames - 1, 0)
 
 
 def print_message(text: str) -> None:
-    """Prints a line to stderr, above the progress bar. A file name in it may have line breaks."""
+    """Prints `text` to stderr as one line, above the progress bar.
+
+    Line breaks, which a file name may contain, become spaces.
+    """
     tqdm.write(" ".join(text.splitlines()), file=sys.stderr)
 
 
 class _TerminalHandler(logging.Handler):
-    """Prints log records.
+    """Prints log records to stderr, above the progress bar.
 
     Repeated warnings are dropped, because a job opens its input several times.
     """
@@ -62,7 +65,10 @@ class _TerminalHandler(logging.Handler):
 
 
 def log_to_terminal(level: int = logging.WARNING) -> None:
-    """Prints the `vidstyle` logger's records of at least `level`. Replaces its other handlers."""
+    """Sends the `vidstyle` logger's records of at least `level` to stderr.
+
+    Any existing handlers of that logger are removed.
+    """
     logger = logging.getLogger("vidstyle")
     logger.handlers[:] = [_TerminalHandler()]
     logger.setLevel(level)
@@ -78,12 +84,12 @@ class ProgressBar(Progress):
 
     Example: `vidstyle.stylize(..., progress=vidstyle.ProgressBar())`.
 
-    If stderr is redirected, it prints a plain line every 30 seconds instead.
+    If stderr is redirected, a plain line is printed every 30 seconds instead of the bar.
     """
 
     def __init__(self) -> None:
         self.stylized_fraction = 0.0
-        """Completed fraction of the stylization, in [0, 1]. Other stages do not change it."""
+        """Completed fraction of the stylization, in [0, 1], without stages such as encoding."""
         self._last_line_time = -math.inf
         self._bar: tqdm[Any] | None = None
         self._source_name = ""
@@ -108,7 +114,10 @@ class ProgressBar(Progress):
         self._show_stylization(done)
 
     def step(self, step: Step) -> None:
-        """Advances the bar within the next frame. A keyframe further ahead counts as that one."""
+        """Advances the bar by the completed fraction of the frame that is being optimised.
+
+        A keyframe that is stylized ahead of its turn counts as the next unfinished frame.
+        """
         self._show_stylization(min(step.frame, self._done_frames) + step.fraction)
 
     def frame(self, index: int, file: Path) -> None:
@@ -119,7 +128,10 @@ class ProgressBar(Progress):
         self._show_stylization(self._done_frames)
 
     def stage(self, name: str, fraction: float = 0.0) -> None:
-        """Redraws the bar. Every update goes through this method, those of stylization too."""
+        """Redraws the bar with the label `name` and the completed `fraction`, in [0, 1].
+
+        Every update goes through this method, including the updates during stylization.
+        """
         if not _can_redraw():
             if time.monotonic() - self._last_line_time >= _LINE_INTERVAL_SECONDS:
                 self._last_line_time = time.monotonic()
@@ -148,7 +160,8 @@ class ProgressBar(Progress):
     def _show_stylization(self, position: float) -> None:
         """Shows how many frames are done, and the remaining time.
 
-        `position` counts frames. Keyframes run ahead of the saved frames, so it can go back.
+        `position` is a fractional number of frames. Keyframes are stylized ahead of the saved
+        frames, so `position` can decrease between calls; the bar never moves back.
         """
         self._position = max(self._position, position)
         if self._total_frames == 1:

@@ -12,7 +12,7 @@ from vidstyle.errors import UsageError
 
 
 def available_devices() -> list[str]:
-    """Returns the names of the devices, in order of preference."""
+    """Returns the names of the usable torch devices, in order of preference: CUDA, MPS, CPU."""
     names = []
     if torch.cuda.is_available():
         names += ["cuda", *(f"cuda:{index}" for index in range(1, torch.cuda.device_count()))]
@@ -22,7 +22,10 @@ def available_devices() -> list[str]:
 
 
 def resolve_device(name: str) -> torch.device:
-    """Returns the named device. `auto` is `VIDSTYLE_DEVICE`, or else the first available one.
+    """Returns the torch device for a value of `--device`, such as `cpu` or `cuda:1`.
+
+    `auto` selects the device that the environment variable `VIDSTYLE_DEVICE` names, or else the
+    first of `available_devices`.
 
     Raises:
         UsageError: the device is not available.
@@ -42,16 +45,17 @@ def resolve_device(name: str) -> torch.device:
 def default_torch_state() -> Iterator[None]:
     """Enables gradients, disables autocast, and makes new tensors float32 on the CPU.
 
-    Use it at every entry point, as a context manager or as a decorator.
-    Background threads can outlast it, so their code must name its dtypes.
+    Wrap every entry point in this context manager or decorator, so that the caller's torch state
+    does not affect the result. The caller's state is restored on exit. Background threads can
+    outlast the context, so code that runs in the background must specify dtypes explicitly.
     """
     with torch.inference_mode(False), ExitStack() as stack:  # also enables gradients
         for device_type in ("cpu", "cuda", "mps"):
             stack.enter_context(torch.autocast(device_type, enabled=False))
         default = torch.empty(0)
-        if not default.is_cpu:  # this context slows every operation down
+        if not default.is_cpu:  # only if needed: a device context slows every operation down
             stack.enter_context(torch.device("cpu"))
-        if default.dtype != torch.float32:  # all threads share this setting
+        if default.dtype != torch.float32:  # all threads share the default dtype
             stack.callback(torch.set_default_dtype, default.dtype)
             torch.set_default_dtype(torch.float32)
         yield

@@ -23,13 +23,16 @@ from contextlib import contextmanager
 _GPU_OUT_OF_MEMORY = re.compile(
     r"(CUDA|HIP|XPU|MPS).* out of memory|_STATUS_ALLOC_FAILED|Invalid buffer size"
 )
+"""Matches the error messages of a failed allocation on a GPU."""
 _CPU_OUT_OF_MEMORY = re.compile(r"DefaultCPUAllocator|bad.alloc|Insufficient memory")
+"""Matches the error messages of a failed allocation in main memory."""
 
 
 class VidstyleError(Exception):
     """Base class of vidstyle's exceptions."""
 
     exit_code = 1
+    """Exit code of the `vidstyle` command after this error."""
 
 
 class UsageError(VidstyleError):
@@ -55,14 +58,14 @@ class OutOfMemoryError(VidstyleError):
 
 
 class BatchError(VidstyleError):
-    """Some inputs of a batch failed. The others were completed."""
+    """Some inputs of a batch failed. All other inputs were stylized."""
 
 
 @contextmanager
 def translate_memory_errors() -> Iterator[None]:
     """Raises `OutOfMemoryError` for a failed allocation in torch, NumPy, OpenCV or Python.
 
-    Use it at every entry point, as a context manager or as a decorator.
+    Wrap every entry point in this context manager or decorator. Other exceptions pass through.
     """
     try:
         yield
@@ -75,5 +78,7 @@ def translate_memory_errors() -> Iterator[None]:
             problem = "out of memory; close other programs and run again to continue"
         else:
             raise
-        traceback.clear_frames(error.__traceback__)  # frees their tensors for the next job
+        traceback.clear_frames(
+            error.__traceback__
+        )  # frees the traceback's tensors for the next job
         raise OutOfMemoryError(f"{problem}, or start over with a lower --size") from error

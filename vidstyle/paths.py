@@ -10,6 +10,7 @@ from typing import TypeGuard
 from vidstyle.errors import UsageError
 
 PathLike = str | os.PathLike[str]
+"""A file system path, as a string or as an object such as `pathlib.Path`."""
 
 
 def is_path(value: object) -> TypeGuard[PathLike]:
@@ -18,15 +19,22 @@ def is_path(value: object) -> TypeGuard[PathLike]:
 
 
 def expand_path(name: PathLike) -> str:
-    """Expands `~`. Unlike a `Path`, the result keeps a leading `./` and a trailing slash."""
+    """Returns a path as a string, with `~` expanded to the home directory.
+
+    Unlike a `Path`, the string keeps a leading `./` and a trailing slash.
+    """
     return os.path.expanduser(os.fsdecode(name))
 
 
 def to_path(name: PathLike, keyword: str | None = None) -> Path:
-    """Converts an argument to a path, with `~` expanded, or raises UsageError.
+    """Converts a user's argument to a `Path`, with `~` expanded to the home directory.
 
     Args:
-        keyword: the name of the argument, unless it is a source, a style or an output.
+        keyword: the name of the argument, for the error message. Omit the name for a source, a
+            style or an output, whose error message recommends `Stylizer` instead.
+
+    Raises:
+        UsageError: `name` is neither a string nor a path object.
     """
     if is_path(name):
         return Path(expand_path(name))

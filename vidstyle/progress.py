@@ -22,29 +22,39 @@ logger = logging.getLogger(__name__)
 Item = TypeVar("Item")
 
 ProgressCallback = Callable[[float, "torch.Tensor | None", Mapping[str, float]], None]
-"""Receives the completed fraction of one image, its current state, (1, 3, h, w), and `Step.losses`
-after every optimiser step. The state is None while only a tile is being optimised."""
+"""Callback `(fraction, image, losses)` that is called after every optimiser step on one image.
+
+`fraction` is the completed fraction of the work, in [0, 1]. `image` is the intermediate result,
+(1, 3, h, w), or None while only a part of the image is being optimised. `losses` maps the name of
+each loss term to the term's weighted value.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One optimiser step."""
+    """Progress report of one optimiser step, as passed to `on_step` and `Progress.step`."""
 
     frame: int
-    """Index of the frame."""
+    """Zero-based index of the frame that is being optimised."""
     fraction: float
-    """Completed fraction of this frame, in [0, 1]."""
+    """Completed fraction of the frame's optimisation, in [0, 1]."""
     image: Callable[[], ImageArray] | None
-    """Returns the current image. None for a tile."""
+    """Function that returns the intermediate result, (H, W, 3) RGB. None while only a tile or the
+    changed regions of a frame are being optimised."""
     losses: Mapping[str, float] = field(default_factory=dict)
     """The weighted value of each loss term before the step, by name."""
 
 
 StepCallback = Callable[[Step], object]
+"""Callback that receives a `Step` after every optimiser step. The return value is ignored."""
 
 
 class Progress:
-    """Receives the events of a job. This base class ignores them."""
+    """Receives the progress events of a job.
+
+    This base class ignores all events. Subclass `Progress`, override the methods for the events
+    that you need, and pass an instance to `vidstyle.stylize` as `progress`.
+    """
 
     def start(self, source: Path, total: int, done: int) -> None:
         """Called before stylization. An earlier run has completed `done` of `total` frames."""
@@ -61,20 +71,27 @@ class Progress:
         """
 
     def stage(self, name: str, fraction: float = 0.0) -> None:
-        """Called during other stages, such as "encoding", with their completed fraction."""
+        """Called during a stage other than stylization, such as "encoding".
+
+        `fraction` is the completed fraction of the stage, in [0, 1].
+        """
 
     def close(self) -> None:
         """Called when the job has ended or failed."""
 
 
 def ignore_progress(*_: object) -> None:
-    """Does nothing."""
+    """Discards a progress report. Serves as the callback when no progress is wanted."""
 
 
 def sub_progress(
     callback: ProgressCallback, start: float, length: float, pass_image: bool = True
 ) -> ProgressCallback:
-    """Returns a callback that maps [0, 1] to [start, start + length]."""
+    """Returns a progress callback for one part of a task, which forwards to the task's `callback`.
+
+    The part's fraction in [0, 1] is mapped to [start, start + length]. Without `pass_image`,
+    `callback` receives None instead of the intermediate image.
+    """
 
     def report(fraction: float, image: torch.Tensor | None, losses: Mapping[str, float]) -> None:
         callback(start + length * fraction, image if pass_image else None, losses)
@@ -83,18 +100,22 @@ def sub_progress(
 
 
 def split_progress(callback: ProgressCallback, costs: Sequence[int]) -> Iterator[ProgressCallback]:
-    """Yields one sub-progress callback per part of a task, weighted by its cost."""
+    """Yields one progress callback per part of a task, which forwards to the task's `callback`.
+
+    Each part covers a span of [0, 1] in proportion to the part's entry in `costs`.
+    """
     total = max(sum(costs), 1)
     for index, cost in enumerate(costs):
         yield sub_progress(callback, sum(costs[:index]) / total, cost / total)
 
 
 _stage_seconds: ContextVar[dict[str, float]] = ContextVar("stage_seconds")
+"""Stage name → accumulated wall time in seconds. Set only inside `record_stage_times`."""
 
 
 @contextmanager
 def record_stage_times() -> Iterator[None]:
-    """Collects the seconds of each `timed` stage inside the block, and logs them at its end."""
+    """Sums the wall time of each `timed` stage in the block, and logs the totals on exit."""
     seconds: dict[str, float] = defaultdict(float)
     token = _stage_seconds.set(seconds)
     try:
@@ -116,7 +137,7 @@ def timed(stage: str) -> Iterator[None]:
 
 
 def timed_iterator(stage: str, items: Iterable[Item]) -> Iterator[Item]:
-    """Yields the items, and adds the time spent producing them to a stage."""
+    """Yields the items, and adds the time to produce each to a stage of `record_stage_times`."""
     iterator = iter(items)
     while True:
         with timed(stage):

@@ -1,4 +1,8 @@
-"""`Stylizer`, which builds the engine for frames in memory and for jobs on files."""
+"""`Stylizer`, the API for images and frames in memory.
+
+A `Stylizer` owns the style images, the network and the flow estimator. Jobs on files
+(`vidstyle.pipeline`) use a `Stylizer` too, so both give the same result.
+"""
 
 from __future__ import annotations
 
@@ -75,6 +79,7 @@ from vidstyle.types import (
 logger = logging.getLogger(__name__)
 
 Masks = MaskLike | Sequence[MaskLike]
+"""A single mask, or a sequence of masks that assigns styles to regions."""
 ImageT = TypeVar("ImageT", Image.Image, npt.NDArray[Any], torch.Tensor)
 
 _FILE_SETTINGS = (
@@ -94,26 +99,30 @@ _FILE_SETTINGS = (
     "--workspace",
     "--debug",
 )
-"""The settings that need timestamps, a second pass over the input, or an output file."""
+"""Flags that `Stylizer` rejects, because the settings need timestamps, a second pass over the
+input, or an output file."""
 _MAX_BLANK_STD = 10
-"""Standard deviation, in 8-bit levels, up to which a frame is too flat as a colour reference."""
+"""Largest standard deviation of a blank frame, in 8-bit levels. `--recolor-style` skips blank
+frames, which are too flat to take colours from."""
 
 
 class Stylizer:
     """Stylizes images and videos in memory, with the same result as the command.
 
     An image is a path, a Pillow image, an array (H, W, C), or a tensor (C, H, W) or (1, C, H, W).
-    It is RGB or RGBA, and uint8, uint16, or float in [0, 1]. A result has the type, dtype and
-    device of its input, and no gradient. For a path, it is a Pillow image, which has 8 bits.
+    The pixels are RGB or RGBA, and uint8, uint16, or float in [0, 1]. A result has the type, dtype
+    and device of the input, and no gradient. The result for a path is an 8-bit Pillow image.
 
     Args:
-        style: an image, or a list of images.
-        settings: a whole configuration, instead of `preset`.
+        style: the style image, or a list of style images to blend or to assign with masks.
+        settings: a complete configuration. Cannot be combined with `preset`.
         preset: the name of a preset, or the path of a settings file.
-        **keywords: settings, named like the flags: `style_scale=2` for `--style-scale 2`.
+        **keywords: overrides of single settings, named like the flags: `style_scale=2` for
+            `--style-scale 2`.
 
     Raises:
-        UsageError: a style, keyword or value is invalid, or a setting needs `stylize`.
+        UsageError: a style, keyword or value is invalid, or a setting applies only to files and
+            needs `vidstyle.stylize`.
         MediaError: a file cannot be read.
     """
 
@@ -136,9 +145,9 @@ class Stylizer:
         styles: Any = style if isinstance(style, list | tuple) else [style]
         if not styles:
             raise UsageError("no style image given; pass at least one")
-        settings.style_weights(len(styles), settings.mask.count)  # raises if they do not match
+        settings.style_weights(len(styles), settings.mask.count)  # raises if the counts differ
         check_init_image(settings)
-        self._build([load_style(one) for one in styles], settings)
+        self._build([load_style(image) for image in styles], settings)
 
     @overload
     def __call__(self, image: PathLike, **options: Any) -> Image.Image: ...
@@ -148,7 +157,8 @@ class Stylizer:
         """Stylizes an image, or each image of a batch (N, C, H, W) independently.
 
         Args:
-            **options: `mask`, (H, W), and `on_step`, as for `video`.
+            **options: `mask`, (H, W) in [0, 1], which is 1 where the style applies, and `on_step`,
+                a callback for every optimiser step. For details, see `video`.
 
         Raises:
             UsageError: the image has the wrong type, shape or range.
@@ -157,7 +167,7 @@ class Stylizer:
             OutOfMemoryError: the GPU or the main memory is full.
         """
         if isinstance(image, torch.Tensor) and image.ndim == 4 and len(image) > 1:
-            return torch.stack([self(one, **options) for one in image])
+            return torch.stack([self(sample, **options) for sample in image])
         (result,) = _isolate(self._stylize([image], is_still=True, **options))
         return result
 
@@ -172,17 +182,24 @@ class Stylizer:
         """Lazily yields the stylized frames of a video, which may have cuts.
 
         `frames` are read ahead by a few keyframe intervals, on the calling thread.
-        To stop early, close the generator. For the errors, see `__call__`.
+        To stop early, close the generator.
 
         Args:
             frames: images of one size and bit depth, such as a tensor (T, C, H, W).
-            mask: (H, W), or (T, H, W) with one per frame, bool or in [0, 1]. It is 1 where the
-                style applies. A list has one mask per style, or one fewer, in which case the last
-                style fills the rest. It replaces the mask files of the settings.
+            mask: a mask that is 1 where the style applies, bool or in [0, 1]: (H, W) for all
+                frames, or (T, H, W) for each frame. A list has one mask per style, or one fewer,
+                in which case the last style fills the rest. Overrides the settings' mask files.
             keyframes: frame index → hand-painted image, which is propagated through its shot.
                 Transparent parts show the frame.
-            on_step: receives a `vidstyle.progress.Step` after every optimiser step. An exception
-                that it raises ends the stylization.
+            on_step: a callback that receives a `vidstyle.progress.Step` after every optimiser
+                step. An exception in the callback ends the stylization.
+
+        Raises:
+            UsageError: a frame has the wrong type, shape or range, or differs from the first frame
+                in size or bit depth.
+            MediaError: a file cannot be read.
+            WeightsError: the model cannot be loaded.
+            OutOfMemoryError: the GPU or the main memory is full.
         """
         if is_path(frames) or not isinstance(frames, Iterable):
             raise UsageError(
@@ -199,6 +216,7 @@ class Stylizer:
         on_step: StepCallback | None = None,
         is_still: bool = False,
     ) -> Generator[Any]:
+        """Yields each image stylized and composited, in the type and dtype of the input."""
         restorers: deque[Restorer] = deque()
         user_keyframes = {index: to_pixels(image)[0] for index, image in (keyframes or {}).items()}
         frames, ahead = tee(self._read_frames(images, is_still, restorers, user_keyframes))
@@ -221,7 +239,11 @@ class Stylizer:
 
     @classmethod
     def for_job(cls, styles: Sequence[ImageArray], settings: Settings) -> Self:
-        """Takes any number of styles, (H, W, 3), as they are, and the settings of a valid `Job`.
+        """Creates the stylizer of a job on files, without the constructor's checks and conversions.
+
+        Args:
+            styles: any number of style images, (H, W, 3), which are used unchanged.
+            settings: the settings of a validated `Job`, which may include file-only settings.
 
         :meta private:
         """
@@ -230,7 +252,9 @@ class Stylizer:
         return stylizer
 
     def recolored(self, frames: Iterable[Frame]) -> Self:
-        """Applies `style.recolor`: the styles take the colours of the first non-blank frame.
+        """Returns a copy whose style images have the colours of the first non-blank frame.
+
+        Returns this stylizer itself if `style.recolor` is off or all frames are blank.
 
         :meta private:
         """
@@ -239,7 +263,9 @@ class Stylizer:
         for frame in frames:
             if frame.rgb.std() > _MAX_BLANK_STD:
                 reference = to_tensor(frame.rgb)
-                styles = [to_array(match_colors(to_tensor(one), reference)) for one in self._styles]
+                styles = [
+                    to_array(match_colors(to_tensor(style), reference)) for style in self._styles
+                ]
                 recolored = copy(self)  # without the features of the old styles
                 recolored._styles = styles
                 return recolored
@@ -251,7 +277,12 @@ class Stylizer:
         user_keyframes: Mapping[int, ImageArray],
         on_step: StepCallback | None,
     ) -> ShotContext:
-        """Returns what `stylize_shot` needs. User keyframes are (H, W, 3), like their frames.
+        """Bundles the settings, styles and estimators that `stylize_shot` needs.
+
+        Loads the network, unless the settings leave the frames unchanged.
+
+        Args:
+            user_keyframes: frame index → hand-painted image, (H, W, 3) at the frame's size.
 
         :meta private:
         """
@@ -269,7 +300,10 @@ class Stylizer:
         return context
 
     def __getstate__(self) -> object:
-        """Leaves out the device, networks and features, which a copy loads on first use."""
+        """Returns the state to pickle or copy, without the device, networks and style features.
+
+        A copy loads the omitted attributes on first use.
+        """
         cached = "_cpu_network", "_device", "_estimate_flow", "_style_bank"
         attributes = {name: value for name, value in vars(self).items() if name not in cached}
         state = super().__getstate__()  # a pair if a subclass has slots
@@ -278,9 +312,10 @@ class Stylizer:
     @translate_memory_errors()
     @default_torch_state()
     def _build(self, styles: Sequence[ImageArray], settings: Settings) -> None:
+        """Initialises the attributes, for both the constructor and `for_job`."""
         self._styles = styles
         self._settings = settings
-        _ = self._estimate_flow  # fail now if it or the device is not available
+        _ = self._estimate_flow  # fail now if the flow estimator or the device is not available
         path = settings.optimize.init_image
         self._init_image = None if path is None else read_style(path, MAX_INIT_PIXELS)
 
@@ -294,7 +329,7 @@ class Stylizer:
 
     @cached_property
     def _style_bank(self) -> StyleBank:
-        """Loaded on first use, since a job without a style needs no network."""
+        """The styles and the network. Loaded lazily: a job without a style needs no network."""
         styles = [to_tensor(style) for style in self._styles]
         run = self._settings.run
         logger.info("device: %s", self._device)
@@ -308,6 +343,7 @@ class Stylizer:
         return load_vgg(self._settings.run.weights, "cpu", self._settings.run.model)
 
     def _fit_colors(self, reference_frame: FloatArray) -> ShotColors:
+        """Fits a shot's colour transfer to a reference frame, (h, w, 3) in [0, 1]."""
         reference = to_tensor(reference_frame)
         faces = None
         if self._settings.method.color_transfer:
@@ -325,9 +361,13 @@ class Stylizer:
         restorers: deque[Restorer],
         keyframes: dict[int, ImageArray],
     ) -> Iterator[Frame]:
-        """Yields frames of the output size, and appends the restorer of each to `restorers`.
+        """Converts the caller's images to frames of the output size, and yields the frames.
 
-        Each of `keyframes` is composited over its frame, in place, before that is yielded.
+        Args:
+            restorers: a queue that receives one function per frame, which converts the stylized
+                frame back to the type and dtype of the caller's image.
+            keyframes: frame index → user keyframe. Each entry is replaced by the keyframe
+                composited over its frame, before the frame is yielded.
         """
         first_format = None
         for index, image in enumerate(images):
@@ -357,20 +397,25 @@ class Stylizer:
             )
 
     def _open_masks(self, mask: Masks, size: Size) -> list[MaskReader]:
+        """Returns a reader for each given mask, or else for each mask file of the settings."""
         masks: list[Any] = [*mask] if isinstance(mask, list | tuple) else [mask]
         if not masks:
             for path in map(Path, self._settings.mask.paths):
                 check_mask(path, size, self._settings.mask.invert)
                 masks += read_masks(path)
-        return [mask_reader(one) for one in masks]
+        return [mask_reader(style_mask) for style_mask in masks]
 
 
 def _cut_indices(settings: Settings) -> list[int | None]:
+    """Returns the frame index of each cut in `--cuts`, or None for a cut given in seconds."""
     return [cut.frames for cut in settings.run.cuts if cut != "none"]
 
 
 def _isolate(results: Generator[Any]) -> Generator[Any]:
-    """Computes each result in our own context. Between results, the caller's applies again."""
+    """Yields `results`, each computed under `default_torch_state` and `translate_memory_errors`.
+
+    Between two results, the caller's torch state applies again.
+    """
     with closing(results):
         while True:
             with translate_memory_errors(), default_torch_state():

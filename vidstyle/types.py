@@ -13,41 +13,43 @@ import numpy as np
 import numpy.typing as npt
 
 MediaKind = Literal["video", "image", "frames"]
+"""Kind of a media path: a video file, a single image, or an image sequence (`frames`)."""
 
 Size = tuple[int, int]
-"""(height, width) in pixels."""
+"""Size of an image, (height, width) in pixels."""
 
 Region = tuple[slice, slice]
-"""The rows and columns of a rectangle."""
+"""Rectangle in an image, as (row slice, column slice)."""
 
 ImageArray = npt.NDArray[np.uint8] | npt.NDArray[np.uint16]
-"""(H, W, 3) RGB, full range, with 8 or 16 bits per channel."""
+"""RGB image, (H, W, 3), full range, with 8 or 16 bits per channel."""
 
 ImageUint8 = npt.NDArray[np.uint8]
-"""(H, W, 3) RGB with 8 bits per channel."""
+"""RGB image, (H, W, 3), with 8 bits per channel."""
 
 FloatArray = npt.NDArray[np.float32]
+"""Array of float32, of any shape and range."""
 
 Mask = npt.NDArray[np.float32]
-"""(H, W) in [0, 1]."""
+"""Soft mask or per-pixel weight, (H, W) in [0, 1]."""
 
 BoolMask = npt.NDArray[np.bool_]
-"""(H, W)."""
+"""Binary mask, (H, W)."""
 
 Flow = npt.NDArray[np.float32]
-"""(H, W, 2) as (dx, dy) in pixels, from the current frame into a reference frame:
+"""Optical flow from the current frame into a reference frame, (H, W, 2) as (dx, dy) in pixels:
 current(x, y) ≈ reference(x + dx, y + dy)."""
 
 
 def to_uint8(image: ImageArray) -> ImageUint8:
-    """Converts uint8 or uint16 to uint8, with rounding."""
+    """Converts a uint8 or uint16 image to uint8, scaling 65535 to 255 with rounding."""
     if image.dtype == np.uint8:
         return np.asarray(image, np.uint8)
     return ((image.astype(np.uint32) + 128) // 257).astype(np.uint8)
 
 
 def to_uint16(image: ImageArray) -> npt.NDArray[np.uint16]:
-    """Converts uint8 or uint16 to uint16."""
+    """Converts a uint8 or uint16 image to uint16, scaling 255 to 65535."""
     if image.dtype == np.uint16:
         return np.asarray(image, np.uint16)
     return image.astype(np.uint16) * np.uint16(257)
@@ -58,66 +60,73 @@ class Frame:
     """A decoded, upright frame and its timestamp."""
 
     index: int
-    """Position in the selected part of the input, counted from 0 without gaps."""
+    """Index of the frame in the selected time range of the input, counted from 0 without gaps."""
     time: Fraction
     """Presentation time in seconds."""
     image: ImageArray = field(repr=False)
+    """RGB pixels, (H, W, 3) uint8 or uint16."""
     name: str = ""
     """File name without the directory. Video frames get numbered names."""
     alpha: npt.NDArray[np.uint8] | npt.NDArray[np.uint16] | None = field(default=None, repr=False)
     """Opacity, (H, W). None if the frame is opaque."""
     is_still: bool = False
-    """Whether this is a single image rather than a frame of a video."""
+    """Whether the frame is a single image rather than a frame of a video."""
     section: int = 0
-    """How many of `run.cuts` precede the frame. Frames of different sections share no shot."""
+    """Number of user-specified cuts (`--cuts`) at or before the frame. Frames with different
+    numbers never belong to the same shot."""
     detect_cuts: bool = True
     """Whether a detected cut may start a shot at this frame."""
 
     @cached_property
     def rgb(self) -> ImageUint8:
-        """The image as uint8."""
+        """The frame's RGB pixels, (H, W, 3), converted to uint8."""
         return to_uint8(self.image)
 
 
 @dataclass(frozen=True, slots=True)
 class MediaInfo:
-    """Properties of the selected part of an input."""
+    """Properties of an input, restricted to the time range that `--start` and `--end` select."""
 
     path: Path
     kind: MediaKind
     width: int
-    """In pixels, after rotation and scaling to `run.size`."""
+    """Frame width in pixels, after rotation and scaling to `--size`."""
     height: int
+    """Frame height in pixels, after rotation and scaling to `--size`."""
     rate: Fraction
     """Nominal frames per second. An estimate if the frame rate is variable."""
     frames: int
+    """Number of frames in the selected range."""
     duration: Fraction
     """Seconds from the start of the first frame to the end of the last."""
     start: Fraction = Fraction(0)
     """Presentation time of the first frame in seconds."""
     has_alpha: bool = False
     number: int = 0
-    """Number of the first frame, as users see it: its position in the whole input, from 0."""
+    """Position of the first selected frame in the whole input, from 0, as messages show it."""
     bytes_per_channel: int = 1
-    """Of the first decoded frame."""
+    """Bytes per colour channel of the first decoded frame: 1 for uint8, 2 for uint16."""
     file_offset: int = 0
-    """What the file names of a numbered sequence (`shot.1001.png`) add to the frame numbers."""
+    """Offset from frame numbers to the numbers in the file names of an image sequence: 1001 if the
+    first file is `shot.1001.png`."""
 
     @property
     def size(self) -> Size:
-        """(height, width) in pixels."""
+        """Frame size, (height, width) in pixels."""
         return self.height, self.width
 
 
 @dataclass(frozen=True, slots=True)
 class Shot:
-    """Consecutive frames without a cut. `frames` is lazy and can be iterated once."""
+    """Consecutive frames without a cut."""
 
     index: int
+    """Position of the shot among the shots of the video, from 0."""
     first: int
     """`Frame.index` of the shot's first frame."""
     frames: Iterator[Frame]
+    """The shot's frames, which are read lazily and can be iterated only once."""
 
 
 MaskReader = Callable[[Frame], Mask]
-"""Returns the mask of a frame, at the frame's size."""
+"""Function that returns the mask of a frame, (H, W) in [0, 1], at the frame's size."""

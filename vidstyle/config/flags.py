@@ -1,4 +1,4 @@
-"""Conversion between settings, command-line flags and the keywords that are named like them."""
+"""Conversion between settings, command-line flags and Python keyword arguments."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from vidstyle.paths import PathLike, is_path
 def add_setting_flags(
     parser: argparse.ArgumentParser, visible: Container[str] | None = None
 ) -> None:
-    """Adds a flag for every setting. A boolean one also gets its negation, such as `--no-loop`.
+    """Adds a flag for every setting, and a negation such as `--no-loop` for boolean settings.
 
     Values are left as strings, for `Settings` to parse and validate.
 
     Args:
-        visible: the flags that the help lists. All of them by default.
+        visible: the flags that the help lists. By default, the help lists every flag.
     """
     for info in flag_table():
         text = info.help if visible is None or info.flag in visible else argparse.SUPPRESS
@@ -34,6 +34,7 @@ def add_setting_flags(
 
 
 def _argparse_options(info: FlagInfo) -> dict[str, Any]:
+    """Returns the keyword arguments of `add_argument` for a setting's flag."""
     if info.annotation is bool:
         return {"action": argparse.BooleanOptionalAction}
     if info.key == "keyframes":  # one value per flag, so that a positional STYLE can follow
@@ -50,7 +51,7 @@ def _argparse_options(info: FlagInfo) -> dict[str, Any]:
 
 
 def expand_bare_flags(argv: Sequence[str]) -> list[str]:
-    """Gives `--preserve-color` the amount 1, unless a number follows it.
+    """Returns `argv` with each `--preserve-color` that lacks a number set to the amount 1.
 
     With argparse's `const`, a path after the flag would be taken for the amount.
     """
@@ -69,7 +70,10 @@ def _is_number(word: str) -> bool:
 
 
 def flag_values(arguments: argparse.Namespace) -> dict[str, dict[str, Any]]:
-    """Returns the settings that were given as flags, as a layer for `Settings.from_mapping`."""
+    """Returns the settings that were given as flags, as `{section: {key: value}}`.
+
+    The values are not validated yet; pass the result to `Settings.from_mapping`.
+    """
     values: dict[str, dict[str, Any]] = {}
     for info in flag_table():
         value = getattr(arguments, info.keyword)
@@ -87,7 +91,8 @@ def resolve_settings(
     """Returns `settings`, a preset or the defaults, overridden by keywords such as `style_scale`.
 
     Args:
-        function: received the keywords. Its own parameters can be suggested for a misspelt one.
+        function: the API function that received the keywords. The function's parameter names are
+            among the suggestions for a misspelt keyword.
 
     Raises:
         UsageError: a keyword or value is invalid, or there are both `settings` and a `preset`.
@@ -116,9 +121,9 @@ def resolve_settings(
 
 
 def format_command(source: Path, styles: Sequence[Path], output: Path, settings: Settings) -> str:
-    """Returns the equivalent command line, quoted for the system's shell.
+    """Returns the `vidstyle` command line that runs a job, quoted for the system's shell.
 
-    It omits the directory of `source` and all settings that have their default value.
+    The command omits the directory of `source` and all settings that have their default value.
     """
     words = ["vidstyle", source.name, *map(str, styles), "-o", str(output)]
     for info in flag_table():

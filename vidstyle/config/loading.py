@@ -15,6 +15,7 @@ from vidstyle.errors import UsageError
 from vidstyle.paths import PathLike, expand_path, to_path
 
 _PRESET_DIRECTORY = Path(__file__).parents[1] / "configs"
+"""Directory of the built-in presets, with one TOML file per preset."""
 if not _PRESET_DIRECTORY.is_dir():  # a source checkout rather than an installed wheel
     _PRESET_DIRECTORY = Path(__file__).parents[2] / "configs"
 
@@ -26,7 +27,7 @@ def presets() -> dict[str, str]:
 
 
 def preset_file(name: PathLike) -> Path:
-    """Returns the file of a preset (`draft`), or a settings file (`custom.toml`).
+    """Returns the TOML file for a preset's name (`draft`) or a file's path (`custom.toml`).
 
     Raises:
         UsageError: there is no such preset or file.
@@ -40,7 +41,11 @@ def preset_file(name: PathLike) -> Path:
 
 
 def preset_values(name: PathLike) -> dict[str, Any]:
-    """Reads the unvalidated values of a preset or a settings file, or raises UsageError."""
+    """Reads a preset or a settings file as unvalidated `{section: {key: value}}`.
+
+    Raises:
+        UsageError: there is no such preset or file, or the file is unreadable or not valid TOML.
+    """
     values = _read_toml(preset_file(name))
     values.pop("description", None)
     return values
@@ -75,14 +80,14 @@ _REQUIREMENTS = {
     "too_short": "a non-empty list",
     "path_not_file": "the path of an existing file",
 }
-"""What a value must be, for each of pydantic's error types."""
+"""Pydantic error type → phrase that completes "must be …" in an error message."""
 
 
 def describe_error(error: ValidationError, labels: Mapping[str, str]) -> str:
     """Describes the first validation error: `--size: must be an integer, not 'big'`.
 
     Args:
-        labels: the dotted name of every setting → what the message calls it.
+        labels: the dotted name of every setting (`run.size`) → the name to show (`--size`).
     """
     first = error.errors()[0]
     name = ".".join(str(part) for part in first["loc"][:2])

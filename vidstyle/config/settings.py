@@ -1,7 +1,8 @@
-"""The schema of the settings, with one section per stage. `config.loading` reads their files.
+"""The schema of the settings, with one section per stage.
 
 This is the only place where defaults and limits are defined. The command-line flags, the format of
-presets (`configs/*.toml`), `docs/options.md` and a workspace's fingerprint are derived from it.
+presets (`configs/*.toml`), `docs/options.md` and a workspace's fingerprint are derived from the
+schema. `config.loading` reads the settings files.
 """
 
 from __future__ import annotations
@@ -49,11 +50,11 @@ VggLayer = Literal[
     "relu5_3",
     "relu5_4",
 ]
-"""The name of an activation that a loss can use. VGG-16 lacks those that end in 4."""
+"""Name of a VGG layer that a loss can use. VGG-16 lacks `relu3_4`, `relu4_4` and `relu5_4`."""
 VGG_LAYERS: tuple[str, ...] = typing.get_args(VggLayer)
-"""All layer names, from shallow to deep."""
+"""Names of all VGG layers that a loss can use, from shallow to deep."""
 FLOW_ESTIMATORS = ("farneback", "raft", "none")
-"""Any other value of `flow.estimator` is a directory."""
+"""Names of the optical flow estimators. Any other `--flow` is a directory of .flo files."""
 
 
 # Values parsed from strings -----------------------------------------------------------------------
@@ -64,11 +65,13 @@ class Position:
     """An offset from the start of a video, in either seconds or frames."""
 
     seconds: Fraction = Fraction(0)
+    """Offset in seconds. Applies only if `frames` is None."""
     frames: int | None = None
+    """Offset in frames, or None if the offset is in seconds."""
 
     @classmethod
     def parse(cls, value: object) -> Self:
-        """Parses `12.5` or `12.5s`, `[HH:]MM:SS.mmm`, or `48f`.
+        """Parses seconds (`12.5` or `12.5s`), `[HH:]MM:SS.mmm`, or a frame number (`48f`).
 
         Raises:
             ValueError: the value has none of these formats.
@@ -93,17 +96,17 @@ class Position:
 
 @dataclass(frozen=True, slots=True)
 class Pixel:
-    """A position in a frame, counted from its top left corner."""
+    """Pixel coordinates in a frame, counted from the top left corner."""
 
     x: int
     y: int
 
     @classmethod
     def parse(cls, value: object) -> Self:
-        """Parses `320,180` or a pair of integers.
+        """Parses the coordinates X,Y from a string such as `320,180` or from a pair of integers.
 
         Raises:
-            ValueError: the value is neither.
+            ValueError: the value is not a pair of non-negative integers.
         """
         text = ",".join(map(str, value)) if isinstance(value, tuple | list) else str(value)
         match = re.fullmatch(r"([0-9]{1,9}), *([0-9]{1,9})", text)
@@ -116,7 +119,9 @@ class Pixel:
 
 
 _SCHEDULE_ENTRY = re.compile(r"\s*(?P<time>[0-9][0-9:.]*[sf]?)\s*:\s*(?P<path>\S.*?)\s*")
+"""Matches one `TIME: IMAGE` entry of `--style-schedule`."""
 _SCHEDULE_SEPARATOR = re.compile(r",(?=\s*[0-9][0-9:.]*[sf]?\s*:)")
+"""Matches a comma before a `TIME:` in `--style-schedule`. Other commas belong to a file name."""
 
 
 def schedule_entries(text: str) -> list[tuple[Position, str]]:
@@ -155,7 +160,7 @@ def _check_flow(name: str) -> str:
 
 
 def _check_path(path: Path) -> Path:
-    with suppress(OSError):  # it need not exist
+    with suppress(OSError):  # the path need not exist
         os.stat(path)  # raises ValueError for characters that no file name can have
     return path
 
@@ -169,13 +174,21 @@ def _parse_cut(value: object) -> Position | str:
 
 
 NewPath = Annotated[Path, BeforeValidator(_expand_if_path), AfterValidator(_check_path)]
+"""A valid path that need not exist yet, with `~` expanded."""
 PathText = Annotated[str, BeforeValidator(_expand_if_path)]
+"""A string that may be a path, with `~` expanded."""
 FlowName = Annotated[PathText, AfterValidator(_check_flow)]
+"""The name of an optical flow estimator, or a directory of .flo files."""
 Layers = Annotated[tuple[VggLayer, ...], Field(min_length=1)]
+"""The names of one or more VGG layers."""
 Timestamp = Annotated[Position, PlainValidator(Position.parse)]
+"""An offset into a video, parsed from seconds, `[HH:]MM:SS.mmm` or a frame number (`48f`)."""
 Cut = Annotated[Position | Literal["none"], PlainValidator(_parse_cut)]
+"""The start of a new shot, or `none`, which turns cut detection off."""
 ScheduleText = Annotated[str, AfterValidator(_check_schedule)]
+"""A validated style schedule, such as `0s: a.jpg, 3s: b.jpg`."""
 Weight = Annotated[float, Field(ge=0)]
+"""A non-negative weight of a loss term or a style."""
 
 
 # Sections -----------------------------------------------------------------------------------------
@@ -184,12 +197,19 @@ Weight = Annotated[float, Field(ge=0)]
 def _setting(
     default: Any, flag: str, help: str, *, affects_frames: bool = True, **limits: Any
 ) -> Any:
-    """Defines a field and its flag; see `FlagInfo`. `limits` are constraints of `Field`."""
+    """Defines a setting: a pydantic field that carries a command-line flag and a help text.
+
+    Args:
+        affects_frames: whether changing the setting invalidates the stylized frames in a workspace.
+        **limits: constraints of pydantic's `Field`, such as `ge=0`.
+    """
     extra: dict[str, Any] = {"flag": flag, "help": help, "affects_frames": affects_frames}
     return Field(default, json_schema_extra=extra, **limits)
 
 
 class _Section(BaseModel):
+    """Base class of the settings: immutable, and rejects unknown keys, infinity and NaN."""
+
     model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False)
 
 
@@ -204,27 +224,27 @@ class StyleSettings(_Section):
     loss: Literal["nearest", "gram", "gatys", "histogram"] = _setting(
         "nearest",
         "--style-loss",
-        "style loss: nearest (matches each feature with its nearest neighbour in the style "
-        "image), or one of the feature statistics gram, gatys (the original Gram loss), "
-        "histogram",
+        "style loss: nearest (matches each feature with its nearest neighbour in the style image), "
+        "gram (Gram matrices), gatys (Gram matrices with the original layer weighting), or "
+        "histogram (feature histograms)",
     )
     layers: Layers = _setting(
         ("relu1_1", "relu2_1", "relu3_1", "relu4_1", "relu5_1"),
         "--style-layers",
-        "VGG layers of the style loss: shallow ones capture colour and fine texture, deep ones "
-        "large structures",
+        "VGG layers of the style loss: shallow layers capture colour and fine texture, deep layers "
+        "capture large structures",
     )
     scale: float = _setting(
         1.0,
         "--style-scale",
-        "stroke size: 2 doubles it, 0.5 halves it",
+        "stroke size, as a factor: 2 doubles the size, 0.5 halves it",
         gt=0,
         le=8,
     )
     blend: tuple[Weight, ...] | None = _setting(
         None,
         "--style-blend",
-        "blend weights, one per STYLE (default: equal)",
+        "weights for blending several styles, one per STYLE (default: equal)",
     )
     schedule: ScheduleText | None = _setting(
         None,
@@ -235,14 +255,14 @@ class StyleSettings(_Section):
     fade: float = _setting(
         1.0,
         "--style-fade",
-        "duration of the cross-fade between scheduled styles, in seconds",
+        "duration of the cross-fade between the styles of --style-schedule, in seconds",
         ge=0,
     )
     keyframes: tuple[PathText, ...] = _setting(
         (),
         "--keyframes",
-        "a frame from --export-keyframes that you have painted over, or a directory of them; the "
-        "edits are propagated through the video",
+        "a frame from --export-keyframes that you have painted over, or a directory of such "
+        "frames; the edits are propagated through the video",
     )
     recolor: bool = _setting(
         False,
@@ -258,7 +278,10 @@ class StyleSettings(_Section):
 
     @property
     def amount(self) -> float:
-        """How far the additions to the style loss apply, in [0, 1]. They fade with its weight."""
+        """Strength of the style effects outside the loss, in [0, 1]: the style weight, capped at 1.
+
+        Colour transfer, patch replacement and contour smoothing fade with a lower style weight.
+        """
         return min(self.weight, 1.0)
 
 
@@ -278,12 +301,15 @@ class ContentSettings(_Section):
 
     @property
     def amount(self) -> float:
-        """How far the additions that protect the content apply, in [0, 1]."""
+        """Strength of content protection outside the loss: the content weight, capped at 1.
+
+        The protection of faces and the re-added content detail fade with a lower content weight.
+        """
         return min(self.weight, 1.0)
 
 
 class MethodSettings(_Section):
-    """Additions to the published method. The presets `gatys` and `ruder` turn all off."""
+    """Additions to the published methods. The presets `gatys` and `ruder` turn all of them off."""
 
     color_transfer: bool = _setting(
         True,
@@ -298,12 +324,13 @@ class MethodSettings(_Section):
     patches: bool = _setting(
         True,
         "--patches",
-        "replace patches of the image by those of the style, rotated along the contours",
+        "replace patches of the image by similar patches of the style image, rotated to follow the "
+        "contours",
     )
     contours: bool = _setting(
         True,
         "--contours",
-        "smooth faces, skin and what the optimiser adds along the contours",
+        "smooth faces, skin and the optimiser's fine strokes along the contours of the input",
     )
     coarse_to_fine: bool = _setting(
         True,
@@ -313,13 +340,13 @@ class MethodSettings(_Section):
     refine: bool = _setting(
         True,
         "--refine",
-        "use all layers only at --working-size, then upsample and refine with the shallow ones; "
-        "otherwise all layers run at the output size",
+        "optimise with all VGG layers only up to --working-size, then upsample and refine with the "
+        "shallow layers; with --no-refine, all layers run at the output size",
     )
     keep_black: bool = _setting(
         True,
         "--keep-black",
-        "keep letterbox bars and black frames black, and let the style fade with the video",
+        "keep letterbox bars and black frames black, and fade the style in and out with the video",
     )
 
 
@@ -329,19 +356,20 @@ class MaskSettings(_Section):
     paths: tuple[PathText, ...] = _setting(
         (),
         "--mask",
-        "image, video or directory that is white where a style applies: one per STYLE, or one "
-        "fewer, in which case the last style fills the rest",
+        "mask image, video or directory that is white where a style applies; give one mask per "
+        "STYLE, or one fewer to let the last style fill the rest",
     )
     select: tuple[Annotated[Pixel, PlainValidator(Pixel.parse)], ...] = _setting(
         (),
         "--select",
-        "select and track the object at this pixel of the frame at --start, before --size, "
-        "instead of --mask; repeat it for more parts or objects",
+        "stylize and track the object at this pixel, instead of using --mask. X,Y refers to the "
+        "frame at --start, at the input's size. Repeat the flag for more parts or objects",
     )
     invert: bool = _setting(
         False,
         "--mask-invert",
-        "apply the style where the mask is black instead of white, or around the selected object",
+        "apply the style where the mask is black instead of white, or everywhere except on the "
+        "object of --select",
     )
     feather: float = _setting(
         0.0,
@@ -360,18 +388,18 @@ class MaskSettings(_Section):
     track: bool = _setting(
         False,
         "--mask-track",
-        "track the objects that the masks select in the first frame of each shot; rough masks are "
+        "track the objects that --mask marks in the first frame of each shot; rough masks are "
         "sufficient",
     )
 
     @property
     def count(self) -> int:
-        """The number of masks. All points of `select` form one."""
+        """The number of masks. All points of `select` together count as one mask."""
         return len(self.paths) + bool(self.select)
 
     @property
     def tracks_objects(self) -> bool:
-        """Whether the masks come from SAM 2."""
+        """Whether the masks come from tracking objects with the segmentation model SAM 2."""
         return self.track or bool(self.select)
 
 
@@ -381,14 +409,14 @@ class TemporalSettings(_Section):
     weight: Weight = _setting(
         1.0,
         "--temporal-weight",
-        "weight of the temporal loss, and of the previous frame against the keyframes: more is "
-        "steadier but softer; 0 stylizes every frame independently",
+        "weight of the temporal loss, and of the previous frame relative to the keyframes: a "
+        "higher weight flickers less but is softer; 0 stylizes every frame independently",
     )
     keyframe_interval: int = _setting(
         24,
         "--keyframe-interval",
-        "maximum number of frames between keyframes, the long-term references; 1 uses none, and "
-        "optimises all pixels of every frame",
+        "maximum number of frames between keyframes, which are stylized ahead as long-term "
+        "references; 1 uses no keyframes, and optimises all pixels of every frame",
         ge=1,
         le=100,
     )
@@ -411,7 +439,7 @@ class FlowSettings(_Section):
 
     @property
     def files(self) -> list[Path]:
-        """The .flo files, if `estimator` is a directory."""
+        """The precomputed .flo files if `estimator` is a directory, or else an empty list."""
         if self.estimator in FLOW_ESTIMATORS:
             return []
         return sorted(Path(self.estimator).glob("*.flo"))
@@ -423,45 +451,50 @@ class OptimizeSettings(_Section):
     optimizer: Literal["lbfgs", "adam"] = _setting(
         "lbfgs",
         "--optimizer",
-        "lbfgs or adam",
+        "optimisation algorithm: lbfgs or adam",
     )
     iterations: int = _setting(
         3,
         "--iterations",
-        "optimiser steps per scale for the later keyframes of a shot. Their working size gets a "
-        "third, or none below 6, unless --keyframe-interval is 1 or --no-coarse-to-fine is set",
+        "number N of optimiser steps per scale for each keyframe after a shot's first frame. The "
+        "working resolution gets N/3 steps, or none if N < 6. With --keyframe-interval 1 or "
+        "--no-coarse-to-fine, the working resolution and refinement get N steps",
         ge=1,
     )
     frame_iterations: int = _setting(
         2,
         "--frame-iterations",
-        "optimiser steps on the changed regions of every frame, always on the pruned network. With "
-        "--keyframe-interval 1 or --no-refine, --iterations applies instead",
+        "optimiser steps on the changed regions of every frame, always with the pruned network "
+        "(see --network-width). With --keyframe-interval 1 or --no-refine, --iterations applies "
+        "instead",
         ge=0,
     )
     first_iterations: int = _setting(
         10,
         "--first-iterations",
-        "optimiser steps per scale for an image or the first frame of a shot. The working size "
-        "gets a third, unless --no-coarse-to-fine is set. Refinement gets half; by default, also "
-        "in later keyframes",
+        "number N of optimiser steps per scale for an image or a shot's first frame. The working "
+        "resolution gets N/3 steps, or none if N < 6 (N with --no-coarse-to-fine). Refinement gets "
+        "N/2 steps, by default also in later keyframes",
         ge=1,
     )
     network_width: Literal["full", "auto", "pruned"] = _setting(
         "auto",
         "--network-width",
-        "full, pruned (a quarter of VGG's channels: several times faster, with weaker strokes), or "
-        "auto, which prunes previews, and the fine scales of keyframes that follow an interval",
+        "VGG channels to use: full, pruned (a quarter of the channels: several times faster, with "
+        "weaker strokes), or auto (pruned for previews and for the larger scales of keyframes "
+        "after a shot's first frame)",
     )
     init: PathText = _setting(
         "content",
         "--init",
-        "initialisation of an image or shot: content, noise, style, or the path of an image",
+        "starting point of the optimisation for an image or a shot's first frame: content, noise, "
+        "style, or the path of an image",
     )
     tv_weight: Weight = _setting(
         1.0,
         "--tv-weight",
-        "weight of the total variation loss: 0 leaves grain in flat regions, 3 smooths them",
+        "weight of the total variation loss: 0 leaves grain in flat regions, 3 smooths flat "
+        "regions",
     )
 
     @property
@@ -476,8 +509,8 @@ class ColorSettings(_Section):
     preserve: float = _setting(
         0.0,
         "--preserve-color",
-        "how much of the input's colours to keep, from 0 to 1; 1, or the flag alone, takes only "
-        "the luminance from the stylized frame",
+        "how much of the input's colours to keep, from 0 to 1; 1, or the flag without a number, "
+        "takes only the luminance from the stylized frame",
         affects_frames=False,
         ge=0,
         le=1,
@@ -498,26 +531,29 @@ class EncodeSettings(_Section):
     codec: str | None = _setting(
         None,
         "--codec",
-        "any video encoder available in PyAV (default: depends on the output's extension)",
+        "video encoder, any that PyAV provides (default: depends on the output's extension)",
         affects_frames=False,
     )
     codec_profile: str | None = _setting(
         None,
         "--codec-profile",
-        "the encoder's profile, such as hq or 4444 for ProRes, dnxhr_hqx for dnxhd, or main10",
+        "profile of the video encoder, such as hq or 4444 for ProRes, dnxhr_hqx for dnxhd, or "
+        "main10",
         affects_frames=False,
     )
     crf: float | None = _setting(
         None,
         "--crf",
-        "constant rate factor; lower means higher quality (default: depends on the codec)",
+        "constant rate factor of the video encoder; lower means higher quality (default: depends "
+        "on the codec)",
         affects_frames=False,
         ge=0,
     )
     pix_fmt: str | None = _setting(
         None,
         "--pix-fmt",
-        "pixel format, such as yuv420p or yuv444p10le (default: depends on the codec)",
+        "pixel format of the output video, such as yuv420p or yuv444p10le (default: depends on the "
+        "codec)",
         affects_frames=False,
     )
 
@@ -528,46 +564,46 @@ class RunSettings(_Section):
     size: int | None = _setting(
         None,
         "--size",
-        "longer side of the output in pixels (default: that of the input)",
+        "longer side of the output in pixels (default: the input's size)",
         ge=16,
         le=2**15,
     )
     working_size: int = _setting(
         384,
         "--working-size",
-        "longer side in pixels at which the coarse stage runs: smaller is faster and gives larger "
-        "strokes",
+        "longer side in pixels of the working resolution, at which the large strokes are created: "
+        "smaller is faster and gives larger strokes",
         ge=32,
         le=4096,
     )
     start: Timestamp | None = _setting(
         None,
         "--start",
-        "start: seconds, [HH:]MM:SS.mmm, or a frame from 0, such as 48f",
+        "start time: seconds, [HH:]MM:SS.mmm, or a frame from 0, such as 48f",
     )
     end: Timestamp | None = _setting(
         None,
         "--end",
-        "end time (exclusive), in the same formats",
+        "end time (exclusive): seconds, [HH:]MM:SS.mmm, or a frame, such as 96f",
     )
     cuts: tuple[Cut, ...] = _setting(
         (),
         "--cuts",
-        "cuts to add to those that are detected: the first frame of each new shot, in the formats "
-        "of --start; none turns detection off",
+        "scene cuts to add to the detected cuts: the first frame of each new shot, in the formats "
+        "of --start; none turns cut detection off",
     )
     fps: float | None = _setting(
         None,
         "--fps",
-        "frame rate of the output (default: that of the input)",
+        "frame rate of the output (default: the input's frame rate)",
         ge=0.001,
         le=1000,
     )
     model: Literal["vgg16", "vgg19", "prefer-vgg19"] | None = _setting(
         None,
         "--model",
-        "vgg16 (the default) or vgg19, with torchvision's weights from Hugging Face; "
-        "prefer-vgg19 falls back to vgg16 if only that can be downloaded",
+        "pretrained network: vgg16 (the default) or vgg19, with torchvision's weights from Hugging "
+        "Face; prefer-vgg19 falls back to vgg16 if vgg19 cannot be downloaded",
     )
     weights: Annotated[NewPath, PathType("file")] | None = _setting(
         None,
@@ -577,7 +613,7 @@ class RunSettings(_Section):
     device: str = _setting(
         "auto",
         "--device",
-        "auto, cpu, cuda, cuda:1, or mps",
+        "compute device: auto, cpu, cuda, cuda:1, or mps",
         affects_frames=False,
     )
     seed: int = _setting(
@@ -590,15 +626,15 @@ class RunSettings(_Section):
     workspace: NewPath | None = _setting(
         None,
         "--workspace",
-        "directory, such as one on another disk, that holds the job's temporary files until the "
-        "output is written (default: that of the output)",
+        "directory, for example on another disk, that holds the job's temporary files until the "
+        "output is written (default: the output's directory)",
         affects_frames=False,
     )
     debug: NewPath | None = _setting(
         None,
         "--debug",
-        "directory for images of each frame's optical flow, warp confidence, renewed region and "
-        "keyframe flag",
+        "directory for diagnostic images of each frame: the optical flow, the warp confidence, the "
+        "re-stylized region, and whether the frame is a keyframe",
         affects_frames=False,
     )
 
@@ -607,7 +643,11 @@ class RunSettings(_Section):
 
 
 class Settings(_Section):
-    """All settings, with one section per stage. Immutable; unknown keys are rejected."""
+    """All settings of a stylization, with one section per stage, as in `settings.style.scale`.
+
+    Settings are immutable, and unknown keys are rejected. `Settings()` has the defaults; for other
+    values, use `preset` or `from_mapping`.
+    """
 
     style: StyleSettings = StyleSettings()
     content: ContentSettings = ContentSettings()
@@ -623,7 +663,7 @@ class Settings(_Section):
     """The presets and settings files that the values were read from."""
 
     def __eq__(self, other: object) -> bool:
-        """Compares the values, wherever they were read from."""
+        """Compares the values of the settings, ignoring which files the values were read from."""
         return isinstance(other, Settings) and dict(self) == dict(other)
 
     def __hash__(self) -> int:
@@ -660,7 +700,13 @@ class Settings(_Section):
 
     @classmethod
     def load(cls, names: Iterable[PathLike], *overrides: Mapping[str, Mapping[str, Any]]) -> Self:
-        """Like `preset`, for any number of presets and files. Later ones override earlier ones."""
+        """Loads and merges any number of presets and settings files, and applies `overrides`.
+
+        Later files override earlier files key by key.
+
+        Raises:
+            UsageError: there is no such preset or file, or a setting is invalid.
+        """
         files = tuple(map(preset_file, names))
         layers = [preset_values(file) for file in files]
         for file, values in zip(files, layers, strict=True):
@@ -674,7 +720,11 @@ class Settings(_Section):
         return settings
 
     def override(self, values: Mapping[str, Mapping[str, Any]]) -> Self:
-        """Returns a copy with other values; see `from_mapping`."""
+        """Returns a copy of the settings with `values`, such as `{"style": {"scale": 2}}`, applied.
+
+        Raises:
+            UsageError: a section or key is unknown, or a value is invalid.
+        """
         settings = self.from_mapping({section: dict(fields) for section, fields in self}, values)
         settings._files = self._files
         return settings
@@ -715,11 +765,11 @@ class Settings(_Section):
         return tuple(weight / sum(weights) for weight in weights)
 
     def frame_values(self) -> dict[str, str]:
-        """Returns the flags and values of the settings that affect the stylized frames."""
+        """Returns flag → value for the settings whose change invalidates the stylized frames."""
         return {info.flag: str(info.value_in(self)) for info in flag_table() if info.affects_frames}
 
     def output_values(self) -> dict[str, str]:
-        """Returns the flags and values of the settings of compositing and encoding."""
+        """Returns flag → value for the settings that affect only compositing and encoding."""
         return {
             info.flag: str(info.value_in(self))
             for info in flag_table()
@@ -732,10 +782,14 @@ class FlagInfo:
     """The metadata of one setting, including its command-line flag."""
 
     section: str
+    """Name of the setting's section in `Settings`, such as `style`."""
     key: str
+    """Name of the setting within the section, such as `scale`."""
     annotation: Any
+    """Type annotation of the setting's field."""
     default: Any
     flag: str
+    """Command-line flag, such as `--style-scale`."""
     help: str
     affects_frames: bool
     """Whether changing the setting invalidates the stylized frames in a workspace."""
@@ -751,7 +805,7 @@ class FlagInfo:
         return self.flag.removeprefix("--").replace("-", "_")
 
     def value_in(self, settings: Settings) -> Any:
-        """Returns this setting's value."""
+        """Returns the value that this setting has in `settings`."""
         return getattr(getattr(settings, self.section), self.key)
 
 

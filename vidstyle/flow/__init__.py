@@ -1,1 +1,9 @@
-"""Optical flow estimation, warping and occlusion reasoning."""
+"""Optical flow estimation, and the detection of pixels that a flow cannot carry over.
+
+- `estimators` computes the flow between two frames, or reads the flow from .flo files. Read this
+  module first.
+- `occlusion` measures where a warped frame matches the current frame: the occlusion mask of Ruder
+  et al., the warp confidence and the disocclusion mask. It also detects a static camera.
+
+Warping itself is in `vidstyle.ops.warp`.
+"""

@@ -23,37 +23,45 @@ from vidstyle.ops.warp import resize_flow
 from vidstyle.types import Flow, Frame, ImageUint8
 
 Gray = npt.NDArray[np.uint8]
+"""A grey image, (H, W), with 8 bits per pixel."""
 
 ImageFlowEstimator = Callable[[ImageUint8, ImageUint8], Flow]
-"""(current, reference), two (H, W, 3) uint8 images of one size → the flow from `current` into
-`reference`.
+"""A function (current, reference) that returns the flow from `current` into `reference`.
 
-Results are deterministic, whatever the number of threads.
+Both images are (H, W, 3) uint8, and the flow is (H, W, 2) in pixels. The flow must be
+deterministic, whatever the number of threads.
 """
 
 FlowEstimator = Callable[[Frame, Frame], Flow]
-"""(current, reference), two frames of a video → the flow from `current` into `reference`, at the
-size of `current`."""
+"""A function (current, reference) that returns the flow between two `Frame`s of a video.
+
+The flow points from `current` into `reference`, and has the size of `current`.
+"""
 
 _DIS_MIN_SIDE_PX = 64
-"""OpenCV's DIS crashes at some sizes just above 12 pixels."""
+"""Side, in pixels, to which smaller images are padded for DIS (dense inverse search). OpenCV's DIS
+crashes at some sizes just above 12 pixels."""
 _RAFT_MIN_SIDE_PX = 128
+"""Side, in pixels, to which smaller images are padded for RAFT."""
 _RAFT_STRIDE_PX = 8
-"""RAFT needs sides that are multiples of this."""
+"""Stride of RAFT's features, in pixels. Images are padded so that their sides are multiples of the
+stride."""
 _FLO_SIGNATURE = b"PIEH"
+"""The first four bytes of a Middlebury .flo file."""
 _OUT_OF_VIEW_PX = 1e4
-"""A displacement that leaves any image. It replaces the unknown vectors of .flo files."""
+"""A displacement, in pixels, that leaves any image. This displacement replaces the unknown vectors
+of .flo files."""
 
 
 def create_flow_estimator(name: str, device: str = "cpu") -> FlowEstimator:
-    """Creates the flow estimator that `flow.estimator` names.
+    """Creates the flow estimator for a value of the setting `flow.estimator` (`--flow`).
 
     Args:
-        name: "raft", a key of `ESTIMATORS`, or a directory of .flo files.
+        name: "raft", a key of `ESTIMATORS`, or the path of a directory of .flo files.
         device: the torch device for RAFT.
 
     Raises:
-        UsageError: torchvision is missing.
+        UsageError: RAFT is selected, and torchvision is missing.
         WeightsError: RAFT's weights cannot be downloaded.
     """
     if name == "raft":
@@ -66,10 +74,11 @@ def create_flow_estimator(name: str, device: str = "cpu") -> FlowEstimator:
 
 
 def read_flow(directory: Path, current: Frame, reference: Frame) -> Flow:
-    """Reads a Middlebury .flo file from a directory, as artistic-videos names them.
+    """Reads the flow from `current` into `reference` from a directory of Middlebury .flo files.
 
-    `backward_3_2.flo` is the flow from frame 3 into frame 2, and `forward_2_3.flo` back. Frame 1 is
-    the first stylized frame.
+    The files are named as in artistic-videos, the code of Ruder et al.: `backward_3_2.flo` is the
+    flow from frame 3 into frame 2, and `forward_2_3.flo` is the flow from frame 2 into frame 3.
+    Frame 1 is the first stylized frame. The flow is resized to the size of `current`.
 
     Raises:
         MediaError: the file is missing or damaged.
@@ -81,7 +90,9 @@ def read_flow(directory: Path, current: Frame, reference: Frame) -> Flow:
 
 
 def read_flow_file(path: Path) -> Flow:
-    """Reads a Middlebury .flo file, (H, W, 2) in pixels. Unknown vectors point out of the image.
+    """Reads a Middlebury .flo file, and returns the flow, (H, W, 2) in pixels.
+
+    Unknown vectors are replaced by vectors that point out of the image.
 
     Raises:
         MediaError: the file is missing or damaged.
@@ -100,7 +111,17 @@ def read_flow_file(path: Path) -> Flow:
 
 
 class Raft:
-    """RAFT (Teed & Deng 2020) from torchvision: slower, but better at large motion."""
+    """The RAFT flow network (Teed & Deng 2020) from torchvision, as an `ImageFlowEstimator`.
+
+    RAFT is slower than `farneback`, but better at large motion.
+
+    Args:
+        device: the torch device of the network. MPS is replaced by the CPU.
+
+    Raises:
+        UsageError: torchvision is missing.
+        WeightsError: the weights cannot be downloaded.
+    """
 
     def __init__(self, device: str) -> None:
         try:
@@ -111,20 +132,20 @@ class Raft:
                 "pip install torchvision, or use farneback"
             ) from None
         try:
-            with torch.random.fork_rng(devices=[]):  # it initialises its layers randomly
+            with torch.random.fork_rng(devices=[]):  # building RAFT draws random numbers
                 network = raft_large(weights=Raft_Large_Weights.DEFAULT, progress=False)
         except OSError as error:
             raise WeightsError(
                 f"--flow: cannot download the weights of raft ({error}); use farneback"
             ) from None
-        # It runs in other threads than the optimiser, which MPS does not support.
+        # RAFT runs in other threads than the optimiser, which MPS does not support.
         self._device = "cpu" if device.startswith("mps") else device
         self._network = network.to(self._device).eval()
-        self._lock = threading.Lock()  # bounds its memory
+        self._lock = threading.Lock()  # one inference at a time bounds the memory
 
     @torch.no_grad()
     def __call__(self, current: ImageUint8, reference: ImageUint8) -> Flow:
-        """See `ImageFlowEstimator`."""
+        """Returns the flow, (H, W, 2) in pixels, from `current` into `reference`, (H, W, 3)."""
         height, width = current.shape[:2]
         with self._lock:
             steps = self._network(self._preprocess(current), self._preprocess(reference))
@@ -132,17 +153,19 @@ class Raft:
         return np.ascontiguousarray(flow.float().cpu().numpy())
 
     def _preprocess(self, image: ImageUint8) -> torch.Tensor:
+        """Converts an image to RAFT's input: (1, 3, H, W) in [-1, 1], padded to a valid size."""
         sides = [-(-side // _RAFT_STRIDE_PX) * _RAFT_STRIDE_PX for side in image.shape[:2]]
         height, width = np.maximum(sides, _RAFT_MIN_SIDE_PX).tolist()
         return 2 * to_tensor(_pad_to(image, height, width), self._device) - 1
 
 
 def farneback(current: ImageUint8, reference: ImageUint8) -> Flow:
-    """Farnebäck's flow at half the size, refined by DIS at full size.
+    """Estimates the flow, (H, W, 2) in pixels, from `current` into `reference`, (H, W, 3).
 
-    The refinement reduces the vectors that are off by more than a pixel from 25 % to 1 %. Blurred
-    images, large patches and a high smoothness keep the flow from following codec noise in flat
-    areas, such as sky.
+    Farnebäck's method runs at half the size, and DIS (dense inverse search) refines the flow at
+    full size. The refinement reduces the vectors that are off by more than a pixel from 25 % to 1
+    %. Blurred images, large patches and a high smoothness keep the flow from following codec noise
+    in flat areas, such as sky.
     """
     current_gray = _preprocess(current)
     reference_gray = _preprocess(reference)
@@ -171,23 +194,23 @@ def farneback(current: ImageUint8, reference: ImageUint8) -> Flow:
 
 
 def none(current: ImageUint8, reference: ImageUint8) -> Flow:
-    """Zero flow, for static cameras and as a baseline."""
+    """Returns a zero flow, (H, W, 2), for static cameras and as a baseline."""
     return np.zeros((*current.shape[:2], 2), np.float32)
 
 
 ESTIMATORS: dict[str, ImageFlowEstimator] = {"farneback": farneback, "none": none}
-"""Estimators without a network to load. `Raft` is the other one."""
+"""Value of `--flow` → estimator. `Raft` is not listed, because it has to load a network first."""
 
 
 def _preprocess(image: ImageUint8) -> Gray:
-    """Returns a slightly blurred grey image, large enough for DIS."""
+    """Converts an RGB image to a slightly blurred grey image, padded to DIS's minimum size."""
     gray = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
     blurred = cv2.GaussianBlur(gray, (0, 0), 1)
     return _pad_to(np.asarray(blurred, np.uint8), _DIS_MIN_SIDE_PX, _DIS_MIN_SIDE_PX)
 
 
 def _pad_to(values: npt.NDArray[np.uint8], height: int, width: int) -> npt.NDArray[np.uint8]:
-    """Replicates the last row and column up to a minimum size."""
+    """Pads an image to at least `height` × `width` by replicating the last row and column."""
     bottom = max(height - values.shape[0], 0)
     right = max(width - values.shape[1], 0)
     padded = cv2.copyMakeBorder(values, 0, bottom, 0, right, cv2.BORDER_REPLICATE)

@@ -1,8 +1,12 @@
-"""Warp confidence and occlusion masks.
+"""Warp confidence and occlusion masks: where a warped frame is valid in the current frame.
 
-Frames are compared by a content descriptor, (h, w, C) in [0, 1]: the frame at the working
-resolution, without its fade and after colour transfer. A fourth channel marks skin, which may have
-the colour of the background by then. Masks or several styles add one with the weight of each style.
+`occlusion_mask` is the forward-backward check of Ruder et al., which needs only flows.
+`warp_confidence` is a photometric check, which compares content descriptors.
+
+A content descriptor is an array, (h, w, C) in [0, 1], at the working resolution. Channels 0 to 2
+are the frame's colours, with any fade undone and after colour transfer. Channel 3 marks skin, since
+skin may have the colour of the background after colour transfer. With masks or several styles, each
+further channel holds the weight of one style.
 """
 
 from __future__ import annotations
@@ -26,38 +30,58 @@ from vidstyle.ops.warp import (
 from vidstyle.types import FloatArray, Flow, Mask
 
 _FLOW_NOISE_PX = 0.05
+"""Length, in pixels, up to which a flow vector of noise-free footage counts as no motion."""
 _FLOW_PX_PER_NOISE = 3.0
-"""Error of the flow in proportion to the noise of the images."""
+"""Expected error of a flow vector, in pixels per unit of image noise (colours in [0, 1])."""
 _BLUR_PX_PER_NOISE = 6.0
+"""Growth of the blur that `warp_confidence` applies to colour differences, in pixels of standard
+deviation per unit of image noise (colours in [0, 1])."""
 _NEIGHBORHOOD_PX = 5, 5
+"""Size, in pixels, of the small box filter that smooths confidences, differences and masks."""
 _WINDOW_PX = 15, 15
-"""The window over which the warp confidence is pooled."""
+"""Size, in pixels, of the window over which `select_flow` and `clean_mask` pool their evidence."""
 
 _STATIC_CAMERA_MARGIN = -0.01
+"""Gain in warp confidence above which zero flow replaces the estimated flow of a static camera. The
+margin is negative, so that zero flow wins a tie."""
 _MOVING_CAMERA_MARGIN = 0.1
-"""Gain in warp confidence above which the camera's motion replaces the flow."""
+"""Gain in warp confidence above which the affine motion of a moving camera replaces the estimated
+flow. The margin is positive, since affine motion has no parallax."""
 _APPEARANCE = slice(4)
+"""The channels of a content descriptor that hold the colours and the skin mask."""
 _STYLES = slice(4, None)
+"""The channels of a content descriptor that hold the weight of each style, if there are any."""
 _COLOR_TOLERANCE = 16 / 255
-"""Photometric error at which the warp confidence is 0.5."""
+"""Photometric error, for colours in [0, 1], at which the warp confidence is 0.5."""
 _MAX_DISTORTION = 0.5
-"""A warp with more smears or aliases the strokes. At twice as much, the confidence is 0."""
+"""`warp_distortion` above which the warp confidence falls, since a stronger warp smears or aliases
+the strokes. At twice this distortion, the confidence is 0."""
 _ILLUMINATION_TOLERANCE = 0.05
-"""Illumination changes below this RGB difference are ignored."""
+"""Change of illumination, for colours in [0, 1], below which the change is not compensated. From
+twice this change on, the compensation is complete."""
 _MAX_UNRELIABLE_FRACTION = 0.15
-"""Fraction of a window that may have low confidence. Isolated pixels stay below, text does not."""
+"""Largest fraction of masked pixels in a window that `clean_mask` drops. Isolated pixels stay below
+this fraction, and text exceeds it."""
 _DISTORTION_SIGMA_PX = 1.5
+"""Standard deviation, in pixels, of the blur of `warp_distortion` in `warp_confidence`."""
 _TEXTURE_SIGMA_PX = 2
+"""Standard deviation of the blur that separates texture from smooth changes, in pixels of the
+filtered array. In the illumination estimate, these pixels are cells."""
 _ILLUMINATION_CELL_PX = 4
+"""Side, in pixels, of the cells to which frames are reduced for the illumination estimate."""
 _ILLUMINATION_SIGMA_CELLS = 4
+"""Standard deviation, in cells, of the window over which a change of illumination is averaged."""
 _MIN_STATIC_FRACTION = 0.25
+"""Fraction of the textured pixels that must stand still for the camera to count as static."""
 _MAX_DRIFT_FRACTION = 1 / 3
-"""Of the error of single vectors."""
+"""Largest mean flow of a static camera, as a fraction of the tolerance for one flow vector."""
 _MAX_REPEAT_DIFFERENCE = 2.5 / 255
+"""Largest local mean difference of two content descriptors, in [0, 1], that counts as codec
+noise."""
 
 
 def occlusion_mask(backward_flow: torch.Tensor, forward_flow: torch.Tensor) -> torch.Tensor:
-    """Returns 1 where the previous frame can be warped to the current one, and 0 elsewhere.
+    """Returns 1 where the previous frame can be warped to the current frame, and 0 elsewhere.
 
     With the backward flow b and the forward flow f, warped by b, a pixel is excluded if it is
     disoccluded, `|b + f|² > 0.01 (|b|² + |f|²) + 0.5`, lies on a motion boundary,
@@ -65,8 +89,10 @@ def occlusion_mask(backward_flow: torch.Tensor, forward_flow: torch.Tensor) -> t
     1604.08610, eq. 5 and 6). The mask, (N, 1, H, W), is binary, so it has no gradient.
 
     Args:
-        backward_flow: (N, 2, H, W), (dx, dy) in pixels, from the current frame into the previous.
-        forward_flow: the same, from the previous frame into the current one.
+        backward_flow: b, the flow from the current frame into the previous frame, (N, 2, H, W),
+            as (dx, dy) in pixels.
+        forward_flow: the flow from the previous frame into the current frame, (N, 2, H, W), as
+            (dx, dy) in pixels.
 
     Example:
         >>> flow = torch.ones(1, 2, 2, 3)
@@ -88,18 +114,25 @@ def occlusion_mask(backward_flow: torch.Tensor, forward_flow: torch.Tensor) -> t
 def warp_confidence(
     descriptor: FloatArray, reference: FloatArray, flow: Flow, noise: float = 0.0
 ) -> Mask:
-    """Returns how well a warped `reference` matches a content descriptor.
+    """Returns how well a warped reference frame matches the current frame, (h, w) in [0, 1].
 
-    It is low where the colours differ by more than lighting explains, where the flow distorts
-    the reference or leaves it, and where the reference has another style. Differences up to
-    `noise`, in [0, 1], do not count.
+    The confidence is low where the colours differ by more than lighting explains, where the flow
+    distorts the reference or points out of the image, and where the reference has another style.
+
+    Args:
+        descriptor: the content descriptor of the current frame, (h, w, C) in [0, 1]. The channels
+            are RGB, a skin mask, and optionally the weight of each style.
+        reference: the content descriptor of the reference frame, (h, w, C), before warping.
+        flow: the flow from the current frame into the reference frame, (h, w, 2) in pixels.
+        noise: the colour difference, in [0, 1], that sensor noise can cause. Differences up to this
+            size do not lower the confidence.
     """
     warped = sample(reference, flow)
     colors, warped_colors = descriptor[..., _APPEARANCE], warped[..., _APPEARANCE]
     illumination = _estimate_illumination(colors, warped_colors)
     sigma = 1 + _BLUR_PX_PER_NOISE * noise
     difference = np.abs(gaussian_blur(colors - warped_colors - illumination, sigma))
-    difference = np.maximum(difference - noise / (2 * sigma), 0)  # what the blur leaves of it
+    difference = np.maximum(difference - noise / (2 * sigma), 0)  # the blur weakens the noise
     error = cv2.transform(difference, np.full((1, 4), 1 / 3))
     confidence = cv2.blur(1 / (1 + np.square(error / _COLOR_TOLERANCE)), _NEIGHBORHOOD_PX)
     confidence *= (
@@ -110,17 +143,32 @@ def warp_confidence(
 
 
 def missing_style_weight(descriptor: FloatArray, reference: FloatArray) -> Mask:
-    """Returns the total style weight that a content descriptor has and the `reference` lacks."""
+    """Returns the total style weight that a frame needs and a reference lacks, (h, w) in [0, 1].
+
+    Both arguments are aligned content descriptors, (h, w, C), whose channels from index 4 on hold
+    the weight of each style. Without such channels, the result is 0.
+    """
     return (descriptor[..., _STYLES] - reference[..., _STYLES]).clip(0).sum(axis=2).clip(0, 1)
 
 
 def select_flow(
     descriptor: FloatArray, reference: FloatArray, flow: Flow, is_static: bool, noise: float = 0.0
 ) -> tuple[Flow, Mask]:
-    """Replaces a flow by the camera's motion where that matches, and returns its warp confidence.
+    """Chooses, per pixel, between an estimated flow and the camera's motion, by warp confidence.
 
-    Otherwise passing objects, shadows and snow would drag the strokes of the background along.
-    A static camera wins a tie. A moving one loses it, since its model has no parallax.
+    With the estimated flow alone, passing objects, shadows and snow would drag the strokes of the
+    background along. The zero flow of a static camera wins a tie. The affine motion of a moving
+    camera loses a tie, since affine motion has no parallax.
+
+    Args:
+        descriptor: the content descriptor of the current frame, (h, w, C) in [0, 1].
+        reference: the content descriptor of the reference frame, (h, w, C), before warping.
+        flow: the estimated flow from the current frame into the reference, (h, w, 2) in pixels.
+        is_static: whether the camera is static.
+        noise: the colour difference, in [0, 1], that sensor noise can cause.
+
+    Returns:
+        The selected flow, (h, w, 2), and its warp confidence, (h, w) in [0, 1].
     """
     camera = 0 * flow if is_static else fit_camera_motion(flow)
     confidence = warp_confidence(descriptor, reference, flow, noise)
@@ -136,11 +184,12 @@ def select_flow(
 def _estimate_illumination(image: FloatArray, reference: FloatArray) -> FloatArray:
     """Returns the smooth additive change from `reference` to `image`, (h, w, C).
 
-    It is measured where their details correlate, so that a new object does not count as lighting.
+    The change is measured where the details of both images correlate, so that a new object does
+    not count as lighting.
     """
     size = size_of(image)
     cells = size[0] // _ILLUMINATION_CELL_PX, size[1] // _ILLUMINATION_CELL_PX
-    after, before = (resize(one, cells, "area") for one in (image, reference))
+    after, before = (resize(frame, cells, "area") for frame in (image, reference))
     pool = partial(gaussian_blur, sigma=_ILLUMINATION_SIGMA_CELLS)
     correlation = pool(high_pass(after, _TEXTURE_SIGMA_PX) * high_pass(before, _TEXTURE_SIGMA_PX))
     weight = correlation.mean(axis=2, keepdims=True).clip(0)
@@ -152,12 +201,15 @@ def _estimate_illumination(image: FloatArray, reference: FloatArray) -> FloatArr
 
 
 def disocclusion_mask(confidence: Mask) -> Mask:
-    """Returns the regions of low warp confidence."""
+    """Returns a feathered mask, (h, w) in [0, 1], of the regions with a warp confidence below 0.5.
+
+    Such regions were uncovered, entered the view or changed. Isolated pixels are left out.
+    """
     return clean_mask(1 - confidence)
 
 
 def clean_mask(mask: Mask) -> Mask:
-    """Thresholds a mask, drops isolated pixels, closes gaps and feathers the edge."""
+    """Thresholds a mask at 0.5, drops isolated pixels, closes gaps and feathers the edge."""
     unreliable = (mask > 0.5).astype(np.float32)
     density = cv2.blur(unreliable, _WINDOW_PX)
     eroded = cv2.erode(
@@ -173,7 +225,17 @@ def has_content_changed(descriptor: FloatArray, previous: FloatArray) -> bool:
 
 
 def is_camera_static(image: FloatArray, flow: Flow, noise: float = 0.0) -> bool:
-    """Returns whether a quarter of the textured pixels of (h, w, 3) move by no more than noise."""
+    """Returns whether the camera stood still between two frames.
+
+    The camera is static if at least a quarter of the textured pixels move by no more than the error
+    of the flow, and if these pixels do not drift in a common direction.
+
+    Args:
+        image: the frame in which the flow starts, (h, w, 3).
+        flow: the flow into the other frame, (h, w, 2) in pixels.
+        noise: the colour difference, in [0, 1], that sensor noise can cause. More noise raises the
+            tolerance.
+    """
     texture = cv2.blur(np.abs(high_pass(image[..., 1], _TEXTURE_SIGMA_PX)), _NEIGHBORHOOD_PX)[
         ::2, ::2
     ]

@@ -1,1 +1,26 @@
-"""Reading and writing of videos, images and image sequences. Only this package imports `av`."""
+"""Reading and writing of videos, images and image sequences. Only this package imports `av`.
+
+Read `source` first, which opens every kind of input, and then `encode`, which writes every kind of
+output.
+
+Input:
+
+- `source`: one interface to the frames of a video, an animation, an image or an image sequence.
+- `timeline`: which input frame is shown when, after trimming and frame rate conversion.
+- `decode`: video decoding with FFmpeg.
+- `masks`: mask files, synchronised with the frames of the input.
+- `arrays`: images and masks that callers pass in memory, as arrays, tensors or Pillow images.
+
+Output:
+
+- `encode`: validation of output paths, and writing in chunks (runs of consecutive frames).
+- `video`: encoding of video chunks, and joining of the chunks without re-encoding.
+- `tracks`: copying of audio, subtitles and metadata from the source video to the output.
+
+Used for both:
+
+- `images`, `exr`: single image files, and writing of animations.
+- `sequences`: the file names of image sequences.
+- `color`: conversion between sRGB and YUV, wide gamut, HDR or linear light.
+- `diagnostics`: capture of the messages that FFmpeg and the image libraries print.
+"""

@@ -34,15 +34,24 @@ from vidstyle.types import (
 )
 
 ImageLike = PathLike | Image.Image | npt.NDArray[Any] | torch.Tensor
+"""An image as a caller passes it: a path, a Pillow image, an array or a tensor.
+
+Arrays are (H, W, C) and tensors are (C, H, W) or (1, C, H, W), with C = 3 (RGB) or 4 (RGBA). Values
+are uint8, uint16, or floats in [0, 1].
+"""
 MaskLike = npt.NDArray[Any] | torch.Tensor
+"""A mask as a caller passes it, in [0, 1]: (H, W) for all frames, or (T, H, W) for T frames."""
 Restorer = Callable[[ImageArray], Any]
-"""Converts a result to the type, dtype and device of its input."""
+"""A function that converts a stylized image to the type, dtype and device of the caller's image."""
 _RANGE_TOLERANCE = 1e-3
-"""How far rounding errors may take a float image outside [0, 1]."""
+"""Largest distance outside [0, 1] at which a float value is clipped instead of rejected.
+
+The tolerance allows for rounding errors in the caller's images and masks.
+"""
 
 
 def image_path(name: PathLike) -> Path:
-    """Returns the path of a single image. Raises UsageError for any other path."""
+    """Converts a name to a `Path`. Raises UsageError unless the path names a still image."""
     path = to_path(name)
     if input_kind(path) != "image":
         raise UsageError(f"{path}: not a single image; for videos, use vidstyle.stylize")
@@ -50,14 +59,28 @@ def image_path(name: PathLike) -> Path:
 
 
 def load_style(style: ImageLike) -> ImageArray:
-    """Returns a style as (H, W, 3) uint8. Raises UsageError or MediaError if it is no image."""
+    """Returns a style image as (H, W, 3) uint8 sRGB, reduced to at most about `MAX_STYLE_PIXELS`.
+
+    Raises:
+        UsageError, MediaError: `style` is not a supported image.
+    """
     if is_path(style):
         return read_style(image_path(style))
     return to_style(to_pixels(style)[0])
 
 
 def to_pixels(image: ImageLike) -> tuple[ImageArray, Restorer]:
-    """Returns an image as (H, W, 3 or 4) uint8 or uint16, and the inverse conversion."""
+    """Converts a caller's image to an integer array, and returns the inverse conversion too.
+
+    Returns:
+        The pixels, (H, W, 3 or 4) uint8 or uint16, and a function that converts such an array back
+        to the type of `image`. Floats become uint16. For a path, the function gives a Pillow image.
+
+    Raises:
+        UsageError: the type, shape, dtype or range of the image is not supported, or a path does
+            not name a still image.
+        MediaError: the image file is corrupt or has an unsupported format.
+    """
     if is_path(image):
         return read_image(image_path(image)), lambda result: Image.fromarray(to_uint8(result))
     if isinstance(image, Image.Image):
@@ -83,6 +106,7 @@ def to_pixels(image: ImageLike) -> tuple[ImageArray, Restorer]:
 
 
 def _tensor_to_pixels(image: torch.Tensor) -> tuple[ImageArray, Restorer]:
+    """Converts a (C, H, W) or (1, C, H, W) tensor to (H, W, C) pixels, and returns the inverse."""
     shape, device, dtype = tuple(image.shape), image.device, image.dtype
     if shape[:-2] not in ((3,), (4,), (1, 3), (1, 4)):
         raise UsageError(f"expected a tensor (C, H, W) or (1, C, H, W) with C=3 or 4, got {shape}")
@@ -98,10 +122,15 @@ def _tensor_to_pixels(image: torch.Tensor) -> tuple[ImageArray, Restorer]:
 
 
 def mask_reader(mask: MaskLike) -> MaskReader:
-    """Returns a reader of one mask, (H, W), or of one per frame, (T, H, W). The last one repeats.
+    """Returns a function that gives the mask of a frame, resized to the frame's size.
+
+    Args:
+        mask: values in [0, 1], (H, W) for all frames or (T, H, W) with a mask per frame. If there
+            are more than T frames, the last mask is repeated.
 
     Raises:
-        UsageError: the shape is wrong. The reader raises it for a wrong range or aspect ratio.
+        UsageError: the mask has the wrong type or shape. The returned function raises UsageError
+            if a mask has the wrong range or aspect ratio.
     """
     if not (isinstance(mask, np.ndarray | torch.Tensor) and mask.ndim in (2, 3) and len(mask)):
         raise UsageError("--mask: expected an array or a tensor, (H, W) or (T, H, W)")
@@ -118,6 +147,7 @@ def mask_reader(mask: MaskLike) -> MaskReader:
 
 
 def _to_unit_range(values: npt.NDArray[Any], name: str) -> FloatArray:
+    """Returns float32 clipped to [0, 1]. Raises UsageError for values clearly outside [0, 1]."""
     if not -_RANGE_TOLERANCE <= values.min() <= values.max() <= 1 + _RANGE_TOLERANCE:
         raise UsageError(
             f"expected a {name} in [0, 1], got [{values.min():.4g}, {values.max():.4g}]; "

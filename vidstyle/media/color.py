@@ -14,17 +14,19 @@ from av.video.reformatter import ColorPrimaries, ColorRange, ColorTrc, Interpola
 from vidstyle.types import FloatArray, ImageArray, to_uint8, to_uint16
 
 PQ = ColorTrc.SMPTE2084
-"""The perceptual quantizer, an HDR transfer function."""
+"""FFmpeg's code for the perceptual quantizer (SMPTE ST 2084), an HDR transfer function."""
 HLG = ColorTrc.ARIB_STD_B67
-"""Hybrid log-gamma, an HDR transfer function."""
+"""FFmpeg's code for hybrid log-gamma (ARIB STD-B67), an HDR transfer function."""
 BT709 = 1
 """FFmpeg's code for the BT.709 matrix, primaries and transfer function."""
 UNSUPPORTED_PRIMARIES = (ColorPrimaries.FILM, ColorPrimaries.SMPTE428)
-"""Primaries that are far from those of BT.709, and that `to_srgb` does not convert."""
+"""Colour primaries that `to_srgb` does not convert, although they are far from BT.709."""
 UNSUPPORTED_TRANSFERS = (ColorTrc.LOG, ColorTrc.LOG_SQRT, ColorTrc.SMPTE428)
-"""Likewise for transfer functions."""
+"""Transfer functions that `to_srgb` does not convert, although they are far from BT.709."""
 _COLORSPACE_UNSPECIFIED = 2
+"""FFmpeg's code for a frame that does not name its YUV matrix."""
 _MAX_SD_HEIGHT_PX = 576
+"""Largest height of standard-definition video. Taller untagged frames are assumed to be BT.709."""
 
 _SWSCALE_OPTIONS: dict[str, Any] = {
     # Bit-exact, so that results do not depend on the CPU.
@@ -36,12 +38,14 @@ _SWSCALE_OPTIONS: dict[str, Any] = {
     # PyAV caches the scaler, and a forked process would deadlock waiting for its threads.
     "threads": 1,
 }
+"""Options of FFmpeg's swscale library for every conversion between pixel formats."""
 
 
 def to_rgb(frame: VideoFrame) -> ImageArray:
     """Converts a decoded frame to full-range RGB.
 
-    Like video players, it assumes BT.601 for untagged frames of up to 576 lines, and BT.709 above.
+    As in video players, a frame without a colour space tag is assumed to be BT.601 if the frame has
+    up to 576 lines, and BT.709 otherwise.
 
     Returns:
         (H, W, 3), or (H, W, 4) if the pixel format has alpha. uint16 if the frame has more than
@@ -57,7 +61,13 @@ def to_rgb(frame: VideoFrame) -> ImageArray:
 
 
 def from_rgb(image: ImageArray, pix_fmt: str) -> VideoFrame:
-    """Converts (H, W, 3 or 4) RGB to a BT.709 frame: limited range for YUV, full range for RGB."""
+    """Converts an RGB image to a BT.709 video frame for an encoder.
+
+    Args:
+        image: full-range RGB or RGBA, (H, W, 3 or 4) uint8 or uint16.
+        pix_fmt: FFmpeg's name of the frame's pixel format, such as `yuv420p`. YUV formats get
+            limited range, and RGB formats full range.
+    """
     rgb_format = _rgb_format(image.dtype == np.uint16, image.shape[2] == 4)
     pixels: Any = np.ascontiguousarray(image)
     is_rgb = VideoFormat(pix_fmt).is_rgb
@@ -75,6 +85,7 @@ def has_alpha(pixel_format: VideoFormat) -> bool:
 
 
 def _rgb_format(is_16_bit: bool, with_alpha: bool) -> str:
+    """Returns FFmpeg's name of the packed RGB or RGBA pixel format with 8 or 16 bits."""
     if is_16_bit:
         return "rgba64le" if with_alpha else "rgb48le"
     return "rgba" if with_alpha else "rgb24"
@@ -83,13 +94,16 @@ def _rgb_format(is_16_bit: bool, with_alpha: bool) -> str:
 # Wide gamut and HDR ---------------------------------------------------------------------------
 
 _REFERENCE_WHITE_NITS = 203.0
-"""The luminance of SDR white (ITU-R BT.2408)."""
+"""Luminance of SDR white in cd/m² (ITU-R BT.2408), to which the HDR peak is tone-mapped."""
 _PEAK_NITS = 1000.0
-"""Highlights are clipped above this luminance, the most common mastering peak."""
+"""Luminance in cd/m² above which HDR highlights are clipped: the most common mastering peak."""
 _KNEE_NITS = 90.0
-"""Highlights are compressed above this luminance."""
+"""Luminance in cd/m² above which tone mapping compresses HDR highlights.
+
+A lower knee darkens more of the image, and a higher knee leaves less contrast for the highlights.
+"""
 _DISPLAY_GAMMA = 2.4
-"""The transfer function of an SDR display (ITU-R BT.1886)."""
+"""Exponent of the transfer function of an SDR display (ITU-R BT.1886)."""
 _TO_BT709: dict[int, list[list[float]]] = {
     ColorPrimaries.BT2020: [
         [1.6605, -0.5876, -0.0728],
@@ -107,18 +121,22 @@ _TO_BT709: dict[int, list[list[float]]] = {
         [-0.0196, -0.0786, 1.0982],
     ],
 }
-"""Matrices for linear light. Most players show the primaries of SD video as those of BT.709."""
+"""3×3 matrices that convert linear RGB to BT.709, by FFmpeg's code of the source primaries.
+
+SD video needs no matrix, because most players show SD primaries as BT.709.
+"""
 
 
 def to_srgb(image: ImageArray, primaries: int, transfer: int) -> ImageArray:
-    """Converts wide-gamut, HDR or linear video to sRGB. Other video is returned as it is.
+    """Converts a wide-gamut, HDR or linear video frame to sRGB. Other frames are not changed.
 
     HDR is tone-mapped, and out-of-gamut colours are clipped. The shape, the dtype and alpha are
     kept. (swscale could do this too, but it builds a slow 3D lookup table for every frame.)
 
     Args:
-        image: (H, W, 3 or 4) code values.
-        primaries, transfer: FFmpeg's codes.
+        image: full-range RGB code values from `to_rgb`, (H, W, 3 or 4) uint8 or uint16.
+        primaries: FFmpeg's code of the video's colour primaries.
+        transfer: FFmpeg's code of the video's transfer function.
     """
     is_hdr = transfer in (PQ, HLG)
     if is_hdr and primaries == ColorPrimaries.UNSPECIFIED:
@@ -149,7 +167,7 @@ def _linear_light_lut(transfer: int) -> FloatArray:
 
 
 def _tone_curve_lut(transfer: int) -> FloatArray:
-    """Returns `_linear_light_lut` for HDR.
+    """Returns a lookup table from 16-bit PQ or HLG code values to tone-mapped light in [0, 1].
 
     Luminance between the knee and the peak is compressed with FFmpeg's `mobius` curve.
     """
@@ -180,7 +198,7 @@ def linear_to_srgb(linear: FloatArray) -> npt.NDArray[np.uint16]:
 
 
 def quantize(values: npt.NDArray[Any]) -> npt.NDArray[np.uint16]:
-    """Converts [0, 1] to 16 bits."""
+    """Scales floats in [0, 1] to uint16 in [0, 65535], with rounding but without clipping."""
     return (values * 65535).round().astype(np.uint16)
 
 

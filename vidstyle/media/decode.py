@@ -38,42 +38,58 @@ from vidstyle.types import ImageArray
 logger = logging.getLogger(__name__)
 
 _ALLOWED_DEMUXERS = "mov,matroska,avi,mpeg,mpegts,mxf,asf,flv,ogg,dv,rm,gif,apng,webp_pipe"
-"""Playlist formats are excluded, because a playlist can make FFmpeg open arbitrary files."""
+"""FFmpeg's names of the container formats that a video input may have.
+
+Playlist formats are excluded, because a playlist can make FFmpeg open arbitrary files.
+"""
 _ALPHA_DECODERS = {"vp8": "libvpx", "vp9": "libvpx-vp9"}
-"""Replacements for FFmpeg's native decoders, which ignore the alpha channel."""
+"""Decoders that read the alpha channel, by the name of FFmpeg's native decoder that ignores it."""
 _SIDE_DATA_NAMES = {
     "A53_CC": "closed captions",
     "DOVI_METADATA": "Dolby Vision",
     "SPHERICAL": "the 360° projection",
     "STEREO3D": "the 3D layout",
 }
-"""Side data of frames that players use, and that is neither applied nor copied."""
+"""Names, for a warning, of the frame side data that players use but the output loses.
+
+The keys are FFmpeg's side data types.
+"""
 _MAX_GAP_SECONDS = 10
-"""A longer gap in an MPEG stream is a jump of its clock. FFmpeg uses the same limit."""
+"""Longest gap between the packets of an MPEG stream that is kept as a pause.
+
+A longer gap is treated as a jump of the stream's clock, and closed. FFmpeg uses the same limit.
+"""
 _MAX_MISSING_SECONDS = 0.25
-"""A file is truncated if its header declares this much more than it contains."""
+"""Largest excess of a file's declared duration over its contents without a truncation warning."""
 _DEINTERLACE = "bwdif", "mode=send_frame:deint=interlaced"
-"""Yields one frame per input frame, and changes only those flagged as interlaced."""
+"""FFmpeg filter that deinterlaces the frames flagged as interlaced, and keeps the frame count."""
 _SELECT_WITH_ICC_PROFILE = "sidedata", "mode=select:type=ICC_PROFILE"
+"""FFmpeg filter that passes only the frames that have an ICC profile."""
 _DELETE_ICC_PROFILE = "sidedata", "mode=delete:type=ICC_PROFILE"
-"""Must precede any use of PyAV's `side_data`, which frees a profile's name twice and crashes."""
+"""FFmpeg filter that removes the ICC profile of a frame.
+
+The filter must precede any use of PyAV's `side_data`, which frees a profile's name twice and
+crashes.
+"""
 
 _DecodedFrame = tuple[VideoFrame, Fraction]
-"""A frame and its sample aspect ratio."""
+"""A decoded frame and its sample aspect ratio (the width of a pixel over its height)."""
 
 
 class VideoDecoder:
     """Decodes the frames of a video by number. The file is open only while frames are read.
 
-    Creating it takes a pass over the whole file, so use `index_video`. That pass logs a warning if
-    the file is truncated, or if frames share a timestamp. Times are in seconds.
+    The constructor scans the whole file, so use `index_video`, which caches decoders. The scan logs
+    a warning if the file is truncated, or if frames share a timestamp.
 
     Attributes:
-        rate: nominal frames per second.
-        times: the start of every frame and the end of the last one.
-        audio_end: the end of all audio, or 0 if there is none.
-        interleave_delta: the most by which a packet is earlier than one that precedes it.
-        has_late_streams: whether audio, video or subtitles begin mid-file.
+        rate: the nominal frame rate, in frames per second.
+        times: the start time of every frame, followed by the end of the last frame, in seconds.
+        audio_end: the time at which the last audio ends, in seconds, or 0 without audio.
+        interleave_delta: the most by which a packet's decoding time lags behind any packet that is
+            stored earlier in the file, in seconds.
+        has_late_streams: whether an audio, video or subtitle stream begins mid-file, without being
+            declared in the header.
 
     Raises:
         MediaError: the file cannot be read or has no frames.
@@ -99,8 +115,9 @@ class VideoDecoder:
     def read(self, numbers: Sequence[int]) -> Iterator[ImageArray]:
         """Yields the frames with these ascending, zero-based numbers as (H, W, 3 or 4) sRGB.
 
-        A corrupt frame is replaced by the next valid one, which keeps the audio in sync. The first
-        replacement logs a warning.
+        A corrupt frame is replaced by the next valid frame, which keeps the audio in sync. The
+        first replacement logs a warning. Frames are uint16 if the video has more than 8 bits per
+        channel, and otherwise uint8.
 
         Raises:
             MediaError: no frame can be decoded.
@@ -116,7 +133,7 @@ class VideoDecoder:
             time = self._timestamps[number]
             while _frame_time(current[0]) < time and (following := next(frames, None)):
                 current = following
-            # Half a frame is no damage: the two fields of a frame can be separate packets.
+            # An offset of half a frame is not damage: a frame's two fields can be separate packets.
             if abs(_frame_time(current[0]) - time) * self.rate > 0.75 and not has_warned:
                 has_warned = True
                 logger.warning(
@@ -127,7 +144,7 @@ class VideoDecoder:
             yield self._to_image(*current)
 
     def _to_image(self, frame: VideoFrame, sample_aspect_ratio: Fraction) -> ImageArray:
-        """Returns a frame as a player shows it."""
+        """Returns a frame as a player shows it: in sRGB, cropped, upright, with square pixels."""
         with _translate_errors(self._path):
             image = to_srgb(to_rgb(frame), *self._color_tags)
         left, right, top, bottom = self._crop
@@ -153,13 +170,22 @@ class VideoDecoder:
                 yield frame, ratio
 
     def seek(self, container: InputContainer, time: Fraction) -> None:
-        """Skips to a seek point at least a second before `time`, if that is reliable."""
+        """Moves `container` to a seek point at least a second before `time`, given in seconds.
+
+        Does nothing if `time` is within the first second, or if seeking is unreliable: in MPEG
+        streams, and in files whose frames lack presentation timestamps.
+        """
         # MPEG streams have no seek table, so seeking in them can miss frames.
         if time > 1 and not _is_mpeg(container) and not self._is_counted:
             container.seek(int((time - 1) * av.time_base))
 
     def _scan(self, container: InputContainer, stream: VideoStream) -> tuple[list[Fraction], bool]:
-        """Reads all packets. Returns the frames' times, and whether they had to be counted."""
+        """Reads all packets to find the frame times. Also sets `audio_end` and `interleave_delta`.
+
+        Returns:
+            The start of every frame and the end of the last frame, in seconds, and whether frames
+            must be identified by counting, because the file lacks presentation timestamps.
+        """
         default_duration = 1 / self.rate
         name = self._path
         durations: dict[Fraction, Fraction] = {}
@@ -184,7 +210,7 @@ class VideoDecoder:
         if not count:
             raise MediaError(f"{name}: the video has no frames")
         if container.format.name == "avi":
-            # AVI has a slot for each frame, in decoding order. An empty one holds the frame before.
+            # AVI has a slot for each frame, in decoding order. Empty slots repeat the frame before.
             delay = max(-decode_times[0], Fraction(0))
             starts = [Fraction(0), *(time + delay for time in decode_times[1:])]
             last_slot_end = min(stream.frames * (stream.time_base or Fraction(0)), end)
@@ -209,7 +235,10 @@ class VideoDecoder:
 
 
 def lost_in_decoding(container: InputContainer, stream: VideoStream) -> Iterator[str]:
-    """Names what a video stream has, but the images of `VideoDecoder` do not."""
+    """Yields, for a warning, the names of the features of a video stream that decoding discards.
+
+    Examples are HDR, an ICC profile and closed captions. Only the first frame is examined.
+    """
     codec = stream.codec_context
     if codec.color_trc in (PQ, HLG):
         yield "HDR (tone-mapped to SDR)"
@@ -226,9 +255,9 @@ def lost_in_decoding(container: InputContainer, stream: VideoStream) -> Iterator
 
 
 def _describe_streams(container: InputContainer) -> dict[int, str]:
-    """Returns FFmpeg's description of each stream that it has found so far, by index.
+    """Returns FFmpeg's text description of each stream found so far, by stream index.
 
-    PyAV offers no other access to a stream's side data, or to streams that follow the header.
+    PyAV offers no other access to a stream's side data, or to streams that the header omits.
     """
     with capture_ffmpeg_log(av.logging.INFO):
         text = container.dumps_format()  # type: ignore[attr-defined]
@@ -244,11 +273,12 @@ def _parse_crop(description: str) -> tuple[int, ...]:
 
 
 def _frame_time(frame: VideoFrame) -> Fraction:
+    """Returns the presentation timestamp (PTS) of a frame in seconds, or 0 if there is no PTS."""
     return (frame.pts or 0) * (frame.time_base or Fraction(0))
 
 
 def _apply_display_matrix(image: ImageArray, frame: VideoFrame) -> ImageArray:
-    """Rotates and mirrors an image to the nearest of the eight axis-aligned orientations."""
+    """Rotates and mirrors an image as the frame's display matrix says, to the nearest 90°."""
     side_data: Any = frame.side_data.get("DISPLAYMATRIX")
     if side_data is None:
         return image
@@ -260,7 +290,11 @@ def _apply_display_matrix(image: ImageArray, frame: VideoFrame) -> ImageArray:
 
 
 def index_video(path: Path) -> VideoDecoder:
-    """Returns the decoder of a video. The file is read again only if it has changed."""
+    """Returns a cached `VideoDecoder` for a video. The file is scanned again if it has changed.
+
+    Raises:
+        MediaError: the file cannot be read or has no frames.
+    """
     with _translate_errors(path):
         status = path.stat()
     return _cached_index(path, status.st_ino, status.st_size, status.st_mtime, status.st_ctime)
@@ -268,6 +302,7 @@ def index_video(path: Path) -> VideoDecoder:
 
 @lru_cache(maxsize=8)
 def _cached_index(path: Path, *_version: float) -> VideoDecoder:
+    """Creates a decoder. `_version` only extends the cache key, so that a changed file misses."""
     return VideoDecoder(path)
 
 
@@ -276,7 +311,7 @@ def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iter
     decoder: Any = stream.codec_context
     if stream.metadata.get("alpha_mode") == "1" and decoder.name in _ALPHA_DECODERS:
         decoder = av.CodecContext.create(_ALPHA_DECODERS[decoder.name], "r")
-    # The ratio can change within a broadcast, unless the container overrides the codec's.
+    # The sample aspect ratio can change within a broadcast, unless the container overrides it.
     initial_ratio = stream.sample_aspect_ratio or Fraction(1)
     is_overridden = initial_ratio != decoder.sample_aspect_ratio
     ratios: dict[int | None, Fraction] = {}  # by PTS, since the decoder delays frames
@@ -316,7 +351,7 @@ def _apply_filters(
 
 @contextmanager
 def _translate_errors(path: Path) -> Iterator[None]:
-    """Raises MediaError if FFmpeg fails on a file."""
+    """Turns FFmpeg and operating system errors in a `with` block into a MediaError about `path`."""
     try:
         yield
     except (av.FFmpegError, OSError) as error:
@@ -330,7 +365,7 @@ def open_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
     """Opens a file, and yields its container and main video stream.
 
     Raises:
-        MediaError: FFmpeg cannot read the file, or it has no decodable video stream.
+        MediaError: FFmpeg cannot read the file, or the file has no decodable video stream.
     """
     options = {"protocol_whitelist": "file", "format_whitelist": _ALLOWED_DEMUXERS}
     with _translate_errors(path):  # without "file:", a colon in the name would start a protocol
@@ -350,7 +385,7 @@ def demux_packets(
 ) -> Iterator[av.Packet[Stream]]:
     """Yields the non-empty packets of `streams`, with timestamps relative to `start` seconds.
 
-    The container's start time is subtracted too, since it is arbitrary in transport streams.
+    The container's start time, which is arbitrary in transport streams, is subtracted too.
     Reading stops at the first packet of any stream that is over `end` seconds after `start`.
 
     Raises:
@@ -371,8 +406,8 @@ def demux_packets(
 def _join_recordings(packets: Iterator[av.Packet[Any]]) -> Iterator[av.Packet[Any]]:
     """Makes timestamps continuous where the clock jumps, as between concatenated recordings.
 
-    The first stream to reach a jump sets the new offset. The others adopt it if it fits, which
-    keeps them in sync.
+    The first stream to reach a jump sets a new time offset. Each other stream adopts the offset if
+    the resulting gap is between 0 and 1 second, which keeps the streams in sync.
     """
     latest_offset = Fraction(0)
     offsets: dict[Stream, Fraction] = {}
@@ -414,6 +449,7 @@ def _is_mpeg(container: InputContainer) -> bool:
 
 
 def _shift(packet: av.Packet[Any], seconds: Fraction) -> None:
+    """Adds `seconds` to the presentation and decoding timestamps of a packet, in place."""
     offset = round(seconds / packet.time_base)
     if packet.pts is not None:
         packet.pts += offset
@@ -422,5 +458,5 @@ def _shift(packet: av.Packet[Any], seconds: Fraction) -> None:
 
 
 def decode_time(packet: av.Packet[Stream]) -> Fraction:
-    """Returns the decoding timestamp (DTS) in seconds, falling back to the PTS."""
+    """Returns a packet's decoding timestamp (DTS) in seconds, or else its presentation time."""
     return (packet.pts or 0 if packet.dts is None else packet.dts) * packet.time_base

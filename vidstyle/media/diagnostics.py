@@ -17,13 +17,24 @@ import av.logging
 logger = logging.getLogger(__name__)
 
 _PRINTING_SUFFIXES = (".exr", ".tif", ".tiff")
-"""OpenEXR and libtiff print their errors, and offer Python no way to prevent it."""
+"""Suffixes of the image formats whose printed output has to be captured.
+
+OpenEXR and libtiff print their errors, and offer Python no way to prevent the printing.
+"""
 _FFMPEG_LOG_LOCK = threading.RLock()
+"""Lock that lets only one thread at a time change and capture FFmpeg's global log."""
 
 
 @contextmanager
 def capture_ffmpeg_log(level: int) -> Iterator[list[tuple[int, str, str]]]:
-    """Turns on FFmpeg's log, which is global. Yields its entries: (level, origin, message)."""
+    """Captures FFmpeg's log, from all threads, for the duration of a `with` block.
+
+    Args:
+        level: the least severe level to capture, such as `av.logging.ERROR`.
+
+    Yields:
+        A list that receives the log entries as (level, origin, message).
+    """
     with _FFMPEG_LOG_LOCK, av.logging.Capture(local=False) as entries:
         previous_level, skips_repeats = av.logging.get_level(), av.logging.get_skip_repeated()
         av.logging.set_level(level)
@@ -37,10 +48,11 @@ def capture_ffmpeg_log(level: int) -> Iterator[list[tuple[int, str, str]]]:
 
 @contextmanager
 def collect_diagnostics(path: Path) -> Iterator[None]:
-    """Logs the messages of a block that reads `path` as one warning, unless the block raises.
+    """Turns what libraries report while a `with` block reads the image `path` into one warning.
 
-    Warning filters and file descriptors are global, so this acts only on the main thread, which
-    validates every input.
+    The warning quotes up to three distinct messages, and is not logged if the block raises.
+    Warning filters and file descriptors are global, so messages are collected only on the main
+    thread, which validates every input.
     """
     if threading.current_thread() is not threading.main_thread():
         yield
@@ -58,7 +70,7 @@ def collect_diagnostics(path: Path) -> Iterator[None]:
 
 @contextmanager
 def _capture_output(target: io.StringIO) -> Iterator[None]:
-    """Redirects `sys.stdout`, and the standard error of C libraries."""
+    """Redirects `sys.stdout`, and the standard error of C libraries, into `target`."""
     with TemporaryFile() as file, redirect_stdout(target):
         stderr = os.dup(2)
         try:

@@ -1,8 +1,8 @@
 """Validates and writes all kinds of output: videos, images, animations and image sequences.
 
-An output is written in two steps. `write_chunk` encodes consecutive frames into temporary files,
-and `join_chunks` turns the files of all chunks into the output. A file therefore appears at its
-path only when the file is complete.
+An output is written in two steps. `write_chunk` encodes a chunk, which is a run of consecutive
+frames, into temporary files, and `join_chunks` turns the files of all chunks into the output. A
+file therefore appears at its path only when the file is complete.
 """
 
 from __future__ import annotations
@@ -58,11 +58,11 @@ logger = logging.getLogger(__name__)
 def output_path(name: PathLike) -> Path:
     """Converts the name of an output to a path.
 
-    A trailing slash selects a directory, but `Path` drops it. If the name would then be taken for
-    a file, as `out_0.01/` would, the directory is created.
+    A trailing slash selects a directory, but `Path` drops the slash. If the name would then be
+    taken for a file, as `out_0.01/` would, the directory is created.
 
     Raises:
-        UsageError: the directory cannot be created.
+        UsageError: the name is a pipe, a device or a URL, or the directory cannot be created.
     """
     path = to_path(name)
     check_not_stream(path)
@@ -77,12 +77,12 @@ def output_path(name: PathLike) -> Path:
 
 
 def output_kind(path: Path) -> MediaKind:
-    """Infers the kind of an output from its path.
+    """Returns the kind of output that a path selects: "video", "image" or "frames".
 
     A path without a suffix, an existing directory or a pattern such as `%04d` means "frames".
 
     Raises:
-        UsageError: the suffix is not supported.
+        UsageError: the suffix is not supported, or the path is a pipe, a device or a URL.
     """
     check_not_stream(path)
     suffix = path.suffix.lower()
@@ -101,13 +101,18 @@ def output_kind(path: Path) -> MediaKind:
 def check_output(
     path: Path, encode: EncodeSettings, overwrite: bool, info: MediaInfo, flag: str = "-o"
 ) -> None:
-    """Checks that the source `info` can be written to `path`, the value of `flag`.
+    """Checks that the frames of a source can be written to the output `path`.
 
-    Logs a warning that names what the output will lose of the source.
+    Logs a warning that names the parts of the source, such as audio, that the output will lack.
+
+    Args:
+        info: the properties of the source.
+        flag: the command-line flag that gave `path`, for the suggestion in an error message.
 
     Raises:
-        UsageError: the output exists and `overwrite` is false, its directory is not writable, the
-            format holds only one frame, or the encoder rejects the settings.
+        UsageError: the output exists and `overwrite` is false, the output's directory is not
+            writable, the format is unsupported or cannot hold all frames, or the encoder rejects
+            the settings.
     """
     kind = output_kind(path)
     check_parent_writable(path)
@@ -143,7 +148,7 @@ def _suggest_file(directory: Path, info: MediaInfo) -> Path:
 
 
 def _warn_about_losses(path: Path, info: MediaInfo) -> None:
-    """Names the kinds of things that `path` will lack of the source."""
+    """Logs a warning that lists the parts of the source video that the output `path` will lack."""
     container = container_format(path) if output_kind(path) == "video" else None
     with open_video(info.path) as (source, video):
         lost = {*lost_tracks(source, video, container, info), *lost_in_decoding(source, video)}
@@ -171,11 +176,11 @@ def check_file(path: Path, overwrite: bool) -> None:
 
 
 def check_no_overlap(outputs: Iterable[Path], inputs: Iterable[Path]) -> None:
-    """Raises UsageError if an output is an input or another output, under any name.
+    """Raises UsageError if an output is an input or another output, even under another name.
 
     Args:
-        outputs: all that is written or deleted; see `written_paths`.
-        inputs: files, directories of frames and numbered sequences.
+        outputs: every path that the job writes or deletes, such as the result of `written_paths`.
+        inputs: the files, directories of frames and numbered sequences that the job reads.
     """
     read = {_identity(file) for path in inputs for file in (path, *existing_frames(path))}
     written = set()
@@ -198,7 +203,10 @@ def _identity(path: Path) -> object:
 
 
 def _check_video(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
-    """Encodes a frame and joins it with the other tracks, so that problems show up early."""
+    """Test-encodes a black frame with the source's tracks. Raises UsageError if FFmpeg fails.
+
+    The test reveals unusable encoder settings before any frame is stylized.
+    """
     one_frame = replace(info, frames=1, duration=1 / info.rate)
     black = Frame(0, info.start, np.zeros((*info.size, 3), np.uint8))
     try:
@@ -220,9 +228,14 @@ def _check_video(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
 def write_frames(
     path: Path, frames: Iterable[Frame], info: MediaInfo, encode: EncodeSettings
 ) -> None:
-    """Writes a whole output as a single chunk. For the arguments, see `write_chunk`.
+    """Writes frames to a video, an image or an image sequence, in a single chunk.
 
     An existing output is replaced, unless iterating over `frames` raises an exception.
+
+    Args:
+        path: the output, which must have passed `check_output`.
+        frames: all frames of the output, at the size given in `info`.
+        info: the properties of the source.
 
     Raises:
         MediaError: the output cannot be written.
@@ -254,16 +267,17 @@ def write_chunk(
 ) -> list[Path]:
     """Encodes consecutive frames in the format of `output`, which must have passed `check_output`.
 
-    An image or an animation cannot be joined from parts, so its chunk must have all frames.
+    An image or an animation cannot be joined from parts, so all frames must be in one chunk.
 
     Args:
         directory: an empty directory, which receives the files.
-        stem: the file name without a suffix. The frames of a sequence get their final names.
-        frames: must have the size given in `info`.
+        stem: the name of the chunk's file without a suffix. Not used for an image sequence, whose
+            frames get their final names.
+        frames: the frames of the chunk, at the size given in `info`.
         info: the properties of the whole source.
 
     Returns:
-        The files: one per frame for an image sequence, and otherwise a single file.
+        The written files: a file per frame for an image sequence, and otherwise a single file.
 
     Raises:
         MediaError: a file cannot be written.
@@ -291,7 +305,7 @@ def join_chunks(
     Args:
         files: the results of `write_chunk`, in the order of the chunks.
         times: the presentation time of each frame in the source, in seconds.
-        info: the source. Its other tracks and its metadata are copied into a video.
+        info: the properties of the source, whose audio, subtitles and metadata a video output gets.
 
     Raises:
         MediaError: the output cannot be written.
@@ -314,7 +328,11 @@ def join_chunks(
 
 
 def final_path(output: Path, name: str) -> Path:
-    """Returns where the chunk file with this name ends up: in an image sequence, or as `output`."""
+    """Returns the path at which `join_chunks` puts the contents of the chunk file called `name`.
+
+    For an image sequence, the path is `name` in the sequence's directory. For a video or an image,
+    the path is `output` with symbolic links resolved.
+    """
     if output_kind(output) != "frames":
         return Path(os.path.realpath(output))  # write through symbolic links
     return (output.parent if is_sequence(output) else output) / name

@@ -16,7 +16,7 @@ from vidstyle.types import ImageArray, Size, to_uint16
 
 
 def import_openexr() -> Any:
-    """Returns the optional module `OpenEXR`, or raises UsageError."""
+    """Imports and returns the optional module `OpenEXR`. Raises UsageError if it is missing."""
     try:
         import OpenEXR
     except ImportError:
@@ -25,14 +25,14 @@ def import_openexr() -> Any:
 
 
 def read_exr_size(path: Path) -> Size:
-    """Reads the size of the display window. Raises MediaError if the header is corrupt."""
+    """Reads (height, width) of an EXR display window. Raises MediaError for a corrupt header."""
     top_left, bottom_right = _open_exr(path, header_only=True).header()["displayWindow"]
     width, height = (bottom_right - top_left + 1).tolist()
     return height, width
 
 
 def has_srgb_display(path: Path) -> bool:
-    """Returns whether an image has square pixels and the primaries of sRGB."""
+    """Returns whether an EXR image has square pixels and the primaries and white point of sRGB."""
     header = _open_exr(path, header_only=True).header()
     srgb = 0.64, 0.33, 0.3, 0.6, 0.15, 0.06, 0.3127, 0.329
     is_srgb = np.allclose(header.get("chromaticities", srgb), srgb, atol=0.01)
@@ -40,7 +40,7 @@ def has_srgb_display(path: Path) -> bool:
 
 
 def read_exr(path: Path) -> npt.NDArray[np.uint16]:
-    """Reads an image as (H, W, 3) sRGB, or (H, W, 4) with straight alpha.
+    """Reads an EXR image as uint16 sRGB, (H, W, 3), or (H, W, 4) with straight alpha.
 
     Linear values above 1 are clipped.
 
@@ -81,7 +81,7 @@ def _select_channels(path: Path, channels: dict[str, Any]) -> list[Any]:
 
 
 def write_exr(path: Path, image: ImageArray) -> None:
-    """Writes (H, W, 3 or 4) sRGB as linear half floats with premultiplied alpha."""
+    """Writes (H, W, 3 or 4) sRGB to an EXR file, as linear half floats with premultiplied alpha."""
     pixels = to_uint16(image)
     linear = srgb_to_linear(pixels[..., :3])
     if pixels.shape[2] == 4:
@@ -93,6 +93,7 @@ def write_exr(path: Path, image: ImageArray) -> None:
 
 
 def _open_exr(path: Path, header_only: bool = False) -> Any:
+    """Returns an `OpenEXR.File` with separate channels. Raises MediaError for a corrupt file."""
     openexr = import_openexr()
     try:
         file = openexr.File(os.fsencode(path), separate_channels=True, header_only=header_only)

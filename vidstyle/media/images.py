@@ -53,33 +53,53 @@ WRITABLE_SUFFIXES = (
 ANIMATED_SUFFIXES = (".gif", ".webp", ".apng")
 """Suffixes of the output image formats that hold several frames."""
 MAX_STYLE_PIXELS = 1 << 21
-"""Area to which a larger style is reduced: twice what the network sees of it at most."""
+"""Area in pixels to which a larger style image is reduced when it is read.
+
+The area is twice the largest area at which the network sees a style image.
+"""
 MAX_INIT_PIXELS = 1 << 24
-"""The same for an initial image, whose detail can reach the output."""
+"""Area in pixels to which a larger initial image (`--init`) is reduced when it is read.
+
+The limit is higher than for a style image, because an initial image's detail can reach the output.
+"""
 
 _MAX_SCAN_PIXELS = 10**9
-"""Replaces Pillow's limit for images that are reduced while they are read."""
+"""Largest area in pixels of an image, such as a scanned painting, that is reduced while it is read.
+
+Within `_allow_scans`, this limit replaces Pillow's limit against decompression bombs.
+"""
 _PIXEL_LIMIT_LOCK = threading.RLock()
+"""Lock that is held while Pillow's global `MAX_IMAGE_PIXELS` is raised."""
 _16_BIT_DEMUXERS = "image2,apng,png_pipe,tiff_pipe,ppm_pipe,pgm_pipe,bmp_pipe,j2k_pipe"
+"""FFmpeg's names of the formats that FFmpeg may open to read a 16-bit image."""
 _OPAQUE_SUFFIXES = (".jpg", ".jpeg", ".bmp")
+"""Suffixes of the output image formats that are written without an alpha channel."""
 _16_BIT_SUFFIXES = (".png", ".tif", ".tiff")
+"""Suffixes of the output image formats that keep 16-bit integer channels."""
 _POSSIBLY_ANIMATED_SUFFIXES = frozenset({*ANIMATED_SUFFIXES, ".png", ".avif"})
+"""Suffixes of the input images that have to be opened to tell a still image from an animation."""
 _MAX_ASPECT_RATIO_ERROR = 0.03
-"""Larger relative differences indicate cropping rather than rounding."""
+"""Largest relative difference between the aspect ratios of a mask or keyframe and of the frames.
+
+Larger differences indicate cropping rather than rounding.
+"""
 
 
 # Reading --------------------------------------------------------------------------------------
 
 
 def _allowed_formats() -> list[str]:
-    """Returns Pillow's names of the supported formats. Others can run programs, as EPS does."""
+    """Returns Pillow's names of the supported formats. Others, such as EPS, can run programs."""
     names = Image.registered_extensions()
     formats = {names[suffix] for suffix in READABLE_SUFFIXES & names.keys()}
-    return sorted(formats, key=lambda name: name == "TGA")  # last, since it has no signature
+    return sorted(formats, key=lambda name: name == "TGA")  # TGA has no signature, so try it last
 
 
 def check_format(image: Image.Image) -> None:
-    """Raises MediaError if a caller's image has yet to be decoded from an unsupported format."""
+    """Raises MediaError if a lazily opened Pillow image has an unsupported file format.
+
+    An image whose pixels are already loaded always passes.
+    """
     is_decoded = not getattr(image, "tile", None)
     if not is_decoded and image.format not in (*_allowed_formats(), "MPO"):  # MPO is a JPEG
         raise MediaError(
@@ -89,7 +109,10 @@ def check_format(image: Image.Image) -> None:
 
 @contextmanager
 def _allow_scans() -> Iterator[None]:
-    """Raises Pillow's limit on the image size. It is global, so the host program gets it back."""
+    """Lets Pillow open images of up to `_MAX_SCAN_PIXELS` for the duration of a `with` block.
+
+    Pillow's limit is global, so the previous limit is restored for the host program.
+    """
     with _PIXEL_LIMIT_LOCK:
         previous = Image.MAX_IMAGE_PIXELS
         Image.MAX_IMAGE_PIXELS = _MAX_SCAN_PIXELS // 2  # Pillow refuses twice this value
@@ -123,7 +146,7 @@ def open_image(path: Path) -> Iterator[Image.Image]:
 
 
 def is_animated(path: Path) -> bool:
-    """Returns whether an image has several frames. Raises MediaError if it is corrupt."""
+    """Returns whether an image file has several frames. Raises MediaError for a corrupt file."""
     if path.suffix.lower() not in _POSSIBLY_ANIMATED_SUFFIXES:
         return False
     with collect_diagnostics(path), _allow_scans(), open_image(path) as image:
@@ -131,7 +154,7 @@ def is_animated(path: Path) -> bool:
 
 
 def has_alpha_channel(path: Path) -> bool:
-    """Returns whether an image's header allows for transparency, as that of any EXR file does.
+    """Returns whether an image's header allows for transparency. Always true for an EXR file.
 
     Raises:
         MediaError: the file is not an image or is corrupt.
@@ -143,7 +166,7 @@ def has_alpha_channel(path: Path) -> bool:
 
 
 def read_image_size(path: Path) -> Size:
-    """Reads the size from the header, without applying the EXIF orientation.
+    """Reads an image's (height, width) from the header, without applying the EXIF orientation.
 
     Raises:
         MediaError: the file is not an image or is corrupt.
@@ -218,7 +241,7 @@ def _convert_profile(image: Image.Image, profile: bytes | None) -> Image.Image:
 
 
 def _read_16_bit(path: Path, image: Image.Image) -> ImageArray:
-    """Reads (H, W, 3 or 4) uint16 with FFmpeg, because Pillow would truncate it to 8 bits."""
+    """Reads an image as (H, W, 3 or 4) uint16 with FFmpeg, because Pillow would keep 8 bits."""
     options = {"protocol_whitelist": "file", "format_whitelist": _16_BIT_DEMUXERS}
     with av.open(f"file:{path}", options=options) as container:
         pixels = to_rgb(next(container.decode(video=0)))
@@ -232,7 +255,7 @@ def _read_16_bit(path: Path, image: Image.Image) -> ImageArray:
 
 
 def drop_opaque_alpha(pixels: ImageArray) -> ImageArray:
-    """Drops the alpha channel of (H, W, 4) if all pixels are opaque."""
+    """Returns a contiguous (H, W, 3 or 4) image, without alpha if all pixels are opaque."""
     result: Any = pixels
     if pixels.shape[2] == 4 and pixels[..., 3].min() == np.iinfo(pixels.dtype).max:
         result = pixels[..., :3]
@@ -240,7 +263,7 @@ def drop_opaque_alpha(pixels: ImageArray) -> ImageArray:
 
 
 def flatten_alpha(image: ImageArray) -> ImageArray:
-    """Composites (H, W, 3 or 4) over white. Returns (H, W, 3) with the same dtype."""
+    """Composites an image, (H, W, 3 or 4), over white. Returns (H, W, 3) with the same dtype."""
     if image.shape[2] == 3:
         return image
     white = np.float32(np.iinfo(image.dtype).max)
@@ -275,7 +298,10 @@ def read_style(path: Path, max_pixels: int = MAX_STYLE_PIXELS) -> ImageUint8:
 
 
 def _reduce(image: Image.Image, min_pixels: int) -> Image.Image:
-    """Shrinks an image by a whole factor, in strips, so that no copy has the full size."""
+    """Shrinks an image by the largest whole factor that leaves at least `min_pixels` pixels.
+
+    The image is converted in strips, so that no copy has the full size.
+    """
     image.load()  # can rotate a TIFF
     width, height = image.size
     factor = max(math.isqrt(width * height // min_pixels), 1)
@@ -297,7 +323,7 @@ def _reduce(image: Image.Image, min_pixels: int) -> Image.Image:
 
 
 def to_style(image: ImageArray, max_pixels: int = MAX_STYLE_PIXELS) -> ImageUint8:
-    """Converts (H, W, 3 or 4) to (H, W, 3) uint8 of at most about `max_pixels`.
+    """Converts (H, W, 3 or 4) to a style image: (H, W, 3) uint8 of at most about `max_pixels`.
 
     Transparent borders are cropped, and the rest is composited over white.
     """
@@ -314,7 +340,15 @@ def to_style(image: ImageArray, max_pixels: int = MAX_STYLE_PIXELS) -> ImageUint
 
 
 def overlay_keyframe(keyframe: ImageArray, content: ImageUint8) -> ImageArray:
-    """Resizes a keyframe, (h, w, 3 or 4), to its content frame and composites it over that."""
+    """Resizes a user keyframe to its content frame, and composites the keyframe over the frame.
+
+    Args:
+        keyframe: the user's image, (h, w, 3 or 4) uint8 or uint16.
+        content: the input frame, (H, W, 3) uint8, which shows where the keyframe is transparent.
+
+    Returns:
+        (H, W, 3): uint8 if the keyframe has alpha, and otherwise in the keyframe's dtype.
+    """
     image = resize(keyframe, size_of(content))
     if image.shape[2] == 3:
         return image
@@ -327,7 +361,9 @@ def check_aspect_ratio(name: str, size: Size, frame_size: Size) -> None:
     """Checks that a mask or keyframe has the aspect ratio of the frames, within 3 %.
 
     Args:
-        name: identifies the image in the error message.
+        name: what the error message calls the mask or keyframe.
+        size: (height, width) of the mask or keyframe.
+        frame_size: (height, width) of the frames.
 
     Raises:
         UsageError: the aspect ratios differ.
@@ -346,7 +382,10 @@ def check_aspect_ratio(name: str, size: Size, frame_size: Size) -> None:
 
 
 def shorten_name(name: str) -> str:
-    """Returns a file name that leaves room for a suffix. Most file systems allow 255 bytes."""
+    """Shortens a file name of over 200 bytes to 40 characters and a hash. Other names are kept.
+
+    The result leaves room for a suffix, since most file systems allow 255 bytes.
+    """
     encoded = os.fsencode(name)
     if len(encoded) <= 200:
         return name
@@ -381,7 +420,8 @@ def write_image(path: Path, image: ImageArray, **metadata: Any) -> None:
     white. An 8-bit PNG may also be grey, (H, W).
 
     Args:
-        **metadata: for Pillow's `save`, such as `exif` and `dpi`. Ignored for EXR and 16-bit files.
+        **metadata: keyword arguments of Pillow's `save`, such as `exif` and `dpi`. Ignored for EXR
+            and 16-bit files.
 
     Raises:
         MediaError: the file cannot be written.
@@ -400,7 +440,11 @@ def write_image(path: Path, image: ImageArray, **metadata: Any) -> None:
 
 
 def write_with_opencv(path: Path, image: ImageArray, *options: int) -> None:
-    """Writes a PNG or TIFF with 8 or 16 bits per channel. `options` are `cv2.imwrite`'s."""
+    """Writes (H, W, 3 or 4) uint8 or uint16 RGB as a PNG or TIFF, keeping the bit depth.
+
+    Args:
+        *options: the parameters of `cv2.imwrite`, as alternating identifiers and values.
+    """
     conversion = cv2.COLOR_RGBA2BGRA if image.shape[2] == 4 else cv2.COLOR_RGB2BGR
     _, data = cv2.imencode(path.suffix, cv2.cvtColor(image, conversion), options)
     path.write_bytes(data.data)
@@ -415,9 +459,9 @@ def _to_pillow(image: ImageArray, suffix: str) -> Image.Image:
 
 
 def write_image_output(path: Path, frames: Iterable[Frame], info: MediaInfo) -> None:
-    """Writes one frame as an image, or several as an animation.
+    """Writes one frame as an image, or several frames as an animation.
 
-    If the source `info` is an image, its EXIF data and DPI are copied.
+    If `info` describes a still image, the EXIF data and DPI of that image are copied.
 
     Raises:
         MediaError: the file cannot be written.

@@ -21,13 +21,20 @@ from vidstyle.types import Frame, Mask, MediaInfo, Size
 logger = logging.getLogger(__name__)
 
 _MAX_LABELS = 32
+"""Most distinct colours in a label map (a segmentation image), and the bound on its class numbers.
+
+Grey levels below this value can be class numbers, so a higher value takes more dark masks for
+label maps.
+"""
 _MIN_MASK_WHITE = 0.9
+"""Mask value in [0, 1] that some pixel must exceed, or `check_mask` warns of a missing white."""
 
 
 def _is_label_map(path: Path) -> bool:
-    """Returns whether images hold only a few class numbers or palette colours on black.
+    """Returns whether a mask input holds only a few class numbers or palette colours on black.
 
-    All frames decide together, since the start of a fade looks like class numbers.
+    Every frame must qualify, since the dark start of a fade alone looks like class numbers. A video
+    is never a label map.
     """
     if input_kind(path) == "video":
         return False
@@ -35,15 +42,20 @@ def _is_label_map(path: Path) -> bool:
 
 
 def _has_only_labels(frame: Frame) -> bool:
+    """Returns whether a frame has few colours, including black, and greys only as class numbers."""
     counts: Any = Image.fromarray(frame.rgb).getcolors(_MAX_LABELS) or []
     greys = [red for _, (red, green, blue) in counts if red == green == blue]
-    if 255 in greys and len(greys) > 2:  # next to class numbers, it is the ignore label
+    if 255 in greys and len(greys) > 2:  # next to class numbers, 255 is the ignore label
         greys.remove(255)
     return 0 in greys and max(greys) < _MAX_LABELS
 
 
 def _to_mask(frame: Frame, has_labels: bool) -> Mask:
-    """Returns the opacity if there is transparency, else any label but 0, or the brightness."""
+    """Converts a frame of a mask input to a mask, (H, W) in [0, 1].
+
+    The mask is the opacity if the frame has transparency. Otherwise, the mask is 1 at every
+    non-black pixel of a label map (`has_labels`), or the brightness of any other image.
+    """
     if frame.alpha is not None:
         alpha = np.asarray(frame.alpha / np.iinfo(frame.alpha.dtype).max, np.float32)
         if alpha.min() < 1:
@@ -54,13 +66,23 @@ def _to_mask(frame: Frame, has_labels: bool) -> Mask:
 
 
 def read_masks(path: Path) -> Iterator[Mask]:
-    """Yields all masks of an image, a video or an image sequence, at their own size."""
+    """Yields the masks of an image, a video or an image sequence: (H, W) in [0, 1], not resized."""
     has_labels = _is_label_map(path)
     return (_to_mask(frame, has_labels) for frame in open_source(path).frames())
 
 
 def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
-    """Raises UsageError if a mask has the wrong aspect ratio or is empty in every frame."""
+    """Checks that a mask input fits the frames and selects something.
+
+    Logs a warning if no mask has a nearly white pixel.
+
+    Args:
+        frame_size: (height, width) of the frames to which the masks will be applied.
+        invert: whether the masks will be inverted, so that an all-white mask selects nothing.
+
+    Raises:
+        UsageError: a mask has the wrong aspect ratio, or the masks are empty in every frame.
+    """
     darkest, brightest = 1.0, 0.0
     for values in read_masks(path):
         check_aspect_ratio(f"--mask: {path}", size_of(values), frame_size)
@@ -77,12 +99,12 @@ def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
 class MaskSequence:
     """Reads masks from an image, a video or an image sequence, synchronised with the input.
 
-    If there are fewer masks than frames, the last one is repeated.
+    If there are fewer masks than frames, the last mask is repeated.
 
     Args:
-        path: white, or opaque in an image with transparency, selects a pixel.
-        run: its start, end and frame rate select the same range as they do of the input.
-        info: properties of the input.
+        path: the mask input. White pixels are selected, or opaque pixels if there is transparency.
+        run: the settings whose start, end and frame rate apply to the masks as to the input.
+        info: the properties of the input that is stylized.
 
     Raises:
         UsageError: the path does not exist or has an unsupported format.
@@ -112,7 +134,7 @@ class MaskSequence:
         self._cached_mask: Mask
 
     def at(self, frame: Frame) -> Mask:
-        """Returns the mask for a frame, at the frame's size."""
+        """Returns the mask for a frame of the input, (H, W) in [0, 1], at the frame's size."""
         tolerance = min(self._masks_per_frame, Fraction(1)) / 4  # same rounding as run.fps
         last_index = self._source.info.frames - 1
         mask_index = min(int(frame.index * self._masks_per_frame + tolerance), last_index)

@@ -20,11 +20,14 @@ from vidstyle.types import Frame, MediaInfo
 
 logger = logging.getLogger(__name__)
 _STREAM_NAME = re.compile(r"(-|pipe:\d*|/dev/std(in|out|err))(/|$)|[a-zA-Z][a-zA-Z0-9+]+:/")
-"""`Path` has reduced the two slashes of a URL to one."""
+"""Pattern of the names that denote a standard stream, a pipe or a URL instead of a file.
+
+The pattern expects a single slash after a URL's scheme, because `Path` collapses double slashes.
+"""
 
 
 def check_not_stream(path: Path) -> None:
-    """Raises UsageError for `-`, a URL, a pipe or a device. A job needs to seek and to resume."""
+    """Raises UsageError for `-`, a URL, a pipe or a device, since a job must seek and resume."""
     is_special = path.exists() and not (path.is_file() or path.is_dir())
     if is_special or _STREAM_NAME.match(path.as_posix()):
         name = re.sub(r"^(\w\w+:)/", r"\1//", path.as_posix())
@@ -57,7 +60,7 @@ def is_sequence(path: Path) -> bool:
 def frame_files(path: Path) -> dict[int, Path]:
     """Maps frame numbers to the files of an image, a directory or a numbered sequence.
 
-    A sequence uses the numbers in its file names. Other inputs are numbered from 0.
+    A numbered sequence uses the numbers in its file names. Other inputs are numbered from 0.
 
     Raises:
         UsageError: a sequence is empty or has gaps.
@@ -78,14 +81,17 @@ def frame_files(path: Path) -> dict[int, Path]:
 
 
 def existing_frames(path: Path) -> list[Path]:
-    """Lists the images of a directory or a numbered sequence. Any other path has none."""
+    """Lists the images of a directory or a numbered sequence. Other paths give an empty list."""
     if is_sequence(path):
         return list(_numbered_files(path).values())
     return list_images(path) if path.is_dir() else []
 
 
 def warn_about_gaps(files: list[Path]) -> None:
-    """Warns if files whose names differ only in their last number are not evenly numbered."""
+    """Logs a warning if the numbers in the names of consecutive frame files have uneven steps.
+
+    The check applies only if the names differ in nothing but their last number.
+    """
     matches = [re.fullmatch("(.*?)([0-9]+)([^0-9]*)", file.stem) for file in files]
     if len({match and match.group(1, 3) for match in matches}) > 1:
         return
@@ -116,10 +122,10 @@ def check_sequence_output(path: Path, overwrite: bool, example: str = "") -> Non
     """Checks that frames can be written to a directory or a numbered sequence.
 
     Args:
-        example: another output, for the error to offer.
+        example: an alternative output that the error message suggests, such as `-o out/clip.mp4`.
 
     Raises:
-        UsageError: `path` is a file, or it already contains files and `overwrite` is false.
+        UsageError: `path` is a file, or `path` already contains files and `overwrite` is false.
     """
     check_not_stream(path)
     if path.is_file():
@@ -133,7 +139,10 @@ def check_sequence_output(path: Path, overwrite: bool, example: str = "") -> Non
 
 
 def written_paths(output: Path, source: Path) -> list[Path]:
-    """Lists `output`, and the files in it that frames of `source` can replace."""
+    """Lists the paths that writing the frames of `source` to `output` can replace.
+
+    The list has `output` itself and, for a directory or a numbered sequence, the frame files.
+    """
     target = Path(os.path.realpath(output))  # `new/..` exists only once `new` has been created
     if not target.is_dir():
         return [output, *existing_frames(target)]
@@ -145,11 +154,12 @@ def written_paths(output: Path, source: Path) -> list[Path]:
 
 
 def _with_writable_suffix(file: Path) -> Path:
+    """Returns `file`, with the suffix changed to `.png` if the image format cannot be written."""
     return file if file.suffix.lower() in WRITABLE_SUFFIXES else file.with_suffix(".png")
 
 
 def warn_about_stale_frames(path: Path, written: Iterable[Path]) -> None:
-    """Warns if a directory or a numbered sequence has other images than those `written`."""
+    """Logs a warning if a directory or a numbered sequence has images that are not in `written`."""
     if stale := sorted(set(existing_frames(path)).difference(written)):
         logger.warning(
             "%s also contains images that are not from this job (%d: %s); move or delete them",
@@ -160,7 +170,7 @@ def warn_about_stale_frames(path: Path, written: Iterable[Path]) -> None:
 
 
 def frame_name(number: int) -> str:
-    """Returns the file name of a video frame."""
+    """Returns the file name for a numbered frame of a video, such as `frame_000012.png`."""
     return f"frame_{number:06d}.png"
 
 
@@ -169,7 +179,8 @@ def write_sequence_chunk(
 ) -> None:
     """Writes frames into `directory`, under the names that the frames will have in `output`.
 
-    If `output` is a numbered sequence, the frames keep the numbers of the source `info`.
+    If `output` is a numbered sequence, the frames keep their numbers in the source, which `info`
+    describes.
 
     Raises:
         MediaError: a frame cannot be written.

@@ -49,12 +49,13 @@ VIDEO_SUFFIXES = frozenset(
 )
 """Lower-case suffixes by which videos are recognised in a directory."""
 DEFAULT_FPS = 24.0
-"""Frame rate of image sequences."""
+"""Frames per second of an image sequence, unless `--fps` is given."""
 _WHOLE_INPUT = RunSettings()
+"""Default run settings, which select every frame of an input at the original size and rate."""
 
 
 def input_kind(path: Path) -> MediaKind:
-    """Infers the kind of an input.
+    """Returns the kind of input that a path names: "video", "image" or "frames".
 
     A directory or a pattern such as `shot.%04d.png` is "frames". An animated GIF, WebP or PNG is a
     "video", as is any file without an image suffix.
@@ -86,12 +87,18 @@ def open_source(path: Path, run: RunSettings = _WHOLE_INPUT) -> Source:
 
 
 def open_matching(path: Path, run: RunSettings, other: MediaInfo) -> Source:
-    """Opens an auxiliary input, such as a mask video, aligned with the frames of `other`.
+    """Opens an auxiliary input, such as a mask video, aligned with the frames of another input.
 
-    It is resampled to the frame rate of `other`, unless it is a video with the same frame count.
+    The auxiliary input is resampled to the other input's frame rate, unless the auxiliary input is
+    a video with the same frame count.
+
+    Args:
+        run: the range, frame rate and size to select of the auxiliary input.
+        other: the properties of the input to align with.
 
     Raises:
-        UsageError, MediaError: see `open_source`.
+        UsageError: `path` does not exist, or the range contains no frame.
+        MediaError: the auxiliary input cannot be read.
     """
     if input_kind(path) == "video":
         source = open_source(path, run)
@@ -101,26 +108,36 @@ def open_matching(path: Path, run: RunSettings, other: MediaInfo) -> Source:
 
 
 def open_pair(source: Path, result: Path, run: RunSettings) -> tuple[Source, Source]:
-    """Opens the range of `source` that `run` selects, and its stylized `result`, aligned.
+    """Opens an input and its stylized result, so that their frames correspond.
+
+    Returns:
+        The range of `source` that `run` selects, and the whole `result`, aligned with that range.
 
     Raises:
-        UsageError, MediaError: see `open_source`.
+        UsageError: a path does not exist, or the range contains no frame.
+        MediaError: the input or the result cannot be read.
     """
     original = open_source(source, run)
     return original, open_matching(result, RunSettings(), original.info)
 
 
 class Source:
-    """An input, created by `open_source`. Its file is open only while frames are read."""
+    """The selected frames of a video, an animation, an image or an image sequence.
+
+    Create a source with `open_source`. The file is open only while frames are read. A frame's
+    *index* counts the selected frames, and a frame's *number* counts the frames of the whole input,
+    both from 0.
+    """
 
     info: MediaInfo
     """Properties of the selected range, at the requested size and frame rate."""
     names: list[str]
-    """File name of each frame. Video frames get numbered names."""
+    """File name of each selected frame. Video frames get numbered names."""
     numbers: list[int]
-    """Position of each frame in the whole input. `run.fps` drops or repeats some."""
+    """Zero-based number in the whole input of each selected frame. `run.fps` can skip or repeat
+    numbers."""
     times: list[Fraction]
-    """Presentation time of each frame in seconds."""
+    """Presentation time of each selected frame in seconds."""
 
     def __init__(self, path: Path, kind: MediaKind, run: RunSettings) -> None:
         self._reader = reader = _open_reader(path, kind, run)
@@ -161,7 +178,7 @@ class Source:
         )
 
     def frames(self, first: int = 0) -> Iterator[Frame]:
-        """Yields the frames from index `first` onwards.
+        """Yields the selected frames from index `first` onwards, at the size given in `info`.
 
         Raises:
             MediaError: a frame cannot be decoded.
@@ -169,7 +186,11 @@ class Source:
         yield from self.to_frames(self.read(self.numbers[first:]), first)
 
     def to_frames(self, images: Iterable[npt.NDArray[Any]], first: int = 0) -> Iterator[Frame]:
-        """Gives images, (H, W, 3 or 4), the times and names of the frames from index `first`."""
+        """Wraps images, (H, W, 3 or 4), as `Frame`s with the times and names of this source.
+
+        Args:
+            first: the index of the selected frame to which the first image corresponds.
+        """
         for index, scaled in enumerate(images, first):
             yield Frame(
                 index,
@@ -183,7 +204,11 @@ class Source:
             )
 
     def read(self, numbers: list[int]) -> Iterator[npt.NDArray[Any]]:
-        """Yields frames of the whole input as (H, W, 3 or 4), at the requested size."""
+        """Yields frames by number as (H, W, 3 or 4) sRGB, at the size given in `info`.
+
+        Args:
+            numbers: ascending, zero-based positions in the whole input, not in the selected range.
+        """
         return map(self._fit, map(fill_transparent_pixels, self._reader.read(numbers)))
 
     def input_names(self) -> list[str]:
@@ -193,16 +218,16 @@ class Source:
         return [*map(frame_name, range(len(self._reader.times) - 1))]
 
     def has_transparency(self) -> bool:
-        """Returns whether any frame has alpha. `info.has_alpha` describes only the first frame."""
+        """Returns whether any selected frame has alpha. `info.has_alpha` covers only one frame."""
         reader, numbers = self._reader, self.numbers
-        if isinstance(reader, VideoDecoder):  # the pixel format tells
+        if isinstance(reader, VideoDecoder):  # the pixel format applies to all frames
             return self.info.has_alpha
-        if isinstance(reader, ImageSequenceReader):  # spares decoding most sequences
+        if isinstance(reader, ImageSequenceReader):  # most headers rule out alpha without decoding
             numbers = [number for number in numbers if has_alpha_channel(reader.paths[number])]
         return any(image.shape[2] == 4 for image in reader.read(numbers))
 
     def _fit(self, image: ImageArray) -> npt.NDArray[Any]:
-        """Scales an image to the frame size, with black bars if its shape is not the first's."""
+        """Scales an image to `info.size`, with black bars if the aspect ratio has changed."""
         height, width = self.info.size
         relative_width = Fraction(image.shape[1], image.shape[0]) / self._aspect_ratio
         top = max(int(height * (1 - 1 / relative_width) / 2), 0)
@@ -212,12 +237,12 @@ class Source:
         return cv2.copyMakeBorder(scaled, top, top, left, left, cv2.BORDER_CONSTANT, value=black)
 
     def frames_at(self, indices: Iterable[int]) -> Iterator[Frame]:
-        """Yields the frames at these indices, seeking to each one."""
+        """Yields the selected frames at these indices, seeking to each frame separately."""
         for index in indices:
             yield next(self.frames(index))
 
     def downscale(self, max_side: int) -> Source:
-        """Returns a copy whose frames are scaled down so that no side exceeds `max_side` pixels."""
+        """Returns a copy of the source, scaled down so that no side exceeds `max_side` pixels."""
         size = self.info.size
         height, width = scale_size(size, min(max_side, max(size)))
         smaller = copy(self)
@@ -236,7 +261,11 @@ def _open_reader(
 class ImageSequenceReader:
     """Reads a single image, a directory of images in natural order, or a numbered sequence.
 
-    The frame rate is `run.fps`, or 24 by default.
+    Attributes:
+        paths: the image files, in the order of the frames.
+        first_number: the number in the first file name of a numbered sequence, and otherwise 0.
+        rate: frames per second: `run.fps`, or 24 by default.
+        times: the start time of every frame, followed by the end of the last frame, in seconds.
 
     Raises:
         MediaError: there are no images, or their sizes differ.
@@ -269,13 +298,17 @@ class ImageSequenceReader:
             )
 
     def read(self, numbers: Iterable[int]) -> Iterator[ImageArray]:
-        """Yields the images with these zero-based numbers, as `read_image` returns them."""
+        """Yields the images with these zero-based numbers as upright (H, W, 3 or 4) sRGB."""
         for number in numbers:
             yield read_image(self.paths[number])
 
 
 class AnimationReader:
     """Reads an animated GIF, WebP, PNG or AVIF with Pillow.
+
+    Attributes:
+        times: the start time of every frame, followed by the end of the last frame, in seconds.
+        rate: the mean frame rate, in frames per second.
 
     Raises:
         MediaError: the file is corrupt.
@@ -288,7 +321,7 @@ class AnimationReader:
             for frame in ImageSequence.Iterator(image):
                 frame.load()  # a WebP frame reports its duration only after loading
                 milliseconds = round(frame.info.get("duration", 0))
-                if milliseconds <= 10:  # as browsers do
+                if milliseconds <= 10:  # browsers show such short frames for 100 ms
                     milliseconds = 100
                 self.times.append(self.times[-1] + Fraction(milliseconds, 1000))
         self.rate = (len(self.times) - 1) / self.times[-1]
@@ -302,16 +335,17 @@ class AnimationReader:
 
 
 def scale_size(size: Size, max_side: int | None) -> Size:
-    """Scales a size up or down so that its longer side is `max_side` pixels, if given."""
+    """Scales (height, width) up or down to a longer side of `max_side`. None keeps the size."""
     height, width = size
     scale = Fraction(max_side, max(size)) if max_side else 1
     return round(height * scale), round(width * scale)
 
 
 def fill_transparent_pixels(image: ImageArray) -> ImageArray:
-    """Fills fully transparent pixels with the mean colour of the visible ones.
+    """Fills the fully transparent pixels of an RGBA image with the mean colour of visible pixels.
 
-    Their hidden colours would otherwise bias the colour transfer.
+    The hidden colours of transparent pixels would otherwise bias the colour transfer. An image
+    without alpha, or without any visible pixel, is returned unchanged.
     """
     is_visible = image[..., 3:].any(axis=2)
     if not is_visible.any():
@@ -322,7 +356,12 @@ def fill_transparent_pixels(image: ImageArray) -> ImageArray:
 
 
 def check_init_image(settings: Settings) -> None:
-    """Raises UsageError if `optimize.init` is a path, but not that of an image."""
+    """Checks the initial image, if `settings.optimize.init` is a path.
+
+    Raises:
+        UsageError: the path does not name a still image.
+        MediaError: the image's header cannot be read.
+    """
     path = settings.optimize.init_image
     if path is None:
         return

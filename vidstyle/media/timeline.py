@@ -1,6 +1,7 @@
 """The timeline: which source frame is shown when, computed before anything is decoded.
 
-Trimming, frame rate conversion and resuming all reduce to iterating over this list.
+Trimming, frame rate conversion and resuming all reduce to iterating over a timeline, which is a
+list of `TimelineEntry`.
 """
 
 from __future__ import annotations
@@ -16,11 +17,20 @@ from vidstyle.config.settings import Position, RunSettings
 from vidstyle.errors import UsageError
 
 _TIMESTAMP_TOLERANCE_SECONDS = Fraction(1, 1000)
-"""Many containers and phones round timestamps to milliseconds."""
+"""Largest distance of a timestamp from the grid of a frame rate that still counts as constant.
+
+Many containers and phones round timestamps to milliseconds.
+"""
 
 
 class TimelineEntry(NamedTuple):
-    """A display interval in seconds, and the zero-based number of its source frame."""
+    """A frame of the output: the interval in which the frame is shown, and its source frame.
+
+    Attributes:
+        start: the start of the interval, in seconds of the input's clock.
+        end: the end of the interval, in seconds of the input's clock.
+        number: the zero-based position of the source frame in the whole input.
+    """
 
     start: Fraction
     end: Fraction
@@ -30,10 +40,12 @@ class TimelineEntry(NamedTuple):
 def build_timeline(
     times: Sequence[Fraction], rate: Fraction, run: RunSettings
 ) -> list[TimelineEntry]:
-    """Applies `run.start`, `run.end` and `run.fps` to the frames of an input.
+    """Returns the timeline of an input, trimmed to `run.start` and `run.end`, at `run.fps`.
+
+    The timeline is empty if the range contains no frame.
 
     Args:
-        times: the start of every frame and the end of the last one, in seconds.
+        times: the start time of every frame, followed by the end of the last frame, in seconds.
         rate: the input's nominal frames per second.
     """
     start = _to_seconds(run.start, times) if run.start else times[0]
@@ -50,7 +62,14 @@ def build_timeline(
 
 
 def cut_numbers(times: Sequence[Fraction], run: RunSettings) -> list[int]:
-    """Returns the frame after each of `run.cuts`, ascending. Raises UsageError if there is none."""
+    """Returns the zero-based number of the first frame after each cut in `run.cuts`, ascending.
+
+    Args:
+        times: the start time of every frame, followed by the end of the last frame, in seconds.
+
+    Raises:
+        UsageError: a cut lies after the start of the last frame.
+    """
     numbers = []
     last = len(times) - 2
     for cut in run.cuts:
@@ -67,6 +86,7 @@ def cut_numbers(times: Sequence[Fraction], run: RunSettings) -> list[int]:
 
 
 def _to_seconds(position: Position, times: Sequence[Fraction]) -> Fraction:
+    """Converts a position to seconds. A frame number beyond the input gives the input's end."""
     if position.frames is None:
         return position.seconds
     return times[min(position.frames, len(times) - 1)]
@@ -75,7 +95,7 @@ def _to_seconds(position: Position, times: Sequence[Fraction]) -> Fraction:
 def _resample(entries: list[TimelineEntry], step: Fraction) -> list[TimelineEntry]:
     """Resamples a timeline to one frame every `step` seconds, by dropping or repeating frames.
 
-    It samples a quarter of a step late, to tolerate the timestamp jitter of phones and GIFs.
+    Samples are taken a quarter of a step late, to tolerate the timestamp jitter of phones and GIFs.
     """
     starts = [entry.start for entry in entries]
     duration = entries[-1].end - starts[0]
@@ -101,7 +121,7 @@ def exact_rate(fps: float) -> Fraction:
 def snap_to_frame_rate(times: Sequence[Fraction], rate: Fraction) -> Sequence[Fraction]:
     """Snaps timestamps to the grid of a constant frame rate, undoing millisecond rounding.
 
-    Returns `times` unchanged if any is more than 1 ms off the grid (variable frame rate).
+    Returns `times` unchanged if any timestamp is more than 1 ms off the grid (variable frame rate).
     """
     first = times[0]
     snapped = [first + round((time - first) * rate) / rate for time in times]

@@ -34,28 +34,41 @@ from vidstyle.types import MediaInfo
 logger = logging.getLogger(__name__)
 
 _MP4_CODECS = {"aac", "mp3float", "ac3", "eac3", "alac", "mov_text"}
+"""Decoder names of the audio and subtitle codecs that players support in MP4."""
 _PLAYABLE_CODECS = {
     "mp4": _MP4_CODECS,
     "mov": _MP4_CODECS | {"pcm_s16le", "pcm_s16be", "pcm_s24le", "pcm_s24be"},
     "webm": {"opus", "vorbis", "webvtt"},
 }
-"""The codecs that players support in each container, by decoder name. Matroska has no limits."""
+"""Decoder names of the audio and subtitle codecs that players support, by container format.
+
+Matroska has no entry, and takes every codec that FFmpeg can write to it.
+"""
 _LAYOUTS = {1: "mono", 2: "stereo", 6: "5.1", 8: "7.1"}
-"""The channel layouts of transcoded audio. Other numbers of channels are mixed down to stereo."""
+"""Channel layouts of transcoded audio, by channel count. Other counts are mixed down to stereo."""
 _AUDIO_PRIMING_SECONDS = Fraction(1, 20)
-"""Pre-roll that an audio decoder may need before the first frame."""
+"""Duration of the audio that is kept before the first frame, as pre-roll for the audio decoder."""
 _MAX_AUDIO_OVERHANG_SECONDS = 0.5
-"""Recordings often have this much audio before their first frame or after their last."""
+"""Longest audio before the first frame or after the last frame that is cut without a warning.
+
+Recordings often have this much extra audio.
+"""
 _INTERLEAVE_MARGIN_SECONDS = 1.0
-"""After a seek, FFmpeg can interleave the packets of an MP4 differently by this much."""
+"""Extra time for which packets are read beyond the selected range, so that no packet is missed.
+
+After a seek, FFmpeg can interleave the packets of an MP4 differently by this much.
+"""
 _LOCATION_TAG = re.compile("location", re.IGNORECASE)
-"""Removed for privacy: phones record GPS coordinates."""
+"""Pattern of the tag names that are removed for privacy, since phones record GPS coordinates."""
 _ENCODING_TAG = re.compile(
     "(encoder|major_brand|minor_version|compatible_brands|vendor_id|alpha_mode|stereo_mode|timecode"
     r"|duration|bps|number_of_\w+|_statistics_\w+)(-\w+)?$",
     re.IGNORECASE,
 )
-"""Tags that describe how the source was encoded, and could be false of the output."""
+"""Pattern of the tag names that are removed because they describe how the source was encoded.
+
+Such tags could be false of the output.
+"""
 _STANDARD_MP4_TAGS = {
     "title",
     "artist",
@@ -67,7 +80,7 @@ _STANDARD_MP4_TAGS = {
     "copyright",
     "description",
 }
-"""Tags that MP4 and MOV both have a field for."""
+"""Names of the tags for which both MP4 and MOV have a standard field."""
 
 
 # What is lost ---------------------------------------------------------------------------------
@@ -76,12 +89,14 @@ _STANDARD_MP4_TAGS = {
 def lost_tracks(
     source: InputContainer, video: Stream, container: str | None, info: MediaInfo
 ) -> Iterator[str]:
-    """Names the kinds of things in a source that an output cannot hold.
+    """Yields, for a warning, the names of the source's tracks and metadata that an output loses.
+
+    Examples are "subtitle tracks" and "the timecode". A name can occur more than once.
 
     Args:
         video: the stream that is stylized.
         container: FFmpeg's name of the output format, or None for images.
-        info: the selected range of the source.
+        info: the properties of the selected range of the source.
     """
     stream: Any
     for stream in source.streams:
@@ -113,6 +128,7 @@ def _is_metadata_track(stream: Stream) -> bool:
 
 
 def _is_kept(stream: Any, container: str) -> bool:
+    """Returns whether a source stream is copied or transcoded into this container format."""
     if stream.type == "attachment":
         return container == "matroska"
     if stream.codec_context is None:  # no decoder, as for the spatial audio of phones
@@ -123,11 +139,13 @@ def _is_kept(stream: Any, container: str) -> bool:
 
 
 def _is_transcoded(stream: Stream, container: str) -> bool:
+    """Returns whether a stream is audio whose codec is not playable in this container format."""
     return stream.type == "audio" and stream.codec_context.name not in _playable_codecs(container)
 
 
 @cache
 def _playable_codecs(container: str) -> set[str]:
+    """Returns the names of the codecs that can be copied into this container format."""
     with av.open(io.BytesIO(), "w", format=container) as output:
         return _PLAYABLE_CODECS.get(container) or output.supported_codecs
 
@@ -155,6 +173,7 @@ def _copy_metadata(
 
 
 def _tags(metadata: Mapping[str, str]) -> dict[str, str]:
+    """Returns the tags to copy: all except the location and details of the source's encoding."""
     return {
         name: value
         for name, value in metadata.items()
@@ -177,7 +196,7 @@ def _chapters(source: InputContainer, info: MediaInfo) -> list[Any]:
 
 
 def _close_gaps(chapters: list[Any], duration_ms: int) -> list[Any]:
-    """Makes chapters contiguous from 0, since MP4 stores only their durations."""
+    """Makes chapters contiguous from time 0, since MP4 stores only the duration of each chapter."""
     if chapters[0]["start"]:
         chapters = [{**chapters[0], "id": 0, "start": 0, "metadata": {"title": ""}}, *chapters]
     ends = [chapter["start"] for chapter in chapters[1:]] + [duration_ms]
@@ -185,7 +204,7 @@ def _close_gaps(chapters: list[Any], duration_ms: int) -> list[Any]:
 
 
 def _timecode(source: InputContainer) -> str | None:
-    """Returns the SMPTE timecode of the first frame, if there is one."""
+    """Returns the SMPTE timecode of the source's first frame, or None if there is no timecode."""
     for tags in (source.metadata, *(stream.metadata for stream in source.streams)):
         if timecode := tags.get("timecode") or tags.get("TIMECODE"):
             return timecode
@@ -204,12 +223,15 @@ def _has_same_clock(info: MediaInfo) -> bool:
 def mux_with_tracks(
     output: OutputContainer, video_packets: Iterable[av.Packet[Any]], info: MediaInfo
 ) -> None:
-    """Writes video packets, and all else that the source `info` has in its range.
+    """Writes video packets to `output`, with the source's audio, subtitles and metadata.
 
-    Audio and subtitle packets that are corrupt or out of order are skipped with a warning.
+    Only the selected range of the source is copied. Audio and subtitle packets that are corrupt or
+    out of order are skipped with a warning.
 
     Args:
-        output: has its video stream, and no other.
+        output: an open container whose only stream so far is the video stream.
+        video_packets: the encoded frames in decoding order, with timestamps from the range's start.
+        info: the properties of the selected range of the source.
     """
     skipped: Counter[str] = Counter()
     with open_video(info.path) as (source, video):
@@ -236,7 +258,7 @@ def mux_with_tracks(
 
 
 def _add_track(output: OutputContainer, stream: Any) -> Any:
-    """Adds the output stream for a source stream."""
+    """Adds and returns the output stream into which a source stream is copied or transcoded."""
     track: Any
     if _is_transcoded(stream, output.format.name):
         encoder = "libopus" if output.format.name == "webm" else "aac"
@@ -252,7 +274,10 @@ def _add_track(output: OutputContainer, stream: Any) -> Any:
 def _demux_until_end(
     source: InputContainer, streams: Sequence[Stream], info: MediaInfo
 ) -> Iterable[av.Packet[Any]]:
-    """Returns the packets of `streams`, until none of the selected range can follow."""
+    """Returns the packets of `streams`, timed from the start of the selected range.
+
+    Reading continues past the end of the range, until no packet of the range can follow.
+    """
     end = info.duration + index_video(info.path).interleave_delta + _INTERLEAVE_MARGIN_SECONDS
     return demux_packets(source, streams, info.start, end) if streams else []
 
@@ -298,7 +323,10 @@ def _audio_packets(
 def _subtitle_packets(
     source: InputContainer, tracks: Mapping[int, Any], info: MediaInfo
 ) -> list[av.Packet[Any]]:
-    """Returns the subtitles of the selected range, with those on screen at its start moved to 0."""
+    """Returns the subtitle packets of the selected range, in decoding order.
+
+    Subtitles that are already on screen at the start of the range are moved to time 0.
+    """
     streams = [stream for stream in source.streams.subtitles if stream.index in tracks]
     earlier = defaultdict(list)
     within = []
@@ -319,10 +347,10 @@ def _subtitle_packets(
 
 
 def _shown_at_zero(earlier: list[av.Packet[Any]]) -> list[av.Packet[Any]]:
-    """Selects those packets of a subtitle stream that are still on screen at time 0.
+    """Selects the earlier packets of a subtitle stream that are still on screen at time 0.
 
-    The bitmaps of discs and broadcasts often have no duration: they stay until the next one,
-    which may be empty, and one bitmap can span several packets.
+    The bitmap subtitles of discs and broadcasts often have no duration: a bitmap stays until the
+    next bitmap, which may be empty. A bitmap can also span several packets.
     """
     timed, bitmap, incomplete = [], [], []
     for packet in earlier:
@@ -340,5 +368,6 @@ def _shown_at_zero(earlier: list[av.Packet[Any]]) -> list[av.Packet[Any]]:
 
 
 def _clip_end(packet: av.Packet[Any], end: Fraction) -> None:
+    """Shortens the duration of a packet in place, so that the packet ends by `end` seconds."""
     remaining = round((end - decode_time(packet)) / packet.time_base)
     packet.duration = min(packet.duration or 0, remaining)

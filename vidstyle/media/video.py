@@ -1,7 +1,7 @@
 """Video encoding in two steps: frames become chunks, and chunks are joined without re-encoding.
 
 A chunk is a playable video of consecutive frames, without audio. Each chunk has its own encoder,
-so a chunk starts with a keyframe and refers to no other chunk.
+so a chunk starts with an intra-coded frame and refers to no other chunk.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ CONTAINERS = {
 }
 """FFmpeg's container format and the default encoder for each suffix of a video output."""
 MIN_CHUNK_FRAMES = 3
-"""Fewest frames for which x264 and x265 give valid decoding timestamps when they use B-frames."""
+"""Fewest frames in a chunk for which x264 and x265 give valid decoding timestamps with B-frames."""
 _ENCODER_OPTIONS: dict[str, dict[str, str]] = {
     # At these CRFs, strokes are intact at full size. With x264, fine texture softens from 26 on.
     # x264's mbtree makes stylized videos larger and non-deterministic. `stitchable` and `info`
@@ -49,10 +49,13 @@ _ENCODER_OPTIONS: dict[str, dict[str, str]] = {
     "libsvtav1": {"crf": "35", "preset": "6"},
     "dnxhd": {"profile": "dnxhr_hq"},  # DNxHD proper allows only a few sizes and bit rates
 }
-"""FFmpeg's options for each encoder, unless `EncodeSettings` overrides an option."""
+"""Default FFmpeg options by encoder. `EncodeSettings` can override the CRF and the profile."""
 _ENCODER_THREADS = 4
-"""Threads per encoder. The number is fixed because x264's output depends on it, and a chunk must
-be the same on whichever machine encodes the chunk."""
+"""Number of threads per encoder.
+
+The number is fixed because x264's output depends on the thread count, and a chunk must be the same
+on whichever machine encodes the chunk.
+"""
 _PIX_FMTS: dict[str, tuple[str, ...]] = {
     **dict.fromkeys(("prores", "prores_aw", "prores_ks"), ("yuv422p10le", "yuva444p10le")),
     "cfhd": ("yuv422p10le", "gbrap12le"),
@@ -61,14 +64,17 @@ _PIX_FMTS: dict[str, tuple[str, ...]] = {
     "libx264rgb": ("rgb24",),
     "png": ("rgb24", "rgba"),
     "qtrle": ("rgb24", "argb"),
-    # Profiles, which take precedence.
+    # The entry of a profile takes precedence over the entry of the encoder.
     **dict.fromkeys(("proxy", "lt", "standard", "hq", "dnxhr_hqx"), ("yuv422p10le",)),
     **dict.fromkeys(("4444", "4444xq"), ("yuv444p10le", "yuva444p10le")),
     "dnxhr_444": ("yuv444p10le",),
     "main10": ("yuv420p10le",),
 }
-"""Pixel formats by encoder or profile: for opaque frames, and then for frames with alpha, if the
-encoder supports alpha. Other encoders get yuv420p, or else the first format that they list."""
+"""Default pixel formats, by encoder name or profile name.
+
+The first format is for opaque frames. The second format, if alpha is supported, is for frames with
+alpha. Other encoders get yuv420p, or else the first format that the encoder lists.
+"""
 _MIN_CLOCK_HZ = 90_000
 """Lowest resolution of the output's timestamps, in ticks per second."""
 
@@ -84,7 +90,7 @@ def has_container(info: MediaInfo) -> bool:
 
 
 def has_variable_rate(info: MediaInfo) -> bool:
-    """Returns whether a source's frame count differs by more than 1 from its nominal rate's."""
+    """Returns whether a source's frame count differs from duration × frame rate by over 1."""
     return abs(info.frames - info.duration * info.rate) > 1
 
 
@@ -97,7 +103,7 @@ def encode_video_chunk(
     """Encodes consecutive frames into `file`, and reads the file back to count its frames.
 
     Args:
-        output: the video of which the chunk will be a part. Its suffix selects the format.
+        output: the video of which the chunk will be a part. The video's suffix selects the format.
         info: the properties of the whole video, so that all chunks get the same encoder settings.
 
     Raises:
@@ -130,14 +136,18 @@ def _open_container(file: Path, output: Path) -> OutputContainer:
 
 
 def _clock(info: MediaInfo) -> Fraction:
-    """Returns the output's time base in seconds. The frame duration is a whole number of ticks."""
+    """Returns the output's time base in seconds per tick. A frame lasts a whole number of ticks."""
     return Fraction(1, info.rate.numerator * (_MIN_CLOCK_HZ // info.rate.numerator + 1))
 
 
 def _add_encoder(
     container: OutputContainer, output: Path, encode: EncodeSettings, info: MediaInfo
 ) -> VideoStream:
-    """Adds the video stream and opens its encoder. Raises ValueError or FFmpegError."""
+    """Adds the video stream to a container, and opens the stream's encoder.
+
+    Raises:
+        ValueError, av.FFmpegError: the encoder does not exist or rejects the settings.
+    """
     name = encode.codec or CONTAINERS[output.suffix.lower()][1]
     try:
         encoder = av.Codec(name, "w")
@@ -179,7 +189,7 @@ def _add_encoder(
     # main thread, stylization would then starve all other processes.
     with ThreadPoolExecutor(1) as executor:
         executor.submit(context.open).result()
-    if "crf" in context.options:  # the options that the encoder has not taken
+    if "crf" in context.options:  # opening leaves only the options that the encoder ignores
         logger.warning("%s: %s ignores --crf", output, codec)
     if info.has_alpha and not has_alpha(stream.format):
         logger.warning(
@@ -217,10 +227,10 @@ def join_video_chunks(
     """Copies the packets of chunks into `file`, with the source's audio, subtitles and metadata.
 
     Args:
-        output: the path that the file will get. Its suffix selects the format.
-        chunks: files from `encode_video_chunk`, in order.
+        output: the final path of the joined video, whose suffix selects the format.
+        chunks: the files from `encode_video_chunk`, in order.
         times: the presentation time of each frame in the source, in seconds.
-        info: the source.
+        info: the properties of the selected range of the source.
 
     Raises:
         MediaError: a chunk cannot be read, or has other codec headers than the first chunk.
@@ -255,8 +265,8 @@ def _retime_packets(
 ) -> Iterator[av.Packet[Any]]:
     """Yields the packets of all chunks in decoding order, with the timestamps of the source.
 
-    A chunk's own timestamps only give the order of its frames: Matroska has rounded them, and at
-    an uneven frame rate the decoding times of two chunks can overlap.
+    A chunk's own timestamps only give the order of the frames: Matroska rounds timestamps, and at
+    a variable frame rate the decoding times of two chunks can overlap.
     """
     clock = _clock(info)
     ticks = [round((time - info.start) / clock) for time in (*times, info.start + info.duration)]
@@ -275,7 +285,7 @@ def _retime_packets(
 def _read_packets(
     chunks: Sequence[Path], stream: VideoStream
 ) -> Iterator[tuple[int, av.Packet[Any]]]:
-    """Yields (frame index, packet) for all chunks, in decoding order. One chunk is open at a time.
+    """Yields (frame index, packet) in decoding order, opening the chunks one at a time.
 
     Raises:
         MediaError: a chunk cannot be read, or its codec headers differ from those of `stream`.

@@ -1,6 +1,8 @@
 """Transfers a style's colours and contrast to the content image before optimisation.
 
-This makes the result independent of the exposure and colour cast of the input.
+Colour transfer makes the result independent of the exposure and colour cast of the input. The
+mapping is fitted to the shot's reference frame, a frame that stands for the colours of the shot.
+Luminance here means the mean of R, G and B, in [0, 1].
 """
 
 from __future__ import annotations
@@ -21,41 +23,57 @@ from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
 
 _WHITE_PAGE_LUMINANCES = (0.8, 0.97)
-"""Mean luminances between which the content turns into a drawing or text on a white page."""
+"""Range of the reference frame's mean luminance over which the frame goes from counting as a photo
+to counting as a drawing or text on a white page."""
 _WHITE_PAGE_OFFSET = 0.4
-"""Luminance added to such a page, so that it stays lighter than the style."""
+"""Luminance added to a white page after colour transfer, so that the page stays lighter than the
+style."""
 _ANALYSIS_SIDE_PX = 384
-"""Longer side at which the contrast and palette corrections are computed."""
+"""Longer side, in pixels, at which the contrast, palette and skin corrections are computed."""
 _DETAIL_RADIUS_FRACTION = 1 / 30
-"""Radius of the guided filter that separates detail, relative to the longer side."""
+"""Radius of the guided filter that extracts detail, as a fraction of the image's longer side."""
 _EDGE_CONTRAST = 0.06
-"""Local standard deviation above which detail is not amplified."""
+"""Local standard deviation of the luminance above which detail counts as a strong edge, and is not
+amplified."""
 _THUMBNAIL_SIDE_PX = 32
-"""Longer side at which colour distributions are compared."""
+"""Longer side, in pixels, of the thumbnails on which colour distributions are compared."""
 _COLOR_SIGMA = 0.1
 """Standard deviation of the colour similarity kernel, in RGB units."""
 _POSITION_WEIGHT = 0.3
-"""RGB distance that is equivalent to a spatial distance of the image's longer side."""
+"""Weight of position against colour in `inpaint_colors`: the RGB distance that is equivalent to a
+spatial distance of the image's longer side. A higher weight makes the correction more local."""
 _LUT_SIZE = 17
+"""Number of entries along each RGB axis of the palette's lookup table."""
 _FLAT_STD = 0.03
-"""Bounds the contrast gain of a flat frame, in RGB units."""
+"""Offset on both standard deviations whose ratio is the contrast gain, in RGB units. The offset
+bounds the gain of a flat frame."""
 _GRAIN_RADIUS_FRACTION = 1 / 12
-"""Size of the grain that is not amplified, relative to that of the detail."""
+"""Sigma of the blur that keeps grain from being amplified with the detail, as a fraction of the
+guided filter's radius."""
 _INPAINT_SOURCE_SIDE_PX = 24
+"""Longer side, in pixels, of the thumbnail from which `inpaint_colors` takes known colours."""
 _INPAINT_QUERY_SIDE_PX = 96
+"""Longer side, in pixels, at which `inpaint_colors` computes its colour correction."""
 _INPAINT_PRIOR_PIXELS = 0.1
-"""With fewer known pixels of a similar colour, the correction fades."""
+"""Number of known thumbnail pixels of similar colour at which `inpaint_colors` applies half of its
+correction. With fewer such pixels, the correction fades to 0."""
 
 
 class ColorTransfer:
-    """Maps the colours of a shot to those of one style.
+    """Maps the colours of a shot to the colours of one style.
 
-    The mapping is fitted on the CPU, to the reference frame, so that it is temporally consistent.
-    Images are (1, 3, H, W) in [0, 1], of any size.
+    The mapping is fitted once, to the reference frame, so that it is temporally consistent. Images
+    are (1, 3, H, W) in [0, 1], of any size, on the CPU.
+
+    Args:
+        style: the style image.
+        reference_frame: the unstylized frame that stands for the colours of the shot.
+        skin: the shot's skin detector. By default, a detector that knows no faces is created.
 
     Attributes:
-        contrast_gain: the factor on the standard deviation of the reference frame.
-        full_gamut: includes the style's rare colours, which skin may need.
+        contrast_gain: the factor by which the mapping scales the standard deviation of the
+            reference frame.
+        full_gamut: the range of the style's colours, including the rare colours that skin may need.
     """
 
     def __init__(
@@ -80,13 +98,19 @@ class ColorTransfer:
         self._style_assignment = SinkhornTransport(
             _thumbnail_pixels(transferred), _thumbnail_pixels(style), _COLOR_SIGMA
         )
-        after, before = (one.std() + _FLAT_STD for one in (transferred, reference_frame))
+        after, before = (image.std() + _FLAT_STD for image in (transferred, reference_frame))
         self.contrast_gain = float(after / before)
 
     def apply(self, image: torch.Tensor, use_palette: bool = True) -> torch.Tensor:
-        """Matches mean and covariance, boosts weak detail and moves towards the style's palette.
+        """Returns an image in the colours of the style, (1, 3, H, W) in [0, 1].
 
-        To compare frames, leave the palette out, since it amplifies small differences.
+        A linear map matches the mean and covariance of the colours. Weak detail is then amplified,
+        and colours move halfway towards the style's palette. Skin keeps its hue and tone.
+
+        Args:
+            image: an unstylized frame of the shot, (1, 3, H, W) in [0, 1].
+            use_palette: whether colours move towards the palette. Turn this off to compare frames,
+                since the palette amplifies small differences.
         """
         mapped = self._map_preserving_shadows(image)
         small = _to_analysis_size(mapped)
@@ -103,17 +127,17 @@ class ColorTransfer:
         return (result + self._offset).clamp(0, 1)
 
     def style_weights(self, content: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
-        """Returns how much each part of the style contributes to a region of the content.
+        """Returns how much each part of the style image contributes to a region of the content.
 
-        Pixels are assigned to style pixels of similar colour, so a strip of sky gets the strokes
-        of a sky. Over the whole reference frame, all parts of the style contribute equally.
+        Content pixels are assigned to style pixels of similar colour, so a strip of sky gets the
+        strokes of a sky. Over the whole reference frame, all parts of the style contribute equally.
 
         Args:
-            content: (1, 3, H, W), after `apply`.
-            mask: (1, 1, H, W) in [0, 1]: the region.
+            content: the content image after `apply`, (1, 3, H, W).
+            mask: the region of the content image, (1, 1, H, W) in [0, 1].
 
         Returns:
-            Weights over a thumbnail of the style, (1, 1, h, w).
+            A weight for each pixel of a thumbnail of the style, (1, 1, h, w), not normalised.
         """
         assignment = self._style_assignment.soft_assignment(_thumbnail_pixels(content))
         weights = _thumbnail_pixels(mask).T @ assignment
@@ -121,7 +145,7 @@ class ColorTransfer:
         return weights.view(1, 1, *size)
 
     def _map_preserving_shadows(self, image: torch.Tensor) -> torch.Tensor:
-        """Applies the linear map, but compresses shadows that would fall below the style's black.
+        """Applies the linear colour map, and compresses shadows to stay above the style's black.
 
         In a bright scene, matching the variance would otherwise clip mid-tones such as faces.
         """
@@ -131,14 +155,21 @@ class ColorTransfer:
 
 
 class ShotColors:
-    """The `ColorTransfer` of each style, for a shot's reference frame, (1, 3, h, w) on the CPU.
+    """The colour transfer of a shot: one `ColorTransfer` per style, and their blend.
+
+    A style weight below 1 in the settings weakens the colour transfer in proportion.
 
     Args:
-        faces: the result of `locate_faces` for the reference frame, for `SkinDetector`.
+        styles: the style images, each (1, 3, H, W) in [0, 1].
+        reference_frame: the unstylized frame that stands for the colours of the shot, (1, 3, h, w)
+            in [0, 1], on the CPU.
+        faces: the face confidence of the reference frame, from `locate_faces`. The skin detector
+            takes the colour of skin from these faces.
 
     Attributes:
-        transfers: empty if colour transfer is disabled.
-        contrast_gain: the highest of theirs, and at least 1.
+        detect_skin: the shot's `SkinDetector`.
+        transfers: the `ColorTransfer` of each style. Empty if colour transfer is disabled.
+        contrast_gain: the highest `ColorTransfer.contrast_gain` of all styles, and at least 1.
     """
 
     def __init__(
@@ -156,21 +187,37 @@ class ShotColors:
             self.transfers = [
                 ColorTransfer(style, reference_frame, self.detect_skin) for style in styles
             ]
-        self.contrast_gain = max([1.0, *(one.contrast_gain for one in self.transfers)])
+        self.contrast_gain = max([1.0, *(transfer.contrast_gain for transfer in self.transfers)])
 
     def apply(
         self, image: torch.Tensor, blend: StyleBlend, use_palette: bool = True
     ) -> torch.Tensor:
-        """Applies `ColorTransfer.apply` of each style, and blends the results."""
-        return self._blend(image, [one.apply(image, use_palette) for one in self.transfers], blend)
+        """Returns an image, (1, 3, H, W) in [0, 1], in the blended colours of the styles.
+
+        The image is unchanged if colour transfer is disabled. For `use_palette`, see
+        `ColorTransfer.apply`.
+        """
+        return self._blend(
+            image, [transfer.apply(image, use_palette) for transfer in self.transfers], blend
+        )
 
     def clamp_chroma(self, image: torch.Tensor, blend: StyleBlend) -> torch.Tensor:
-        """Removes hues that the styles do not have. This is the last step of colour transfer."""
-        clamped = [one.full_gamut.clamp(image, keep_main_axis=True) for one in self.transfers]
+        """Removes the hues that the styles do not have from a stylized image, (1, 3, H, W).
+
+        A grey style thus gives a grey image. This last step of colour transfer follows the
+        optimisation.
+        """
+        clamped = [
+            transfer.full_gamut.clamp(image, keep_main_axis=True) for transfer in self.transfers
+        ]
         return self._blend(image, clamped, blend)
 
     def style_weights(self, index: int, content: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
-        """Returns `ColorTransfer.style_weights` of one style; uniform without colour transfer."""
+        """Returns how much each part of style number `index` contributes to a region of `content`.
+
+        Without colour transfer, the weight is uniform, (1, 1, 1, 1). For the other shapes, see
+        `ColorTransfer.style_weights`.
+        """
         if not self.transfers:
             return mask.new_ones(1, 1, 1, 1)
         return self.transfers[index].style_weights(content, mask)
@@ -178,7 +225,7 @@ class ShotColors:
     def _blend(
         self, image: torch.Tensor, versions: Sequence[torch.Tensor], blend: StyleBlend
     ) -> torch.Tensor:
-        """Blends an image with one version of it per style."""
+        """Moves an image towards its recoloured `versions`, one per style, by the style weights."""
         result = image
         for version, weight in zip(versions, blend.weight_maps(image), strict=False):
             result = result + self._amount * weight * (version - image)
@@ -190,11 +237,13 @@ def inpaint_colors(
 ) -> torch.Tensor:
     """Fills a region of a stylized image with the content image, corrected in colour.
 
-    The correction is the mean residual, stylized − content, of nearby pixels of similar colour.
+    The correction is the mean residual, stylized − content, of nearby pixels that lie outside the
+    region and have a similar content colour.
 
     Args:
-        content, stylized: (1, 3, H, W) in [0, 1].
-        mask: (1, 1, H, W) in [0, 1]: the region to fill.
+        content: the content image, (1, 3, H, W) in [0, 1].
+        stylized: the stylized image, (1, 3, H, W) in [0, 1].
+        mask: the region to fill, (1, 1, H, W) in [0, 1].
     """
     height, width = size_of(content)
     rows, columns = torch.meshgrid(torch.arange(height), torch.arange(width), indexing="ij")
@@ -215,7 +264,7 @@ def inpaint_colors(
 
 
 def _black_point(image: torch.Tensor) -> float:
-    """Returns the lowest luminance of a sparse sample, which ignores isolated pixels."""
+    """Returns an image's lowest luminance, on a sparse grid that skips most isolated pixels."""
     return float(_sample_colors(image).mean(dim=1).min())
 
 
@@ -229,6 +278,7 @@ def _fit_palette(colors: torch.Tensor, targets: torch.Tensor) -> torch.Tensor:
 
 
 def _apply_lut(table: torch.Tensor, image: torch.Tensor) -> torch.Tensor:
+    """Maps the colours of an image through a lookup table from `_fit_palette`, trilinearly."""
     bgr = image.flip(1).permute(0, 2, 3, 1)  # `grid_sample` indexes the last axis first
     coordinates = 2 * bgr[:, None] - 1
     return functional.grid_sample(table, coordinates, align_corners=True)[:, :, 0]
@@ -251,12 +301,12 @@ def _to_analysis_size(image: torch.Tensor) -> torch.Tensor:
 
 
 def _sample_colors(image: torch.Tensor) -> torch.Tensor:
-    """Returns unfiltered pixels on a regular grid, (N, 3)."""
+    """Returns the colours, (N, 3), of a sparse grid of an image's pixels, without averaging."""
     size = fit_size(size_of(image), _THUMBNAIL_SIDE_PX, min_side=1)
     return resize(image, size, "nearest").flatten(2)[0].T
 
 
 def _thumbnail_pixels(image: torch.Tensor, max_side: int = _THUMBNAIL_SIDE_PX) -> torch.Tensor:
-    """Returns the pixels of a downscaled (1, C, H, W) as (N, C)."""
+    """Downscales an image, (1, C, H, W), and returns the thumbnail's pixels as rows, (N, C)."""
     size = fit_size(size_of(image), max_side, min_side=1)
     return resize(image, size, "bilinear").flatten(2)[0].T

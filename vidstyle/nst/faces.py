@@ -19,13 +19,16 @@ from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import blur, fit_size, resize, size_of
 
 FACE_LAYER = "relu5_2"
+"""The VGG layer whose activations are compared with the face template."""
 _TEMPLATE_SIZES = ((96, 192), (144, 288))
+"""Sizes, (height, width) in pixels, over which the template's activations are averaged."""
 _MIN_SIMILARITY = 0.15
-"""Cosine similarity that buildings and trees rarely reach."""
+"""Cosine similarity with the template up to which the face confidence is 0. Buildings and trees
+rarely reach this similarity."""
 _FULL_SIMILARITY = 0.3
-"""Cosine similarity at which the confidence is 1."""
+"""Cosine similarity with the template from which the face confidence is 1."""
 _SEARCH_SIDES_PX = 224, 96
-"""Longer sides at which `locate_faces` looks for faces, in this order."""
+"""Longer sides, in pixels, at which `locate_faces` looks for faces, in this order."""
 _BRIGHTNESS_CELL_FRACTION = 1 / 14
 """Size of the areas whose brightness `locate_faces` equalises, relative to the longer side."""
 _BRIGHTNESS_OFFSET = 0.1
@@ -33,13 +36,19 @@ _BRIGHTNESS_OFFSET = 0.1
 _PHOTO_MEAN = 0.45
 """Mean of the pixels of a typical photo, in [0, 1]."""
 _PHOTO_STD = 0.25
-"""Standard deviation of the pixels of a typical photo."""
+"""Standard deviation of the pixels of a typical photo, for pixels in [0, 1]."""
 _MIN_STD = 0.04
-"""Lowest standard deviation that is assumed of a frame, which may be a flat colour."""
+"""Lower bound on a frame's standard deviation in `normalize_exposure`, for pixels in [0, 1]. The
+bound limits the gain on a frame of one flat colour."""
 
 
 def detect_faces(activations: torch.Tensor, network: VGG) -> torch.Tensor:
-    """Returns the face confidence, (1, 1, h, w) in [0, 1], from `FACE_LAYER`'s activations."""
+    """Returns the confidence that each position shows a face, (1, 1, h, w) in [0, 1].
+
+    Args:
+        activations: the image's activations in `FACE_LAYER`, (1, C, h, w).
+        network: the network that computed the activations.
+    """
     face, mean, face_norm = _template(network)
     directions = functional.normalize(activations, dim=1)
     similarity = functional.cosine_similarity(directions - mean, face - mean)[None]
@@ -49,9 +58,10 @@ def detect_faces(activations: torch.Tensor, network: VGG) -> torch.Tensor:
 
 
 def locate_faces(frame: torch.Tensor, network: VGG) -> torch.Tensor:
-    """Returns the face confidence, (1, 1, h, w) in [0, 1], of a frame, (1, 3, H, W) in [0, 1].
+    """Returns the confidence that each position of a frame shows a face, (1, 1, h, w) in [0, 1].
 
-    If no face is certain at the first scale, a smaller scale is searched for a close-up.
+    The frame, (1, 3, H, W) in [0, 1], is searched at a reduced size. If no face is certain there, a
+    still smaller size is searched for a close-up, and the map with the higher peak is returned.
     """
     # Without dividing by the local brightness, dark faces before a light background are missed.
     brightness = blur(
@@ -75,16 +85,18 @@ def normalize_exposure(frame: torch.Tensor, reference_frame: torch.Tensor) -> to
 
 
 def read_template() -> torch.Tensor:
-    """Returns the photo of a face, (1, 3, H, W) in [0, 1]."""
+    """Reads the face template, a photo that comes with the package, as (1, 3, H, W) in [0, 1]."""
     with Image.open(Path(__file__).with_name("face.jpg"), formats=["JPEG"]) as file:
         return to_tensor(np.asarray(file.convert("RGB")))
 
 
 @cache
 def _template(network: VGG) -> tuple[torch.Tensor, torch.Tensor, torch.Tensor]:
-    """Returns the mean unit activation, (1, C, 1, 1), of the face and of the whole template.
+    """Returns the statistics of the face template in `FACE_LAYER`.
 
-    Also returns the median norm of the template's activations.
+    Returns:
+        The mean unit-length activation of the face, (1, C, 1, 1), the mean unit-length activation
+        of the whole template, (1, C, 1, 1), and the median norm of the template's activations.
     """
     image = read_template().to(network.device)
     grids = []

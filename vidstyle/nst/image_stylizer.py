@@ -1,4 +1,9 @@
-"""Stylizes one image: colour transfer, then the coarse and the fine levels of a schedule."""
+"""Stylizes one image: colour transfer, then the coarse and the fine levels of a schedule.
+
+A level is the work at one resolution. Coarse levels create the large strokes, and fine levels
+upsample the result and add fine strokes. `nst.schedule` plans the levels, and `nst.levels` runs
+them.
+"""
 
 from __future__ import annotations
 
@@ -27,20 +32,29 @@ from vidstyle.progress import ProgressCallback, ignore_progress, split_progress,
 from vidstyle.types import Region, Size
 
 _COARSE_TIME_FRACTION = 0.6
+"""Fraction of an image's reported progress that the coarse levels get, if fine levels follow."""
 _CONTENT_DETAIL_WEIGHT = 0.5
-"""Weight of the content's high frequencies in an upsampled image."""
+"""Weight with which the content's high-frequency luminance is added to an upsampled image."""
 _INITIAL_NOISE_STD = 0.15
+"""Standard deviation of the Gaussian noise around mid-grey for `--init noise`, in RGB units."""
 
 
 class ImageStylizer:
     """Stylizes the frames of one shot, or a single image.
 
+    Use `stylize` for an image or a first frame. Later frames start from the warped previous result,
+    with `stylize_warm_start` or the cheaper `stylize_new_pixels`.
+
     Images are (1, 3, H, W) float32 RGB in [0, 1], on the CPU. The optimiser and the patch search
     run on the network's device.
 
     Args:
-        bank: shared between shots.
-        init_image: the image that `optimize.init` names, if any.
+        bank: the style images and the network, which shots may share.
+        colors: the shot's colour transfer.
+        init_image: the initial image, if the `optimize.init` setting names a file.
+
+    Attributes:
+        settings: the settings in effect. With a style weight of 0, all `method` settings are off.
 
     Raises:
         UsageError: both the content loss and the style loss are disabled.
@@ -73,7 +87,10 @@ class ImageStylizer:
     def stylize(
         self, frame: torch.Tensor, blend: StyleBlend, progress: ProgressCallback = ignore_progress
     ) -> torch.Tensor:
-        """Stylizes a whole frame. The result has the frame's size."""
+        """Stylizes a whole frame or image, without a previous frame to start from.
+
+        `frame` is (1, 3, H, W) in [0, 1], and the result has the same shape and range.
+        """
         schedule = plan_image(self.settings, size_of(frame))
         content = self._colors.apply(frame, blend)
         initial = self._initialize(content, schedule.coarse[0].size, blend)
@@ -94,9 +111,18 @@ class ImageStylizer:
         blend: StyleBlend,
         progress: ProgressCallback = ignore_progress,
     ) -> torch.Tensor:
-        """Stylizes a frame, starting from the `warped` previous stylized frame of the same size.
+        """Stylizes a frame from coarse to fine, starting from the warped previous stylized frame.
 
-        Only the pixels in `masks.update` change. The masks are at the working resolution.
+        Only the pixels in `masks.update` change.
+
+        Args:
+            schedule: the levels to run, including at least one coarse level.
+            warped: the warped previous stylized frame, (1, 3, H, W) in [0, 1].
+            frame: the unstylized frame, (1, 3, H, W) in [0, 1].
+            masks: the regions to update, each (1, 1, h, w) at the working resolution.
+
+        Returns:
+            The stylized frame, (1, 3, H, W), at the size of the schedule.
         """
         content = self._colors.apply(frame, blend)
         size = schedule.coarse[-1].size
@@ -121,9 +147,22 @@ class ImageStylizer:
         progress: ProgressCallback,
         inpaint: bool,
     ) -> torch.Tensor:
-        """Like `stylize_warm_start`, for a schedule of one fine level. Skin stands in for saliency.
+        """Stylizes the disoccluded or changed pixels of a frame between keyframes.
 
-        With `inpaint`, new pixels take their colours from `warped`, which may be hand-painted.
+        The regions in `masks.update` are packed into one small image, the atlas. Reinitialised
+        pixels start from the content image plus strokes copied from the style, and the atlas then
+        gets a few optimiser steps. No saliency is estimated: the skin mask stands in for it.
+
+        Args:
+            schedule: a single fine level, from `plan_new_pixels`.
+            warped: the warped previous stylized frame, (1, 3, H, W) in [0, 1], at the level's size.
+            frame: the unstylized frame, (1, 3, H, W) in [0, 1].
+            masks: the regions to update, each (1, 1, h, w) at the working resolution.
+            inpaint: whether new pixels take their colours from similar pixels of `warped`, which
+                may stem from a hand-painted keyframe.
+
+        Returns:
+            The stylized frame, with the shape of `warped`.
         """
         (level,) = schedule.fine
         small = resize(frame, size_of(masks.update), "bilinear")
@@ -158,7 +197,10 @@ class ImageStylizer:
         inputs: StylizationInputs,
         progress: ProgressCallback,
     ) -> torch.Tensor:
-        """Runs all levels, starting from an `image` at the size of the last coarse one."""
+        """Runs all levels of a schedule, then smooths contours and corrects skin tones and hues.
+
+        `image` is the initial image, at the size of the last coarse level.
+        """
         small = inputs.resize(size_of(image))
         share = _COARSE_TIME_FRACTION if schedule.fine else 1.0
         for level, report in _share_progress(schedule.coarse, sub_progress(progress, 0, share)):
@@ -187,7 +229,7 @@ class ImageStylizer:
         inputs: StylizationInputs,
         progress: ProgressCallback,
     ) -> torch.Tensor:
-        """Changes the frequencies of `image` that the level can show, and keeps the finer ones."""
+        """Stylizes the frequencies of `image` that the level can show, and keeps the rest."""
         if level.size != size_of(image):  # warm-started pixels have their large strokes already
             inputs = inputs._replace(update_mask=inputs.reinitialize_mask)
         before = resize(image, level.size)
@@ -202,8 +244,14 @@ class ImageStylizer:
         inputs: StylizationInputs,
         progress: ProgressCallback,
     ) -> torch.Tensor:
-        """Upsamples `image`, with the detail of the warm start or the content, and refines it."""
-        old, new = (one - low_pass(one, size_of(image)) for one in (inputs.warped, inputs.content))
+        """Upsamples `image` to the level's size, then adds strokes, replaces patches and optimises.
+
+        The detail that upsampling lacks comes from the warped previous frame, or from the content
+        image where pixels are reinitialised.
+        """
+        old, new = (
+            source - low_pass(source, size_of(image)) for source in (inputs.warped, inputs.content)
+        )
         new = _CONTENT_DETAIL_WEIGHT * self.settings.content.amount * new.mean(dim=1)
         image = resize(image, level.size) + torch.lerp(old, new, inputs.reinitialize_mask)
         image = torch.lerp(inputs.warped, image.clamp(0, 1), inputs.update_mask)
@@ -214,18 +262,20 @@ class ImageStylizer:
     def _smooth_contours(
         self, image: torch.Tensor, inputs: StylizationInputs, subject: torch.Tensor
     ) -> torch.Tensor:
-        """Smooths the `subject`, a mask, along the contours of the content image."""
+        """Smooths `image` along the contours of the content image, within the mask `subject`."""
         subject = resize(self.settings.style.amount * subject, size_of(image), "bilinear")
 
         def smooth(tile: Region, *_: object) -> torch.Tensor:
-            arrays = (to_array(crop(one, tile), np.float32) for one in (image, inputs.content))
+            arrays = (
+                to_array(crop(source, tile), np.float32) for source in (image, inputs.content)
+            )
             smoothed = to_tensor(smooth_along_contours(*arrays)).clamp(0, 1)
             return torch.lerp(crop(image, tile), smoothed, crop(subject, tile))
 
         return update_tiles(image, subject, smooth) if self.settings.method.contours else image
 
     def _initialize(self, content: torch.Tensor, size: Size, blend: StyleBlend) -> torch.Tensor:
-        """Returns the initial image that `optimize.init` selects."""
+        """Returns the initial image that the `optimize.init` setting selects, at `size`."""
         init = self.settings.optimize.init
         image = content if self._init_image is None else self._init_image
         if init == "noise":
@@ -240,5 +290,6 @@ class ImageStylizer:
 def _share_progress(
     levels: list[Level], progress: ProgressCallback
 ) -> Iterator[tuple[Level, ProgressCallback]]:
+    """Pairs each level with a progress callback, whose range grows with pixels times steps."""
     costs = [math.prod(level.size) * level.steps for level in levels]
     return zip(levels, split_progress(progress, costs), strict=True)

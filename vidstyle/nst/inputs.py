@@ -1,4 +1,4 @@
-"""Per-frame inputs of the optimisation."""
+"""The per-frame inputs of the optimisation: images, masks and the weights of the styles."""
 
 from __future__ import annotations
 
@@ -14,30 +14,36 @@ from vidstyle.ops.tiling import crop
 from vidstyle.types import Region, Size
 
 MIN_STYLE_COVERAGE = 1e-3
-"""Fraction of a tile below which a style is skipped."""
+"""Mean weight of a style over a tile, in [0, 1], up to which the style is skipped in that tile."""
 
 MaskT = TypeVar("MaskT")
+"""The type of a mask: an array, (h, w), or a tensor, (1, 1, h, w)."""
 
 
 @dataclass(frozen=True, slots=True)
 class StyleBlend:
-    """The weight of each style, uniform or per pixel."""
+    """The weight of each style in a frame, either uniform or per pixel."""
 
     weights: tuple[float, ...]
-    """One per style. They sum to 1."""
+    """The uniform weight of each style. The weights sum to 1."""
     masks: torch.Tensor | None = None
-    """(styles, 1, H, W) in [0, 1]; overrides `weights`. Where they sum to less than 1, the content
-    image shows through."""
+    """Per-pixel weight of each style, (styles, 1, H, W) in [0, 1], which overrides `weights`. Where
+    the masks sum to less than 1, the content image shows through."""
 
     def weight_maps(self, image: torch.Tensor) -> torch.Tensor:
-        """Returns the per-pixel weights at the size and on the device of an image."""
+        """Returns the style weights, (styles, 1, H, W), with the size and device of `image`."""
         if self.masks is not None:
             return resize(self.masks, size_of(image), "bilinear").to(image.device)
         weights = image.new_tensor(self.weights)
         return weights.view(-1, 1, 1, 1).expand(-1, 1, *size_of(image))
 
     def split(self, mask: torch.Tensor) -> list[tuple[Sequence[float], torch.Tensor]]:
-        """Splits a mask, (1, 1, H, W), into (style weights, mask) pairs with uniform weights."""
+        """Splits a mask, (1, 1, H, W), into regions that each have uniform style weights.
+
+        Returns:
+            Pairs of style weights and a region's mask. A uniform blend gives a single pair. A
+            per-pixel blend gives a pair for each style that exceeds `MIN_STYLE_COVERAGE`.
+        """
         if self.masks is None:
             return [(self.weights, mask)]
         masks = self.weight_maps(mask) * mask
@@ -46,53 +52,69 @@ class StyleBlend:
         return [(weights, part) for weights, part in pairs if part.mean() > MIN_STYLE_COVERAGE]
 
     def transform(self, function: Callable[[torch.Tensor], torch.Tensor]) -> StyleBlend:
-        """Applies a function, such as a resize or crop, to the masks."""
+        """Returns the blend with a function, such as a resize or crop, applied to its masks."""
         if self.masks is None:
             return self
         return StyleBlend(self.weights, function(self.masks))
 
 
 class UpdateMasks(NamedTuple, Generic[MaskT]):
-    """The regions of a warm-started frame, in [0, 1]: arrays, (h, w), or tensors, (1, 1, h, w)."""
+    """The masks that say how to update a frame that starts from the warped previous frame.
+
+    The masks are in [0, 1], and are either arrays, (h, w), or tensors, (1, 1, h, w).
+    """
 
     update: MaskT
-    """Pixels to optimise."""
+    """Mask of the pixels to optimise. All other pixels keep their warm start."""
     reinitialize: MaskT
-    """Pixels that start from the content image instead of the warped previous frame."""
+    """Mask of the pixels that start from the content image instead of the warped previous frame."""
     temporal: MaskT
     """The occlusion mask that weights the temporal loss: 0 where the warp is not valid."""
 
 
 class StylizationInputs(NamedTuple):
-    """The images and masks that a level needs. Their sizes are equal after `resize`."""
+    """The images and masks from which a frame is stylized.
+
+    Images are (1, 3, H, W) and masks (1, 1, h, w). Their sizes may differ until `resize` is called.
+    """
 
     blend: StyleBlend
+    """The weight of each style."""
     content: torch.Tensor
-    """(1, 3, H, W): the content image after colour transfer."""
+    """The content image after colour transfer, (1, 3, H, W) in [0, 1]."""
     warped: torch.Tensor
-    """(1, 3, H, W): the warped previous stylized frame."""
+    """The warped previous stylized frame, (1, 3, H, W) in [0, 1]. Without a previous frame, the
+    content image takes its place."""
     # The fields of `UpdateMasks`:
     update_mask: torch.Tensor
+    """Mask of the pixels to optimise, in [0, 1]."""
     reinitialize_mask: torch.Tensor
+    """Mask of the pixels that start from `content` instead of `warped`, in [0, 1]."""
     temporal_mask: torch.Tensor
+    """Per-pixel weight of the temporal loss, in [0, 1]: 0 where the warp is not valid."""
     # The fields of `Saliency`:
     content_weight: torch.Tensor
+    """Per-pixel weight of the content loss, including the `content.weight` setting."""
     foreground: torch.Tensor
+    """Protection of each pixel from large strokes and patches, in [0, 1]."""
     faces: torch.Tensor
+    """Mask of faces, in [0, 1]."""
     people: torch.Tensor
+    """Mask of faces, and of skin on salient objects, in [0, 1]."""
     skin: torch.Tensor
+    """Mask of all pixels that have the colour of skin, in [0, 1]."""
 
     def resize(self, size: Size) -> StylizationInputs:
-        """Resizes all images and masks."""
+        """Returns the inputs at `size`. Images are resized bicubically, and masks bilinearly."""
         return self.transform(
-            lambda one: resize(one, size, "bilinear" if one.shape[1] == 1 else "bicubic")
+            lambda tensor: resize(tensor, size, "bilinear" if tensor.shape[1] == 1 else "bicubic")
         )
 
     def crop(self, tile: Region) -> StylizationInputs:
-        """Crops all images and masks."""
+        """Returns the inputs cropped to a tile. All images and masks must have the same size."""
         return self.transform(partial(crop, tile=tile))
 
     def transform(self, function: Callable[[torch.Tensor], torch.Tensor]) -> StylizationInputs:
-        """Applies a function to all images and masks."""
+        """Returns the inputs with a function applied to every image and mask, style masks too."""
         blend, *tensors = self
         return StylizationInputs(blend.transform(function), *map(function, tensors))

@@ -1,4 +1,8 @@
-"""What happens on a level of a schedule: strokes, patch replacement and optimisation."""
+"""Runs one level of a schedule: stroke sampling, patch replacement and optimisation.
+
+A level is the work at one resolution; see `nst.schedule.Level`. The reinitialised region consists
+of the pixels that start from the content image, which in a first frame are all pixels.
+"""
 
 from __future__ import annotations
 
@@ -30,18 +34,25 @@ from vidstyle.progress import ProgressCallback
 from vidstyle.types import FloatArray, Region
 
 _GUIDE_DETAIL_WEIGHT = 0.5
-"""Weight of the content's detail in the patch search, so that patches follow its contours."""
+"""Weight with which the content's luminance detail is added to the image before the patch search,
+so that patches follow the content's contours."""
 _GUIDE_DETAIL_PX = 9
+"""Side, in pixels, of the box filter that extracts the content's detail for the patch search."""
 
 
 @dataclass(frozen=True)
 class LevelRunner:
-    """Runs levels for one shot. Images are (1, 3, H, W) in [0, 1], at the size of the level."""
+    """Runs the operations of a level, one resolution of a schedule, for the frames of one shot.
+
+    Images are (1, 3, H, W) in [0, 1], on the CPU. Images and inputs have the size of the level,
+    unless a method says otherwise.
+    """
 
     bank: StyleBank
     settings: Settings
     colors: ShotColors
     _energies: dict[object, Features] = field(default_factory=dict)
+    """Cache of `_measure_energies`, by level and rounded style weights."""
 
     def optimize(
         self,
@@ -50,7 +61,14 @@ class LevelRunner:
         inputs: StylizationInputs,
         progress: ProgressCallback,
     ) -> torch.Tensor:
-        """Minimises the level's loss terms within the update mask, tile by tile."""
+        """Returns the image after the level's optimiser steps, applied within the update mask.
+
+        The mask is covered with tiles, which are optimised in turn and blended where they overlap.
+
+        Raises:
+            UsageError: the level is too small for a style layer.
+            VidstyleError: the loss is not finite.
+        """
         if not level.steps:
             return image
 
@@ -71,7 +89,18 @@ class LevelRunner:
         weights: torch.Tensor,
         progress: ProgressCallback,
     ) -> torch.Tensor:
-        """Like `optimize`, for a part of the level. `weights`, (h, w), are 0 where it was cut."""
+        """Returns a tile of a level, or an atlas of regions, after the level's optimiser steps.
+
+        Args:
+            image: the initial pixels of the tile, (1, 3, h, w) in [0, 1].
+            inputs: the inputs for the same pixels. Only pixels in the update mask change.
+            weights: the weight of each pixel in the style statistics, (h, w) in [0, 1]. The weights
+                are 0 along the edges at which the tile was cut out of the frame.
+
+        Raises:
+            UsageError: the level is too small for a style layer.
+            VidstyleError: the loss is not finite.
+        """
         _check_layers_fit(level)
         network = self.bank.pruned_network if level.is_pruned else self.bank.network
         mask = inputs.update_mask
@@ -94,7 +123,12 @@ class LevelRunner:
     def sample_strokes(
         self, level: Level, image: torch.Tensor, inputs: StylizationInputs
     ) -> torch.Tensor:
-        """Returns what gives the reinitialised region strokes; see `StrokeSampler.sample`."""
+        """Returns the style's brush texture for the reinitialised region, as a residual to add.
+
+        The residual is (1, 3, H, W) at the level's size, even if `image` and `inputs` are smaller.
+        It is 0 if the level has no `stroke_blend`, or patches are disabled. See
+        `StrokeSampler.sample` for the method.
+        """
         strokes = torch.zeros(1, 3, *level.size)
         if level.stroke_blend is None or not self.settings.method.patches:
             return strokes
@@ -109,7 +143,11 @@ class LevelRunner:
     def replace_patches(
         self, level: Level, image: torch.Tensor, inputs: StylizationInputs
     ) -> torch.Tensor:
-        """Rebuilds the reinitialised region from style patches; see `nst.patches`."""
+        """Returns the image with its reinitialised region rebuilt from small style patches.
+
+        The image is unchanged if the level has no `patch_blend`, or patches are disabled. See
+        `nst.patches` for the method.
+        """
         blend = level.patch_blend
         if blend is None or not self.settings.method.patches:
             return image
@@ -145,6 +183,7 @@ class LevelRunner:
         return update_tiles(image, inputs.reinitialize_mask, update)
 
     def _minimize(self, tile: Tile, progress: ProgressCallback) -> torch.Tensor:
+        """Builds the loss terms of a tile, runs the optimiser, and returns the image on the CPU."""
         level = tile.level
         terms = {}
         for name, weight in level.weights._asdict().items():
@@ -167,7 +206,13 @@ class LevelRunner:
         return image.clamp(0, 1).cpu()
 
     def _measure_energies(self, level: Level, network: VGG, blend: StyleBlend) -> Features:
-        weights = tuple(round(one, 1) for one in blend.weights)  # a cross-fade has many
+        """Returns the mean squared activation per content layer, which normalises the content loss.
+
+        The activations are measured on the shot's reference frame after colour transfer.
+        """
+        # Rounding keeps the cache small during a cross-fade, whose weights change in every frame.
+        tenths = [round(10 * weight / max(blend.weights)) for weight in blend.weights]
+        weights = tuple(count / sum(tenths) for count in tenths)
         key = level, weights
         if level.content_layers and key not in self._energies:
             reference = resize(self.colors.reference_frame, level.size)
@@ -176,7 +221,7 @@ class LevelRunner:
         return self._energies.get(key, {})
 
     def _add_content_detail(self, image: torch.Tensor, inputs: StylizationInputs) -> torch.Tensor:
-        """Adds the content's detail to the reinitialised region. Faces already retain it."""
+        """Adds the content's detail to the reinitialised region, except on faces, which have it."""
         detail = luminance_detail(inputs.content, _GUIDE_DETAIL_PX)
         weight = _GUIDE_DETAIL_WEIGHT * self.settings.content.amount
         return (image + weight * inputs.reinitialize_mask * (1 - inputs.faces) * detail).clamp(0, 1)
@@ -194,7 +239,7 @@ def _check_layers_fit(level: Level) -> None:
 
 
 def _spare_subjects(blend: PatchBlend, inputs: StylizationInputs) -> torch.Tensor:
-    """Returns the amount for each pixel, (1, 1, H, W)."""
+    """Returns the blend amount per pixel, (1, 1, H, W), lowered on the foreground and on faces."""
     damping = blend.foreground_damping * inputs.foreground + blend.face_damping * inputs.faces
     return blend.amount * (1 - damping)
 
@@ -202,9 +247,10 @@ def _spare_subjects(blend: PatchBlend, inputs: StylizationInputs) -> torch.Tenso
 def _smooth_change(
     before: torch.Tensor, after: torch.Tensor, content: torch.Tensor
 ) -> torch.Tensor:
-    """Keeps what the steps add along the strokes.
+    """Returns `before` plus the optimiser's change, smoothed along the strokes of `before`.
 
-    The style loss would restore the directions that the rotated patches lack, as hatching.
+    The style loss would otherwise restore the directions that the rotated patches lack, as hatching
+    across the strokes.
     """
     change = to_array(after - before, np.float32)
     change = smooth_along_contours(change, to_array(content, np.float32), _find_angles(before))
@@ -212,4 +258,5 @@ def _smooth_change(
 
 
 def _find_angles(*images: torch.Tensor) -> FloatArray:
+    """Returns the `contour_angles` of the first image. A second image serves as the fallback."""
     return contour_angles(*(to_array(image, np.float32) for image in images))

@@ -23,14 +23,17 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.sinkhorn import row_argmax
 
 _EDGE_DETAIL_PX = 5
+"""Side, in pixels, of the box filter that extracts the luminance detail for `edge_loss`."""
 _SEARCH_BATCH_SIZE = 1 << 10
 """Positions per batch of the nearest-neighbour search: its similarity matrix takes 64 MB at
 most."""
 _QUANTILE_COUNT = 1024
+"""Number of quantiles that describe a channel's histogram in `sorted_activations`."""
 _TV_EPSILON = 0.02
-"""Smooths the total variation at 0, where it is not differentiable and would stop L-BFGS."""
+"""The ε of `total_variation`, in RGB units. Without ε, the loss is not differentiable at 0, which
+would stop L-BFGS."""
 _EPSILON = 1e-12
-"""Keeps divisors above 0."""
+"""Lower bound that keeps divisors above 0."""
 
 
 def sum_losses(losses: Iterable[torch.Tensor]) -> torch.Tensor:
@@ -44,7 +47,11 @@ def relative_error(
     weight: torch.Tensor | float = 1.0,
     energy: torch.Tensor | None = None,
 ) -> torch.Tensor:
-    """Weighted mean squared error of (N, ...), over `energy` or each target's mean square."""
+    """Returns the weighted mean squared error relative to the target's energy, as a scalar.
+
+    `value` and `target` are (N, ...). Each sample's error is divided by `energy`, or else by the
+    mean square of the sample's target. The result is the mean over the batch.
+    """
     axes = tuple(range(1, value.ndim))
     scale = target.square().mean(axes) if energy is None else energy
     return ((weight * (value - target).square()).mean(axes) / scale.clamp_min(_EPSILON)).mean()
@@ -58,12 +65,12 @@ def content_loss(
 ) -> torch.Tensor:
     """Content loss of one layer, `mean(weight · (F − P)²) / mean(P²)`, averaged over the batch.
 
-    It is eq. 1 of Gatys et al. 2015 (arXiv 1508.06576), divided by the target's energy.
+    The loss is eq. 1 of Gatys et al. 2015 (arXiv 1508.06576), divided by the target's energy.
 
     Args:
         activations: F, (N, C, H, W).
         target: P, the activations of the content image, (N, C, H, W) or (1, C, H, W).
-        weight: a number, or one per position, (N, 1, H, W).
+        weight: a number, or a weight per position, (N, 1, H, W).
         energy: a scalar or (N,) to divide by, instead of `mean(P²)`.
 
     Example:
@@ -78,9 +85,9 @@ def gram(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.T
     """Gram matrices, (N, C, C): `F Fᵀ / (H W)` (Gatys et al. 2015, arXiv 1508.06576, eq. 3).
 
     Args:
-        activations: F, (N, C, H, W). Those of 16 bits are converted to float32.
-        mask: (N, 1, h, w) in [0, 1], of any size. It weights the positions, which gives the guided
-            Gram matrix (Gatys et al. 2017, arXiv 1611.07865).
+        activations: F, (N, C, H, W). 16-bit activations are converted to float32.
+        mask: (N, 1, h, w) in [0, 1], of any size. The mask weights the positions, which gives the
+            guided Gram matrix (Gatys et al. 2017, arXiv 1611.07865).
 
     Example:
         >>> vidstyle.gram(torch.tensor([[[[1.0, 3.0]], [[2.0, 0.0]]]]))
@@ -96,7 +103,7 @@ def gram(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.T
 def gram_loss(matrices: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
     """Style loss of one layer, `mean((G − A)²) / mean(A²)`, averaged over the batch.
 
-    It is eq. 4 of Gatys et al. 2015 (arXiv 1508.06576), divided by the target's energy.
+    The loss is eq. 4 of Gatys et al. 2015 (arXiv 1508.06576), divided by the target's energy.
 
     Args:
         matrices: G, (N, C, C), from `gram`.
@@ -111,9 +118,12 @@ def gram_loss(matrices: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
 
 
 def sorted_activations(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.Tensor:
-    """Quantiles of each channel, (1, C, 1024), which define its histogram.
+    """Returns the quantiles of each channel, (1, C, 1024), which define the channel's histogram.
 
-    The `mask` is thresholded at half its maximum.
+    Args:
+        activations: a layer's activations, (1, C, H, W).
+        mask: the region to describe, (1, 1, h, w) of any size. Positions count if the mask reaches
+            half its maximum there.
     """
     flat = activations.flatten(2)[0]
     weights = _position_weights(activations, mask)[0, 0]
@@ -124,22 +134,26 @@ def sorted_activations(activations: torch.Tensor, mask: torch.Tensor | None = No
 def nearest_neighbors(activations: torch.Tensor, style: torch.Tensor) -> torch.Tensor:
     """Replaces each position by its nearest neighbour in the `style`, by cosine similarity.
 
-    After "Neural Neighbor Style Transfer" (Kolkin et al. 2022, arXiv 2203.13215). The result is as
-    large as `activations`.
+    After "Neural Neighbor Style Transfer" (Kolkin et al. 2022, arXiv 2203.13215).
+
+    Args:
+        activations: the image's activations, (1, C, H, W). The result has the same shape.
+        style: the style's activations in the same layer, (1, C, h, w).
     """
     candidates = style.flatten(2)[0]
     directions = functional.normalize(candidates, dim=0)
     indices = []
     for positions in torch.split(activations.flatten(2)[0], _SEARCH_BATCH_SIZE, dim=1):
-        similarity = positions.T @ directions  # their norm does not affect the argmax
+        similarity = positions.T @ directions  # a position's norm does not affect the argmax
         indices.append(row_argmax(similarity))
     return candidates[:, torch.cat(indices)].view_as(activations)
 
 
 def edge_loss(image: torch.Tensor, content: torch.Tensor) -> torch.Tensor:
-    """Squared error of the luminance detail of (1, 3, H, W), weighted by the content's detail.
+    """Squared error of the luminance detail, weighted by the square of the content's detail.
 
-    It keeps text legible. Weak detail has little weight, so strokes can replace it.
+    The loss keeps text legible. Weak detail has little weight, so strokes can replace it. `image`
+    and `content` are (1, 3, H, W) in [0, 1].
     """
     target = luminance_detail(content, _EDGE_DETAIL_PX)
     detail = luminance_detail(image, _EDGE_DETAIL_PX)
@@ -168,7 +182,7 @@ def total_variation(image: torch.Tensor) -> torch.Tensor:
     """Total variation, `mean(√(|∂x|² + ε²)) + mean(√(|∂y|² + ε²))`, averaged over the batch.
 
     ∂x and ∂y are the colour differences of neighbouring pixels, and ε = 0.02 makes the root
-    differentiable. It smooths noise and keeps edges (Rudin, Osher & Fatemi 1992).
+    differentiable. The loss smooths noise and keeps edges (Rudin, Osher & Fatemi 1992).
 
     Args:
         image: (N, C, H, W) in [0, 1].
@@ -186,19 +200,25 @@ def total_variation(image: torch.Tensor) -> torch.Tensor:
 
 @dataclass(frozen=True, slots=True)
 class StyleLoss:
-    """How a layer's activations are compared with those of the style."""
+    """A style loss: how a layer's activations are compared with the style's activations."""
 
     statistic: Callable[[torch.Tensor, torch.Tensor | None], torch.Tensor]
-    """(activations, mask) → statistic. For the mask, see `gram`."""
+    """Function that reduces activations and an optional mask to a statistic, such as `gram`."""
     distance: Callable[[torch.Tensor, torch.Tensor], torch.Tensor]
-    """(statistic of the image, statistic of the style) → scalar."""
+    """Function that returns a scalar distance between the image's statistic and the style's."""
     weights_by_energy: bool = False
     """Whether layers are weighted by their energy, as in Gatys' paper, instead of equally."""
     matches_neighbors: bool = False
     """Whether to match each position to its nearest neighbour in the style too."""
 
     def compare(self, features: Features, masks: Features, targets: Features) -> torch.Tensor:
-        """Sums the distances between the masked statistics and their targets over the layers."""
+        """Returns the distance between the image's and the style's statistics, summed over layers.
+
+        Args:
+            features: the image's activations per layer, (1, C, H, W).
+            masks: the weight of each position per layer, (1, 1, H, W).
+            targets: the style's statistic for each layer to compare.
+        """
         statistics = [self.statistic(features[name], masks[name]) for name in targets]
         errors = torch.stack([*map(self.distance, statistics, targets.values())])
         if self.weights_by_energy:
@@ -213,7 +233,7 @@ STYLE_LOSSES = {
     "gatys": StyleLoss(gram, gram_loss, weights_by_energy=True),
     "histogram": StyleLoss(sorted_activations, relative_error),
 }
-"""Value of `--style-loss` → loss."""
+"""The style loss for each value of `--style-loss`."""
 
 
 def _position_weights(activations: torch.Tensor, mask: torch.Tensor | None) -> torch.Tensor:

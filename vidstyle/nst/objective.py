@@ -11,22 +11,29 @@ from vidstyle.errors import VidstyleError
 from vidstyle.nst.vgg import VGG, Features
 
 Loss = Callable[[Features], torch.Tensor]
-"""(activations, with the image itself as "input") → scalar."""
+"""A loss term: maps the activations of each layer to a scalar. The key "input" holds the image."""
 
 _OUT_OF_RANGE_WEIGHT = 1000.0
+"""Weight of the penalty on pixel values outside [0, 1]: their mean squared excess."""
 _PRUNED_CHROMA_WEIGHT = 0.1
-"""Factor on the gradient of the chroma. A pruned network misjudges hues, and would leave specks."""
+"""Factor on the gradient of the chroma that passes through a pruned network. A pruned network
+misjudges hues, and would leave specks at the full gradient."""
 
 
 class Objective:
-    """Computes the sum of `terms`, name → (weight, loss), for an image, (1, 3, H, W).
+    """A weighted sum of loss terms, as a function of an image's pixels.
 
-    The losses get the image clamped to [0, 1], as it would be saved. A penalty pulls values
-    outside back. Without it, 1 % of the values would end outside, and clipping them would raise
-    the loss by a fifth.
+    The loss terms get the image clamped to [0, 1], as it would be saved. An out-of-range penalty
+    pulls other values back. Without the penalty, 1 % of the values would end outside [0, 1], and
+    clipping them would raise the loss by a fifth.
+
+    Args:
+        layers: the layers of `network` whose activations the terms need.
+        terms: the weight and the loss function of each term, by name.
 
     Attributes:
-        losses: the weighted value of each term in the last evaluation.
+        losses: the weighted value of each term in the last evaluation, by name. The penalty is
+            named "out_of_range".
     """
 
     def __init__(
@@ -39,10 +46,10 @@ class Objective:
 
     @torch.enable_grad()  # type: ignore[no-untyped-call, misc, unused-ignore]
     def __call__(self, image: torch.Tensor) -> tuple[float, torch.Tensor]:
-        """Returns the loss and its gradient.
+        """Returns the total loss of an image, (1, 3, H, W), and the gradient for its pixels.
 
         Raises:
-            VidstyleError: either is NaN or infinite.
+            VidstyleError: the loss or the gradient is NaN or infinite.
         """
         variable = image.detach().requires_grad_()
         clamped = variable.clamp(0, 1)
@@ -66,5 +73,6 @@ class Objective:
 
 
 def _damp_chroma_gradient(image: torch.Tensor) -> torch.Tensor:
+    """Returns the image unchanged, but scales its chroma's gradient by `_PRUNED_CHROMA_WEIGHT`."""
     chroma = image - image.mean(dim=1, keepdim=True)
     return image - (1 - _PRUNED_CHROMA_WEIGHT) * (chroma - chroma.detach())

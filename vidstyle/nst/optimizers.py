@@ -1,8 +1,9 @@
 """Optimisers for the pixels of an image.
 
-Each takes an objective, an initial image, (1, 3, H, W), the number of steps, a callback and a blur
-sigma in pixels, and returns an image. L-BFGS uses the blur as a preconditioner, so that low
-frequencies converge first. Adam ignores it.
+Each optimiser takes an objective, an initial image, (1, 3, H, W), the number of steps, a callback,
+a blur sigma in pixels and a limit on the step of a pixel, and returns an image. L-BFGS uses the
+blur as a preconditioner, so that low frequencies converge first. Adam ignores the blur and the
+limit.
 """
 
 from __future__ import annotations
@@ -17,23 +18,29 @@ from torch.nn import functional
 from vidstyle.nst.objective import Objective
 
 OnStep = Callable[[torch.Tensor], object]
-"""Called with the image after every step."""
+"""A callback that gets the current image after every optimiser step."""
 Preconditioner = Callable[[torch.Tensor], torch.Tensor]
-"""Smooths a step, (1, 3, H, W)."""
+"""A function that smooths an optimiser step, (1, 3, H, W)."""
 CurvaturePair = tuple[torch.Tensor, torch.Tensor]
-"""A step and the resulting change of the gradient: (s, y)."""
+"""An L-BFGS step and the resulting change of the gradient: (s, y) in Nocedal & Wright."""
 
 _LBFGS_HISTORY_SIZE = 10
+"""Number of recent curvature pairs from which L-BFGS estimates the inverse Hessian."""
 _ADAM_LEARNING_RATE = 0.03
+"""Adam's learning rate before its decay, in RGB units."""
 _MAX_FIRST_STEP = 0.01
-"""Limit on the mean absolute pixel change in the first step of L-BFGS."""
+"""Limit on the mean absolute pixel change of an L-BFGS step while no curvature is known, as in the
+first step. In RGB units."""
 _MAX_STEP = 0.02
-"""The same for later steps. Early curvature estimates are poor, and can give steps a hundred times
-too long."""
+"""Limit on the mean absolute pixel change of later L-BFGS steps, in RGB units. Early curvature
+estimates are poor, and can give steps a hundred times too long."""
 _UNBLURRED_STEP_WEIGHT = 0.1
+"""Weight of the unblurred step that the preconditioner adds, so that fine detail can change too."""
 _BLUR_RADIUS_SIGMAS = 4.5
+"""Radius of the preconditioner's Gaussian kernel, in standard deviations."""
 _MAX_FIRST_LEARNING_RATE = 10.0
-"""Keeps an image with a small gradient nearly unchanged."""
+"""Largest factor on the gradient in the first L-BFGS step. The limit keeps an image with a small
+gradient nearly unchanged."""
 
 
 def lbfgs(
@@ -44,10 +51,21 @@ def lbfgs(
     blur_sigma: float,
     max_pixel_step: float = math.inf,
 ) -> torch.Tensor:
-    """L-BFGS without a line search (Nocedal & Wright, Numerical Optimization, algorithm 7.5).
+    """Minimises an objective by L-BFGS without a line search.
 
-    A step that raises the loss is undone, but still used for the curvature. The last step is not
-    checked, since that would cost as much as another step.
+    The method is algorithm 7.5 of Nocedal & Wright, Numerical Optimization. A step that raises the
+    loss is undone, but still used for the curvature. The last step is not checked, since that would
+    cost as much as another step.
+
+    Args:
+        start: the initial image, (1, 3, H, W), on the device of the objective's network.
+        steps: the number of steps. Each step evaluates the objective once.
+        blur_sigma: the standard deviation, in pixels, of the Gaussian blur that preconditions the
+            steps, so that low frequencies converge first.
+        max_pixel_step: the largest change of any pixel value in one step, in RGB units.
+
+    Returns:
+        The image after the last step, (1, 3, H, W), not clamped.
     """
     precondition = _build_preconditioner(start, blur_sigma)
     max_step = _MAX_STEP
@@ -85,9 +103,10 @@ def lbfgs(
 def adam(
     objective: Objective, start: torch.Tensor, steps: int, on_step: OnStep, *_lbfgs_options: float
 ) -> torch.Tensor:
-    """Adam (Kingma & Ba, arXiv 1412.6980) with a rate that falls to a tenth.
+    """Minimises an objective by Adam (Kingma & Ba, arXiv 1412.6980), and returns the image.
 
-    The image is clamped to [0, 1] after every step.
+    The learning rate falls exponentially to a tenth over the steps. The image, (1, 3, H, W), is
+    clamped to [0, 1] after every step. The further options of `lbfgs` are accepted and ignored.
     """
     image = start.detach().clone()
     optimizer = torch.optim.Adam([image], betas=(0.9, 0.99), eps=1e-12)
@@ -96,12 +115,12 @@ def adam(
         optimizer.param_groups[0]["lr"] = _ADAM_LEARNING_RATE * 0.1 ** (step / steps)
         optimizer.step()
         image.clamp_(0, 1)
-        on_step(image.clone())  # the next step works in place
+        on_step(image.clone())  # a copy, since the next step changes the image in place
     return image
 
 
 OPTIMIZERS: dict[str, Callable[..., torch.Tensor]] = {"lbfgs": lbfgs, "adam": adam}
-"""Value of `--optimizer` → function."""
+"""The optimiser function for each value of `--optimizer`."""
 
 
 def _quasi_newton_step(
@@ -128,11 +147,15 @@ def _quasi_newton_step(
 
 
 def _mean_change(step: torch.Tensor) -> torch.Tensor:
+    """Returns the mean absolute value of a step, kept above 0 so that it can be a divisor."""
     return step.abs().mean().clamp_min(1e-12)
 
 
 def _build_preconditioner(image: torch.Tensor, blur_sigma: float) -> Preconditioner:
-    """Returns a symmetric Gaussian blur. `blur_sigma` is its standard deviation in pixels."""
+    """Returns a symmetric operator for steps shaped like `image`: mostly a Gaussian blur.
+
+    `blur_sigma` is the standard deviation of the blur, in pixels.
+    """
     radius = math.ceil(_BLUR_RADIUS_SIGMAS * blur_sigma)
     distances = torch.arange(-radius, radius + 1, device=image.device) / blur_sigma
     taps = (-distances.square() / 2).softmax(dim=0).repeat(3, 1, 1, 1)
@@ -141,5 +164,5 @@ def _build_preconditioner(image: torch.Tensor, blur_sigma: float) -> Preconditio
         values = functional.conv2d(values, taps, padding=(0, radius), groups=3)
         return functional.conv2d(values, taps.view(3, 1, -1, 1), padding=(radius, 0), groups=3)
 
-    scale = blur(torch.ones_like(image)).rsqrt()  # makes up for the padding
+    scale = blur(torch.ones_like(image)).rsqrt()  # makes up for the zero padding at the border
     return lambda step: scale * blur(scale * step) + _UNBLURRED_STEP_WEIGHT * step

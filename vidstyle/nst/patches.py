@@ -22,13 +22,15 @@ from vidstyle.ops.sinkhorn import SinkhornTransport
 from vidstyle.types import FloatArray
 
 _SAMPLE_COUNT = 512
-"""Patches used to estimate a distribution."""
+"""Number of patches from which the image's patch distribution and the PCA basis are estimated."""
 _PCA_COMPONENTS = 32
+"""Number of principal components in which patches are compared."""
 _RELATIVE_SIGMA = 0.2
-"""Width of the transport kernel, relative to the standard deviation of the style's patches."""
+"""Width of the optimal transport kernel, relative to the standard deviation of style patches."""
 _MIN_STD = 0.01
-"""The style may be a flat colour."""
+"""Offset on the standard deviation of the style's patches, which is 0 for a flat colour."""
 _LOW_PASS_PX = 16
+"""Cell size, in pixels, of the blur that defines low frequencies for `_LOW_FREQUENCY_WEIGHT`."""
 _LOW_FREQUENCY_WEIGHT = 0.8
 """Fraction of the input's low frequencies that is restored, so that objects keep their colour."""
 
@@ -43,16 +45,21 @@ def match_patches(
     search: PatchSearch,
     device: torch.device | str = "cpu",
 ) -> torch.Tensor:
-    """Rebuilds an image from style patches. The result is not clamped.
+    """Rebuilds an image from similar style patches, rotated along the given contours.
 
     Args:
-        image: (1, 3, H, W) in [0, 1].
-        angles: (H, W): the `contour_angles` that the strokes should follow.
-        mask: (1, 1, h, w) of any size: sampling weights for the image's patch distribution. Where
-            it is 0, patches are not replaced.
-        style_weights: like `mask`, for the style.
-        patch_size: even, in pixels.
-        device: runs the search. The images are on the CPU.
+        image: the image to rebuild, (1, 3, H, W) in [0, 1], on the CPU.
+        angles: the `contour_angles` that the strokes should follow, (H, W) in radians.
+        mask: sampling weights for the image's patch distribution, (1, 1, h, w) of any size. Where
+            the mask is 0, patches are not replaced.
+        style: the style from which patches are cut.
+        style_weights: sampling weights for the style's patches, (1, 1, h, w) of any size.
+        patch_size: the side of a patch in pixels, an even number.
+        search: the number of candidate patches, their overlap and the number of passes.
+        device: the device that runs the search.
+
+    Returns:
+        The rebuilt image, (1, 3, H, W), not clamped.
     """
     generator = torch.Generator().manual_seed(0)
     sources = Poses.draw(style.angles, style_weights, search.candidates, generator)

@@ -15,17 +15,20 @@ from vidstyle.nst.vgg import VGG, Convolutions, pool_before
 from vidstyle.ops.convolution import FrozenConvolution
 
 _KEPT_FRACTION = 0.25
+"""Fraction of each layer's channels that the pruned network keeps."""
 _RIDGE = 2e-3
-"""Regularisation, relative to the mean variance of the channels."""
+"""Ridge regularisation of the channel selection and of the least-squares fit, relative to the mean
+variance of the channels."""
 _MAX_SAMPLES = 8192
-"""Positions per image and layer from which the covariance is estimated."""
+"""Approximate number of positions per image and layer from which covariances are estimated."""
 
 
 def prune(network: VGG, images: Sequence[torch.Tensor], last_layer: str) -> VGG:
-    """Returns a network up to `last_layer` with a quarter of the channels.
+    """Returns a smaller network that ends at `last_layer` and has a quarter of the channels.
 
     Args:
-        images: (1, 3, H, W) in [0, 1], on the network's device, with sides of at least 16 pixels.
+        images: the calibration images, whose activations decide which channels are kept. Each is
+            (1, 3, H, W) in [0, 1], on the network's device, with sides of at least 16 pixels.
     """
     convolutions: Convolutions = {}
     wide = narrow = list(images)
@@ -50,12 +53,15 @@ def prune(network: VGG, images: Sequence[torch.Tensor], last_layer: str) -> VGG:
 
 
 def _sample(activations: Sequence[torch.Tensor]) -> torch.Tensor:
-    """Returns evenly spaced positions, (C, N), on the CPU."""
+    """Returns the activations at evenly spaced positions of all images, (C, N), on the CPU."""
     columns = [values[0].flatten(1) for values in activations]
-    return torch.cat([one[:, :: one.shape[1] // _MAX_SAMPLES | 1] for one in columns], dim=1).cpu()
+    return torch.cat(
+        [flat[:, :: flat.shape[1] // _MAX_SAMPLES | 1] for flat in columns], dim=1
+    ).cpu()
 
 
 def _ridge(covariance: torch.Tensor) -> torch.Tensor:
+    """Returns the regularisation term for the diagonal of a covariance matrix."""
     return _RIDGE * covariance.diagonal().mean() + 1e-6  # a flat style has no variance
 
 
@@ -69,7 +75,11 @@ def _regress(inputs: torch.Tensor, targets: torch.Tensor) -> tuple[torch.Tensor,
 
 
 def _select_channels(covariance: torch.Tensor) -> torch.Tensor:
-    """Greedily picks the channel that explains most of the variance that is left."""
+    """Returns the indices of the channels to keep, given their covariance, (C, C).
+
+    The selection is greedy: each round picks the channel that explains most of the variance that is
+    left.
+    """
     ridge = _ridge(covariance)
     is_kept = torch.zeros(len(covariance), dtype=torch.bool)
     for _ in range(round(_KEPT_FRACTION * len(covariance))):

@@ -1,4 +1,8 @@
-"""Estimates a per-pixel content weight from deep VGG activations."""
+"""Estimates a per-pixel content weight from deep VGG activations.
+
+Faces and salient objects get a high content weight, so that they keep their shape while the
+background is stylized more freely. Saliency is a factor on the weight of the content loss.
+"""
 
 from __future__ import annotations
 
@@ -16,41 +20,56 @@ from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.tiling import crop, split_into_tiles
 
 _MIN_SALIENCY = 0.2
+"""Lowest saliency, which featureless regions such as a sky get."""
 _MAX_SALIENCY = 10.0
-"""Also the saliency of faces."""
+"""Highest saliency of any position, and the saliency of faces."""
 _MAX_OBJECT_SALIENCY = 3.0
-"""With more, an object stays a photograph. Here it has half its protection from large strokes."""
+"""Highest saliency of objects other than people. With more, an object stays a photograph. At this
+content weight, the protection from large strokes reaches half of its maximum."""
 _ENERGY_EXPONENT = 1.5
+"""Exponent that turns a position's relative mean squared activation into saliency. A higher
+exponent separates objects more sharply from the background."""
 _DRAFT_SIDE_PX = 256
-"""Saliency needs the full network, so a draft saves on size."""
+"""Largest longer side, in pixels, at which saliency is estimated with `--network-width pruned`.
+Saliency needs the full network, so a draft saves time on the image size instead."""
 _CONTEXT_PX = 24
-"""Margin around the update mask that is analysed too, since cropped faces are not detected."""
+"""Margin around the update mask that is analysed too, in pixels. Cropped faces are not detected."""
 _FACE_DILATION_PX = 8
+"""Radius by which the face mask is dilated, in pixels at the resolution of the saliency."""
 _SKIN_DILATION_PX = 2
+"""Radius by which the skin mask is dilated, in pixels at the resolution of the saliency."""
 _SKIN_WEIGHT = 0.6
-"""How much skin on an object counts as a face. The template misses small faces, and hands."""
+"""Saliency of skin on a salient object, as a fraction of a face's saliency. Skin counts because the
+face template misses small faces, and hands."""
 
 
 class Saliency(NamedTuple):
-    """Where the subjects of a frame are. All are (1, 1, h, w), and all but the first in [0, 1]."""
+    """Maps of the subjects of a frame: faces, people and salient objects.
+
+    All maps are (1, 1, h, w), and all but `content_weight` are in [0, 1].
+    """
 
     content_weight: torch.Tensor
-    """From 0.2 on a sky to 10 on a face, times `content.weight`."""
+    """Weight of the content loss: from 0.2 on a sky to 10 on a face, times `content.weight`."""
     foreground: torch.Tensor
-    """Near 1 on faces, a quarter on salient objects, and 0 elsewhere."""
+    """Protection from large strokes and patches. With the default content weight, the protection is
+    near 1 on faces, up to a quarter on salient objects, and near 0 elsewhere."""
     faces: torch.Tensor
+    """Confidence that a pixel belongs to a face, lowered if `content.weight` is below 1."""
     people: torch.Tensor
-    """Faces, and skin on salient objects."""
+    """Mask of faces, and of skin on salient objects."""
     skin: torch.Tensor
-    """All pixels with the colour of skin; see `SkinDetector`."""
+    """Mask of all pixels that have the colour of skin, from `SkinDetector`."""
 
 
 class SaliencyEstimator:
     """Finds faces and salient objects in the frames of a shot, before colour transfer.
 
     Args:
-        reference_frame: (1, 3, h, w) at the working resolution. It fixes the exposure and the
-            scale of the saliency for the shot.
+        network: the full network, not a pruned version.
+        reference_frame: the unstylized frame that fixes the exposure and the scale of the saliency
+            for the shot, (1, 3, h, w) in [0, 1] at the working resolution.
+        skin: the shot's skin detector. By default, a detector that knows no faces is created.
     """
 
     def __init__(
@@ -70,7 +89,16 @@ class SaliencyEstimator:
         self._layers = FACE_LAYER, max(network.convolutions)
 
     def estimate(self, frame: torch.Tensor, mask: torch.Tensor) -> Saliency:
-        """Analyses a frame, (1, 3, H, W), where a mask, (1, 1, h, w), is nonzero."""
+        """Returns the content weight map and the subject masks of a frame.
+
+        If saliency is disabled or the content weight is 0, the weight map is uniform and the
+        subject masks are 0.
+
+        Args:
+            frame: the frame before colour transfer, (1, 3, H, W) in [0, 1].
+            mask: the region of interest, (1, 1, h, w) of any size. Faces and objects are searched
+                only in the tiles that cover its nonzero pixels.
+        """
         content = self._settings.content
         if not (self._settings.method.saliency and content.weight):
             zeros = torch.zeros_like(mask)
@@ -103,6 +131,7 @@ class SaliencyEstimator:
 
     @cached_property
     def _energies(self) -> Features:
+        """The reference frame's mean squared activation per layer, which normalises saliency."""
         image = normalize_exposure(resize(self._reference_frame, self._size), self._reference_frame)
         return self._network.measure_energies(image, self._layers)
 
@@ -110,8 +139,11 @@ class SaliencyEstimator:
 def saliency(activations: torch.Tensor, energy: torch.Tensor) -> torch.Tensor:
     """Returns the saliency of each position, (1, 1, H, W) in [0.2, 10].
 
-    It grows with the mean square of a deep layer's `activations`, (1, C, H, W), relative to
-    `energy`, their mean square over a whole image.
+    Saliency grows with the mean square of the activations at a position, relative to `energy`.
+
+    Args:
+        activations: the activations of a deep layer, (1, C, H, W).
+        energy: the layer's mean squared activation over a whole image, a scalar.
     """
     local_energy = activations.square().mean(dim=1, keepdim=True)
     ratio = local_energy / energy.clamp_min(1e-12)

@@ -1,7 +1,11 @@
-"""What an image, a keyframe and a frame's new pixels get: levels, with their loss weights.
+"""Multi-scale optimisation schedules: resolutions, step counts and loss weights.
 
-`nst.levels` runs a level. To add a loss term, add its builder to `nst.terms.TERMS` and its name to
-`LossWeights`, and give it a weight below.
+A schedule is a list of levels, and a level is the work at one resolution. Coarse levels create the
+large strokes, up to the working resolution (`--working-size`). Fine levels add fine strokes, up to
+the output size. The `plan_*` functions build the schedules, and `nst.levels` runs a level.
+
+To add a loss term, add its builder to `nst.terms.TERMS` and its name to `LossWeights`, and give the
+term a weight in the constants of this module.
 """
 
 from __future__ import annotations
@@ -15,7 +19,12 @@ from vidstyle.types import Size
 
 
 class LossWeights(NamedTuple):
-    """The factor on each term of `nst.terms`, if the weights in the settings are 1."""
+    """The weight of each loss term of `nst.terms`. A weight of 0 turns the term off.
+
+    The constants of this module hold the weights for settings of 1, and `scale` applies the user's
+    settings. The `nearest` term is the nearest-neighbour loss, and the `structure` term ties the
+    low frequencies of a fine level to its initial image.
+    """
 
     content: float = 0
     style: float = 0
@@ -26,7 +35,10 @@ class LossWeights(NamedTuple):
     edge: float = 0
 
     def scale(self, settings: Settings) -> LossWeights:
-        """Applies the weights in the settings. The content weight map already has its own."""
+        """Returns the loss weights multiplied by the user's weights in the settings.
+
+        The weight of the content term stays, since the content weight map includes that setting.
+        """
         return self._replace(
             style=self.style * settings.style.weight,
             nearest=self.nearest * settings.style.weight,
@@ -37,126 +49,173 @@ class LossWeights(NamedTuple):
 
 
 class PatchSearch(NamedTuple):
-    """How thoroughly patches are replaced. The cost grows with `candidates · overlap²`."""
+    """How thoroughly patch replacement searches. The cost grows with `candidates · overlap²`."""
 
     candidates: int = 8192
-    """Style patches to choose from."""
+    """Number of style patches to choose from."""
     overlap: int = 3
-    """Patches that cover a pixel, along each axis."""
+    """Number of patches that cover a pixel, along each axis."""
     iterations: int = 2
-    """A second one makes neighbouring patches coherent."""
+    """Number of search passes. A second pass makes neighbouring patches coherent."""
 
 
 class PatchBlend(NamedTuple):
-    """How far pixels move towards their patches, in [0, 1], and the fractions subjects lose."""
+    """How strongly style patches are blended into an image, and how much subjects are spared."""
 
     amount: float
+    """Weight of the patches on the background, from 0 for no effect to 1 for the full effect."""
     foreground_damping: float = 0
+    """Fraction of `amount` that is taken off where the foreground mask is 1."""
     face_damping: float = 0
+    """Fraction of `amount` that is taken off where the face mask is 1. The two dampings add up."""
 
 
 class Level(NamedTuple):
-    """The optimisation and patch replacement at one size. The defaults suit a fine level."""
+    """The work at one resolution of a schedule: optimiser steps and patch replacement.
+
+    The defaults suit a fine level.
+    """
 
     size: Size
+    """Size of the image on this level, (height, width) in pixels."""
     steps: int
+    """Number of optimiser steps. With 0, only patches and strokes are applied."""
     weights: LossWeights
+    """Weight of each loss term, with the user's settings applied."""
     is_pruned: bool
-    """Whether it uses the pruned network."""
+    """Whether the level uses the pruned network, which is faster but gives weaker strokes."""
     style_layers: tuple[str, ...]
+    """VGG layers of the style loss."""
     patch_blend: PatchBlend | None
+    """Strength of the patch replacement of `nst.patches`, or None for no patch replacement."""
     patch_search: PatchSearch
+    """Thoroughness of the search in patch replacement."""
     patch_px: int
+    """Side of a patch in patch replacement, an even number of pixels."""
     stroke_blend: PatchBlend | None = None
-    """For the large patches of `nst.strokes`, which are added first."""
+    """Strength of the large patches of `nst.strokes`, or None for no such patches. They are added
+    before patch replacement and optimisation."""
     content_layers: tuple[str, ...] = ()
+    """VGG layers of the content loss. Without any, the level has no content loss."""
     step_blur_px: float = 0.65
-    """Sigma of the optimiser's preconditioner. With less, pooling leaves a grid pattern."""
+    """Sigma, in pixels, of the blur that preconditions L-BFGS. With less blur, the network's
+    pooling leaves a grid pattern."""
     max_pruned_step: float = 0.15
-    """For each pixel, in [0, 1]. A pruned network can concentrate a step on a few, as specks."""
+    """Largest change of a pixel value in one L-BFGS step on the pruned network, in RGB units. A
+    pruned network can concentrate a step on a few pixels, which show as specks."""
     context_weight: float = 0.3
-    """Weight of pixels outside the update mask in a tile's statistics. Without them, a small region
-    would have to reproduce the contrast of the whole style."""
+    """Weight of pixels outside the update mask in a tile's style statistics, in [0, 1]. Without
+    these pixels, a small region would have to reproduce the contrast of the whole style."""
     is_fine: bool = True
-    """A fine level is split into tiles, which bounds memory, and its steps follow the strokes."""
+    """Whether the level belongs to the refinement stage. The tiles of a fine level are limited in
+    size, which bounds memory, and the optimiser's change is smoothed along the strokes."""
 
 
 class Schedule(NamedTuple):
-    """The levels that lead to a result of `size`, from small to large."""
+    """The levels that stylize an image, from the smallest resolution to the largest."""
 
     size: Size
+    """Size of the result, (height, width) in pixels."""
     coarse: list[Level]
-    """They create the large strokes, with all layers, up to the working resolution."""
+    """The levels that create the large strokes, with all layers, up to the working resolution."""
     fine: list[Level]
-    """They add fine strokes, with the shallow layers, up to `size`."""
+    """The levels that add fine strokes, with the shallow layers, up to the size of the result."""
 
 
 _COARSE_WEIGHTS = LossWeights(content=3.5, style=3, nearest=10, temporal=1000)
+"""Loss weights of the coarse levels."""
 _FINE_WEIGHTS = LossWeights(
     style=5, nearest=2, temporal=1000, total_variation=2.5, structure=400, edge=10_000
 )
+"""Loss weights of the fine levels. The structure and edge terms stand in for a content loss."""
 _KEYFRAME_COARSE_WEIGHTS = _COARSE_WEIGHTS
+"""Loss weights of the coarse levels of a keyframe after the first."""
 _KEYFRAME_FINE_WEIGHTS = _FINE_WEIGHTS
+"""Loss weights of the fine levels of a keyframe after the first."""
 _NEW_PIXEL_WEIGHTS = LossWeights(content=1, style=5, temporal=30, total_variation=2.5)
-"""A stronger temporal loss would use up the few steps."""
+"""Loss weights for new pixels: the disoccluded or changed pixels of a frame between keyframes. A
+stronger temporal loss would use up the few steps that these pixels get."""
 
 _COARSE_PATCHES = PatchBlend(0.7, foreground_damping=1)
-"""More dissolves thin structures."""
+"""Strength of patch replacement on coarse levels. A higher amount dissolves thin structures."""
 _FINE_PATCHES = PatchBlend(1, foreground_damping=0.45, face_damping=0.45)
+"""Strength of patch replacement on fine levels."""
 _PRUNED_STROKES = PatchBlend(0.6, foreground_damping=1)
-"""A pruned network leaves flat regions without strokes. After the full one, these clutter."""
+"""Strength of the sampled strokes on fine levels with `--network-width pruned`. A pruned network
+leaves flat regions without strokes. After the full network, sampled strokes would be clutter."""
 _NEW_PIXEL_STROKES = PatchBlend(0.7, face_damping=0.75)
-"""With more, a fast subject flickers and dissolves."""
+"""Strength of the sampled strokes on the new pixels of a frame between keyframes. With a higher
+amount, a fast subject flickers and dissolves."""
 
 _KEYFRAME_SEARCH = PatchSearch(candidates=2048)
+"""Patch search for keyframes after the first, with `--network-width auto`."""
 _DRAFT_SEARCH = PatchSearch(candidates=1024, overlap=2)
+"""Patch search for an image or a first frame, with `--network-width pruned`."""
 _FAST_SEARCH = PatchSearch(candidates=512, overlap=2, iterations=1)
+"""Patch search for frames after the first, with `--network-width pruned`."""
 _PATCH_PX_BY_MIN_SIDE = {0: 4, 384: 6, 640: 8}
-"""Large patches give long strokes, but hide the content of a small image."""
+"""Maps a minimum for the image's longer side to the side of a patch, both in pixels. Large patches
+give long strokes, but hide the content of a small image."""
 
-# A scale is a multiple of the working size.
 MAX_OPTIMIZED_SCALE = 3
-"""Above it, patches alone add the detail. Steps would take most of the time and hardly show."""
+"""Largest fine level that gets optimiser steps, as a multiple of the working size. On larger
+levels, patches alone add the detail: steps would take most of the time and hardly show."""
 _MAX_KEYFRAME_OPTIMIZED_SCALE = 2
+"""Largest fine level of a later keyframe that gets steps, as a multiple of the working size."""
 _MAX_KEYFRAME_UNPRUNED_SCALE = 0.6
+"""Largest level of a later keyframe that uses the full network with `--network-width auto`, as a
+multiple of the working size."""
 _MAX_NEW_PIXEL_SCALE = 2.5
-"""Above it, new pixels are upsampled. Motion blurs them anyway."""
+"""Largest size at which new pixels between keyframes are stylized, as a multiple of the working
+size. In larger frames, new pixels are upsampled. Motion blurs them anyway."""
 
 _WORKING_STEP_DIVISOR = 3
-"""The largest coarse level adds least."""
+"""Divisor of the step count at the working resolution, since the largest coarse level adds
+least."""
 _FINE_STEP_DIVISOR = 2
-"""Of `first_iterations`, also in keyframes, since fewer steps leave ripples."""
+"""Divisor of `first_iterations` that gives the step count of a fine level. Later keyframes get that
+step count too, since fewer steps leave ripples."""
 _COARSE_STEP_BLUR_PX = 3.0
+"""Sigma, in pixels, of the blur that preconditions L-BFGS on coarse levels, so that large
+structures emerge first."""
 _MIN_PYRAMID_SIDES_PX = 80, 16
-"""Of the coarsest level: the longer side, and the shorter one that VGG needs."""
+"""Smallest longer side and smallest shorter side to which the pyramid is halved, in pixels. The
+limit on the shorter side is what VGG needs."""
 _MAX_UPSAMPLING_FACTOR = 2.5
+"""Largest factor by which the image's sides grow from one level to the next fine level."""
 _FIRST_DEEP_LAYER = "relu4_1"
-"""From here on, layers are too slow for the output size."""
+"""First VGG layer that fine levels leave out. Deep layers are too slow at the output size."""
 _MAX_NEW_PIXEL_STEP = 0.06
-"""More leaves wiry lines beside a moving subject."""
+"""Largest change of a pixel value in one step on new pixels between keyframes, in RGB units. A
+higher limit leaves wiry lines beside a moving subject."""
 _NEW_PIXEL_LAYERS = 2
+"""Number of style layers, counted from the shallowest, that new pixels between keyframes use."""
 MIN_SIDE_PX = 4
-"""The shallow layers halve the size twice."""
+"""Smallest side of a fine level, in pixels, since the shallow VGG layers halve the size twice."""
 
 
 class _Budget(NamedTuple):
-    """What differs between the schedules that have coarse levels."""
+    """The step counts, loss weights and speed trade-offs from which `_plan` builds a schedule."""
 
     pyramid_steps: int
-    """Per level below the working resolution."""
+    """Optimiser steps per coarse level below the working resolution."""
     working_steps: int
+    """Optimiser steps of the last coarse level, at the working resolution."""
     fine_steps: int
+    """Optimiser steps per fine level."""
     coarse_weights: LossWeights = _COARSE_WEIGHTS
     fine_weights: LossWeights = _FINE_WEIGHTS
     max_optimized_scale: float = MAX_OPTIMIZED_SCALE
+    """Largest fine level that gets optimiser steps, as a multiple of the working size."""
     max_unpruned_scale: float = math.inf
+    """Largest level that uses the full network, as a multiple of the working size."""
     search: PatchSearch = PatchSearch()
     draft_search: PatchSearch = _FAST_SEARCH
-    """Replaces `search` if the whole network is pruned."""
+    """The patch search that replaces `search` with `--network-width pruned`."""
 
 
 def plan_image(settings: Settings, size: Size) -> Schedule:
-    """Returns the schedule of an image, or of the first frame of a shot."""
+    """Returns the schedule of an image, or of a shot's first frame, of `size` (height, width)."""
     steps = settings.optimize.first_iterations
     budget = _Budget(steps, steps, max(steps // _FINE_STEP_DIVISOR, 1), draft_search=_DRAFT_SEARCH)
     if settings.method.coarse_to_fine:
@@ -165,13 +224,14 @@ def plan_image(settings: Settings, size: Size) -> Schedule:
 
 
 def plan_keyframe(settings: Settings, size: Size) -> Schedule:
-    """Returns the schedule of the new regions of a later keyframe."""
+    """Returns the schedule for the disoccluded or changed regions of a keyframe after the first."""
     return _plan_regions(settings, size, _KEYFRAME_COARSE_WEIGHTS, _KEYFRAME_FINE_WEIGHTS)
 
 
 def _plan_regions(
     settings: Settings, size: Size, coarse: LossWeights, fine: LossWeights
 ) -> Schedule:
+    """Returns a schedule for the changed regions of a later frame, with the given loss weights."""
     steps = settings.optimize.iterations
     budget = _Budget(steps, steps, steps, coarse, fine)
     if settings.method.coarse_to_fine:
@@ -188,13 +248,21 @@ def _plan_regions(
 
 
 def plan_all_pixels(settings: Settings, size: Size) -> Schedule:
-    """Returns the schedule of a later frame if there are no keyframes. `ruder` gets one level."""
+    """Returns the schedule of a later frame in a video without keyframes (Ruder et al. 2016).
+
+    Every level gets `optimize.iterations` steps. With the `ruder` preset, there is only one level.
+    """
     steps = settings.optimize.iterations
     return _plan(settings, size, _Budget(steps, steps, steps))
 
 
 def plan_new_pixels(settings: Settings, size: Size) -> Schedule:
-    """Returns the schedule between keyframes. Coarse levels would dissolve a fast subject."""
+    """Returns the schedule for the disoccluded or changed pixels of a frame between keyframes.
+
+    The schedule is a single fine level on the pruned network, since coarse levels would dissolve a
+    fast subject. Its size may be smaller than `size`. With refinement disabled, the schedule has
+    coarse levels instead.
+    """
     if not settings.method.refine:
         weights = _COARSE_WEIGHTS._replace(temporal=_NEW_PIXEL_WEIGHTS.temporal)
         return _plan_regions(settings, size, weights, _NEW_PIXEL_WEIGHTS)
@@ -217,6 +285,10 @@ def plan_new_pixels(settings: Settings, size: Size) -> Schedule:
 
 
 def _plan(settings: Settings, size: Size, budget: _Budget) -> Schedule:
+    """Builds the coarse and fine levels for a result of `size`.
+
+    With refinement disabled, there are no fine levels, and the coarse levels go up to `size`.
+    """
     if settings.optimize.network_width == "pruned":
         budget = budget._replace(max_unpruned_scale=0, search=budget.draft_search)
     if not settings.method.refine:
@@ -224,7 +296,10 @@ def _plan(settings: Settings, size: Size, budget: _Budget) -> Schedule:
         budget = budget._replace(coarse_weights=weights)
         return Schedule(size, _plan_coarse(settings, fit_size(size, max(size)), budget), [])
     working_size = fit_size(size, settings.run.working_size)
-    fine = [_plan_fine(settings, one, budget) for one in _upsampling_sizes(working_size, size)]
+    fine = [
+        _plan_fine(settings, fine_size, budget)
+        for fine_size in _upsampling_sizes(working_size, size)
+    ]
     return Schedule(size, _plan_coarse(settings, working_size, budget), fine)
 
 
@@ -233,7 +308,7 @@ def _plan_coarse(settings: Settings, working_size: Size, budget: _Budget) -> lis
     levels: list[Level] = []
     for size in pyramid if settings.method.coarse_to_fine else [working_size]:
         steps = budget.working_steps if size == working_size else budget.pyramid_steps
-        if levels and steps == 1:  # a single step is not checked, and leaves specks
+        if levels and steps == 1:  # L-BFGS does not check a single step, which leaves specks
             steps = 0
         level = Level(
             size,
@@ -242,9 +317,11 @@ def _plan_coarse(settings: Settings, working_size: Size, budget: _Budget) -> lis
             is_pruned=max(size) > budget.max_unpruned_scale * settings.run.working_size,
             style_layers=settings.style.layers if settings.style.weight else (),
             content_layers=settings.content.layers if settings.content.weight else (),
-            patch_blend=None if size == pyramid[0] else _COARSE_PATCHES,  # keeps the layout
+            # The smallest level gets no patches, so that the image keeps its layout.
+            patch_blend=None if size == pyramid[0] else _COARSE_PATCHES,
             patch_search=budget.search,
-            patch_px=_choose_patch_px(working_size),  # gives longer strokes on smaller levels
+            # One patch size for all coarse levels gives longer strokes on the smaller levels.
+            patch_px=_choose_patch_px(working_size),
             step_blur_px=_COARSE_STEP_BLUR_PX,
             context_weight=1,
             is_fine=False,
@@ -270,6 +347,7 @@ def _plan_fine(settings: Settings, size: Size, budget: _Budget) -> Level:
 
 
 def _select_shallow_layers(settings: Settings) -> tuple[str, ...]:
+    """Returns the style layers before `_FIRST_DEEP_LAYER`, or else the shallowest style layer."""
     first, *others = sorted(settings.style.layers)
     return first, *(name for name in others if name < _FIRST_DEEP_LAYER)
 
@@ -279,7 +357,7 @@ def _choose_patch_px(size: Size) -> int:
 
 
 def _pyramid_sizes(size: Size) -> list[Size]:
-    """Returns sizes that double, ending with `size`."""
+    """Returns the sizes of the coarse levels, which double from level to level up to `size`."""
     longer, shorter = _MIN_PYRAMID_SIDES_PX
     if max(size) < 2 * longer or min(size) < 2 * shorter:
         return [size]
@@ -287,7 +365,7 @@ def _pyramid_sizes(size: Size) -> list[Size]:
 
 
 def _upsampling_sizes(start: Size, size: Size) -> list[Size]:
-    """Returns the intermediate sizes above `start`, ending with `size`."""
+    """Returns the sizes of the fine levels that lead from `start` to `size`, ending with `size`."""
     if max(size) <= _MAX_UPSAMPLING_FACTOR * max(start):
         return [size]
     return [*_upsampling_sizes(start, _halve(size)), size]

@@ -1,6 +1,8 @@
-"""Gives a smooth image strokes: the detail of large style patches, rotated along its contours.
+"""Adds strokes to a smooth image: the detail of large style patches, rotated along the contours.
 
-A few optimiser steps can sharpen strokes, but not create them. Images are (1, 3, H, W) in [0, 1].
+A few optimiser steps can sharpen strokes, but not create them. The patches lie on a grid of square
+cells, and each patch covers two cells along each side. Patches are matched by their keys: small
+thumbnails of their centres. Images are (1, 3, H, W) in [0, 1].
 """
 
 from __future__ import annotations
@@ -17,26 +19,42 @@ from vidstyle.ops.resize import blur, fit_size, resize
 from vidstyle.types import Size
 
 _CELLS_PER_SIDE = 36
-"""Of a square image. A patch covers two cells along each side."""
+"""Number of grid cells along the side of a square image. Other aspect ratios get the same number of
+cells in total. More cells give smaller patches."""
 _MIN_CELL_PX = 4
+"""Smallest side of a grid cell, in pixels."""
 _DETAIL_CELLS = 2 / 3
-"""What is finer than this is a stroke. The rest is the patch's colour, and is left out."""
+"""Size, in grid cells, below which the style's detail counts as strokes. Anything coarser is the
+patch's colour, and is not copied."""
 _CANDIDATES = 1024
+"""Number of style patches to choose from."""
 _COHERENCE_EXPONENT = 4
-"""Preference for patches that have a clear direction."""
+"""Exponent on the coherence of the style's orientation field, which weights the draw of candidate
+patches. A higher exponent prefers patches with a clear direction more strongly."""
 _KEY_SIDE_SAMPLES = 4
+"""Number of samples along each side of a patch's key, the thumbnail by which patches are
+matched."""
 _KEY_SAMPLES_PER_CELL = 3
-"""Patches are matched by a thumbnail of their centre."""
+"""Resolution of a patch's key, in samples per side of a grid cell."""
 _ORIENTATION_SIDE_PX = 256
+"""Longer side, in pixels, at which the direction of the content's contours is estimated."""
 _JITTER_DISTANCE = 2.0
-"""Largest random offset on the distance of two keys. It keeps flat regions from repeating."""
+"""Largest random offset on the Euclidean distance between two patch keys, in RGB units. The offset
+keeps a flat region from getting the same patch everywhere."""
 _JITTER_PERIOD_CELLS = 251
+"""Number of grid cells, counted row by row, after which the random offsets repeat."""
 _BUSY_CONTRAST = 0.07
-"""Local standard deviation of the content that halves the strokes. It spares eyes and text."""
+"""Local standard deviation of the content's luminance at which strokes have half their amplitude.
+Weaker strokes on busy content spare eyes and text."""
 
 
 class StrokeSampler:
-    """The strokes of one style, which is scaled for images of `size`."""
+    """Copies the brush texture of one style onto images, as the detail of large patches.
+
+    Args:
+        style: the style image, (1, 3, h, w) in [0, 1], already scaled for images of `size`.
+        size: the size of the images that get the strokes, (height, width).
+    """
 
     def __init__(self, style: torch.Tensor, size: Size) -> None:
         self._size = size
@@ -54,10 +72,14 @@ class StrokeSampler:
     def sample(
         self, image: torch.Tensor, content: torch.Tensor, mask: torch.Tensor
     ) -> torch.Tensor:
-        """Returns what to add to an image of `size`, weighted by a mask, (1, 1, h, w).
+        """Returns strokes as a high-frequency residual, (1, 3, H, W), to add to an image.
 
-        The strokes suit the colours of `image`, and follow the contours of `content`. All three
-        may be at a lower resolution.
+        The residual has the sampler's size. The three arguments may be at a lower resolution.
+
+        Args:
+            image: the image whose colours select the style patches, (1, 3, h, w) in [0, 1].
+            content: the content image whose contours the strokes follow, (1, 3, h, w) in [0, 1].
+            mask: the amplitude of the strokes, (1, 1, h, w) at the size of `content`.
         """
         size = self._size
         small = resize(content, fit_size(size, _ORIENTATION_SIDE_PX), "bilinear")
@@ -76,6 +98,7 @@ class StrokeSampler:
         return strokes * resize(mask / (1 + variance / _BUSY_CONTRAST**2), size, "bilinear")
 
     def _cut_keys(self, image: torch.Tensor, poses: Poses) -> torch.Tensor:
+        """Returns the key of each patch, (N, D): a rotated thumbnail of the patch's centre."""
         spacing = self._cell_px / _KEY_SAMPLES_PER_CELL
         size = fit_size(poses.size, round(max(poses.size) / spacing), min_side=1)
         return poses.cut(resize(image, size, "bilinear"), _KEY_SIDE_SAMPLES, spacing)

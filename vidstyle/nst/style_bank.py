@@ -1,4 +1,4 @@
-"""The style images, and their activations at each size."""
+"""The style images, with cached scaled versions and VGG activations for each image size."""
 
 from __future__ import annotations
 
@@ -24,17 +24,28 @@ from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.types import FloatArray, Size
 
 _MAX_STYLE_PIXELS = 1 << 20
-"""Bounds memory: the shallow layers need half a kilobyte per pixel."""
+"""Largest area of a scaled style, in pixels. The limit bounds memory: the shallow layers need half
+a kilobyte per pixel."""
 _SAMPLED_POSITIONS = 1 << 12
-"""Approximate number of positions kept of each layer of a style; a quarter of it if pruned."""
+"""Approximate number of positions per layer at which a style's activations are kept. The pruned
+network keeps a quarter as many."""
 _MAX_CACHED_SIZES = 12
-"""More than the levels of one image, so that a video computes its style features once."""
+"""Number of image sizes for which styles are cached before the cache is emptied. The number exceeds
+the levels of one image, so that a video computes its style features once."""
 _CALIBRATION_SIDE_PX = 192
-"""Longer side of the images to which the network is pruned."""
+"""Longer side, in pixels, of the images whose activations decide how the network is pruned."""
 
 
 class ScaledStyle:
-    """A style image, (1, 3, H, W), at the scale of an image of `size`."""
+    """A style image that is scaled for one image size, with the data that patch methods need.
+
+    Args:
+        image: the style image after scaling, (1, 3, H, W) in [0, 1].
+        size: the size of the images to stylize, (height, width).
+
+    Attributes:
+        gamut: the range of the style's colours, without outliers.
+    """
 
     def __init__(self, image: torch.Tensor, size: Size) -> None:
         self._size = size
@@ -43,34 +54,36 @@ class ScaledStyle:
 
     @cached_property
     def angles(self) -> FloatArray:
-        """The `contour_angles` of its strokes."""
+        """The orientation of the style's strokes, (H, W) in radians, from `contour_angles`."""
         return contour_angles(to_array(self.image, np.float32))
 
     @cached_property
     def enlarged(self) -> torch.Tensor:
-        """The image at twice its size, from which rotated patches are cut with little blur."""
+        """The style at twice its size, from which rotated patches are cut with little blur."""
         return enlarge(self.image)
 
     @cached_property
     def strokes(self) -> StrokeSampler:
-        """Its large patches."""
+        """The sampler that copies this style's brush texture in large patches."""
         return StrokeSampler(self.image, self._size)
 
 
 class StyleFeatures(NamedTuple):
-    """The features of a scaled style, per layer."""
+    """The VGG features of a scaled style, from which the targets of the style loss are built."""
 
     samples: Features
-    """Activations on a sparse grid."""
+    """The style's activations on a sparse grid, (1, C, h, w) per layer."""
     statistics: Features
-    """The style loss's statistic of all activations."""
+    """The style loss's statistic per layer, such as the Gram matrix, over all positions."""
 
 
 class StyleBank:
-    """Style images and their cached activations. It holds no per-shot state.
+    """The style images and the network, with a cache of the styles' activations.
+
+    The bank holds no per-shot state, so all shots can share it.
 
     Args:
-        images: (1, 3, H, W) in [0, 1], of any sizes, on the CPU.
+        images: the style images, each (1, 3, H, W) in [0, 1], of any size, on the CPU.
 
     Raises:
         UsageError: the network lacks a layer that the settings name.
@@ -94,13 +107,19 @@ class StyleBank:
 
     @cached_property
     def pruned_network(self) -> VGG:
-        """The network with the channels that matter for the styles, and for a photo."""
-        images = [one.to(self.network.device) for one in (*self.images, read_template())]
-        small = [resize(one, fit_size(size_of(one), _CALIBRATION_SIDE_PX, 32)) for one in images]
+        """The network, pruned to the channels that matter for the styles and for a face photo."""
+        images = [image.to(self.network.device) for image in (*self.images, read_template())]
+        small = [
+            resize(image, fit_size(size_of(image), _CALIBRATION_SIDE_PX, 32)) for image in images
+        ]
         return prune(self.network, small, self._last_layer)
 
     def scaled(self, size: Size) -> list[ScaledStyle]:
-        """Returns each style, shrunk to the area of `size`, then scaled by `style.scale`."""
+        """Returns each style, scaled for stylizing an image of `size`, (height, width).
+
+        A style with more pixels than the image is shrunk to the image's area. The `style.scale`
+        setting is then applied, up to about a million pixels.
+        """
         styles = self._scaled.get(size)
         if styles is None:
             if len(self._scaled) >= _MAX_CACHED_SIZES:
@@ -111,7 +130,10 @@ class StyleBank:
         return styles
 
     def features(self, network: VGG, size: Size, layers: tuple[str, ...]) -> list[StyleFeatures]:
-        """Returns the features of each style, scaled for an image of `size`."""
+        """Returns each style's features in the given layers, scaled for an image of `size`.
+
+        `network` is the bank's `network` or its `pruned_network`. The result is cached.
+        """
         key = network, size, layers
         positions = _SAMPLED_POSITIONS // (1 if network is self.network else 4)
         features = self._features.get(key)
@@ -136,7 +158,7 @@ class StyleBank:
 
 
 def _subsample(features: Features, positions: int) -> Features:
-    """Keeps about this many positions per layer, which suffices for statistics."""
+    """Returns each layer's activations on a regular grid of about `positions` points."""
     subsampled = {}
     for name, activations in features.items():
         height, width = size_of(activations)

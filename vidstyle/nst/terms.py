@@ -1,6 +1,7 @@
-"""The loss terms. Each prepares its targets for one tile, and returns a function of activations.
+"""Builders of the loss terms, which bind each loss to its targets for one tile.
 
-The formulas are in `nst.losses`, and the weights in `nst.schedule`.
+A builder prepares the targets, and returns a function of the image's activations, or None if the
+term does not apply. The formulas are in `nst.losses`, and the weights in `nst.schedule`.
 """
 
 from __future__ import annotations
@@ -31,41 +32,50 @@ from vidstyle.nst.vgg import VGG, Features, block_of, layer_size
 from vidstyle.ops.resize import resize, size_of
 
 _NEAREST_NEIGHBOR_BLOCKS = (3, 4)
+"""The VGG blocks whose style layers the nearest-neighbour loss uses. If a level has no style layer
+in these blocks, the loss uses the level's deepest style layer."""
 _STRUCTURE_POOL_PX = 4
+"""Side, in pixels, of the squares whose mean colours the structure loss preserves."""
 
 
 class Tile(NamedTuple):
-    """What the terms know about the part of a level that is being optimised.
+    """The part of a level that is being optimised, with all that the loss terms need to know.
 
     Images and masks are on the CPU, and activations on the device of the network.
     """
 
     level: Level
     network: VGG
+    """The network that the level uses, either full or pruned."""
     inputs: StylizationInputs
+    """The content image, the warped previous frame and the masks, cropped to the tile."""
     initial: torch.Tensor
-    """(1, 3, h, w): the image before the first step."""
+    """The tile's pixels before the first optimiser step, (1, 3, h, w) in [0, 1]."""
     style_mask: torch.Tensor
-    """(1, 1, h, w): the weight of each pixel in the style's statistics."""
+    """Weight of each pixel in the statistics that the style loss compares, (1, 1, h, w)."""
     styles: Sequence[StyleFeatures]
+    """The features of each style, scaled for the level."""
     style_loss: StyleLoss
     colors: ShotColors
     content_energies: Features
-    """The reference frame's mean squared activation per content layer. Normalising by a tile's own
-    would suppress all strokes in a flat tile."""
+    """The reference frame's mean squared activation per content layer, which normalises the content
+    loss. Normalising by the tile's own activations would suppress all strokes in a flat tile."""
 
     def upload(self, tensor: torch.Tensor) -> torch.Tensor:
-        """Copies a tensor to the device of the network. Call it once, not in every step."""
+        """Copies a tensor to the network's device. Upload targets once, not in every step."""
         return tensor.to(self.network.device)
 
     def upload_mask(self, mask: torch.Tensor, layers: Iterable[str]) -> Features:
-        """Uploads a mask, (1, 1, h, w), at the size of each layer."""
+        """Returns a mask, (1, 1, h, w), resized for each layer and on the network's device."""
         sizes = {name: layer_size(size_of(mask), name) for name in layers}
         return {name: self.upload(resize(mask, size, "bilinear")) for name, size in sizes.items()}
 
 
 def build_content_term(tile: Tile) -> Loss | None:
-    """Compares the activations with those of the content image."""
+    """Builds the content loss, which compares the tile's activations with the content image's.
+
+    Positions are weighted by the content weight map. Returns None without content layers.
+    """
     targets = tile.network(tile.upload(tile.inputs.content), tile.level.content_layers)
     weights = tile.upload_mask(tile.inputs.content_weight, targets)
 
@@ -79,7 +89,11 @@ def build_content_term(tile: Tile) -> Loss | None:
 
 
 def build_style_term(tile: Tile) -> Loss | None:
-    """Compares the statistics of each style's region with those of the style."""
+    """Builds the style loss, which compares the statistics of the tile and of the styles.
+
+    With style masks, each style's region is compared separately, and weighted by its area. Returns
+    None if no style covers the tile.
+    """
     regions = []
     for weights, mask in tile.inputs.blend.split(tile.style_mask):
         targets = _blend_statistics(tile, weights, mask)
@@ -96,7 +110,11 @@ def build_style_term(tile: Tile) -> Loss | None:
 
 
 def build_nearest_term(tile: Tile) -> Loss | None:
-    """Compares each position with its nearest neighbour in the styles, which is searched once."""
+    """Builds the nearest-neighbour loss, which pulls each feature to a similar style feature.
+
+    The neighbours are searched once, in the first evaluation. Returns None if the selected style
+    loss does not match neighbours.
+    """
     layers = tile.level.style_layers
     matched_layers = [name for name in layers if block_of(name) in _NEAREST_NEIGHBOR_BLOCKS]
     targets: dict[str, tuple[torch.Tensor, torch.Tensor]] = {}
@@ -114,7 +132,10 @@ def build_nearest_term(tile: Tile) -> Loss | None:
 
 
 def build_temporal_term(tile: Tile) -> Loss | None:
-    """Compares the pixels with the warm start, where that is valid."""
+    """Builds the temporal loss, which compares the pixels with the warped previous frame.
+
+    Pixels are weighted by the occlusion mask. Returns None if the mask is 0 in the whole tile.
+    """
     mask = tile.inputs.temporal_mask
     if not mask.any():
         return None
@@ -123,19 +144,22 @@ def build_temporal_term(tile: Tile) -> Loss | None:
 
 
 def build_total_variation_term(tile: Tile) -> Loss:
-    """Smooths flat regions."""
+    """Builds the total variation loss, which smooths flat regions."""
     return lambda features: total_variation(features["input"])
 
 
 def build_structure_term(tile: Tile) -> Loss:
-    """Ties the low frequencies to the result of the coarse levels."""
+    """Builds the structure loss, which ties the low frequencies to the tile's initial image.
+
+    The loss keeps a fine level from undoing the result of the coarse levels.
+    """
     pool = partial(functional.avg_pool2d, kernel_size=_STRUCTURE_POOL_PX, ceil_mode=True)
     target = pool(tile.upload(tile.initial))  # a device may pool the border unlike the CPU
     return lambda features: (pool(features["input"]) - target).square().mean()
 
 
 def build_edge_term(tile: Tile) -> Loss:
-    """Keeps the strongest edges of the content image."""
+    """Builds the edge loss, which keeps the strongest edges of the content image, such as text."""
     content = tile.upload(tile.inputs.content)
     return lambda features: edge_loss(features["input"], content)
 
@@ -149,11 +173,15 @@ TERMS: dict[str, Callable[[Tile], Loss | None]] = {
     "structure": build_structure_term,
     "edge": build_edge_term,
 }
-"""Field of `LossWeights` → its builder, which returns None if the term does not apply."""
+"""The builder of each loss term, by the term's field name in `LossWeights`. A builder returns None
+if its term does not apply to the tile."""
 
 
 def _blend_statistics(tile: Tile, weights: Sequence[float], mask: torch.Tensor) -> Features:
-    """Returns the weighted mean of the styles' statistics for a region, per layer."""
+    """Returns the style loss's target for a region: the styles' weighted mean statistic per layer.
+
+    With colour transfer, each style's statistic favours the parts that have the region's colours.
+    """
     mean: Features = {}
     for index, (style, weight) in enumerate(zip(tile.styles, weights, strict=True)):
         if not weight:
@@ -169,7 +197,11 @@ def _blend_statistics(tile: Tile, weights: Sequence[float], mask: torch.Tensor) 
 def _blend_neighbors(
     tile: Tile, layer: str, activations: torch.Tensor
 ) -> tuple[torch.Tensor, torch.Tensor]:
-    """Returns each position's total style weight, and the blend of its nearest neighbours."""
+    """Returns each position's total style weight, and the position's target activation.
+
+    The target is the weighted sum, over the styles, of the style's activation vector that is most
+    similar to the position's. The sum is not divided by the total weight.
+    """
     weights = tile.inputs.blend.weight_maps(activations)
     neighbors = [nearest_neighbors(activations, style.samples[layer]) for style in tile.styles]
     return weights.sum(dim=0), (weights * torch.cat(neighbors)).sum(dim=0, keepdim=True)

@@ -12,9 +12,9 @@ from vidstyle.ops.convolution import FrozenConvolution
 from vidstyle.types import Size
 
 Features = dict[str, torch.Tensor]
-"""Layer → activations, (N, C, H, W)."""
+"""A tensor for each layer name: usually the layer's activations, (N, C, H, W)."""
 Convolutions = dict[str, tuple[torch.Tensor, torch.Tensor]]
-"""Layer → weight, (out, in, 3, 3), and bias, (out,), from shallow to deep."""
+"""The weight, (out, in, 3, 3), and bias, (out,), for each layer name, from shallow to deep."""
 
 _AVERAGE_POOLING_GAIN = 2.0
 """Factor on average pooling: the next layers were trained on maxima, about twice as large."""
@@ -23,12 +23,12 @@ _AVERAGE_POOLING_GAIN = 2.0
 class VGG(torch.nn.Module):
     """The convolutional part of a VGG network (Simonyan & Zisserman 2014, arXiv 1409.1556).
 
-    Create it with `pretrained_vgg`. Each layer computes `relu(W * x + b)`. The weights are frozen,
-    and are not part of the state dict; only the image gets a gradient.
+    Create the network with `pretrained_vgg`. Each layer computes `relu(W * x + b)`. The weights are
+    frozen, and are not part of the state dict; only the image gets a gradient.
 
     Average pooling gives larger and smoother strokes (Gatys et al. 2015). The first pooling layer
     takes maxima, which keeps fine strokes crisp. Convolutions replicate the border. Zero padding
-    would look like an edge, and the optimiser would create coloured lines along it.
+    would look like an edge, and the optimiser would create coloured lines along the border.
 
     Example:
         >>> network = vidstyle.pretrained_vgg()
@@ -78,13 +78,19 @@ class VGG(torch.nn.Module):
         return features
 
     def measure_energies(self, image: torch.Tensor, layers: Collection[str]) -> Features:
-        """Returns the mean squared activation of each layer, for an image on any device."""
+        """Returns each layer's energy: the mean of its squared activations, a scalar.
+
+        The image, (N, 3, H, W) in [0, 1], may be on any device.
+        """
         features = self(image.to(self.device), layers)
         return {name: values.square().mean() for name, values in features.items()}
 
 
 def pool_before(layer: str, values: torch.Tensor) -> torch.Tensor:
-    """Applies the pooling that precedes a layer, if there is one."""
+    """Applies the 2×2 pooling that precedes a layer to the layer's input, (N, C, H, W).
+
+    Only the first layers of blocks 2 to 5 follow a pooling. Other inputs are returned unchanged.
+    """
     if layer == "relu2_1":
         return functional.max_pool2d(values, 2)
     if layer in ("relu3_1", "relu4_1", "relu5_1"):
@@ -93,7 +99,7 @@ def pool_before(layer: str, values: torch.Tensor) -> torch.Tensor:
 
 
 def block_of(layer: str) -> int:
-    """Returns the block of a layer, 1 to 5. Each block halves the resolution."""
+    """Returns a layer's block, 1 to 5: 4 for "relu4_2". Each later block halves the resolution."""
     return int(layer[4])
 
 

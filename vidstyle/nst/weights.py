@@ -22,29 +22,43 @@ HUB_MODELS = {
     "vgg19": ("timm/vgg19.tv_in1k", "128d4708565b3a414bcbb9bbad440b2fe37b9f18"),
     "vgg16": ("timm/vgg16.tv_in1k", "b8d8aa2dd860af9233c8c67385a8097fd6c35d3f"),
 }
-"""Model → repository and revision of torchvision's weights on Hugging Face."""
+"""Hugging Face repository and revision of torchvision's weights, for each model name."""
 HUB_FILE = "model.safetensors"
+"""Name of the weights file in each repository of `HUB_MODELS`."""
 
 _NAMES = {"vgg19": "VGG-19", "vgg16": "VGG-16"}
+"""The spelling of each model's name in messages."""
 _LAYERS = {
     "vgg19": VGG_LAYERS,
     "vgg16": tuple(layer for layer in VGG_LAYERS if not layer.endswith("_4")),
 }
+"""The layer names of each model, from shallow to deep."""
 _CAFFE_BIASES = {"vgg19": (0.7302, 0.0649, 0.0343), "vgg16": (0.7343, 0.0934, 0.0678)}
-"""First values of the first bias of the original weights, which expect BGR in [0, 255]."""
+"""First three biases of the first convolution in each model's original Caffe weights. The biases
+identify these weights, which expect BGR in [0, 255]."""
 with default_torch_state():  # this module is imported on first use
     _CAFFE_MEAN = torch.tensor([123.68, 116.779, 103.939]) / 255
+    """Mean colour that is subtracted from the input of the Caffe weights, as RGB in [0, 1]."""
     IMAGENET_MEAN = torch.tensor([0.485, 0.456, 0.406])
+    """Mean of ImageNet's R, G and B in [0, 1], for normalising a network's input."""
     IMAGENET_STD = torch.tensor([0.229, 0.224, 0.225])
+    """Standard deviation of ImageNet's R, G and B in [0, 1], for normalising a network's input."""
 
 
 def load_vgg(
     weights: Path | None = None, device: torch.device | str = "cpu", model: str | None = None
 ) -> VGG:
-    """Loads the network from the file that `weights_file` selects. Cached until it changes.
+    """Loads a VGG network from the file `weights`, or else from the download of `model`.
+
+    The network is cached until the file changes, so callers share it and must not modify it.
+
+    Args:
+        weights: a .safetensors or .pth file with torchvision's keys.
+        model: "vgg16", "vgg19" or "prefer-vgg19". Without `weights`, the default is "vgg16".
 
     Raises:
-        WeightsError: the weights cannot be downloaded, are damaged, or belong to another network.
+        WeightsError: the weights are missing, cannot be downloaded, are damaged, or belong to
+            another network.
         UsageError: `weights` has another architecture than `model`.
     """
     path = weights_file(weights, model)
@@ -62,7 +76,7 @@ def load_vgg(
 
 
 def weights_file(weights: Path | None = None, model: str | None = None) -> Path:
-    """Returns `weights`, or else the downloaded file of `model`.
+    """Returns the path of the VGG weights: `weights`, or else the downloaded file of `model`.
 
     Raises:
         WeightsError: the download failed.
@@ -71,10 +85,13 @@ def weights_file(weights: Path | None = None, model: str | None = None) -> Path:
 
 
 def resolve_model(model: str | None) -> str:
-    """Returns the key of `HUB_MODELS` that a value of `run.model` selects.
+    """Returns the model name, "vgg16" or "vgg19", that a value of the `run.model` setting selects.
+
+    None selects "vgg16". "prefer-vgg19" downloads VGG-19, and selects "vgg16" if only VGG-16 is
+    available.
 
     Raises:
-        WeightsError: `model` is prefer-vgg19, and neither network can be downloaded.
+        WeightsError: `model` is "prefer-vgg19", and neither network can be downloaded.
     """
     return _prefer_vgg19() if model == "prefer-vgg19" else model or "vgg16"
 
@@ -84,6 +101,7 @@ def resolve_model(model: str | None) -> str:
 
 @cache  # warns once, and keeps the choice even if the connection changes during a job
 def _prefer_vgg19() -> str:
+    """Returns "vgg19" if its weights are available, or else "vgg16", with a warning."""
     try:
         _download("vgg19")
     except WeightsError as error:
@@ -112,7 +130,11 @@ def _download(model: str) -> Path:
 
 
 def download_file(repository: str, name: str, revision: str) -> Path:
-    """Returns a file in the Hugging Face cache. Downloads it, with a progress bar, if necessary."""
+    """Returns the path of a repository's file in the Hugging Face cache.
+
+    A file that is not cached is downloaded, with a progress bar. Errors of `huggingface_hub` and of
+    its HTTP client are passed on.
+    """
     import huggingface_hub as hub  # slow to import
 
     cached = hub.try_to_load_from_cache(repository, name, revision=revision)
@@ -125,7 +147,7 @@ def download_file(repository: str, name: str, revision: str) -> Path:
 
 
 def describe_failure(error: BaseException | None) -> str:
-    """Returns a library's own message, in one line."""
+    """Returns the type and message of an exception as one line, for use in another message."""
     return " ".join(f"{type(error).__name__}: {error}".split()).rstrip(".")
 
 
@@ -134,10 +156,10 @@ def describe_failure(error: BaseException | None) -> str:
 
 @default_torch_state()
 def pretrained_vgg(model: str | None = None, weights: PathLike | None = None) -> VGG:
-    """Returns a new feature extractor on the CPU. Downloads its weights if necessary.
+    """Returns a new VGG feature extractor on the CPU. Downloads its weights if necessary.
 
     Args:
-        model: "vgg16" or "vgg19"; by default that of the command.
+        model: "vgg16" or "vgg19". The default is the model in `weights`, or else "vgg16".
         weights: a file with torchvision's keys, to use instead of the download.
 
     Raises:
@@ -156,7 +178,10 @@ def pretrained_vgg(model: str | None = None, weights: PathLike | None = None) ->
 
 @cache
 def _load_file(path: Path, device: torch.device, *_version: float) -> tuple[str, VGG]:
-    """Returns the model name and the network of a state dict with torchvision's keys."""
+    """Returns the model name and the network of a state dict file with torchvision's keys.
+
+    `_version` is only a part of the cache key, so that a changed file is read again.
+    """
     try:
         state = _read_state(path)
         model = "vgg19" if "features.34.weight" in state else "vgg16"
@@ -187,9 +212,9 @@ def _read_state(path: Path) -> dict[str, torch.Tensor]:
 def _fold_normalization(
     weight: torch.Tensor, bias: torch.Tensor, model: str
 ) -> tuple[torch.Tensor, torch.Tensor]:
-    """Folds the normalisation of the input into the first convolution, so that it takes RGB.
+    """Folds the input normalisation into the first convolution, which then takes RGB in [0, 1].
 
-    That is exact at the border too, since it is replicated.
+    The result is exact at the image border too, since the convolution uses replicate padding.
     """
     if torch.allclose(bias[:3], torch.tensor(_CAFFE_BIASES[model]), atol=1e-3):
         scaled = 255 * weight.flip(1)

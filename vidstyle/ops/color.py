@@ -9,20 +9,26 @@ import torch
 from vidstyle.ops.resize import size_of
 
 AffineColorMap = tuple[torch.Tensor, torch.Tensor]
-"""A matrix, (3, 3), and an offset, (3, 1)."""
+"""The colour map `matrix @ rgb + offset`, as a matrix, (3, 3), and an offset, (3, 1)."""
 
 _BT601_LUMA_WEIGHTS = (0.299, 0.587, 0.114)
+"""Weights of red, green and blue in the luma of ITU-R BT.601."""
 _MAX_COLOR_GAIN = 6.0
-"""Largest eigenvalue of a colour map. A larger one amplifies the noise of nearly grey images."""
+"""Largest eigenvalue of a colour map's matrix. A higher limit amplifies the noise of nearly grey
+images."""
 _VARIANCE_EPSILON = 1e-5
-"""Keeps the covariance of a flat colour invertible."""
+"""Variance that is added to each channel, so that the covariance of a flat image is invertible."""
 
 
 def fit_color_map(image: torch.Tensor, target: torch.Tensor) -> AffineColorMap:
-    """Returns the map that gives `image` the colour mean and covariance of `target`.
+    """Returns the affine map that gives `image` the colour mean and covariance of `target`.
 
-    This is the optimal transport between two normal distributions, A = Σ^-½ (Σ^½ Σ' Σ^½)^½ Σ^-½
-    (Pitié & Kokaram 2007, "The Linear Monge-Kantorovitch Linear Colour Mapping").
+    The matrix is the optimal transport between two normal distributions,
+    `A = Σ^-½ (Σ^½ Σ' Σ^½)^½ Σ^-½`, where Σ is the covariance of `image` and Σ' the covariance of
+    `target` (Pitié & Kokaram 2007, "The Linear Monge-Kantorovitch Linear Colour Mapping"). The
+    eigenvalues of A are limited, so that noise is not amplified too much.
+
+    Both images are (1, 3, H, W) in [0, 1], and may differ in size.
     """
     mean, covariance = _color_statistics(image)
     target_mean, target_covariance = _color_statistics(target)
@@ -34,21 +40,25 @@ def fit_color_map(image: torch.Tensor, target: torch.Tensor) -> AffineColorMap:
 
 
 def apply_color_map(image: torch.Tensor, color_map: AffineColorMap) -> torch.Tensor:
-    """Applies a colour map. The result is not clamped."""
+    """Applies an affine colour map to an image, (1, 3, H, W). The result is not clamped."""
     matrix, offset = color_map
     mapped = matrix.to(image) @ image[0].flatten(1) + offset.to(image)
     return mapped.view_as(image)
 
 
 def match_colors(image: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
-    """Gives `image` the colour mean and covariance of `target`."""
+    """Returns `image` with the colour mean and covariance of `target`, clamped to [0, 1].
+
+    Both images are (1, 3, H, W) in [0, 1], and may differ in size.
+    """
     return apply_color_map(image, fit_color_map(image, target)).clamp(0, 1)
 
 
 class Gamut:
-    """The range of an image's colours along their principal axes.
+    """The range of an image's colours: a box in RGB space along the colours' principal axes.
 
     Args:
+        image: the image whose colours are measured, (1, 3, H, W) in [0, 1].
         outlier_fraction: the fraction of pixels that is ignored at each end of an axis.
     """
 
@@ -62,9 +72,10 @@ class Gamut:
         self._lower, self._upper = coordinates.quantile(quantiles, dim=1, keepdim=True)
 
     def clamp(self, image: torch.Tensor, keep_main_axis: bool = False) -> torch.Tensor:
-        """Clamps colours to the gamut, so that a grey gamut gives a grey image.
+        """Clamps the colours of an image, (1, 3, H, W), to the gamut, and then to [0, 1].
 
-        With `keep_main_axis`, the axis of the largest variance, usually luminance, is not clamped.
+        The gamut of a grey image, for example, makes every image grey. With `keep_main_axis`, the
+        axis of the largest variance, usually luminance, is not clamped to the gamut.
         """
         axes = self._axes.to(image)
         coordinates = axes.T @ image[0].flatten(1)
@@ -75,10 +86,10 @@ class Gamut:
 
 
 def transfer_luminance(stylized: torch.Tensor, content: torch.Tensor) -> torch.Tensor:
-    """Combines the luma of `stylized` with the chroma of `content`.
+    """Combines the luma of `stylized` with the chroma of `content`, both (1, 3, H, W) in [0, 1].
 
-    The colours are matched first, so that both images are equally bright (Gatys et al. 2016,
-    "Preserving Color in Neural Artistic Style Transfer").
+    The colours of `stylized` are first matched to `content`, so that both images are equally bright
+    (Gatys et al. 2016, "Preserving Color in Neural Artistic Style Transfer").
     """
     matched = match_colors(stylized, content)
     weights = torch.tensor(_BT601_LUMA_WEIGHTS).to(content).view(1, 3, 1, 1)
@@ -87,7 +98,7 @@ def transfer_luminance(stylized: torch.Tensor, content: torch.Tensor) -> torch.T
 
 
 def _color_statistics(image: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
-    """Returns the mean, (3, 1), and covariance, (3, 3), as float64 on the CPU."""
+    """Returns an image's colour mean, (3, 1), and covariance, (3, 3), as float64 on the CPU."""
     colors = image[0].flatten(1).cpu().double()
     identity = torch.eye(3, dtype=torch.float64)
     covariance = torch.cov(colors, correction=0) + _VARIANCE_EPSILON * identity

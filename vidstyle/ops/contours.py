@@ -1,4 +1,4 @@
-"""The orientation of contours, and smoothing along them. Images are (H, W, 3) in [0, 1]."""
+"""The orientation of contours, and smoothing along contours. Images are (H, W, 3) in [0, 1]."""
 
 from __future__ import annotations
 
@@ -13,26 +13,40 @@ from vidstyle.ops.warp import sample
 from vidstyle.types import FloatArray
 
 _OCTAVES = 3
+"""Number of pyramid levels that `orientation_field` sums. With more, an edge sets the direction of
+flat areas further away."""
 _GRADIENT_SIGMA_PX = 0.8
+"""Standard deviation, in pixels, of the blur that precedes the gradient of the structure tensor."""
 _TENSOR_SIGMA_PX = 2.5
+"""Standard deviation, in pixels, of the window over which the structure tensor is averaged."""
 _FLAT_SLOPE = 0.004
-"""Change per pixel below which an image has no direction."""
+"""Gradient of the luma in [0, 1], per pixel, below which a region has hardly any direction."""
 _FALLBACK_WEIGHT = 0.3
+"""Weight of the fallback image's orientation in `contour_angles`, relative to the main image."""
 _TAP_WEIGHTS = (0.19, 0.13, 0.07)
-"""A Gaussian, on each side of a pixel."""
+"""Gaussian weights of the samples on each side of a pixel along its contour, nearest first. The
+pixel itself gets the remainder of 1."""
 _TAP_SPACING_PX = 1.3
+"""Distance between the samples along a contour, in pixels."""
 _CORNER_SLOPE = 0.04
-"""Change per pixel along a contour that halves the smoothing. It spares eyes and text."""
+"""Gradient of the luma in [0, 1], per pixel and along a contour, at which the smoothing is about
+halved. Such gradients mark corners. With a higher value, eyes and text are smeared."""
 _SHARPENING = 0.5
-"""Restores the contrast across the contours, which the interpolation lowers."""
+"""Amount of the unsharp mask that follows the smoothing. The unsharp mask restores the contrast
+across the contours, which the interpolation lowers."""
 _SHARPENING_SIGMA_PX = 1.2
+"""Standard deviation, in pixels, of the blur of the unsharp mask."""
 
 
 def orientation_field(image: FloatArray) -> FloatArray:
-    """Returns vectors at twice the angle of the gradient, (H, W, 2), longer where it is coherent.
+    """Returns the local orientation of an image, (H, W, 3), as a field of vectors, (H, W, 2).
 
-    It sums the structure tensors (Kyprianidis & Döllner 2008) of several octaves, each divided by
-    its trace. A faint fold thus counts like an edge, and directs the flat area beside it too.
+    Each vector points at twice the angle of the gradient, so that opposite gradients add up. A
+    vector is longer where the nearby gradients are parallel.
+
+    The field sums the structure tensors (Kyprianidis & Döllner 2008) of several octaves, each
+    divided by its trace. A faint fold thus counts like an edge, and also sets the direction of the
+    flat area beside the fold.
     """
     luma: Any = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
     field = np.zeros((*size_of(image), 2), np.float32)
@@ -45,9 +59,12 @@ def orientation_field(image: FloatArray) -> FloatArray:
 
 
 def contour_angles(image: FloatArray, fallback: FloatArray | None = None) -> FloatArray:
-    """Returns the angle of the contours' normal in radians, (H, W), by `orientation_field`.
+    """Returns the angle of the normal to an image's contours, (H, W), in radians from 0 to π.
 
-    Where `image` has no clear direction, that of `fallback` prevails.
+    Args:
+        image: the image whose `orientation_field` gives the angles, (H, W, 3) in [0, 1].
+        fallback: a second image, (H, W, 3), whose contours prevail where `image` has no clear
+            direction.
     """
     field = orientation_field(image)
     if fallback is not None:
@@ -58,9 +75,16 @@ def contour_angles(image: FloatArray, fallback: FloatArray | None = None) -> Flo
 def smooth_along_contours(
     image: FloatArray, content: FloatArray, angles: FloatArray | None = None
 ) -> FloatArray:
-    """Line integral convolution (Cabral & Leedom 1993), except at the corners of `content`.
+    """Smooths an image along contours, by line integral convolution (Cabral & Leedom 1993).
 
-    It follows the given `contour_angles`, or else those of `content`. The result is not clamped.
+    The result, (H, W, 3), is not clamped.
+
+    Args:
+        image: the image to smooth, (H, W, 3) in [0, 1].
+        content: the content image, (H, W, 3) in [0, 1]. Pixels at its corners, such as in eyes and
+            text, are not smoothed.
+        angles: the normals of the contours, (H, W) in radians. The default is
+            `contour_angles(content, image)`.
     """
     if angles is None:
         angles = contour_angles(content, image)
@@ -76,9 +100,12 @@ def smooth_along_contours(
 
 
 def _structure_tensor(luma: Any) -> list[FloatArray]:
-    """Returns the smoothed squared gradient as a vector at twice its angle, and its length."""
+    """Returns the structure tensor of a grey image, (H, W), as Jxx − Jyy, 2 Jxy and Jxx + Jyy.
+
+    The first two planes form a vector at twice the angle of the gradient. The third is the trace.
+    """
     luma = gaussian_blur(luma, _GRADIENT_SIGMA_PX)
     dx: Any = cv2.Sobel(luma, -1, 1, 0, scale=1 / 8)
     dy: Any = cv2.Sobel(luma, -1, 0, 1, scale=1 / 8)
     components = dx * dx - dy * dy, 2 * dx * dy, dx * dx + dy * dy
-    return [gaussian_blur(one, _TENSOR_SIGMA_PX) for one in components]
+    return [gaussian_blur(component, _TENSOR_SIGMA_PX) for component in components]

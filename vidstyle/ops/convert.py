@@ -11,9 +11,9 @@ import torch
 
 
 def to_tensor(array: npt.NDArray[Any], device: torch.device | str = "cpu") -> torch.Tensor:
-    """Converts (H, W) or (H, W, C) to (1, C, H, W) float32.
+    """Converts an image array, (H, W) or (H, W, C), to a float32 tensor, (1, C, H, W).
 
-    uint8 and uint16 are scaled to [0, 1]. float32 is kept as it is.
+    uint8 and uint16 values are scaled to [0, 1]. float32 values are not scaled.
     """
     channels_first = np.ascontiguousarray(np.atleast_3d(array).transpose(2, 0, 1))
     if array.dtype.kind == "u":
@@ -22,9 +22,9 @@ def to_tensor(array: npt.NDArray[Any], device: torch.device | str = "cpu") -> to
 
 
 def to_array(image: torch.Tensor, dtype: npt.DTypeLike = np.uint8) -> npt.NDArray[Any]:
-    """Converts (1, C, H, W) to (H, W, C).
+    """Converts an image tensor, (1, C, H, W), on any device, to an array of `dtype`, (H, W, C).
 
-    For uint8 and uint16, values are clamped to [0, 1] and scaled to the full range.
+    For uint8 and uint16, values are clamped to [0, 1] and scaled to the full range of the type.
     """
     target = np.dtype(dtype)
     values = image.detach()

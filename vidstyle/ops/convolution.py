@@ -9,16 +9,20 @@ import torch
 from torch.nn import functional
 
 _WINOGRAD_MIN_CHANNELS = 64
+"""Fewest input channels, and fewest output channels, for which Winograd's algorithm is used."""
 _WINOGRAD_MIN_PIXELS = 500
-"""For smaller inputs, transforming the weights costs more than it saves."""
+"""Smallest input area, in pixels, for which Winograd's algorithm is used. For smaller inputs,
+transforming the weights takes more time than the algorithm saves."""
 
 
 class FrozenConvolution(torch.nn.Module):
-    """Convolves (N, C, H, W) with replicate padding. Only the input gets a gradient.
+    """A 3 × 3 convolution layer with replicate padding, whose weights get no gradient.
+
+    On the CPU, layers with many channels use Winograd's algorithm if NNPACK is available.
 
     Args:
-        weight: (out, in, 3, 3).
-        bias: (out,), on the same device.
+        weight: the kernels, (C_out, C_in, 3, 3).
+        bias: the bias of each output channel, (C_out,), on the device of `weight`.
     """
 
     weight: torch.Tensor
@@ -38,7 +42,7 @@ class FrozenConvolution(torch.nn.Module):
             self.register_buffer(name, value, persistent=False)
 
     def forward(self, image: torch.Tensor) -> torch.Tensor:
-        """Returns (N, out, H, W)."""
+        """Convolves an image, (N, C_in, H, W), and returns (N, C_out, H, W)."""
         padded = functional.pad(image, (1, 1, 1, 1), mode="replicate")
         is_supported = image.device.type == "cpu" and image.dtype == torch.float32
         is_small = image.shape[2] * image.shape[3] < _WINOGRAD_MIN_PIXELS
@@ -48,7 +52,10 @@ class FrozenConvolution(torch.nn.Module):
 
 
 class _Winograd(torch.autograd.Function):
-    """NNPACK's convolution. Its own backward pass would fall back to a direct convolution."""
+    """NNPACK's Winograd convolution, with a backward pass that uses Winograd's algorithm too.
+
+    PyTorch's backward pass for this operation would fall back to a direct convolution.
+    """
 
     @staticmethod
     def forward(ctx: Any, *tensors: torch.Tensor) -> torch.Tensor:
@@ -63,7 +70,10 @@ class _Winograd(torch.autograd.Function):
 
 @cache
 def _has_winograd() -> bool:
-    """NNPACK needs AVX2 here, and prints a warning if it is probed without."""
+    """Returns whether NNPACK's Winograd convolution is available.
+
+    AVX2 is checked first, since NNPACK prints a warning if it is probed on a CPU without AVX2.
+    """
     if not hasattr(torch, "_nnpack_spatial_convolution"):  # private, so any release may drop it
         return False
     has_avx2 = torch.backends.cpu.get_cpu_capability() in ("AVX2", "AVX512")

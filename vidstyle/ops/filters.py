@@ -19,19 +19,20 @@ if TYPE_CHECKING:
 
 
 def gaussian_blur(array: npt.NDArray[Any], sigma: float) -> FloatArray:
-    """Blurs an array with a standard deviation of `sigma` pixels."""
+    """Returns the Gaussian blur of an array as float32, with a standard deviation in pixels."""
     return np.asarray(cv2.GaussianBlur(array, (0, 0), sigma), np.float32)
 
 
 def high_pass(array: FloatArray, sigma: float, offset: float = 0.0) -> FloatArray:
-    """Subtracts the `gaussian_blur` from an array. Flat regions get the value `offset`."""
+    """Returns an array minus its Gaussian blur of `sigma` pixels. Flat regions become `offset`."""
     return offset + array - gaussian_blur(array, sigma)
 
 
 def luminance_detail(image: torch.Tensor, kernel_size: int) -> torch.Tensor:
-    """Returns the channel mean minus its box blur, (N, 1, H, W). Differentiable.
+    """Returns the high-pass filtered luminance, (N, 1, H, W), of an image, (N, C, H, W).
 
-    `kernel_size` is odd, in pixels.
+    The luminance is the mean of the channels, from which a box blur is subtracted. `kernel_size` is
+    the side of the box in pixels, and must be odd. The result is differentiable.
     """
     from torch.nn import functional
 
@@ -43,7 +44,7 @@ def luminance_detail(image: torch.Tensor, kernel_size: int) -> torch.Tensor:
 
 
 def dilate(mask: torch.Tensor, radius: int) -> torch.Tensor:
-    """Dilates a tensor with a square that extends `radius` pixels from its centre."""
+    """Dilates a mask tensor, (N, C, H, W), with a square of `2 * radius + 1` pixels per side."""
     from torch.nn import functional
 
     side = 2 * radius + 1
@@ -52,20 +53,24 @@ def dilate(mask: torch.Tensor, radius: int) -> torch.Tensor:
 
 
 def soft_threshold(array: FloatArray, threshold: float) -> FloatArray:
-    """Moves values towards 0 by `threshold`, so that smaller ones vanish."""
+    """Moves each value towards 0 by `threshold`. Values of a smaller magnitude become 0."""
     return array - array.clip(-threshold, threshold)
 
 
 def guided_filter(
     array: FloatArray, guide: npt.NDArray[Any], radius: int, epsilon: float
 ) -> FloatArray:
-    """Fits a locally linear function of a guide (He et al. 2010, "Guided Image Filtering").
+    """Smooths an array while following the edges of a guide image, and returns (H, W) float32.
+
+    In each window, the array is fitted by a linear function of the guide (He et al. 2010, "Guided
+    Image Filtering").
 
     Args:
-        array: (h, w).
-        guide: (H, W) or (H, W, C). The result is (H, W), so a larger guide upsamples the array.
-        radius: of the window, in pixels of the array.
-        epsilon: the variance of the guide below which its edges are blurred.
+        array: the values to filter, (h, w).
+        guide: the guide image, (H, W) or (H, W, C). A larger guide upsamples the array.
+        radius: the radius of the square window, in pixels of `array`.
+        epsilon: the local variance of the guide below which an edge is blurred, in squared units of
+            the guide.
     """
     blur = partial(cv2.blur, ksize=(2 * radius + 1,) * 2)
     channels = cv2.split(resize(guide, size_of(array), "area").astype(np.float32))
@@ -88,19 +93,26 @@ def guided_filter(
 
 
 def grow_mask(mask: Mask, radius: int) -> Mask:
-    """Dilates a mask with a square that extends `radius` pixels from its centre."""
+    """Dilates a mask array, (H, W), with a square of `2 * radius + 1` pixels per side."""
     return np.asarray(cv2.dilate(mask, np.ones((2 * radius + 1,) * 2)), np.float32)
 
 
 def add_saturated(
     first: npt.NDArray[Any], second: npt.NDArray[Any], dtype: npt.DTypeLike
 ) -> npt.NDArray[Any]:
-    """Adds two arrays of any types. The result is float32, or uint8 with rounding and clipping."""
+    """Adds two arrays of equal shape, whose data types may differ.
+
+    If `dtype` is uint8, the sum is rounded and clipped to [0, 255]. Otherwise, the sum is float32.
+    """
     return cv2.add(first, second, dtype=cv2.CV_8U if dtype == np.uint8 else cv2.CV_32F)
 
 
 def blend_images(start: npt.NDArray[Any], end: npt.NDArray[Any], alpha: Mask) -> npt.NDArray[Any]:
-    """Interpolates between two (H, W, C) of uint8 or float32. Equal pixels stay bit-identical."""
+    """Interpolates linearly between two images, (H, W) or (H, W, C), both uint8 or float32.
+
+    `alpha`, (H, W) in [0, 1], is the weight of `end`. Pixels that are equal in both images stay
+    bit-identical.
+    """
     if start.dtype == np.uint8:
-        return cv2.blendLinear(start, end, 1 - alpha, alpha)  # it would darken floats slightly
-    return start + alpha[..., None] * (end - start)
+        return cv2.blendLinear(start, end, 1 - alpha, alpha)  # blendLinear darkens floats slightly
+    return start + (alpha if start.ndim == 2 else alpha[..., None]) * (end - start)

@@ -14,17 +14,24 @@ from vidstyle.types import FloatArray, Size
 
 
 class Poses(NamedTuple):
-    """Where patches lie in an image of `size`."""
+    """The positions and rotations of N square patches in an image."""
 
     size: Size
+    """(height, width) of the image to which `centers` refer, in pixels."""
     centers: torch.Tensor
-    """(N, 2): pixel corners, as (row, column)."""
+    """Centre of each patch, (N, 2) integers as (row, column). A centre lies on a pixel corner, so
+    (0, 0) is the top left corner of the image."""
     angles: torch.Tensor
-    """(N,) in radians."""
+    """Rotation of each patch, (N,) in radians."""
 
     @classmethod
     def along(cls, angles: FloatArray, centers: torch.Tensor) -> Poses:
-        """Returns poses that follow a field of angles, (H, W)."""
+        """Returns poses at the given centres, each rotated by the local angle of a field.
+
+        Args:
+            angles: the angle at each pixel, (H, W) in radians. The field sets the poses' `size`.
+            centers: the patch centres, (N, 2) integers as (row, column).
+        """
         size = size_of(angles)
         rows, columns = centers.minimum(torch.tensor(size) - 1).T
         return cls(size, centers, torch.from_numpy(angles)[rows, columns])
@@ -33,7 +40,13 @@ class Poses(NamedTuple):
     def draw(
         cls, angles: FloatArray, weights: torch.Tensor, count: int, generator: torch.Generator
     ) -> Poses:
-        """Draws up to `count` poses, with a density like `weights`, (1, 1, h, w) of any size."""
+        """Draws poses at random positions, with replacement, rotated along a field of angles.
+
+        Args:
+            angles: the angle at each pixel, (H, W) in radians.
+            weights: the relative probability of each position, (1, 1, h, w) of any size.
+            count: the number of poses, which is limited to a quarter of the number of pixels.
+        """
         height, width = size_of(angles)
         probabilities = resize(weights, (height, width), "bilinear").flatten()
         count = min(count, height * width // 4)  # adjacent patches are nearly equal
@@ -41,13 +54,24 @@ class Poses(NamedTuple):
         return cls.along(angles, torch.stack([indices // width, indices % width], dim=1))
 
     def align(self, indices: torch.Tensor, targets: Poses) -> Poses:
-        """Selects a pose for each target, rotated so that its patch has the target's direction."""
+        """Selects a source pose for each target pose, and subtracts the target's angle.
+
+        A patch that is cut at a returned pose and pasted upright has the direction of its target.
+
+        Args:
+            indices: for each of M targets, the index of the selected pose in `self`, (M,).
+            targets: the M poses at which the patches will be pasted.
+        """
         return Poses(self.size, self.centers[indices], self.angles[indices] - targets.angles)
 
     def cut(self, image: torch.Tensor, side: int, spacing: float = 1) -> torch.Tensor:
-        """Samples the patches, (N, 3 · side²), from a version of the image at any resolution.
+        """Samples a rotated patch at each pose, bilinearly, and returns (N, 3 · side²).
 
-        `spacing` is the distance between the samples, in pixels of `size`.
+        Args:
+            image: the image at any resolution, (1, 3, h, w) on the CPU. The poses are scaled to
+                fit.
+            side: the number of samples along each side of a patch.
+            spacing: the distance between the samples, in pixels of an image of `self.size`.
         """
         offsets = spacing * (torch.arange(side) - (side - 1) / 2)
         y, x = torch.cartesian_prod(offsets, offsets).T
@@ -63,16 +87,19 @@ class Poses(NamedTuple):
 
 
 class PatchGrid:
-    """The patches of a grid that touch a mask, (1, 1, h, w) of any size.
+    """The positions of a grid at which patches are pasted, limited to the surroundings of a mask.
 
     Args:
-        angles: (H, W): the direction of the patches. It sets the size of the image.
+        angles: the direction of the patches at each pixel, (H, W) in radians. The field sets the
+            size of the image.
+        mask: nonzero where patches are needed, (1, 1, h, w) of any size.
         stride: the distance between the patches, in pixels.
         generator: if given, moves each patch to a random pixel of its grid cell. On a regular grid,
             a flat region gets copies of one patch, which form a lattice of dots.
 
     Attributes:
-        indices: those of the patches in the whole grid, (N,).
+        indices: the row-major index of each selected patch in the whole grid, (N,).
+        poses: the centres and angles of the N selected patches.
     """
 
     def __init__(
@@ -93,7 +120,14 @@ class PatchGrid:
         self._stride = stride
 
     def paste(self, patches: torch.Tensor, ramp: torch.Tensor) -> torch.Tensor:
-        """Overlap-adds patches, (N, C · side²), under a separable window, (side,): (1, C, H, W)."""
+        """Adds up windowed patches at the grid's positions, and returns an image, (1, C, H, W).
+
+        The sum is not normalised. For a weighted mean, divide by the result for patches of ones.
+
+        Args:
+            patches: one flattened patch per position, (N, C · side²). Patches are pasted upright.
+            ramp: the window along one axis, (side,). Its outer product weights each patch.
+        """
         side = len(ramp)
         height, width = self.poses.size
         margin = side + self._stride
@@ -111,7 +145,10 @@ class PatchGrid:
 
 
 def enlarge(image: torch.Tensor) -> torch.Tensor:
-    """Doubles the size and sharpens, so that the bilinear samples of `Poses.cut` lose no detail."""
+    """Doubles the height and width of an image, (N, C, H, W), and sharpens the result.
+
+    The bilinear samples of `Poses.cut` lose no detail if they are taken from the enlarged image.
+    """
     height, width = size_of(image)
     enlarged = resize(image, (2 * height, 2 * width))
     blurred = functional.avg_pool2d(enlarged, 3, 1, 1, count_include_pad=False)

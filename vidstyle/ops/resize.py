@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     import torch
 
 Interpolation = Literal["nearest", "bilinear", "bicubic", "area"]
+"""The interpolation modes of `resize`."""
 
 _OPENCV_INTERPOLATIONS = {
     "nearest": cv2.INTER_NEAREST_EXACT,
@@ -22,22 +23,27 @@ _OPENCV_INTERPOLATIONS = {
     "bicubic": cv2.INTER_CUBIC,
     "area": cv2.INTER_AREA,
 }
+"""Interpolation mode → OpenCV's flag for the mode."""
 _MAX_SHRINK_FACTORS = {"cpu": math.inf, "cuda": 32}
-"""Device type → largest factor by which it shrinks a side itself. Anything else runs on the CPU.
+"""Device type → largest factor by which a side of a tensor is shrunk on that device.
 
-CUDA's antialiasing raises an error above a factor of 47 (pytorch/pytorch#103589). MPS lacks its
-backward pass, and in some versions the forward pass too.
+Larger factors, and tensors on other devices, are resized on the CPU. CUDA's antialiasing raises an
+error above a factor of 47 (pytorch/pytorch#103589). MPS lacks the backward pass of antialiasing,
+and in some versions the forward pass too.
 """
 
 
 def size_of(image: npt.NDArray[Any] | torch.Tensor) -> Size:
-    """Returns the size of an array, (H, W, ...), or a tensor, (..., H, W)."""
+    """Returns the (height, width) of an array, (H, W, ...), or a tensor, (..., H, W)."""
     height, width = image.shape[:2] if isinstance(image, np.ndarray) else image.shape[-2:]
     return int(height), int(width)
 
 
 def fit_size(size: Size, max_side: int, min_side: int = 16) -> Size:
-    """Scales a size down so that no side exceeds `max_side`. No side is below `min_side`."""
+    """Scales a (height, width) down, keeping the aspect ratio, until no side exceeds `max_side`.
+
+    A side that would be shorter than `min_side` pixels is then raised to `min_side`.
+    """
     height, width = size
     scale = min(max_side / max(size), 1.0)
     return max(min_side, round(height * scale)), max(min_side, round(width * scale))
@@ -50,11 +56,11 @@ def resize(image: torch.Tensor, size: Size, mode: Interpolation = ...) -> torch.
 def resize(image: Any, size: Size, mode: Interpolation = "bicubic") -> Any:
     """Resizes an array, (H, W) or (H, W, C), or a tensor, (N, C, H, W).
 
-    Tensors can be on any device, and the result is differentiable.
+    A tensor can be on any device, and its resizing is differentiable.
 
     Args:
-        image: returned as it is if it already has the size.
-        size: (height, width).
+        image: the array or tensor, which is returned without a copy if its size is already `size`.
+        size: (height, width) of the result, in pixels.
         mode: "bicubic" is sharp and antialiased, but can overshoot the value range. "bilinear"
             stays within the range, which suits masks.
     """
@@ -70,12 +76,15 @@ def resize(image: Any, size: Size, mode: Interpolation = "bicubic") -> Any:
 
 
 def low_pass(image: torch.Tensor, size: Size) -> torch.Tensor:
-    """Removes from (N, C, H, W) the detail that an image of `size` cannot show."""
+    """Blurs an image, (N, C, H, W), by resizing the image to `size` and back."""
     return resize(resize(image, size), size_of(image))
 
 
 def blur(image: torch.Tensor, cell_px: float) -> torch.Tensor:
-    """Averages (N, C, H, W) over cells of this size, and interpolates between them."""
+    """Blurs an image, (N, C, H, W), by averaging over cells and interpolating between the cells.
+
+    `cell_px` is the approximate side of a cell, in pixels.
+    """
     height, width = size_of(image)
     cells = int(height / cell_px) + 1, int(width / cell_px) + 1
     return resize(resize(image, cells, "bilinear"), (height, width))

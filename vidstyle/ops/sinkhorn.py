@@ -6,22 +6,27 @@ import torch
 from torch.nn import functional
 
 _ITERATIONS = 30
+"""Number of Sinkhorn iterations. With fewer, the targets are used less evenly."""
 _HARD_ASSIGNMENT_POTENTIAL_WEIGHT = 0.8
-"""Below 1, since the full dual potential puts speckles into flat regions."""
+"""Factor on the dual potential in `SinkhornTransport.hard_assignment`. At 0, each point gets its
+nearest target. At 1, the potential puts speckles into flat regions."""
 _BATCH_SIZE = 128
-"""Points per batch of the search. Their scores stay in the CPU's cache."""
+"""Points per batch of `SinkhornTransport.hard_assignment`. The scores of a batch of this size stay
+in the CPU's cache."""
 
 
 class SinkhornTransport:
-    """Assigns points to targets so that all targets are used equally often.
+    """Assigns points to nearby targets so that all targets are used about equally often.
 
-    Uses Sinkhorn's algorithm (Cuturi 2013, arXiv 1306.0895). The fitted dual potential also applies
-    to points that were not part of the fit.
+    Sinkhorn's algorithm (Cuturi 2013, arXiv 1306.0895) fits a dual potential: a score per target
+    that favours the targets that would otherwise be used rarely. The potential also applies to
+    points that were not part of the fit.
 
     Args:
-        points: (N, D).
-        targets: (M, D).
-        sigma: standard deviation of the Gaussian kernel, in the unit of the points.
+        points: the points to which the potential is fitted, (N, D).
+        targets: the candidates to which points are assigned, (M, D).
+        sigma: the standard deviation of the Gaussian kernel, in the unit of the points. A larger
+            value spreads each point over more targets.
     """
 
     def __init__(self, points: torch.Tensor, targets: torch.Tensor, sigma: float) -> None:
@@ -33,16 +38,20 @@ class SinkhornTransport:
         for _ in range(_ITERATIONS):
             point_scales = 1 / (kernel @ target_scales)
             target_scales = 1 / (kernel.T @ point_scales)
-            # With few colours, they would overflow unless they are centred on 1.
+            # With few colours, the scales would overflow unless they are centred on 1.
             target_scales = target_scales / (target_scales.min() * target_scales.max()).sqrt()
         self._potential = target_scales.log()
 
     def soft_assignment(self, points: torch.Tensor) -> torch.Tensor:
-        """Returns each point's weights over the targets, (N, M). Rows sum to 1."""
+        """Returns the weight of each target, (N, M), for points, (N, D). Each row sums to 1."""
         return _softmax(torch.addmm(self._offsets + self._potential, points, self._targets.T))
 
     def hard_assignment(self, points: torch.Tensor) -> torch.Tensor:
-        """Returns the index of each point's target, (N,). Much faster than `soft_assignment`."""
+        """Returns the index of the best target, (N,), for each of the points, (N, D).
+
+        This method is much faster than `soft_assignment`, but uses the targets less evenly, because
+        it applies only a part of the dual potential.
+        """
         offsets = self._offsets + _HARD_ASSIGNMENT_POTENTIAL_WEIGHT * self._potential
         # Homogeneous coordinates spare `addmm`'s copy of the offsets into every row.
         targets = torch.cat([self._targets.T, offsets[None]])
@@ -51,13 +60,16 @@ class SinkhornTransport:
 
 
 def _softmax(scores: torch.Tensor) -> torch.Tensor:
-    """Returns the softmax of each row of (N, M), without subnormal numbers, which are slow."""
+    """Returns the softmax of each row of `scores`, (N, M), and overwrites `scores`.
+
+    Very low scores are clamped, since they would give subnormal numbers, which are slow.
+    """
     scores -= scores.amax(dim=1, keepdim=True)
     return scores.clamp_(min=-50).softmax(dim=1)
 
 
 def row_argmax(scores: torch.Tensor) -> torch.Tensor:
-    """Returns the index of the maximum in each row of (N, M)."""
-    if scores.device.type == "cpu":  # NumPy's is vectorised, and several times faster
+    """Returns the column index of the maximum, (N,), in each row of a matrix, (N, M)."""
+    if scores.device.type == "cpu":  # NumPy's argmax is vectorised, and several times faster
         return torch.from_numpy(scores.numpy().argmax(axis=1))
     return scores.argmax(dim=1)

@@ -15,22 +15,31 @@ from vidstyle.progress import ProgressCallback, ignore_progress, sub_progress
 from vidstyle.types import Region, Size
 
 MAX_TILE_PIXELS = 300_000
-"""Largest tile for refinement and patch replacement, before rounding. It bounds their memory."""
+"""Largest area of a tile, in pixels and before rounding, for refinement and patch replacement. The
+memory that these stages need grows with this area."""
 _TILE_OVERHEAD_PIXELS = 2000
-"""The fixed cost of one more tile, as an equivalent area."""
+"""The fixed cost of one more tile, as an area in pixels. A tile that is small enough is split only
+if the split saves more pixels than this."""
 _ROUNDED_SIDES = 4
+"""Number of steps into which an image's side is divided when the sides of tiles are rounded up.
+More steps waste fewer pixels, but give more tile shapes."""
 _MAX_ROUNDING_PX = 256
+"""Largest step, in pixels, to whose multiples the sides of tiles are rounded up."""
 _MARGIN_PX = 16
-"""Context around the masked pixels of a tile. Neighbouring tiles overlap in it."""
+"""Width, in pixels, of the context around the masked pixels of a tile. Neighbouring tiles overlap
+in this margin."""
 
 
 def split_into_tiles(
     mask: torch.Tensor, max_pixels: float = math.inf, is_rounded: bool = False
 ) -> list[Region]:
-    """Covers the nonzero pixels of a mask, (1, 1, H, W), with tiles that include a margin.
+    """Returns tiles that cover the positive pixels of a mask, (1, 1, H, W), with a margin.
 
-    With `is_rounded`, their sides are quarters of the image's, plus margins, which gives at most 16
-    shapes up to 1024 pixels. GPU backends compile and keep a convolution for each shape.
+    Args:
+        max_pixels: the largest area of a tile, including the margin, before rounding.
+        is_rounded: whether to round the sides of the tiles up to quarters of the image's sides,
+            plus margins. Images up to 1024 pixels then have at most 16 tile shapes. GPU backends
+            compile and keep a convolution for each shape.
     """
     height, width = size_of(mask)
     binary = (mask[0, 0] > 0).byte().numpy()
@@ -42,10 +51,11 @@ def split_into_tiles(
         return tile
 
     def cost(regions: Iterable[Region]) -> int:
+        """Returns the total area, in pixels, of the tiles that cover the mask in these regions."""
         return sum(_area(enlarge(_bounding_tile(region, binary))) for region in regions)
 
     def cover(region: Region) -> list[Region]:
-        """Splits a region if that saves pixels, or if it is too large."""
+        """Returns the tiles of a region, which is split if too large, or if that saves pixels."""
         tile = _bounding_tile(region, binary)
         if not _area(tile):
             return []
@@ -65,10 +75,16 @@ def update_tiles(
     max_pixels: float = MAX_TILE_PIXELS,
     is_rounded: bool = False,
 ) -> torch.Tensor:
-    """Returns a copy of (1, C, H, W) in which the tiles that cover a mask are blended with updates.
+    """Updates the masked part of an image, (1, C, H, W), tile by tile, and returns a new image.
 
-    `update` gets a tile, its pixels, which include the overlap with finished tiles, and its share
-    of the progress. It returns the new pixels.
+    Each updated tile is blended into the result with `feather_weights`.
+
+    Args:
+        mask: positive at the pixels that the tiles must cover, (1, 1, H, W).
+        update: a function (tile, pixels, progress callback of the tile) → new pixels. The pixels,
+            (1, C, h, w), include the results of earlier tiles where tiles overlap.
+        max_pixels: the largest area of a tile, before rounding.
+        is_rounded: whether to round the tiles up to a few shapes; see `split_into_tiles`.
     """
     result = image.clone()
     tiles = split_into_tiles(mask, max_pixels, is_rounded)
@@ -80,21 +96,23 @@ def update_tiles(
 
 
 def crop(image: torch.Tensor, tile: Region) -> torch.Tensor:
-    """Returns a view of a tile of (..., H, W)."""
+    """Returns the part of a tensor, (..., H, W), that lies in a tile, as a view without a copy."""
     rows, columns = tile
     return image[..., rows, columns]
 
 
 def feather_weights(tile: Region, size: Size) -> torch.Tensor:
-    """Returns blending weights, (h, w), for a tile of an image of `size`.
+    """Returns the weights, (h, w) in [0, 1], with which a tile is blended into an image of `size`.
 
-    They fall to 0 in the margin, where the network's padding affects the result.
+    The weights fall to 0 in the tile's margin, where the network's padding affects the result. They
+    stay 1 at the border of the image.
     """
     rows, columns = tile
     return _ramp(rows, size[0])[:, None] * _ramp(columns, size[1])
 
 
 def _round_up(span: slice, length: int) -> slice:
+    """Extends a tile's rows or columns to a rounded side, within an image side of `length`."""
     unit = min(math.ceil(length / _ROUNDED_SIDES), _MAX_ROUNDING_PX)
     units = max(math.ceil((span.stop - span.start - 2 * _MARGIN_PX) / unit), 1)
     side = min(units * unit + 2 * _MARGIN_PX, length)
@@ -103,7 +121,7 @@ def _round_up(span: slice, length: int) -> slice:
 
 
 def _candidate_splits(region: Region) -> Iterator[tuple[Region, Region]]:
-    """Yields horizontal and vertical splits, from the centre outwards."""
+    """Yields horizontal and vertical splits of a region in two, from the centre outwards."""
     rows, columns = region
     for eighth in (4, 3, 5, 2, 6, 1, 7):
         row = rows.start + eighth * (rows.stop - rows.start) // 8
@@ -130,7 +148,10 @@ def _area(region: Region) -> int:
 
 
 def _ramp(span: slice, length: int) -> torch.Tensor:
-    """Rises from 0 to 1 across the margin, except at the image border."""
+    """Returns a tile's blending weights along one axis of an image side of `length` pixels.
+
+    The weights rise from 0 to 1 across each margin, except at the border of the image.
+    """
     ramp = torch.ones(span.stop - span.start)
     rise = torch.linspace(-0.5, 1, _MARGIN_PX).clamp(0)
     if span.start > 0:

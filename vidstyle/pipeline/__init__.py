@@ -1,1 +1,17 @@
-"""Jobs: validation, workspace, compositing, batches and clusters."""
+"""Runs stylization jobs on files: validation, resuming, encoding, batches and clusters.
+
+A *job* stylizes one input into one output, and keeps temporary files in a *workspace* directory.
+The frames are stylized in *segments* (shots, or parts of long shots) and encoded in *chunks* (fixed
+ranges of frames), which are finally joined. Read `run` first.
+
+- `run`: `stylize`, the entry point that runs a job from start to end.
+- `job`: the paths and settings of a job, their validation, and the job's fingerprint.
+- `inputs`, `masks`, `user_keyframes`: read the source, styles, masks and hand-painted keyframes.
+- `segments`: stylizes the unfinished frames of each shot or segment.
+- `workspace`, `saving`, `checkpoints`: save the frames and state from which a job resumes.
+- `encoder`, `chunks`: composite and encode the saved frames, then verify and join the chunks.
+- `batch`: runs one job per input in a directory.
+- `cluster`: stylizes segments in parallel with Ray.
+- `preview`, `compare`: write a contact sheet of presets or styles, and a side-by-side comparison.
+- `loss_log`, `debug`: write the loss terms of each step, and diagnostic images of each frame.
+"""

@@ -40,14 +40,15 @@ def stylize_batch(
     """Stylizes every video, image and directory of frames in a directory and its subdirectories.
 
     Outputs are named after their inputs. Complete outputs are skipped unless `overwrite` is set.
-    `workers` are shared by the shots of all videos. For the other arguments, see `stylize`.
+    The shots of all videos share the `workers`. The other arguments apply to each job, and are
+    described in `stylize`.
 
     Returns:
         The paths of the outputs that were written.
 
     Raises:
-        UsageError: there are no inputs, two have the same output, or the settings are invalid.
-        BatchError: some jobs failed and their errors were logged. The others were completed.
+        UsageError: there are no inputs, two inputs have the same output, or a setting is invalid.
+        BatchError: some jobs failed and their errors were logged. The other jobs were completed.
     """
     settings = resolve_settings(stylize_batch, settings, preset, keywords)
     output_directory = output_path(output_directory)
@@ -104,8 +105,11 @@ def stylize_batch(
 
 
 def _is_finished(job: Job) -> bool:
-    """Returns whether the output is complete. A file appears atomically, a directory does not."""
-    with suppress(VidstyleError, OSError):  # the job reports it
+    """Returns whether a job's output is complete.
+
+    An output file appears atomically, but a directory must be checked for every frame.
+    """
+    with suppress(VidstyleError, OSError):  # the job reports the error when it runs
         if not job.output.is_dir():
             return job.output.stat().st_size > 0
         written = {file.stem for file in list_images(job.output)}
@@ -115,10 +119,11 @@ def _is_finished(job: Job) -> bool:
 
 
 def _list_inputs(directory: Path, output_directory: Path) -> dict[Path, Path]:
-    """Returns the videos, images and directories of frames below a directory, by their outputs.
+    """Maps each output path to its input: a video, image or directory of frames below `directory`.
 
     Raises:
-        UsageError: there are none, two share an output, or the output is no separate directory.
+        UsageError: there are no inputs, two inputs share an output, or `output_directory` is not a
+            separate directory.
     """
     check_not_stream(directory)
     if not directory.is_dir():
@@ -150,8 +155,14 @@ def _list_inputs(directory: Path, output_directory: Path) -> dict[Path, Path]:
 def _walk(
     directory: Path, output: Path, excluded: set[Path], is_frames: bool = False
 ) -> Iterator[tuple[Path, Path]]:
-    """Yields the inputs and outputs of a directory tree, sorted by name."""
-    excluded = excluded | {directory.resolve()}  # a link may lead back
+    """Yields (input, output) for each input in a directory tree, sorted by name.
+
+    Args:
+        output: the output directory that corresponds to `directory`.
+        excluded: resolved paths of directories that are not entered.
+        is_frames: whether the images in `directory` are the frames of one input.
+    """
+    excluded = excluded | {directory.resolve()}  # a symbolic link may lead back here
     if is_frames:
         yield directory, output.with_name(output.name.replace(".", "_"))
     suffixes = VIDEO_SUFFIXES if is_frames else VIDEO_SUFFIXES | READABLE_SUFFIXES
@@ -169,17 +180,18 @@ def _walk(
 
 
 def _have_one_size(images: list[Path]) -> bool:
-    with suppress(MediaError):  # the job reports it
+    """Returns whether images all have the same size. Also True if an image is unreadable."""
+    with suppress(MediaError):  # the job reports the error when it runs
         return len(set(map(read_image_size, images))) == 1
     return True
 
 
 def _output_path(path: Path, directory: Path) -> Path:
-    """Returns an input's name in `directory`, with another suffix if its format is unsuitable."""
+    """Returns an input's output path in `directory`: the same name, if the format is suitable."""
     suffix = path.suffix.lower()
     try:
         is_video = suffix not in READABLE_SUFFIXES or is_animated(path)
-    except MediaError:  # the job reports it
+    except MediaError:  # the job reports the error when it runs
         is_video = False
     if is_video and suffix == ".png":
         return directory / f"{path.stem}.apng"

@@ -10,7 +10,11 @@ from vidstyle.types import Region
 
 
 def to_arrays(record: Any, prefix: str = "") -> dict[str, Any]:
-    """Returns the fields that are not None by their dotted names, such as `shot.noise.fine`."""
+    """Flattens nested named tuples into a dict for `np.savez`.
+
+    The keys are dotted field names, such as `shot.noise.fine`, after `prefix`. Fields that are None
+    are left out, and a `Region` becomes (start, stop) pairs.
+    """
     arrays: dict[str, Any] = {}
     for name, value in record._asdict().items():
         if hasattr(value, "_fields"):
@@ -23,7 +27,10 @@ def to_arrays(record: Any, prefix: str = "") -> dict[str, Any]:
 
 
 def from_arrays(kind: Any, arrays: Mapping[str, Any], prefix: str = "") -> Any:
-    """Inverts `to_arrays` for a named tuple of type `kind`. Returns None if it has no arrays."""
+    """Rebuilds a nested named tuple of type `kind` from the flat dict that `to_arrays` made.
+
+    Returns None if no key of `arrays` starts with `prefix`.
+    """
     if not any(key.startswith(prefix) for key in arrays):
         return None
     fields = {}

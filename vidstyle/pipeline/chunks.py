@@ -37,32 +37,35 @@ from vidstyle.types import MediaInfo
 logger = logging.getLogger(__name__)
 
 MAX_BACKLOG_FRAMES = 32
-"""Frames that may be stylized while a chunk is being encoded. Then stylization waits for the
-encoder, which bounds the temporary space."""
+"""Number of frames that may be stylized while a chunk is being encoded. After that many frames,
+stylization waits for the encoder, which bounds the temporary disk space."""
 _STAGING_PREFIX = ".encoding-"
 """Start of the name of the temporary directory into which a chunk is encoded."""
 
 
 class ChunkRecord(NamedTuple):
-    """Describes an encoded chunk."""
+    """The settings and file digests of an encoded chunk, as stored in the chunk's JSON file."""
 
     settings: dict[str, str]
-    """The `Job.chunk_settings` with which the chunk was made."""
+    """The compositing and encoding settings of the chunk, from `Job.chunk_settings`."""
     digests: dict[str, str]
     """The SHA-256 digest of each of the chunk's files, by file name."""
 
     def to_json(self) -> str:
-        """Returns the text of the record's file, with a checksum that reveals damage to it."""
+        """Returns the record as JSON text, with a checksum that reveals damage to the text."""
         checksum = zlib.crc32(json.dumps(self).encode())
         return json.dumps({**self._asdict(), "checksum": checksum}, indent=2)
 
 
 class ChunkStore:
-    """The chunks of one job. Several processes may store chunks of the job at once.
+    """Stores, verifies and joins a job's chunks: fixed ranges of frames, encoded separately.
+
+    Several processes may store chunks of the job at once.
 
     Args:
-        info: the job's source.
-        keep_frames: keep the frames and checkpoints of encoded chunks, as `--keep-workspace` does.
+        info: the properties of the job's source.
+        keep_frames: whether to keep the frames and checkpoints of encoded chunks, as
+            `--keep-workspace` does.
 
     Attributes:
         ranges: the frame indices of each chunk. An image or an animation is a single chunk.
@@ -84,11 +87,11 @@ class ChunkStore:
         return self.ranges[min(index // len(self.ranges[0]), len(self.ranges) - 1)]
 
     def is_encoded(self, chunk: range) -> bool:
-        """Returns whether a chunk has a record."""
+        """Returns whether a chunk is encoded, which is the case once its record file exists."""
         return self.workspace.record_file(chunk).exists()
 
     def is_ready(self, chunk: range) -> bool:
-        """Returns whether a chunk is open and all its frames are saved."""
+        """Returns whether a chunk is not encoded yet, and has all its frames saved."""
         return not self.is_encoded(chunk) and self._has_all_frames(chunk)
 
     def open_chunks(self) -> list[range]:
@@ -96,9 +99,9 @@ class ChunkStore:
         return [chunk for chunk in self.ranges if not self.is_encoded(chunk)]
 
     def prepare(self) -> None:
-        """Takes over the chunks of an earlier run. The workspace must be locked.
+        """Checks which chunks of an earlier run can be reused. The workspace must be locked.
 
-        Chunks that are damaged, or were made with other settings, become open again.
+        Chunks that are damaged, or were made with other settings, are deleted, to be encoded again.
 
         Raises:
             UsageError: a chunk has other settings, and its frames are gone. Nothing was deleted.
@@ -117,7 +120,7 @@ class ChunkStore:
             for directory in self.workspace.chunk_directory.glob(f"{_STAGING_PREFIX}*"):
                 shutil.rmtree(directory)
             self.discard_damaged()
-            self._delete_frames(self.workspace.encoded_chunks())  # a kill may have interrupted this
+            self._delete_frames(self.workspace.encoded_chunks())  # a killed run leaves frames
         if self._keep_frames and any(
             map(self._are_frames_deleted, self.workspace.encoded_chunks())
         ):
@@ -127,11 +130,11 @@ class ChunkStore:
             )
 
     def store(self, chunk: range, write: Callable[[Path, str], list[Path]]) -> None:
-        """Writes a chunk, flushes it to disk, records it, and only then deletes its frames.
+        """Writes, flushes and records a chunk, and only then deletes the chunk's saved frames.
 
         Args:
-            write: receives a directory and a file stem, as `write_chunk` does, and returns the
-                files that it has written there.
+            write: a function that encodes the chunk. Like `write_chunk`, it receives a directory
+                and a file stem, and returns the files that it has written there.
 
         Raises:
             WorkspaceError: the disk is full or not writable.
@@ -154,7 +157,7 @@ class ChunkStore:
 
     @timed("verifying")
     def discard_damaged(self) -> None:
-        """Reopens each chunk whose files do not match its record, with a warning that names it."""
+        """Deletes each chunk whose files do not match its record, and warns about the damage."""
         for chunk in self.workspace.encoded_chunks():
             damaged = self._find_damaged_file(chunk)
             if damaged is None:
@@ -190,7 +193,7 @@ class ChunkStore:
             self.workspace.move_marker.unlink(missing_ok=True)
 
     def check_disk_space(self) -> None:
-        """Logs a warning if the frames that are still to be stylized are unlikely to fit."""
+        """Logs a warning if the disk is unlikely to hold the frames that remain to be stylized."""
         info = self._info
         frame_count = info.frames - len(self.workspace.finished_frames())
         if self._kind == "video" and not self._keep_frames:  # other outputs are as large as frames
@@ -230,7 +233,10 @@ class ChunkStore:
         return [self.workspace.chunk_directory / name for name in record.digests] if record else []
 
     def _find_damaged_file(self, chunk: range) -> Path | None:
-        """Returns the record of an encoded chunk or one of its files, if that is not intact."""
+        """Returns the first damaged or missing file of an encoded chunk, or None.
+
+        The chunk's record counts as one of the files.
+        """
         record = self._read_record(chunk)
         if record is None:
             return self.workspace.record_file(chunk)
@@ -255,6 +261,7 @@ class ChunkStore:
         )
 
     def _discard(self, chunk: range) -> None:
+        """Deletes a chunk's files and record, so that the chunk no longer counts as encoded."""
         for file in [*self._list_files(chunk), self.workspace.record_file(chunk)]:
             file.unlink(missing_ok=True)
 
@@ -271,7 +278,8 @@ class ChunkStore:
                 self.workspace.frame_file(index).unlink(missing_ok=True)
         checkpoints = self.workspace.find_checkpoints(range(self._info.frames))
         needed = set()
-        for chunk in self.open_chunks():  # needs its own checkpoints, and the last one before it
+        # An open chunk needs its own checkpoints, and the last checkpoint before its start.
+        for chunk in self.open_chunks():
             first, stop = (bisect_left(checkpoints, index) for index in (chunk.start, chunk.stop))
             needed.update(checkpoints[max(first - 1, 0) : stop])
         for index in set(checkpoints) - needed:

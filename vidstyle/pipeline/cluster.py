@@ -2,8 +2,8 @@
 
 Each task stylizes one shot, or one segment of a long shot, and encodes the chunks that its frames
 complete. Tasks write to the job's workspace, so no images pass through Ray. If a worker dies,
-another worker resumes from the last checkpoint. Chunks that are ready but not encoded after that,
-or from the start, get tasks of their own.
+another worker resumes from the last checkpoint. A chunk whose frames are all saved, but which is
+not encoded when the job starts or when the other tasks have ended, gets its own encoding task.
 """
 
 from __future__ import annotations
@@ -50,34 +50,36 @@ Resources = Mapping[str, float]
 """Amounts of "CPU" and "GPU", which a node has or a task reserves."""
 
 _MAX_LOCKED_JOBS = 128
-"""Jobs of a batch that are submitted at once. Each job's lock is an open file, and macOS allows a
-process 256 open files."""
+"""Largest number of jobs of a batch that are submitted at once. Each job's lock is an open file,
+and macOS allows a process 256 open files."""
 _MAX_TASK_RETRIES = 20
-"""How often Ray restarts a task whose worker has died."""
+"""Largest number of times that Ray restarts a task whose worker has died."""
 
 
 class _WorkOrder(NamedTuple):
-    """What a worker needs to know about a job, apart from the frames of its task."""
+    """The description of a job that is sent to a worker with each of the job's tasks."""
 
     job: Job
     submission_id: UUID
+    """Identifies one submission of the job, so that a worker knows when to reread the inputs."""
     keep_workspace: bool
     working_directory: str
     """The directory to which the job's paths are relative."""
     threads: int
+    """Number of threads that a task may use."""
 
 
 class _Submission:
-    """A job and its tasks on Ray."""
+    """A job that is submitted to Ray, with the job's running tasks and workspace lock."""
 
     def __init__(self, job: Job, keep_workspace: bool, ray: Any, resources: Resources) -> None:
         self.job = job
         self.tasks: list[Any] = []
         """One `ray.ObjectRef` per task that has not ended."""
         self.error: Exception | None = None
-        """Why the job could not be submitted, in whole or in part."""
+        """The error that prevented the submission of the job, in whole or in part, if any."""
         self.lock = ExitStack()
-        """Closing the stack cancels the tasks, then unlocks the workspace."""
+        """Holds the workspace lock. Closing the stack cancels the tasks, then releases the lock."""
         self._ray = ray
         self._resources = resources
         threads = max(int(resources["CPU"]), 1)
@@ -86,7 +88,7 @@ class _Submission:
             info = job.check_inputs()
             self.frame_count = info.frames
             self._chunks = ChunkStore(job, info, keep_workspace)
-        except Exception as error:  # a corrupt input must not stop the others
+        except Exception as error:  # a corrupt input must not stop the other jobs
             self.frame_count, self.error = 0, error
 
     def start(self, frames_per_worker: float) -> None:
@@ -172,7 +174,9 @@ class _Submission:
 def stylize_on_ray(
     jobs: Sequence[Job], workers: int, progress: Progress, keep_workspace: bool
 ) -> Generator[tuple[Job, Exception | None], None, None]:
-    """Stylizes and encodes jobs on the same device into their workspaces, which stay locked.
+    """Stylizes and encodes jobs into their workspaces with Ray, without joining the chunks.
+
+    All jobs must name the same device. Each workspace is locked until the job's tasks have ended.
 
     Yields each job once its tasks have ended, with the error that prevented its submission, if any.
     A failed task is logged and leaves chunks open, for `stylize` to complete. Closing the generator
@@ -201,7 +205,7 @@ def stylize_on_ray(
 
 
 def on_local_device(job: Job) -> Job:
-    """Returns the job with the device `auto` if this process lacks the one that it names.
+    """Returns the job, with the device changed to `auto` if this process lacks the job's device.
 
     The head node may have no GPU, and Ray shows each worker its own GPU as `cuda:0`.
     """
@@ -213,7 +217,7 @@ def on_local_device(job: Job) -> Job:
 
 
 def task_resources(nodes: Sequence[Resources], workers: int, device: str) -> Resources:
-    """Returns the largest reservation with which `workers` tasks fit on the nodes at once.
+    """Returns the most CPUs and GPUs per task with which `workers` tasks fit on the nodes at once.
 
     A task cannot span nodes or GPUs. If the nodes have room for more such tasks, Ray runs more.
 
@@ -243,19 +247,28 @@ def task_resources(nodes: Sequence[Resources], workers: int, device: str) -> Res
 
 
 def _live_nodes(ray: Any) -> list[Resources]:
+    """Returns the resources of each node of the cluster that is alive."""
     return [node["Resources"] for node in ray.nodes() if node["Alive"]]
 
 
 def _fits(resources: Resources, node: Resources) -> bool:
+    """Returns whether a node has all the resources that one task reserves."""
     return all(node.get(name, 0) >= amount for name, amount in resources.items())
 
 
 def plan_segments(
     job: Job, source: Source, workspace: Workspace, frames_per_worker: float
 ) -> Iterator[Segment]:
-    """Splits the unfinished end of each long shot, unless an earlier run has. Yields all segments.
+    """Yields the segments of all shots, after splitting long shots for parallel stylization.
 
-    A shot's segments come last to first, so that each finds its end keyframe in the workspace.
+    Only the unfinished end of a shot is split, and the split is saved in the workspace. A shot that
+    an earlier run has split keeps its segments, and a shot with a user keyframe stays whole.
+
+    A shot's segments are yielded last to first. Each segment blends into the first frame of the
+    next segment, and in this order can find that frame in the workspace.
+
+    Args:
+        frames_per_worker: the target length of a segment, in frames.
     """
     keyframes = read_keyframes(job.settings.style.keyframes, source)
     finished = workspace.finished_frames()
@@ -276,7 +289,7 @@ def _run_task(order: _WorkOrder, work: Segment | range) -> list[str]:
     """Stylizes a segment, or encodes the chunk with these frames. Runs in a worker.
 
     Returns:
-        The warnings that were logged, such as those about damaged files, for the user to see.
+        The warnings that were logged, such as about damaged files, for the user to see.
     """
     os.chdir(order.working_directory)
     os.environ["OMP_NUM_THREADS"] = str(order.threads)  # for `thread_count`

@@ -17,7 +17,8 @@ from vidstyle.progress import Progress
 from vidstyle.types import Frame
 
 _GAP_PX = 4
-"""Width of the white separator. It is even, since chroma subsampling needs an even width."""
+"""Width in pixels of the white bar between the two halves. The width is even, since chroma
+subsampling needs an even frame width."""
 
 
 def compare(
@@ -31,8 +32,12 @@ def compare(
 ) -> None:
     """Writes a video or image with `source` on the left and `result` on the right.
 
-    The audio is taken from `result`. `settings` are those of the job that produced it; they select
-    the time range of `source` and the encoding. Its `styles` and other inputs are never replaced.
+    The audio is taken from `result`.
+
+    Args:
+        settings: the settings of the job that produced `result`. They select the time range of
+            `source` and the encoding of the comparison.
+        styles: the job's style images. `output` may replace neither these nor any other input.
 
     Raises:
         UsageError: the output path is invalid.

@@ -14,13 +14,15 @@ from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import FloatArray, Flow
 
 _FULL_SATURATION_PX = 8
-"""Length of a flow vector that is shown fully saturated."""
+"""Length in pixels from which a flow vector is drawn in a fully saturated colour."""
 
 
 def write_debug_images(job: Job, results: Iterable[StylizedFrame]) -> Iterator[StylizedFrame]:
-    """Writes each frame's flow, warp confidence, renewed region and keyframe flag, and yields it.
+    """Passes stylized frames through, and writes their debug images if `run.debug` is set.
 
-    Black and repeated frames are copies, and get no images.
+    Each frame gets one PNG in each subdirectory of `Job.debug_directory`: `flow`, `confidence` (the
+    warp confidence), `renewed` (the region that was stylized anew) and `keyframe` (white for a
+    keyframe, else black). Black and repeated frames are copies, and get no images.
 
     Raises:
         MediaError: an image cannot be written.
@@ -41,7 +43,10 @@ def write_debug_images(job: Job, results: Iterable[StylizedFrame]) -> Iterator[S
 
 
 def _flow_to_rgb(flow: Flow) -> FloatArray:
-    """Shows direction as hue and length as saturation (Baker et al. 2011, Middlebury)."""
+    """Converts flow, (H, W, 2), to RGB in [0, 1], with direction as hue and length as saturation.
+
+    The colour coding follows the Middlebury benchmark (Baker et al. 2011).
+    """
     length, degrees = cv2.cartToPolar(flow[..., 0], flow[..., 1], angleInDegrees=True)
     hsv = np.dstack([degrees, (length / _FULL_SATURATION_PX).clip(0, 1), np.ones_like(length)])
     return np.asarray(cv2.cvtColor(hsv, cv2.COLOR_HSV2RGB), np.float32)

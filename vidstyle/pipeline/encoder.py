@@ -31,9 +31,10 @@ class _UnreadableFrameError(Exception):
 
 
 class ChunkEncoder:
-    """Turns saved frames into chunks, one chunk at a time. Use it as a context manager.
+    """Composites saved frames and encodes them into chunks, one chunk at a time.
 
-    Leaving the `with` block abandons a chunk that is being encoded, and keeps the chunk's frames.
+    Use the encoder as a context manager. Leaving the `with` block abandons a chunk that is being
+    encoded, and keeps the chunk's frames.
     """
 
     def __init__(self, inputs: JobInputs, chunks: ChunkStore) -> None:
@@ -55,9 +56,9 @@ class ChunkEncoder:
         self._background.close()
 
     def advance(self, index: int) -> None:
-        """Notes that a frame is saved. If the frame begins a chunk, encodes the previous chunk.
+        """Notes that a frame is saved, and starts encoding a chunk once the next chunk begins.
 
-        The call waits for the encoder if that is more than `MAX_BACKLOG_FRAMES` behind.
+        The call blocks if the background thread is more than `MAX_BACKLOG_FRAMES` frames behind.
 
         Raises:
             WorkspaceError: an earlier chunk could not be written.
@@ -70,12 +71,15 @@ class ChunkEncoder:
         self._collect(wait=self._backlog_frames > MAX_BACKLOG_FRAMES)
 
     def finish(self) -> None:
-        """Encodes the chunk of the last saved frame if that chunk is ready, and waits for it."""
+        """Encodes the last saved frame's chunk, if all its frames are saved, and waits."""
         self._submit_current_chunk()
         self._collect(wait=True)
 
     def encode_ready_chunks(self, progress: Progress) -> None:
-        """Encodes all ready chunks on the calling thread, and reports the stage "encoding"."""
+        """Encodes each remaining chunk whose frames are all saved, on the calling thread.
+
+        Progress is reported as the stage "encoding".
+        """
         self._collect(wait=True)
         self._current_chunk = None
         frame_count = self._inputs.source.info.frames
@@ -83,12 +87,13 @@ class ChunkEncoder:
             self.encode(chunk, lambda index: progress.stage("encoding", index / frame_count))
 
     def encode(self, chunk: range, on_frame: Callable[[int], object] | None = None) -> None:
-        """Encodes a chunk on the calling thread, if the chunk is ready.
+        """Encodes a chunk on the calling thread, if the chunk is not encoded and has all frames.
 
-        Damaged frames are deleted with a warning. The chunk then stays open, for the next pass.
+        Damaged frames are deleted with a warning. The chunk then stays unencoded until the job has
+        stylized those frames again.
 
         Args:
-            on_frame: receives the index of each frame before the frame is encoded.
+            on_frame: a function that receives the index of each frame before the frame is encoded.
 
         Raises:
             WorkspaceError: the chunk cannot be written.
@@ -103,6 +108,7 @@ class ChunkEncoder:
                 self._delete_damaged_frames(chunk)
 
     def _submit_current_chunk(self) -> None:
+        """Waits for the background thread, then hands it the chunk of the last saved frame."""
         self._collect(wait=True)
         self._backlog_frames = 0
         if self._current_chunk is not None:
@@ -117,6 +123,8 @@ class ChunkEncoder:
     def _write(
         self, chunk: range, on_frame: Callable[[int], object] | None, directory: Path, stem: str
     ) -> list[Path]:
+        """Composites and encodes a chunk into `directory`, and returns the files written."""
+
         def report_frames() -> Iterator[Frame]:
             for frame in self._composite_frames(chunk):
                 if self._is_cancelled:
@@ -133,7 +141,7 @@ class ChunkEncoder:
         return self._inputs.open_schedule()
 
     def _composite_frames(self, chunk: range) -> Iterator[Frame]:
-        """Returns the frames of a chunk as the output shows them."""
+        """Returns a chunk's stylized frames, with masks, strength and colour settings applied."""
         settings = self._inputs.job.settings
         has_alpha = self._inputs.output_info.has_alpha
         if not (has_alpha or shows_content(self._schedule.shows_content, settings)):

@@ -1,4 +1,4 @@
-"""Reads the files of a job, and hands them to a `Stylizer`."""
+"""Reads the input files of a job, and builds a `Stylizer` from their contents."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from vidstyle.types import Frame, ImageArray, MediaInfo
 
 
 class JobInputs:
-    """The source, styles, masks and user keyframes of a job.
+    """The opened source, styles, masks and user keyframes of a job, ready for stylization.
 
     Args:
-        job: must have passed `Job.check_inputs`.
-        on_step: called after every optimiser step.
-        max_side: downscales frames to at most this many pixels per side, for previews.
+        job: a job that has passed `Job.check_inputs`.
+        on_step: a function that is called after every optimiser step.
+        max_side: the longest side, in pixels, to which frames are downscaled for previews.
 
     Raises:
         UsageError: the device or flow estimator is not available, or no user keyframe was edited.
@@ -66,12 +66,13 @@ class JobInputs:
 
     @cached_property
     def schedule(self) -> StyleSchedule:
-        """The result of `open_schedule` for the thread that stylizes."""
+        """The style weights and masks of each frame, for use by the stylizing thread only."""
         return self.open_schedule()
 
     def open_schedule(self) -> StyleSchedule:
-        """Returns the style weights and masks of each frame. Call `track_masks` first.
+        """Returns a new schedule of the style weights and masks of each frame.
 
+        Call `track_masks` first, or the objects to track are selected in each frame independently.
         A schedule keeps its position in the mask files, so each thread needs its own schedule.
         """
         info = self.source.info
@@ -80,17 +81,20 @@ class JobInputs:
 
     @property
     def context(self) -> ShotContext:
-        """The argument of `stylize_shot`."""
+        """The optimiser, flow estimator, styles and user keyframes that `stylize_shot` needs."""
         return self._stylizer.shot_context(self.schedule, self._keyframes, self._on_step)
 
     def stylize_frame(self, index: int) -> StylizedFrame:
-        """Stylizes one frame independently of its neighbours, and times that."""
+        """Stylizes one frame independently of its neighbours, and records the time in `seconds`."""
         frame = next(self.source.frames(index))
         start = time.monotonic()
         (result,) = write_debug_images(self.job, stylize_shot(iter([frame]), self.context))
         return replace(result, seconds=time.monotonic() - start)
 
     def composite_frame(self, stylized: ImageArray, frame: Frame, settings: Settings) -> ImageArray:
-        """Resizes an image, (h, w, 3), to its frame, and composites it as in the output."""
+        """Resizes a stylized image, (h, w, 3), to its content frame, and composites the two.
+
+        The masks, strength and colour preservation are applied as in the job's output.
+        """
         image = resize(stylized, size_of(frame.rgb))
         return composite(image, frame, self.schedule.composite_masks(frame), settings)

@@ -1,4 +1,4 @@
-"""The description of a job, its validation and its fingerprint."""
+"""The description of a job, its validation, and the fingerprint that decides if it can resume."""
 
 from __future__ import annotations
 
@@ -32,16 +32,20 @@ from vidstyle.tracking import check_installed
 from vidstyle.types import MediaInfo
 
 _HASHED_WEIGHTS_BYTES = 2**20
-"""Length of the hashed prefix of the weights file. Hashing all of it would take a second."""
+"""Number of bytes at the start of the weights file that are hashed for the job's fingerprint.
+Hashing the whole file would take a second."""
 
 
 @dataclass(frozen=True)
 class Job:
-    """The paths and settings of one stylization. Picklable, so it can be sent to a worker."""
+    """The paths and settings for stylizing one input. Picklable, so it can be sent to a worker."""
 
     source: Path
+    """The input: a video, an image, a directory of frames, or a pattern such as `shot.%04d.png`."""
     styles: tuple[Path, ...]
+    """The style images. Empty if user keyframes serve as the style, or the style weight is 0."""
     output: Path
+    """The file, directory of frames or numbered sequence to write."""
     settings: Settings
 
     @classmethod
@@ -54,8 +58,8 @@ class Job:
     ) -> Self:
         """Creates a job from the arguments of `vidstyle.stylize`.
 
-        If `styles` is empty, they are taken from `style.schedule`. For texture synthesis (a content
-        weight of 0), the style defaults to the source.
+        If `styles` is empty, the styles are taken from `style.schedule`. For texture synthesis (a
+        content weight of 0), the style defaults to the source.
 
         Raises:
             UsageError: there is no style, or there are both styles and a schedule.
@@ -78,7 +82,11 @@ class Job:
 
     @property
     def workspace_directory(self) -> Path:
-        """`OUTPUT.vidstyle`, beside the output or in `run.workspace`. The path is absolute."""
+        """The absolute path of the job's workspace: `OUTPUT.vidstyle`, beside the output.
+
+        If `run.workspace` is set, the workspace lies in that directory, and its name starts with a
+        hash of the output's path.
+        """
         stem = self.output.absolute()
         if self.settings.run.workspace is not None:
             # Outputs of the same name in different directories must not share a workspace.
@@ -89,7 +97,10 @@ class Job:
 
     @property
     def debug_directory(self) -> Path | None:
-        """The job's own part of `run.debug`, which the jobs of a batch share."""
+        """The job's subdirectory of `run.debug`, named after the output. None if that is unset.
+
+        Each job has a subdirectory because the jobs of a batch share `run.debug`.
+        """
         debug = self.settings.run.debug
         return debug and debug / self.output.name
 
@@ -108,7 +119,7 @@ class Job:
         return paths
 
     def open_source(self) -> Source:
-        """Opens the selected range of the input."""
+        """Opens the job's input, with the frame range, rate and size of `settings.run`."""
         return open_source(self.source, self.settings.run)
 
     def check(self, overwrite: bool = False) -> None:
@@ -132,7 +143,15 @@ class Job:
                 ) from None
 
     def check_inputs(self) -> MediaInfo:
-        """Like `check`, but ignores the output. Returns the properties of the source."""
+        """Validates the source, styles, user keyframes and masks, but not the output.
+
+        Returns:
+            The properties of the source, such as its size and number of frames.
+
+        Raises:
+            UsageError: a path or setting is invalid.
+            MediaError: a file cannot be read.
+        """
         source = self.open_source()
         self.check_styles()
         check_keyframes(self.settings.style.keyframes, source)
@@ -148,7 +167,12 @@ class Job:
         return source.info
 
     def check_styles(self) -> None:
-        """Validates the style images and their settings, which all jobs of a batch share."""
+        """Validates the style images and their settings, which all jobs of a batch share.
+
+        Raises:
+            UsageError: a style is not an image, or the style and mask settings do not fit together.
+            MediaError: an image cannot be read.
+        """
         check_init_image(self.settings)
         for path in self.styles:
             if existing_frames(path):
@@ -172,7 +196,8 @@ class Job:
     def fingerprint(self) -> dict[str, str]:
         """The file hashes and setting values that determine the stylized frames, by name.
 
-        The name of a file counts only where it selects a frame.
+        A job reuses the frames in its workspace only if they were saved with an equal fingerprint.
+        Files count by their contents; a file's name counts only where the name selects a frame.
 
         Raises:
             WeightsError: the weights cannot be found or downloaded.
@@ -223,7 +248,11 @@ class Job:
         return Workspace(self.workspace_directory, self.fingerprint, model)
 
     def with_saved_model(self) -> Self:
-        """Returns the job with the model on which its workspace began, if it may use either."""
+        """Returns a copy of the job that uses the network recorded in the job's workspace.
+
+        A job that fell back to VGG-16 thus resumes with VGG-16. The job is unchanged unless
+        `run.model` is "prefer-vgg19" and `run.weights` is unset.
+        """
         run = self.settings.run
         if run.model != "prefer-vgg19" or run.weights:
             return self
@@ -231,7 +260,7 @@ class Job:
         return self.with_run(model=model)
 
     def with_run(self, **changes: object) -> Self:
-        """Returns the job with other values in the `run` section of its settings."""
+        """Returns a copy of the job with changed fields in `settings.run`, without validation."""
         run = self.settings.run.model_copy(update=changes)
         return replace(self, settings=self.settings.model_copy(update={"run": run}))
 

@@ -14,17 +14,21 @@ from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Step
 
 LOSS_TERMS = (*LossWeights._fields, "out_of_range")
+"""Names of the logged loss terms. `out_of_range` is the penalty on pixel values outside [0, 1]."""
 _COLUMNS = ("frame", "step", *LOSS_TERMS, "total")
+"""Header row of the CSV file."""
 
 
 class LossLog:
-    """A CSV file with one row per optimiser step. Steps are numbered from 1 in each frame.
+    """A CSV file with the weighted loss terms of each optimiser step, one row per step.
+
+    Steps are numbered from 1 in each frame. A term that a step does not use is left empty.
 
     Args:
-        resume: append to the log of the interrupted run, if that is what `path` holds.
+        resume: whether to append, if the job has finished frames and `path` holds a loss log.
 
     Raises:
-        UsageError: `path` is not writable, or exists.
+        UsageError: `path` is not writable, or exists and may be neither replaced nor appended to.
     """
 
     def __init__(self, path: Path, job: Job, overwrite: bool, resume: bool) -> None:
@@ -39,12 +43,16 @@ class LossLog:
         check_file(path, overwrite or self._append)
 
     def start(self) -> None:
-        """Creates the file, unless it is continued. Raises MediaError if it cannot be written."""
+        """Creates the CSV file with its header row, unless an earlier log is being continued.
+
+        Raises:
+            MediaError: the file cannot be written.
+        """
         if not self._append:
             self._write(_COLUMNS, "w")
 
     def step(self, step: Step) -> None:
-        """Appends a row. Raises MediaError if it cannot be written."""
+        """Appends the row of one optimiser step. Raises MediaError if the write fails."""
         self._steps[step.frame] += 1
         terms = [f"{step.losses[name]:.7g}" if name in step.losses else "" for name in LOSS_TERMS]
         total = f"{sum(step.losses.values()):.7g}"
@@ -63,5 +71,6 @@ class LossLog:
 
 
 def _is_loss_log(path: Path) -> bool:
+    """Returns whether a file starts with the header row of a loss log."""
     with path.open("rb") as file:
         return file.readline().strip() == ",".join(_COLUMNS).encode()

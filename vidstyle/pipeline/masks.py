@@ -31,6 +31,7 @@ from vidstyle.types import BoolMask, Frame, Mask, MaskReader, MediaInfo
 logger = logging.getLogger(__name__)
 
 MAX_MASK_SIDE_PX = 1920
+"""Longest side, in pixels, of the frames in which objects are tracked, and of the saved masks."""
 
 
 def tracked_masks_path(job: Job) -> Path:
@@ -39,10 +40,12 @@ def tracked_masks_path(job: Job) -> Path:
 
 
 def track_masks(job: Job, progress: Progress) -> None:
-    """Tracks the objects that `mask.select` or `mask.paths` select in the first frame of a shot.
+    """Tracks the selected objects through a job's video, and saves one mask per object and frame.
 
-    Writes to `tracked_masks_path`, and continues from the masks that an interrupted job left there.
-    Does nothing if no object is to be tracked.
+    The points of `mask.select` select an object in the first frame of the video, and the masks of
+    `mask.paths` in the first frame of each shot. Tracking writes to `tracked_masks_path`, and
+    continues from the masks that an interrupted job left there. The function does nothing if no
+    object is to be tracked.
 
     Raises:
         UsageError: no object is selected in any shot.
@@ -53,7 +56,7 @@ def track_masks(job: Job, progress: Progress) -> None:
     directory = tracked_masks_path(job)
     if not settings.mask.tracks_objects:
         return
-    # A small output must not cost the model any detail.
+    # Ignore `run.size`, so that SAM 2 sees the source's detail even if the output is small.
     unscaled = job.with_run(size=None).open_source()
     source = unscaled.downscale(MAX_MASK_SIDE_PX)
     device = resolve_device(settings.run.device)
@@ -75,7 +78,7 @@ def track_masks(job: Job, progress: Progress) -> None:
                 for index in masks.track(first, select(first), shot.frames, device):
                     progress.stage("tracking masks", index / source.info.frames)
             if len(masks.absent) == source.info.frames:
-                shutil.rmtree(masks.path)  # or the next run would accept them
+                shutil.rmtree(masks.path)  # or the next run would accept the empty masks
                 problem = "is on no object" if settings.mask.select else "is black"
                 flag = "--select" if settings.mask.select else "--mask"
                 raise UsageError(
@@ -103,7 +106,7 @@ def track_masks(job: Job, progress: Progress) -> None:
 def open_masks(job: Job, info: MediaInfo) -> list[MaskReader]:
     """Opens the masks of a job, for frames of the size and rate in `info`.
 
-    Before `track_masks`, the objects to track are selected in each frame independently.
+    Until `track_masks` has run, the objects to track are selected in each frame independently.
 
     Raises:
         MediaError: a mask cannot be read.
@@ -120,9 +123,10 @@ def open_masks(job: Job, info: MediaInfo) -> list[MaskReader]:
 
 
 def object_selectors(settings: Settings, info: MediaInfo) -> list[Callable[[Frame], BoolMask]]:
-    """Returns one function per mask, from the first frame of a shot to the object's coarse mask.
+    """Returns one function per mask, which segments the object in the first frame of a shot.
 
-    The points of `mask.select` refer to frame 0, so they select nothing in other frames.
+    Each function returns a boolean mask of `coarse_size`. The points of `mask.select` refer to
+    frame 0, so they select nothing in other frames.
     """
     device = resolve_device(settings.run.device)
 
@@ -134,7 +138,7 @@ def object_selectors(settings: Settings, info: MediaInfo) -> list[Callable[[Fram
             return np.zeros(coarse_size(size_of(frame.rgb)), np.bool_)
         unscaled = open_source(info.path).info
         points = [Point(p.x / unscaled.width, p.y / unscaled.height) for p in settings.mask.select]
-        # One prompt per point, since a joint one fails for points on different objects.
+        # One prompt per point, since a joint prompt fails for points on different objects.
         return np.logical_or.reduce([segment(frame.rgb, [point], device) for point in points])
 
     if settings.mask.select:
@@ -144,6 +148,7 @@ def object_selectors(settings: Settings, info: MediaInfo) -> list[Callable[[Fram
 
 
 def _select_matte(select: Callable[[Frame], BoolMask], frame: Frame) -> Mask:
+    """Segments an object in one frame, without tracking, and returns the object's alpha matte."""
     return matte(frame.rgb, select(frame))
 
 
@@ -158,26 +163,30 @@ def format_frames(numbers: Iterable[int]) -> str:
 
 
 class MaskDirectory:
-    """The masks of one object, as one image per frame."""
+    """A directory with the alpha mattes of one tracked object, as one grey image per frame."""
 
     def __init__(self, path: Path) -> None:
         path.mkdir(parents=True, exist_ok=True)
         self.path = path
         self.absent: set[int] = set()
-        """Indices of the frames that were written with an empty mask."""
+        """Indices of the frames in which the object's mask was found to be empty."""
 
     def file(self, index: int) -> Path:
-        """Returns the path of a frame's mask, which exists once it has been written."""
+        """Returns the path of a frame's mask file, whether or not the file exists yet."""
         return self.path / frame_name(index)
 
     def read(self, index: int) -> Mask | None:
-        """Returns the mask of a frame, or None if it has not been written."""
+        """Returns a frame's mask, (H, W) in [0, 1], or None if the mask has not been written."""
         if not self.file(index).exists():
             return None
         return np.asarray(read_image(self.file(index))[..., 0] / np.float32(255), np.float32)
 
     def write(self, frame: Frame, coarse_mask: BoolMask) -> None:
-        """Writes the alpha matte of a coarse mask, unless the frame has one."""
+        """Upsamples a coarse mask to an alpha matte and saves it, unless the frame's file exists.
+
+        Raises:
+            WorkspaceError: the mask cannot be written.
+        """
         if not coarse_mask.any():
             self.absent.add(frame.index)
         file = self.file(frame.index)
@@ -188,10 +197,20 @@ class MaskDirectory:
     def track(
         self, first: Frame, mask: BoolMask, frames: Iterator[Frame], device: torch.device
     ) -> Iterator[int]:
-        """Writes the missing masks of consecutive frames, and yields the index of each.
+        """Tracks the object through consecutive frames, writing each mask and yielding its index.
 
-        Continues from the last saved mask that shows the object. For the arguments and errors,
-        see `tracking.track.track`.
+        Frames at the start that already have a mask are skipped. Tracking then continues from the
+        last saved mask that shows the object.
+
+        Args:
+            first: the frame in which the object is known.
+            mask: the object's boolean mask in `first`, (h, w), of any size.
+            frames: the frames after `first`, or the frames before `first` in reverse order.
+
+        Raises:
+            UsageError: Transformers is not installed.
+            WeightsError: SAM 2 cannot be loaded.
+            WorkspaceError: a mask cannot be written.
         """
         self.write(first, mask)
         for frame in frames:
@@ -211,5 +230,5 @@ class MaskDirectory:
 
 
 def write_mask(path: Path, mask: Mask) -> None:
-    """Writes a mask as a grey image."""
+    """Writes a mask, (H, W) in [0, 1], as an 8-bit grey image."""
     write_image(path, (255 * mask).round().astype(np.uint8))

@@ -28,13 +28,19 @@ if TYPE_CHECKING:
     from vidstyle.temporal.driver import StylizedFrame
 
 _MAX_THUMBNAIL_SIDE_PX = 320
+"""Longest side, in pixels, at which the previewed frame is stylized and shown."""
 _MARGIN_PX = 24
+"""Space around and between the cells of the contact sheet, in pixels."""
 _CAPTION_HEIGHT_PX = 48
+"""Height reserved for the two-line caption below each thumbnail, in pixels."""
 _MIN_CAPTION_WIDTH_PX = 200
+"""Smallest width of a cell, in pixels, which leaves room for the caption of a narrow thumbnail."""
 _COLUMNS = 4
+"""Largest number of cells in a row of the contact sheet."""
 _MAX_PREVIEW_STEPS = 6
+"""Upper limit on `optimize.first_iterations` in a preview that uses the pruned network."""
 _PRUNING_SPEEDUP = 3
-"""Of one image."""
+"""Assumed time to stylize one image with the full network, relative to the pruned network."""
 
 
 def preview(
@@ -51,9 +57,10 @@ def preview(
     estimated run time of the full job.
 
     Args:
-        source, styles: as for `vidstyle.stylize`, but the images of a directory of styles are
-            used one at a time.
-        presets: settings by the name to show.
+        source: a video, an image, a directory of frames, or a pattern such as `shot.%04d.png`.
+        styles: style images to blend. The images in a directory of styles are alternatives, and
+            get one cell each.
+        presets: the settings to compare, keyed by the name to show in the caption.
         sheet: the path of the output image.
 
     Raises:
@@ -97,7 +104,11 @@ def preview(
 
 
 def preview_settings(settings: Settings) -> Settings:
-    """Returns settings with the pruned network and few steps, if that predicts their result."""
+    """Returns faster settings for a preview: the pruned network, and few optimiser steps.
+
+    The settings are returned unchanged if such a preview would not predict the full result: when
+    the network width is set explicitly, or the method uses no colour transfer.
+    """
     if settings.optimize.network_width != "auto" or not settings.method.color_transfer:
         return settings
     steps = min(settings.optimize.first_iterations, _MAX_PREVIEW_STEPS)
@@ -106,10 +117,15 @@ def preview_settings(settings: Settings) -> Settings:
 
 
 def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) -> float:
-    """Estimates the run time of a full job as a multiple of that of its preview.
+    """Estimates the run time of a full job as a multiple of the run time of its preview.
 
-    Assumes a single shot, and a cost that is linear in the side length rather than the area, since
-    only the refinement stage runs at full resolution. `info` describes the job's source.
+    The estimate assumes a single shot, and a cost that is linear in the side length rather than the
+    area, since only the refinement stage runs at full resolution.
+
+    Args:
+        stylized: the previewed frame, at preview size.
+        info: the properties of the full job's source.
+        settings: the full job's settings, before `preview_settings`.
     """
     max_side = settings.run.size or max(info.size)
     scale = max_side / max(stylized.frame.rgb.shape)
@@ -139,7 +155,7 @@ def _draw_contact_sheet(cells: Sequence[tuple[ImageArray, str]]) -> ImageArray:
         y = _MARGIN_PX + row * stride_y
         thumbnail = Image.fromarray(to_uint8(image))
         thumbnail.thumbnail((width, height))
-        # Cuts off a long caption of the cell before.
+        # Paint over the previous cell's caption where it extends into this cell.
         draw.rectangle((x - _MARGIN_PX, y, sheet_width, y + stride_y), "white")
         sheet.paste(thumbnail, (x, y))
         draw.text((x, y + height + 8), caption, "black", font_size=16)

@@ -23,10 +23,10 @@ if TYPE_CHECKING:
     from vidstyle.pipeline.inputs import JobInputs
 
 _MAX_PASSES = 3
-"""How often a run stylizes and encodes what is missing. Passes after the first repair damaged
-files. The limit keeps a failing disk from making the run endless."""
+"""Largest number of passes in which a run stylizes and encodes the missing frames. Passes after the
+first repair damaged files. The limit keeps a failing disk from making the run endless."""
 
-# torch takes seconds to load, so modules that need it are imported after validation.
+# torch takes seconds to load, so modules that need torch are imported after validation.
 
 
 @translate_memory_errors()
@@ -56,8 +56,9 @@ def stylize(
         source: a video, an image, a directory of frames, or a pattern such as `shot.%04d.png`.
         styles: one or more style images. May be empty with `style.schedule` or `style.keyframes`,
             or to synthesise a texture from `source` with a content weight of 0.
-        output: its suffix selects the format. A trailing slash selects a directory of frames.
-        settings: a whole configuration, instead of `preset`.
+        output: the path of the result, whose suffix selects the format. A trailing slash selects a
+            directory of frames.
+        settings: a complete `Settings` object, to use instead of `preset`.
         preset: the name of a preset, or the path of a settings file.
         overwrite: replace an existing output.
         fresh: delete the workspace of an earlier run instead of resuming.
@@ -67,7 +68,7 @@ def stylize(
         workers: the number of shots, or segments of long shots, to stylize in parallel. Requires
             Ray.
         loss_log: a CSV file for the weighted loss terms of every optimiser step. A resumed job
-            appends to it. Cannot be combined with `workers`.
+            appends to the file. Cannot be combined with `workers`.
         **keywords: settings, named like the flags: `style_scale=2` for `--style-scale 2`.
 
     Returns:
@@ -146,7 +147,7 @@ def _complete_chunks(inputs: JobInputs, chunks: ChunkStore, progress: Progress) 
     track_masks(inputs.job, progress)
     frame_count = inputs.source.info.frames
     with ChunkEncoder(inputs, chunks) as encoder:
-        encoder.encode_ready_chunks(progress)  # an interrupted run may have left some
+        encoder.encode_ready_chunks(progress)  # an interrupted run may have left ready chunks
         for _ in range(_MAX_PASSES):
             finished_count = len(chunks.workspace.finished_frames())
             if finished_count < frame_count:

@@ -14,10 +14,11 @@ from vidstyle.temporal.driver import Checkpoint, StylizedFrame
 from vidstyle.types import ImageArray
 
 FrameCallback = Callable[[int, Path], object]
-"""Receives the index and file of a saved frame."""
+"""A function that receives the index and the file of each saved frame."""
 
 _MAX_PENDING_FRAMES = 32
-"""Frames arrive one keyframe interval at a time, so the queue must hold a typical interval."""
+"""Number of frames that may wait to be saved before stylization pauses. Frames arrive one keyframe
+interval at a time, so the queue must hold a typical interval."""
 
 
 def save_frames(
@@ -26,15 +27,17 @@ def save_frames(
     segment_start: int,
     on_frame: FrameCallback,
 ) -> None:
-    """Saves frames and their checkpoints. An interrupted call saves the frames it has received.
+    """Saves stylized frames and their checkpoints to the workspace, in background threads.
 
-    Frames that are finished already are skipped: an earlier run may have got past its checkpoint.
+    An interrupted call still saves the frames that it has received. Frames that are already saved
+    or encoded are skipped, since an earlier run may have got past its last checkpoint.
 
     Args:
-        frames: consecutive frames of one segment.
+        frames: consecutive frames of one segment (a shot, or a part of a long shot).
         segment_start: the index of the segment's first frame.
-        on_frame: called on the calling thread, in order, for each frame that is saved: at once for
-            the first frame, and for the others when a later frame arrives or `frames` ends.
+        on_frame: a function that is called on the calling thread, in order, for each saved frame:
+            at once for the first frame, and for the other frames when a later frame arrives or
+            `frames` ends.
 
     Raises:
         WorkspaceError: a frame or checkpoint cannot be saved.
@@ -70,5 +73,6 @@ def save_frames(
         finally:
             if last is not None:
                 wait([last])  # leaving the queue would cancel the pending frames
-    if last is not None:  # the frames after the last frame are finished, or begin a segment
+    # No run needs the last frame's checkpoint: the next frame is finished, or begins a segment.
+    if last is not None:
         workspace.checkpoint_file(last.result()).unlink(missing_ok=True)

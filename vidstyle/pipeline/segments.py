@@ -1,7 +1,8 @@
 """Stylizes shots into the workspace, whole or as segments that workers stylize in parallel.
 
-A segment is stylized like a shot, but with the colour transfer of the whole shot. Its last keyframe
-interval blends into the first frame of the next segment.
+A segment is a run of consecutive frames of one shot. A segment is stylized like a shot, but with
+the colour transfer of the whole shot. The segment's last keyframe interval blends into the first
+frame of the next segment. A frame is *unfinished* if it is neither saved nor encoded.
 """
 
 from __future__ import annotations
@@ -32,14 +33,17 @@ from vidstyle.types import Frame, ImageArray, Shot
 logger = logging.getLogger(__name__)
 
 _MIN_SEGMENT_INTERVALS = 3
-"""Each segment starts with a full optimisation, which a shorter one would not repay."""
+"""Smallest length of a segment, in keyframe intervals. Each segment starts with a full
+optimisation, whose cost a shorter segment would not repay."""
 
 
 class Segment(NamedTuple):
-    """Consecutive frames of one shot, or all frames of the shot. The ranges hold frame indices."""
+    """A run of consecutive frames that one worker stylizes: a whole shot, or a part of a shot."""
 
     shot: range
+    """Frame indices of the whole shot."""
     frames: range
+    """Frame indices of the segment."""
 
 
 def stylize_shots(inputs: JobInputs, encoder: ChunkEncoder, on_frame: FrameCallback) -> None:
@@ -67,7 +71,8 @@ def stylize_segment(
 ) -> None:
     """Stylizes the unfinished frames of a segment, and hands them to the encoder.
 
-    Segments can be stylized in any order. For `on_frame`, see `save_frames`.
+    Segments can be stylized in any order. `on_frame` receives the index and file of each saved
+    frame, in order, on the calling thread.
 
     Raises:
         WorkspaceError: a frame or a chunk cannot be saved.
@@ -78,9 +83,9 @@ def stylize_segment(
 
 
 def find_gaps(workspace: Workspace, frames: range) -> list[range]:
-    """Returns ranges that cover the unfinished frames among `frames`.
+    """Returns ranges that cover the indices in `frames` that are neither saved nor encoded.
 
-    Ranges less than a chunk apart are merged, since no checkpoint may lie between them.
+    Ranges less than a chunk apart are merged, since there may be no checkpoint between them.
     """
     gaps: list[range] = []
     for index in sorted(set(frames) - workspace.finished_frames()):
@@ -105,10 +110,10 @@ def _fill_gap(
     encoder: ChunkEncoder,
     on_frame: FrameCallback,
 ) -> None:
-    """Stylizes a gap, starting from the segment's last checkpoint before the gap.
+    """Stylizes and saves a range of unfinished frames, from the last checkpoint before the range.
 
     Args:
-        frames: from the start of the gap to the end of the segment.
+        frames: the content frames from the start of the gap to the end of the segment.
     """
 
     def report(index: int, file: Path) -> None:
@@ -142,7 +147,10 @@ def frame_range(shot: Shot) -> range:
 
 
 def split_evenly(frames: range, count: int, temporal: TemporalSettings) -> list[int]:
-    """Returns the first frames of up to `count` segments of equal length, except the first one."""
+    """Returns the frame indices at which to split `frames` into up to `count` equal segments.
+
+    There are fewer segments if they would be too short. An empty list means no split.
+    """
     if temporal.weight:
         if temporal.keyframe_interval == 1:  # the published method has no frames to blend
             return []
@@ -154,7 +162,7 @@ def split_evenly(frames: range, count: int, temporal: TemporalSettings) -> list[
 
 
 def load_segments(workspace: Workspace, shot: range) -> list[Segment]:
-    """Returns the segments of a shot as the workspace records them: one, unless it was split."""
+    """Returns a shot's segments as the workspace records them. An unsplit shot is one segment."""
     bounds = pairwise([shot.start, *workspace.load_split(shot.start), shot.stop])
     return [Segment(shot, range(start, stop)) for start, stop in bounds]
 
@@ -166,6 +174,7 @@ def _stylize(
     frames: Iterator[Frame],
     checkpoint: Checkpoint | None = None,
 ) -> Iterator[StylizedFrame]:
+    """Lazily stylizes frames of a segment, with the colour transfer of the segment's whole shot."""
     shot_frames = None if segment.frames == segment.shot else _decode(inputs, segment.shot)
     end = _end_keyframe(inputs, segment, workspace)
     return stylize_shot(frames, inputs.context, checkpoint, end, shot_frames)
@@ -176,7 +185,11 @@ def _decode(inputs: JobInputs, indices: range) -> Iterator[Frame]:
 
 
 def _end_keyframe(inputs: JobInputs, segment: Segment, workspace: Workspace) -> EndKeyframe | None:
-    """Returns the first frame of the next segment, or of the video if this closes a loop."""
+    """Returns the frame into which the end of a segment blends, or None if there is no such frame.
+
+    That frame is the first of the next segment, or the first of the video if the segment closes a
+    loop. Its stylized image is read from the workspace, or computed if it is not saved yet.
+    """
     if segment.frames.stop < segment.shot.stop:
         index = segment.frames.stop
     elif _closes_loop(inputs, segment.shot):
@@ -202,6 +215,6 @@ def _closes_loop(inputs: JobInputs, shot: range) -> bool:
     last = inputs.source.info.frames - 1
     if not (inputs.job.settings.temporal.loop and last in shot):
         return False
-    # The cuts that are named lie inside the video, not between its ends.
+    # Reset `section`: the cuts of `run.cuts` lie inside the video, not between its two ends.
     ends = (replace(frame, section=0) for frame in inputs.source.frames_at([last, 0]))
     return 0 in shot or len([*split_shots(ends)]) == 1

@@ -26,9 +26,13 @@ from vidstyle.types import ImageArray, ImageUint8, to_uint8
 logger = logging.getLogger(__name__)
 
 _EXPORT_INTERVAL_SECONDS = 2
+"""Time between the frames of a shot that `export_keyframes` writes, in seconds."""
 _EDIT_BLUR_SIGMA_PX = 2
+"""Standard deviation, in pixels, of the blur that removes compression noise from the difference
+between a user keyframe and its content frame. A wider blur would also hide thin edits."""
 _MAX_JPEG_DIFFERENCE = 32
-"""Difference between blurred images, in 8-bit levels, that compression can explain."""
+"""Largest blurred difference between a user keyframe and its content frame, in 8-bit levels, that
+compression can explain. A keyframe counts as edited only if it differs by more somewhere."""
 
 
 class UserKeyframe(NamedTuple):
@@ -36,15 +40,16 @@ class UserKeyframe(NamedTuple):
 
     file: Path
     image: ImageArray
-    """(H, W, 3) at the frame's size, composited over the frame if the file has transparency."""
+    """The painted image, (H, W, 3) at the frame's size. If the file has transparency, the image is
+    composited over the content frame."""
 
 
 def export_keyframes(
     source: Path, directory: Path, settings: Settings, overwrite: bool, styles: Iterable[Path] = ()
 ) -> None:
-    """Writes the first frame of every shot, and one every two seconds after it, as PNG files.
+    """Exports frames to paint over, as PNG files: one every two seconds from each shot's start.
 
-    It replaces neither `styles` nor any other input of the job.
+    The files may replace neither `styles` nor any other input of the job.
 
     Raises:
         UsageError: a path is invalid, or the directory has frames and `overwrite` is not set.
@@ -77,13 +82,14 @@ def check_keyframes(paths: Iterable[str], source: Source) -> None:
 
 
 def read_keyframes(paths: Iterable[str], source: Source) -> dict[int, UserKeyframe]:
-    """Returns the keyframes in the selected range that differ from their frames, by frame index.
+    """Reads the edited user keyframes in the source's selected range, keyed by frame index.
 
-    If `run.fps` drops a keyframe's frame, the next frame takes its place.
+    A keyframe counts as edited if it differs from its content frame by more than JPEG artefacts.
+    If `run.fps` drops a keyframe's frame, the keyframe applies to the next frame.
     `paths` must have passed `check_keyframes`.
 
     Raises:
-        UsageError: there are none, and some files are outside the range.
+        UsageError: the range has no edited keyframe, and some files are outside the range.
     """
     keyframes = {}
     outside = []
@@ -114,9 +120,10 @@ def _is_edited(keyframe: ImageArray, content: ImageUint8) -> bool:
 
 
 def find_keyframe_files(paths: Iterable[str], source: Source) -> Iterator[tuple[int, Path]]:
-    """Yields (frame number in the whole input, file). A file's name starts with its frame's.
+    """Yields (frame number in the whole input, file) for each user keyframe file in `paths`.
 
-    A frame can have several files, since an editor may save a JPEG next to the exported PNG.
+    A file belongs to the frame whose name, without the suffix, starts the file's name. A frame can
+    have several files, since an image editor may save a JPEG next to the exported PNG.
 
     Raises:
         UsageError: a path does not exist, or a file matches no frame.
@@ -132,7 +139,7 @@ def find_keyframe_files(paths: Iterable[str], source: Source) -> Iterator[tuple[
         return
     numbers = {Path(name).stem: number for number, name in enumerate(source.input_names())}
     for file in files:
-        prefixes = accumulate(re.findall(r"\d+|.", file.stem))  # 12 does not start with 1
+        prefixes = accumulate(re.findall(r"\d+|.", file.stem))  # so that 12 is not frame 1
         matches = [numbers[prefix] for prefix in prefixes if prefix in numbers]
         if not matches:
             raise UsageError(

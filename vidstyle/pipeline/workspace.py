@@ -1,7 +1,7 @@
 """The temporary files of a job, from which an interrupted job resumes bit-identically.
 
     OUTPUT.vidstyle/
-      job.json                      the job's fingerprint and model
+      job.json                      the job's network and fingerprint (`Job.fingerprint`)
       frames/0000512.png            a stylized frame, before compositing
       checkpoints/0000504.npz       the state after a keyframe
       chunks/0000250-0000499.mp4    a chunk: these frames, composited and encoded
@@ -10,7 +10,7 @@
       masks/                        tracked masks; see `vidstyle.pipeline.masks`
 
 The numbers are frame indices. A frame is *finished* if the frame is in `frames/` or in a chunk.
-No other record of progress exists, so deleting a damaged file makes the job compute it again.
+No other record of progress exists, so deleting a damaged file makes the job recompute the file.
 
 The process that runs the job locks the directory. Ray workers do not: two workers that stylize the
 same segment write identical files.
@@ -38,8 +38,11 @@ from vidstyle.types import ImageArray
 logger = logging.getLogger(__name__)
 
 CHUNK_FRAMES = 250
-"""Frames per chunk. x264 inserts a keyframe this often anyway, so shorter chunks would enlarge the
-output. Longer chunks would need more temporary space: 250 frames of 1080p take 1.6 GB."""
+"""Number of frames per chunk, the part of a video that is encoded at a time.
+
+x264 inserts a keyframe this often anyway, so shorter chunks would enlarge the output. Longer chunks
+would need more temporary space: 250 frames of 1080p take 1.6 GB.
+"""
 MASKS_DIRECTORY = "masks"
 """Name of the subdirectory of a workspace that holds the tracked masks."""
 _PNG_OPTIONS = cv2.IMWRITE_PNG_COMPRESSION, 0, cv2.IMWRITE_PNG_FILTER, cv2.IMWRITE_PNG_FILTER_NONE
@@ -48,7 +51,11 @@ the space, and takes ten times as long."""
 
 
 def read_manifest(directory: Path) -> dict[str, Any]:
-    """Returns the contents of a workspace's `job.json`, or an empty dict if the file is missing."""
+    """Returns the contents of a workspace's `job.json`, or an empty dict if the file is missing.
+
+    Raises:
+        WorkspaceError: the file is not valid JSON.
+    """
     try:
         return json.loads((directory / "job.json").read_bytes())
     except (FileNotFoundError, NotADirectoryError):
@@ -61,8 +68,9 @@ class Workspace:
     """The directory with a job's temporary files. As a context manager, it holds the job's lock.
 
     Args:
-        directory: see `Job.workspace_directory`.
-        fingerprint: see `Job.fingerprint`. Needed only to enter the workspace.
+        directory: the path of the workspace, from `Job.workspace_directory`.
+        fingerprint: the file hashes and settings that determine the frames, from `Job.fingerprint`.
+            The fingerprint is needed only to use the workspace as a context manager.
         model: the name of the job's network, for `Job.with_saved_model`.
 
     Attributes:
@@ -111,7 +119,10 @@ class Workspace:
         return any(frames) or bool(self.encoded_chunks())
 
     def _prepare(self) -> None:
-        """Checks the saved manifest against this job's, or starts an empty workspace."""
+        """Checks that saved frames have this job's fingerprint, or else empties the workspace.
+
+        Only a workspace without frames is emptied. Tracked masks are kept if the manifest matches.
+        """
         manifest = {"model": self._model, **self._fingerprint}
         saved = read_manifest(self.directory)
         if saved and self._has_frames():
@@ -125,7 +136,7 @@ class Workspace:
                     "use --fresh to delete the frames, or choose another output"
                 )
             return
-        for subdirectory in self.directory.glob("*/"):  # an interrupted deletion leaves some
+        for subdirectory in self.directory.glob("*/"):  # remains of an interrupted deletion
             if subdirectory.name != MASKS_DIRECTORY or saved != manifest:
                 shutil.rmtree(subdirectory)
         _write_json(self.directory / "job.json", manifest)
@@ -151,7 +162,7 @@ class Workspace:
         return self.directory / "frames" / f"{index:07}.png"
 
     def record_file(self, chunk: range) -> Path:
-        """Returns the path of a chunk's record, which exists once the chunk has been encoded."""
+        """Returns the path of a chunk's JSON record, which exists once the chunk is encoded."""
         return self.chunk_directory / f"{chunk[0]:07}-{chunk[-1]:07}.json"
 
     def saved_frames(self) -> set[int]:
@@ -159,7 +170,7 @@ class Workspace:
         return {int(file.stem) for file in self.directory.glob("frames/[0-9]*.png")}
 
     def encoded_chunks(self) -> list[range]:
-        """Returns the frame indices of each chunk that has a record, in order."""
+        """Returns the range of frame indices of each encoded chunk, in ascending order."""
         records = sorted(self.chunk_directory.glob("[0-9]*-[0-9]*.json"))
         bounds = (map(int, record.stem.split("-")) for record in records)
         return [range(first, last + 1) for first, last in bounds]
@@ -170,7 +181,11 @@ class Workspace:
         return self.saved_frames().union(*self.encoded_chunks())
 
     def save_frame(self, index: int, image: ImageArray) -> None:
-        """Saves a stylized frame. Raises WorkspaceError if the disk is full or not writable."""
+        """Saves a stylized frame, (H, W, 3), as an uncompressed PNG.
+
+        Raises:
+            WorkspaceError: the disk is full or not writable.
+        """
         path = self.frame_file(index)
         with translate_write_errors(path):
             _write_png(path, image)
@@ -189,12 +204,12 @@ class Workspace:
         return self.directory / "checkpoints" / f"{index:07}.npz"
 
     def find_checkpoints(self, frames: range) -> list[int]:
-        """Returns the indices of those `frames` that have a checkpoint, in ascending order."""
+        """Returns the frame indices in `frames` that have a checkpoint, in ascending order."""
         indices = (int(file.stem) for file in self.directory.glob("checkpoints/[0-9]*.npz"))
         return sorted(index for index in indices if index in frames)
 
     def load_checkpoint(self, frames: range) -> tuple[int, dict[str, Any]]:
-        """Loads the last intact checkpoint among `frames`.
+        """Loads the last intact checkpoint among `frames`, and deletes damaged ones after it.
 
         Returns:
             The index of the first frame after the checkpoint, and the checkpoint's arrays. Without
@@ -213,7 +228,7 @@ class Workspace:
         return frames.start, {}
 
     def save_checkpoint(self, index: int, arrays: Mapping[str, Any], segment_start: int) -> None:
-        """Saves the checkpoint of a keyframe, after `save_frame` for it and for all earlier frames.
+        """Saves a keyframe's checkpoint. The keyframe and all earlier frames must be saved first.
 
         The checkpoint replaces the segment's earlier checkpoints in the same chunk. Each chunk thus
         keeps its last checkpoint, from which a damaged frame of the next chunk is recomputed.
@@ -232,7 +247,7 @@ class Workspace:
     # Segments ---------------------------------------------------------------------------------
 
     def load_split(self, shot_start: int) -> list[int]:
-        """Returns the first frames of a shot's segments, except the first segment's.
+        """Returns the frame indices at which a shot is split into segments, if there are any.
 
         Raises:
             WorkspaceError: the file with the split is damaged.
@@ -244,12 +259,16 @@ class Workspace:
             raise WorkspaceError(f"{file} is damaged; delete the file and run again") from None
 
     def save_split(self, shot_start: int, starts: list[int]) -> None:
-        """Records where a shot is split, for `load_split`. May raise WorkspaceError."""
+        """Records the frame indices at which a shot is split into segments, for `load_split`.
+
+        Raises:
+            WorkspaceError: the disk is full or not writable.
+        """
         with translate_write_errors(self.directory):
             _write_json(self._split_file(shot_start), starts)
 
     def split_frames(self) -> set[int]:
-        """Returns the indices of all frames at which a shot is split."""
+        """Returns the frame indices at which any shot of the job is split into segments."""
         shot_starts = (int(file.stem) for file in self.directory.glob("splits/[0-9]*.json"))
         return {index for shot_start in shot_starts for index in self.load_split(shot_start)}
 

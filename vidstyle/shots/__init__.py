@@ -16,8 +16,8 @@ The updates aim at two properties, which `tests/shots/test_properties.py` checks
 
 1. The brightness of the result does not jump, unless the brightness of the scene does.
 2. The result does not depend on how the shot began. Two seconds after a change, the colours and
-   the steadiness are about those of a shot that starts there. Scenery that stays in view keeps its
-   colours while an object passes.
+   the temporal consistency are about the same as in a shot that starts there. Scenery that stays in
+   view keeps its colours while an object passes.
 
-Where the two conflict, the slow error is preferred to the sudden error.
+Where the two properties conflict, a slow error is preferred to a sudden error.
 """

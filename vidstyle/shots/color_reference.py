@@ -18,18 +18,23 @@ from vidstyle.shots.exposure import measure_contrast
 from vidstyle.types import FloatArray
 
 _COLOR_TOLERANCE = 0.3
-"""Difference of colours, relative to the contrast, that counts as a change. With less, ordinary
-motion would make the colours drift. With more, a changed scene could stay dull."""
+"""Colour difference, as a fraction of the frame's contrast, that counts as a change. With a lower
+value, ordinary motion would make the colours drift. With a higher value, a changed scene could stay
+dull."""
 _MIN_CONTRAST = 0.04
-"""Contrast, in RGB units, that is assumed of flatter frames, so that noise is no change."""
+"""Lower limit of the contrast (the standard deviation of colours in [0, 1]) that scales
+`_COLOR_TOLERANCE`. Without the limit, the noise of a flat frame would count as a change."""
 _ADAPTATION_SECONDS = 2.0
-"""Time from a change to the end of the adaptation, including the delay."""
+"""Time from a change of the scene until the reference frame has adapted, including the delay."""
 _DELAY_SECONDS = 1.25, 0.25
-"""Longest and shortest time for which a pixel must differ before it enters the background model.
-The longest applies while at most half of the frame has changed, which may be a passing object. The
-shortest applies once the whole frame has changed, and only has to outlast a flash."""
+"""Longest and shortest time for which a pixel must differ before entering the background model.
+
+The longest delay applies while at most half of the frame has changed, which may be a passing
+object. The shortest delay applies once the whole frame has changed, and only has to outlast a
+flash.
+"""
 _BACKGROUND_SIDE_PX = 64
-"""Longer side of the background model."""
+"""Longer side of the background model, in pixels."""
 
 
 class ColorReference(NamedTuple):
@@ -38,24 +43,26 @@ class ColorReference(NamedTuple):
     image: FloatArray
     """The reference frame, (h, w, 3) at the working resolution, roughly in [0, 1]."""
     background: FloatArray
-    """A thumbnail of the scene without passing objects, (n, m, 3) in [0, 1]."""
+    """Background model: a thumbnail of the scene without passing objects, (n, m, 3) in [0, 1]."""
     changed_seconds: FloatArray
-    """For how long each pixel has differed from `background`, (n, m)."""
+    """Time for which each pixel of the video has differed from `background`, (n, m)."""
     remaining_seconds: float = 0.0
-    """Time until `image` has become the current frame. It is 0 unless an adaptation is running."""
+    """Time until `image` has become the current frame, or 0 if no adaptation is running."""
 
     @classmethod
     def start(cls, frame: FloatArray) -> ColorReference:
-        """Returns the reference that consists of a frame, (h, w, 3) in [0, 1]."""
+        """Returns a reference whose image and background model are a frame, (h, w, 3) in [0, 1]."""
         thumbnail = resize(frame, fit_size(size_of(frame), _BACKGROUND_SIDE_PX), "area")
         return cls(frame, thumbnail, np.zeros(size_of(thumbnail), np.float32))
 
     def follow(self, frame: FloatArray, brightness: float, seconds: float) -> ColorReference:
-        """Returns the reference after a frame. Outside adaptations, `image` is the same object.
+        """Returns the colour reference, updated with the next frame.
+
+        Unless an adaptation is running, the result's `image` is the same object as `self.image`.
 
         Args:
-            frame: (h, w, 3) in [0, 1].
-            brightness: the frame's `Exposure.brightness`.
+            frame: the next frame at the working resolution, (h, w, 3) in [0, 1].
+            brightness: the factor in (0, 1] by which the frame is dimmed (`Exposure.brightness`).
             seconds: the time since the previous frame.
         """
         if self.remaining_seconds:
@@ -84,7 +91,8 @@ class ColorReference(NamedTuple):
             return self.start(frame)
         # An adaptation after a short delay has time to spare, and slows down towards its end.
         step = seconds / min(self.remaining_seconds, _ADAPTATION_SECONDS - max(_DELAY_SECONDS))
-        # The result's contrast is inverse to the reference's. This keeps a dark room's rise even.
+        # The result's contrast is inversely proportional to the reference's contrast. The step is
+        # corrected for that, so that the result of a darkened room brightens at an even pace.
         ratio = max(measure_contrast(self.image) / (measure_contrast(frame) + 1e-3), 1)
         step = step * ratio / (1 - step + step * ratio)
         matched = _match_colors(frame / np.float32(brightness), self.image)

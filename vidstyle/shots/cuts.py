@@ -1,9 +1,11 @@
 """Shot boundary detection.
 
 There is a cut between two frames if they are uncorrelated, and much less correlated than the pairs
-before and after them. This rejects fast action, in which no pair is correlated, but not its ends.
-Frames are high-pass filtered first, so that flashes, fades and lighting have no effect.
-A shot also ends where stable letterbox bars come or go, since they are found once per shot.
+of frames before and after. The second condition rejects fast action, in which no pair is
+correlated, though not the start and end of such action. Frames are high-pass filtered first, so
+that flashes, fades and lighting have no effect.
+
+A shot also ends where stable letterbox bars come or go, since bars are found once per shot.
 """
 
 from __future__ import annotations
@@ -27,23 +29,32 @@ from vidstyle.shots.bars import (
 from vidstyle.types import FloatArray, Frame, ImageUint8, Shot
 
 _THUMBNAIL_SIZE = (64, 64)
+"""(height, width), in pixels, of the grey thumbnails by which frames are compared."""
 _CENTER = np.s_[8:-8, 8:-8]
-"""The part of a thumbnail that is searched in the next. Its margin is the largest motion."""
+"""The part of a thumbnail that is searched for in the next thumbnail. The margin around this part
+is the largest motion that the search can follow."""
 _HIGH_PASS_SIGMA_PX = 2
+"""Standard deviation, in thumbnail pixels, of the blur that separates detail from lighting."""
 _MAX_CUT_CORRELATION = 0.25
-"""In twelve test clips, frames of different shots reach at most 0.18."""
+"""Correlation from which two frames always belong to one shot. In twelve test clips, frames of
+different shots reach at most 0.18."""
 _MIN_CORRELATION_RATIO = 2.5
-"""Mean correlation of the neighbouring pairs over that at a cut. See docs/performance.md."""
+"""Factor by which the mean correlation of the neighbouring pairs of frames must exceed the
+correlation across a cut. With a lower factor, fast action gives false cuts. See
+docs/performance.md."""
 _MAX_CUT_UNCHANGED_FRACTION = 0.9
-"""With more unchanged pixels, the background stays, as when a subject enters a black stage."""
+"""Largest fraction of thumbnail pixels that may stay unchanged across a cut. If more pixels stay,
+the background is still there, as when a subject enters a black stage."""
 _MAX_BLANK_STD = 1.0
 """Standard deviation, in 8-bit levels, below which a frame is blank, as in a fade through black."""
 _MAX_FADE_STEP = 16
-"""Mean absolute difference, in 8-bit levels, between consecutive frames of a fade."""
+"""Largest mean absolute difference, in 8-bit levels, between a blank frame and the next frame of a
+fade. A blank frame below this level also counts as black."""
 _MAX_DUPLICATE_DIFFERENCE = 0.5
 """Mean absolute difference, in 8-bit levels, up to which a frame is a duplicate."""
 MAX_DUPLICATES = 7
-"""Most repetitions of a frame that animation or a conversion of the frame rate explains."""
+"""Most consecutive repetitions of a frame that animation or a conversion of the frame rate
+explains."""
 
 
 @dataclass(slots=True)
@@ -52,15 +63,20 @@ class _FrameGroup:
 
     frames: list[Frame]
     thumbnail: FloatArray
+    """The grey thumbnail that represents the group, in [0, 255]."""
     correlation: float | None
-    """Correlation with the previous group, if there is one."""
+    """Correlation of the thumbnail with the previous group's thumbnail. None for the first
+    group."""
 
 
 def split_shots(frames: Iterable[Frame]) -> Iterator[Shot]:
-    """Splits a video at its cuts, and where `Frame.section` changes. Dissolves are not detected.
+    """Splits a video into shots, at cuts and where letterbox bars come or go.
 
-    Frames are read lazily, with a lookahead of up to 16, or 40 where bars begin.
-    Advancing to the next shot discards the unread frames of the current one.
+    A change of `Frame.section`, which marks the cuts that the user gave, starts a shot too.
+    Dissolves are not detected.
+
+    Frames are read lazily, with a lookahead of up to 16 frames, or 40 where bars begin. Advancing
+    to the next shot discards the unread frames of the current shot.
     """
     shots = groupby(_assign_shot_indices(frames), key=lambda pair: (pair[0], pair[1].section))
     for index, (_, members) in enumerate(shots):
@@ -73,7 +89,7 @@ def _assign_shot_indices(frames: Iterable[Frame]) -> Iterator[tuple[int, Frame]]
     """Yields every frame with the number of cuts that were detected before it."""
     shot_index = 0
     previous = None
-    area = None  # between the shot's bars, if it has any
+    area = None  # the region between the shot's bars, if the shot has bars
     has_moving_bars = False
     groups = _group_duplicates(frames)
     ahead = [*islice(groups, 1)]
@@ -89,7 +105,7 @@ def _assign_shot_indices(frames: Iterable[Frame]) -> Iterator[tuple[int, Frame]]
         if not has_moving_bars and own_area != area and image[own_area].shape != image.shape:
             bars_come = previous is not None and fills_bars(previous.frames[0].rgb, own_area)
             if bars_come or area is None:
-                window = [frame for one in (group, *ahead) for frame in one.frames]
+                window = [frame for pending in (group, *ahead) for frame in pending.frames]
                 while len(window) < STABLE_BAR_FRAMES and (later := next(groups, None)):
                     ahead.append(later)
                     window += later.frames
@@ -104,7 +120,11 @@ def _assign_shot_indices(frames: Iterable[Frame]) -> Iterator[tuple[int, Frame]]
 
 
 def _is_cut(previous: _FrameGroup, group: _FrameGroup, following: _FrameGroup | None) -> bool:
-    """Returns whether `group` starts a shot. If it is an outlier, `following` skips over it."""
+    """Returns whether there is a cut between `previous` and `group`.
+
+    If `group` is an outlier between two frames that match, there is no cut, and
+    `following.correlation` is overwritten by the correlation of `following` with `previous`.
+    """
     if group.correlation is None or group.correlation >= _MAX_CUT_CORRELATION:
         return False
     is_unchanged = np.abs(group.thumbnail - previous.thumbnail) <= _MAX_DUPLICATE_DIFFERENCE
@@ -115,11 +135,12 @@ def _is_cut(previous: _FrameGroup, group: _FrameGroup, following: _FrameGroup | 
         if across > max(_MAX_CUT_CORRELATION, following.correlation or 0):
             following.correlation = across
             return False
-    around = [one.correlation for one in (previous, following) if one and one.correlation]
+    around = [other.correlation for other in (previous, following) if other and other.correlation]
     return fmean(around or [1]) > _MIN_CORRELATION_RATIO * group.correlation
 
 
 def _group_duplicates(frames: Iterable[Frame]) -> Iterator[_FrameGroup]:
+    """Groups each frame with the duplicate or blank frames after it, up to `MAX_DUPLICATES`."""
     group = None
     for frame in frames:
         thumbnail = _thumbnail(frame.rgb)
@@ -140,7 +161,7 @@ def _group_duplicates(frames: Iterable[Frame]) -> Iterator[_FrameGroup]:
 
 
 def _thumbnail(image: ImageUint8) -> FloatArray:
-    """Returns the downscaled luma in [0, 255]."""
+    """Returns the luma of an RGB image at `_THUMBNAIL_SIZE`, in [0, 255]."""
     gray = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
     return np.asarray(resize(gray, _THUMBNAIL_SIZE, "area"), np.float32)
 
@@ -151,8 +172,11 @@ def _is_blank(thumbnail: FloatArray) -> bool:
 
 
 def _correlation(previous: FloatArray, current: FloatArray) -> float:
-    """Returns the peak normalised cross-correlation of two high-pass filtered thumbnails."""
-    if _is_blank(previous):  # a leading card ends with a cut, unless it fades
+    """Returns the peak normalised cross-correlation of two high-pass filtered thumbnails.
+
+    If `previous` is blank, the result is 1 if `previous` is black or fades into `current`, else 0.
+    """
+    if _is_blank(previous):  # a plain opening card ends with a cut, unless the card fades
         is_black = previous.mean() < _MAX_FADE_STEP
         return float(is_black or np.abs(current - previous).mean() < _MAX_FADE_STEP)
     template = high_pass(previous, _HIGH_PASS_SIGMA_PX)[_CENTER]

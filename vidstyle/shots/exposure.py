@@ -23,43 +23,53 @@ from vidstyle.types import FloatArray, ImageUint8
 MAX_LOOKAHEAD_FRAMES = 64
 """Most frames that are held in memory to find the end of a fade, or the next user keyframe."""
 _OPACITY_LEVELS = 22, 30
-"""`Levels.highlight` up to which a frame is black, and from which a frame is fully stylized."""
+"""Two values of `Levels.highlight`, in 8-bit levels. Up to the first value, a frame is black and
+stays unstylized. From the second value on, a frame is fully stylized."""
 _HIGHLIGHT_EXPONENT = 5
-"""Weights pixels by this power of their level. With less, a starry sky would count as black."""
+"""Power of a pixel's level by which the pixel is weighted in `Levels.highlight`. With a lower
+power, a starry sky would count as black."""
 _MIN_BRIGHTNESS = 0.05
-"""Lowest gain that is undone before stylization. A lower gain would amplify rounding errors."""
+"""Lowest `Exposure.gain` that is undone before stylization. Undoing a lower gain would amplify
+rounding errors."""
 _DIMMING_GAINS = 0.85, 0.95
-"""Gain below which a frame counts as dimmed, and gain above which it counts as fully bright.
-Ordinary motion changes the gain by a few per cent."""
+"""Two values of `Exposure.gain`. Below the first value, a frame counts as dimmed, and above the
+second value as fully bright. Ordinary motion changes the gain by a few per cent."""
 _BACKGROUND_GAINS = 0.7, 0.9
-"""Gain of the background below which the result may turn black, and gain above which the result may
-not darken at all."""
+"""Two ratios of the background's level to its level in full light. Below the first ratio, the
+result may turn black. Above the second ratio, the result may darken only in a fade."""
 _RECOVERY_SECONDS = 1.0
 """Time in which the style appears on a black background, if no fade sets the pace."""
 _MIN_FADE_STEP = 0.005
-"""Smallest relative change of the contrast between two frames that are not repetitions."""
+"""Relative change of the contrast below which a frame counts as a repetition, not as a fade
+step."""
 _MAX_FADE_STEP = 0.6
-"""Largest step of a fade, as a fraction of the whole fade. A title that pops up has one step."""
+"""Largest change of contrast in one step of a fade, as a fraction of the whole fade's change. The
+limit rejects a title that pops up in a single step."""
 _MAX_SHAPE_CHANGE = 0.25
 """Tolerance on the exponent k in `Levels.deviation` ∝ `Levels.contrast` ** k. The exponent is 1 in
 a fade, and 2 for a subject that leaves the view."""
 
 
 class Levels(NamedTuple):
-    """Brightness statistics of a frame, in 8-bit levels. They do not depend on positions."""
+    """Brightness statistics of a frame, in 8-bit levels, computed from the histogram alone."""
 
     highlight: float
-    """Level of the brightest parts, whatever their area (a Lehmer mean)."""
+    """Level of the frame's brightest parts, whatever their area (a Lehmer mean)."""
     background: float
     """Median level plus `MAX_BLACK_LEVEL`. The offset keeps noise on black from changing ratios."""
     contrast: float
-    """Standard deviation. On a flat background, it grows with the root of a subject's area."""
+    """Standard deviation of the levels. On a flat background, the standard deviation grows with the
+    square root of a subject's area."""
     deviation: float
-    """Mean absolute deviation. On a flat background, it grows with a subject's area."""
+    """Mean absolute deviation of the levels. On a flat background, this deviation grows in
+    proportion to a subject's area."""
 
     @classmethod
     def measure(cls, image: ImageUint8) -> Levels:
-        """Measures an image, (H, W, 3). The level of a pixel is its largest channel."""
+        """Measures the highlights, background and contrast of (H, W, 3), in 8-bit levels.
+
+        The level of a pixel is the pixel's largest channel.
+        """
         red, green, blue = cv2.split(image)
         values = cv2.max(cv2.max(red, green), blue)
         counts = cv2.calcHist([values], [0], None, [256], [0, 256]).ravel()
@@ -73,15 +83,18 @@ class Levels(NamedTuple):
 
     @property
     def opacity(self) -> float:
-        """How much of the style the frame gets by itself, in [0, 1]. It is 0 for a black frame."""
+        """Opacity of the stylized frame over the input, in [0, 1], judged by this frame alone.
+
+        The opacity is 0 for a black frame. `Exposure.opacity` also considers the earlier frames.
+        """
         return float(np.interp(self.highlight, _OPACITY_LEVELS, (0, 1)))
 
 
 class Exposure(NamedTuple):
-    """How dark the latest frame of a shot is shown."""
+    """The darkening of a shot's latest frame by a fade or by dimmed light."""
 
     levels: Levels
-    """The statistics of the latest frame."""
+    """The brightness statistics of the latest frame."""
     lit_background: float
     """`Levels.background` of the latest frame that was fully bright."""
     gain: float = 1.0
@@ -89,11 +102,11 @@ class Exposure(NamedTuple):
     opacity: float = 1.0
     """Opacity of the stylized frame over the input frame, in [0, 1]."""
     fade_frames: int = 0
-    """Remaining frames of the current fade, including the latest frame. It is 0 outside fades."""
+    """Number of frames left in the current fade, including the latest frame, or 0 outside fades."""
 
     @property
     def brightness(self) -> float:
-        """The factor in (0, 1] that is removed before stylization, and restored afterwards."""
+        """The dimming factor in (0, 1] that is undone before stylization and reapplied after."""
         gains = _MIN_BRIGHTNESS, *_DIMMING_GAINS
         return float(np.interp(self.gain, gains, (*gains[:2], 1)))
 
@@ -108,10 +121,12 @@ class Exposure(NamedTuple):
         """Returns the exposure of the next frame.
 
         Args:
-            levels: the statistics of that frame.
-            fade_frames: the result of `count_fade_frames` from that frame on.
-            frame, reference: that frame and the shot's reference frame, (h, w, 3) in [0, 1].
-            seconds: the time since the latest frame.
+            levels: the brightness statistics of the next frame.
+            fade_frames: the length of the fade that begins with the next frame, or 0; see
+                `count_fade_frames`.
+            frame: the next frame, (h, w, 3) in [0, 1].
+            reference: the shot's reference frame, (h, w, 3) in [0, 1].
+            seconds: the time from the latest frame to the next frame.
         """
         fade_frames = max(fade_frames, self.fade_frames - 1)
         fade_step = 0.0
@@ -124,8 +139,9 @@ class Exposure(NamedTuple):
         is_lit = gain * levels.opacity >= max(_DIMMING_GAINS)
         lit_background = levels.background if is_lit else self.lit_background
 
-        # The frame alone gives a gain and an opacity. The result follows as far as the background
-        # or a fade confirms them. Without a confirmation, it stays as bright, or brightens slowly.
+        # The frame alone gives a gain and an opacity. The result follows these values as far as the
+        # background or a fade confirms them. Without a confirmation, the result stays as bright as
+        # before, or brightens slowly.
         floor = np.interp(levels.background / lit_background, _BACKGROUND_GAINS, (0, 1))
         background_rise = 1 - np.interp(
             self.levels.background / levels.background, _BACKGROUND_GAINS, (0, 1)
@@ -133,6 +149,7 @@ class Exposure(NamedTuple):
         max_rise = max(background_rise, fade_step) + seconds / _RECOVERY_SECONDS
 
         def approach(value: float, target: float) -> float:
+            """Moves a gain or an opacity towards `target`, as far as is allowed in one frame."""
             lowest = min(floor, value * (1 + min(fade_step, 0)))
             return float(np.clip(target, lowest, value + max_rise))
 
@@ -156,10 +173,11 @@ def _measure_gain(frame: FloatArray, reference: FloatArray) -> float:
 
 
 def count_fade_frames(upcoming: Iterable[Levels]) -> int:
-    """Returns the length of the fade that begins with the first of these frames, or 0.
+    """Returns the number of frames in the fade that begins with the first `upcoming` frame, or 0.
 
     In a fade, the same shapes get steadily darker or brighter over several frames, and the fade
-    ends or starts in black. Frames are read only for as long as their contrast keeps changing.
+    ends or starts in black. `upcoming` holds the statistics of consecutive frames, and is read only
+    for as long as the contrast keeps changing, up to `MAX_LOOKAHEAD_FRAMES`.
     """
     run: list[Levels] = []
     length = 0
@@ -195,7 +213,7 @@ def _is_fade(run: list[Levels]) -> bool:
 
 
 def measure_contrast(image: np.ndarray) -> float:
-    """Returns the standard deviation of (H, W) or (H, W, 3), averaged over the channels."""
+    """Returns the standard deviation of an image, (H, W) or (H, W, 3), averaged over channels."""
     return float(cv2.meanStdDev(image)[1].mean())
 
 

@@ -1,4 +1,4 @@
-"""Measures the sensor noise of a shot, so that it does not count as motion or as a change."""
+"""Measures the sensor noise of a shot, so that noise does not count as motion or as a change."""
 
 from __future__ import annotations
 
@@ -15,38 +15,52 @@ from vidstyle.ops.warp import resize_flow, sample
 from vidstyle.types import FloatArray, Flow, ImageUint8, Size
 
 NOISE_GAP_FRAMES = 2
-"""Between two frames that are compared. A codec or a repetition can freeze the noise."""
+"""Distance, in frames, between the two frames that a noise measurement compares. Adjacent frames
+can have identical noise, because of the codec or because a frame is repeated."""
 _MEASUREMENT_INTERVAL_FRAMES = 8
-"""Noise that sets in flickers for up to this many frames. A measurement costs an optical flow."""
+"""Number of frames from one noise measurement to the next. Noise that sets in causes flicker for up
+to this many frames, but each measurement costs an optical flow."""
 _DECAY = 0.8
-"""Most by which the estimate can fall per measurement, as a factor. Frozen frames hide noise."""
+"""Smallest fraction of the noise estimate that remains after a measurement. The estimate falls
+slowly, because frozen frames hide the noise."""
 _PAIRS = 3
+"""Most pairs of frames that `measure_noise` compares."""
 _MAX_MOTION_PX = 6
-"""With more between them, the flow may fail, and the motion hides the noise anyway."""
+"""Median motion, in pixels of the working resolution, from which a pair of frames is skipped. With
+more motion, the flow may fail, and the motion hides the noise anyway."""
 _GRAIN_SIGMA_PX = 2
+"""Standard deviation, in pixels, of the high-pass filter that extracts a frame's finest detail."""
 _BLOCKS = 8, 8
+"""Rows and columns of the grid of blocks in which the noise is measured separately."""
 _CALM_QUANTILE = 0.25
-"""The blocks that differ more may show errors of the flow."""
+"""Quantile of the blocks' residuals that is taken as the noise. Blocks with larger residuals may
+show errors of the flow. At least this fraction of the blocks must also be unclipped."""
 _MAX_RESIDUAL_PER_GRAIN = 2.0
-"""Noise also shows as the finest detail of a single frame. Fast motion does not."""
+"""Upper limit of a block's residual, as a multiple of the block's finest detail. Noise also shows
+as the finest detail of a single frame, whereas the residual of fast motion does not."""
 _MAX_NOISE_LEVELS = 20
-"""Frames that differ by more show different content."""
+"""Noise, in 8-bit levels, from which a measurement counts as 0. Frames that differ by this much
+show different content."""
 _LIGHTING_SIGMA_PX = 8
-"""A change that is smoother than this is lighting."""
+"""Standard deviation, in pixels, of the blur that separates lighting from noise. The part of a
+frame difference that survives this blur counts as lighting."""
 _CLIPPED_LEVELS = 2, 253
-"""Blocks outside this range have lost their noise."""
+"""Range of a block's mean, in 8-bit levels, outside which clipping has removed the block's
+noise."""
 _CLEAN_NOISE_LEVELS = 1.5
-"""Noise that the fixed tolerances allow for. Ordinary footage has less."""
+"""Noise, in 8-bit levels, that the fixed tolerances for comparing frames already allow for.
+Ordinary footage has less noise."""
 _PEAK_TO_MEAN_RATIO = 4
+"""Assumed ratio of the largest difference that noise causes to the mean absolute difference."""
 
 
 class Noise(NamedTuple):
-    """The mean absolute difference between two frames of the same scene, in 8-bit levels."""
+    """Sensor noise: the mean absolute difference of two aligned frames, in 8-bit levels."""
 
     coarse: float = 0.0
-    """At the working resolution."""
+    """Noise at the working resolution, in 8-bit levels."""
     fine: float = 0.0
-    """At the output size."""
+    """Noise at the output size, in 8-bit levels."""
 
     def amplify(self, gain: float) -> Noise:
         """Returns the noise after the contrast has been multiplied by `gain`."""
@@ -54,18 +68,33 @@ class Noise(NamedTuple):
 
     @property
     def margin(self) -> float:
-        """The difference of colours in [0, 1] that noise can add. It is 0 for ordinary footage."""
+        """The extra tolerance that noise requires when colours in [0, 1] are compared.
+
+        The margin applies at the working resolution, and is 0 for ordinary footage.
+        """
         return _PEAK_TO_MEAN_RATIO * max(self.coarse - _CLEAN_NOISE_LEVELS, 0) / 255
 
     def follow(self, index: int, images: Sequence[ImageUint8], working_size: Size) -> Noise:
-        """Returns the noise at the frame with this index, which begins `images`, (H, W, 3)."""
+        """Returns the noise estimate for the next frame, measured anew in every eighth frame.
+
+        The estimate rises at once, and falls slowly.
+
+        Args:
+            index: the `Frame.index` of the frame.
+            images: the frame and at least `NOISE_GAP_FRAMES` later frames, each (H, W, 3). With
+                fewer frames, the measured noise is 0.
+            working_size: (height, width) of the working resolution.
+        """
         if index % _MEASUREMENT_INTERVAL_FRAMES:
             return self
         measured = measure_noise(images, working_size)
         return Noise(*np.maximum(measured, self.amplify(_DECAY)).tolist())
 
     def remove(self, difference: FloatArray) -> FloatArray:
-        """Denoises the difference of two frames in [0, 1], (h, w, C). Lighting remains."""
+        """Removes the noise from the difference, (h, w, C), of two frames in [0, 1].
+
+        Fine detail is shrunk towards 0 by `margin`. Smooth changes, such as lighting, remain.
+        """
         if not self.margin:
             return difference
         grain = high_pass(difference, _LIGHTING_SIGMA_PX)
@@ -73,7 +102,15 @@ class Noise(NamedTuple):
 
 
 def measure_noise(images: Sequence[ImageUint8], working_size: Size) -> Noise:
-    """Returns what the flow does not explain of consecutive frames, (H, W, 3)."""
+    """Measures noise as the difference between frames that optical flow does not explain.
+
+    The result is the median over a few pairs of frames. It is 0 if there are too few frames, or if
+    the frames move or differ too much for a measurement.
+
+    Args:
+        images: consecutive frames, each (H, W, 3).
+        working_size: (height, width) at which the flow and `Noise.coarse` are measured.
+    """
     pairs = [*zip(images, images[NOISE_GAP_FRAMES:], strict=False)]
     levels = []
     for large in pairs[:: len(pairs) // _PAIRS + 1]:
@@ -86,6 +123,11 @@ def measure_noise(images: Sequence[ImageUint8], working_size: Size) -> Noise:
 
 
 def _measure_residual(image: ImageUint8, other: ImageUint8, flow: Flow) -> float:
+    """Returns the mean absolute difference of `image` and the warped `other`, in 8-bit levels.
+
+    Lighting is filtered out, and the result is a low quantile over the blocks of the image. `flow`
+    points from `image` into `other`, and may have any size.
+    """
     warped = sample(other, resize_flow(flow, size_of(other)), cv2.INTER_CUBIC)
     residual = high_pass(image.astype(np.float32) - warped, _LIGHTING_SIGMA_PX)
     brightness = resize(image, _BLOCKS, "area")
@@ -93,5 +135,5 @@ def _measure_residual(image: ImageUint8, other: ImageUint8, flow: Flow) -> float
     if is_unclipped.mean() < _CALM_QUANTILE:
         return 0.0
     grain = _MAX_RESIDUAL_PER_GRAIN * high_pass(image.astype(np.float32), _GRAIN_SIGMA_PX)
-    blocks = np.minimum(*(resize(np.abs(one), _BLOCKS, "area") for one in (residual, grain)))
+    blocks = np.minimum(*(resize(np.abs(band), _BLOCKS, "area") for band in (residual, grain)))
     return float(np.quantile(blocks[is_unclipped], _CALM_QUANTILE))

@@ -24,45 +24,54 @@ from vidstyle.shots.noise import NOISE_GAP_FRAMES, Noise, measure_noise
 from vidstyle.types import FloatArray, Frame, ImageUint8, Region
 
 _MIN_REFERENCE_CONTRAST = 0.5
-"""Contrast of the first reference frame, relative to the highest contrast at the shot's start.
-With more, a passing object would often be in the reference. With less, a plain card could be."""
+"""Lowest contrast of the first reference frame, as a fraction of the highest contrast at the shot's
+start. With a higher value, a passing object would often be in the reference frame. With a lower
+value, a plain title card could become the reference frame."""
 _MIN_FADED_IN_CONTRAST = 0.9
-"""Replaces `_MIN_REFERENCE_CONTRAST` if the shot starts with a fade."""
+"""Lowest contrast of the first reference frame if the shot starts with a fade, as a fraction of the
+highest contrast at the shot's start."""
 _MAX_FRAME_SECONDS = 0.125
-"""A frame that is shown for longer counts as this long, so that no adaptation becomes a jump."""
+"""Longest time step between two frames. A frame that is shown for longer counts as this long, so
+that no adaptation of colours or exposure becomes a jump."""
 
 
 class Outlook(NamedTuple):
-    """A frame, and what the frames after it reveal; see `look_ahead`."""
+    """A frame, with the measurements that depend on the following frames; see `look_ahead`."""
 
     frame: Frame
     levels: Levels
     """The brightness statistics of the frame's active area."""
     fade_frames: int
-    """Length of the fade that begins with the frame, or 0."""
+    """Length in frames of the input's fade to or from black that begins here, or 0."""
     images: list[ImageUint8]
-    """The active area of the frame and of the next frames, for `measure_noise`."""
+    """The active areas of the frame and of the next frames, each (H, W, 3), for `measure_noise`."""
 
 
 class ShotState(NamedTuple):
-    """The measurements of a shot after a frame. `analyze_shot` returns the first state."""
+    """The measurements of a shot up to its latest frame. `analyze_shot` returns the first state."""
 
     active_area: Region
     """The part of the frames between the letterbox bars. Only the active area is stylized."""
     reference: ColorReference
+    """The reference frame to which the colour transfer is fitted, with its background model."""
     exposure: Exposure
+    """The darkening of the latest frame by a fade or by dimmed light."""
     noise: Noise
+    """The current estimate of the sensor noise."""
     time: float
-    """Presentation time of the frame in seconds."""
+    """Presentation time of the latest frame, in seconds."""
     is_painted: bool = False
-    """Whether the shot has had a user keyframe."""
+    """Whether the shot has had a user keyframe: a frame that the user painted by hand."""
 
     def shrink(self, frame: Frame) -> FloatArray:
         """Returns a frame's active area at the working resolution, (h, w, 3) in [0, 1]."""
         return resize(frame.rgb[self.active_area], size_of(self.reference.image)) / np.float32(255)
 
     def follow(self, outlook: Outlook, settings: Settings) -> ShotState:
-        """Returns the state after the next frame, except for the noise."""
+        """Returns the state with the exposure and the colour reference updated for the next frame.
+
+        The noise is left unchanged; `Noise.follow` updates the noise.
+        """
         time = float(outlook.frame.time)
         seconds = float(np.clip(time - self.time, 0, _MAX_FRAME_SECONDS))
         image = self.shrink(outlook.frame)
@@ -79,17 +88,22 @@ class ShotState(NamedTuple):
 def analyze_shot(
     frames: Iterator[Frame], count: int, max_side: int, find_bars: bool, leader: Frame | None = None
 ) -> tuple[ShotState, Iterator[Frame]]:
-    """Finds the bars, the noise and the first reference frame among the next `count` frames.
+    """Finds the letterbox bars, the noise and the first reference frame at the start of a shot.
 
-    The reference is the first frame with enough contrast. If the contrast is still rising
-    after `count` frames, as in a fade-in, more frames are read.
+    The reference frame, to which the colour transfer is fitted, is the first frame with enough
+    contrast. If the contrast is still rising after `count` frames, as in a fade-in, more frames are
+    read.
 
     Args:
+        frames: the frames of the shot. There must be at least one.
+        count: the number of frames among which the reference frame is chosen.
         max_side: the longer side of the working resolution, in pixels.
+        find_bars: whether to look for bars. If not, the active area is the whole frame.
         leader: the black frame before `frames`, if the shot begins with black frames.
 
     Returns:
-        The state before the first of `frames`, and all of `frames`.
+        The state before the first of `frames`, and an iterator over all of `frames`, including the
+        frames that the analysis has read.
     """
     candidates = [*islice(frames, count)]
     contrasts = [measure_contrast(frame.rgb) for frame in candidates]
@@ -123,11 +137,15 @@ def analyze_shot(
 
 
 def look_ahead(frames: Iterable[Frame], area: Region) -> Iterator[Outlook]:
-    """Yields the outlook of each frame. It reads a few frames ahead, or to the end of a fade."""
+    """Yields each frame as an `Outlook`, with its brightness, its fade and the next few images.
+
+    Only the active `area` is measured. Frames are read a few ahead, or up to the end of a fade.
+    """
     unread = ((frame, Levels.measure(frame.rgb[area])) for frame in frames)
     window: deque[tuple[Frame, Levels]] = deque()
 
     def peek() -> Iterator[tuple[Frame, Levels]]:
+        """Yields the upcoming frames without consuming them: they stay in `window`."""
         yield from window
         for item in unread:
             window.append(item)

@@ -2,9 +2,14 @@
 
 All state lives on the server, so a tab can be closed and reopened while a job runs.
 
-- `view` declares the components: their properties in any state, and their event handlers.
-- `page` builds them with Gradio and keeps the browser in sync.
-- `state` implements the handlers. They update the `parameters` and start background `tasks`.
+Read `state` first. This module starts the server.
+
+- `state`: the `Studio` class, which holds the state and implements the event handlers.
+- `view`: declares the page's components, with their properties and handlers, from the state.
+- `page`: builds the components with Gradio, and keeps the browser in sync.
+- `parameters`: the values of the controls, and their translation into jobs.
+- `selection`: the objects that the user has selected, and their tracked masks.
+- `tasks`: the background tasks, which preview one frame or stylize the whole input.
 """
 
 from __future__ import annotations
@@ -29,7 +34,7 @@ from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
 from vidstyle.studio.state import Studio
 
 _RETENTION_SECONDS = 7 * 24 * 3600
-"""How long uploads and their outputs stay in the cache."""
+"""Time since their last use after which uploads and their outputs are deleted, in seconds."""
 
 
 def main(source: Path | None, styles: Sequence[Path], device: str, host: str | None = None) -> None:
@@ -37,9 +42,10 @@ def main(source: Path | None, styles: Sequence[Path], device: str, host: str | N
 
     Args:
         source: a video or image to open at startup.
-        styles: style images to offer before the bundled ones.
-        device: the value of `run.device`.
-        host: see `launch`.
+        styles: style images to offer before the bundled styles.
+        device: the device to stylize on, as for `--device`.
+        host: the IPv4 address to listen on, with a generated password. None accepts only local
+            connections, without a password.
     """
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # exit at once; completed frames are on disk
     cache = Path.home() / ".cache/vidstyle/studio"
@@ -53,7 +59,7 @@ def main(source: Path | None, styles: Sequence[Path], device: str, host: str | N
 
 
 def launch(page: gr.Blocks, host: str | None) -> None:
-    """Starts the server, and prints how to reach it.
+    """Starts the web server for a page, and prints the server's URL and any password.
 
     Args:
         host: the IPv4 address to listen on, with a generated password. None accepts only local
@@ -84,7 +90,8 @@ def launch(page: gr.Blocks, host: str | None) -> None:
 def delete_expired_uploads(cache: Path) -> None:
     """Deletes the uploads that have not been used for a week, together with their outputs."""
     for upload in cache.glob("*/"):
-        if upload.stat().st_mtime < time.time() - _RETENTION_SECONDS:  # each new job updates it
+        # Each new job updates the modification time of its upload's directory.
+        if upload.stat().st_mtime < time.time() - _RETENTION_SECONDS:
             shutil.rmtree(upload)
 
 

@@ -34,7 +34,8 @@ LAUNCH_OPTIONS = {
         font_mono=["ui-monospace", "monospace"],
     ),
 }
-"""Arguments of `Blocks.launch`: local only, whatever Gradio's environment variables say."""
+"""Arguments of `Blocks.launch`. They keep the server local, whatever Gradio's environment variables
+say."""
 
 _EVENTS = ("click", "input", "select", "upload")
 """Gradio events that a component can handle with an `on_<event>` property."""
@@ -44,15 +45,19 @@ _EVENT_OPTIONS = {
     "concurrency_limit": 1,
     "api_visibility": "private",
 }
-"""Serialises the events of all tabs, since `Studio` is not thread-safe."""
+"""Options of every event listener. They make the events of all browser tabs run one at a time,
+since `Studio` is not thread-safe."""
 _POLL_INTERVAL_SECONDS = 0.4
+"""Time between a browser tab's requests for updates while a task is running, in seconds."""
 _IDLE_POLL_INTERVAL_SECONDS = 15
-"""Without a task, only another tab can change the state."""
+"""Time between a browser tab's requests for updates while no task is running, in seconds. The
+interval is long, since only another tab can then change the state."""
 _QUEUE_INTERVAL_SECONDS = 0.05
-"""Gradio's value on Windows. Its 1 ms elsewhere keeps a tenth of a core busy."""
+"""Time for which Gradio's idle event queue sleeps, in seconds. The value is Gradio's default on
+Windows; the default of 1 ms elsewhere keeps a tenth of a core busy."""
 
 Snapshot = dict[str, dict[str, Any]]
-"""The properties of each component, by name."""
+"""The state of the page: the properties of each component, keyed by the component's name."""
 
 
 def build_page(studio: Studio) -> gr.Blocks:
@@ -73,9 +78,9 @@ def build_page(studio: Studio) -> gr.Blocks:
         return components[name]
 
     def sync(previous: Snapshot) -> dict[Any, Any]:
-        """Returns the updates for a tab that displays `previous`."""
+        """Returns the component updates for a tab that currently displays the state `previous`."""
         interval = _IDLE_POLL_INTERVAL_SECONDS if studio.future.done() else _POLL_INTERVAL_SECONDS
-        render(studio, declare)  # afterwards, so that the end of a task is not missed
+        render(studio, declare)  # after choosing the interval, so as not to miss a task's end
         updates: dict[Any, Any] = {tab_snapshot: dict(current), timer: interval}
         for name, properties in current.items():
             changed = {
@@ -116,7 +121,7 @@ def build_page(studio: Studio) -> gr.Blocks:
             if name == "brush":
                 listener.then(None, js="() => window.endStroke()")
         gr.on([page.load, timer.tick], sync, tab_snapshot, outputs, **options)
-        # The file is written on demand, then downloaded through a hidden button.
+        # The exported frame is written on demand, then downloaded through a hidden button.
         export = components["export-frame"].click(
             studio.export_frame, None, components["download-frame"], **options
         )

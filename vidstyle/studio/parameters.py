@@ -18,36 +18,46 @@ from vidstyle.studio.selection import Selection
 from vidstyle.types import Frame
 
 PREVIEW_SIDE_PX = 512
-"""Longest side of the frames on the page."""
+"""Longest side, in pixels, at which frames are previewed on the page."""
 
 
 @dataclass(frozen=True)
 class Parameters:
-    """The input and everything that the user has chosen for it."""
+    """The studio's input video or image, and the values of all controls on the page."""
 
     source: Source
     selection: Selection
+    """The objects that the user has selected, which form the job's mask."""
     user_keyframes: Mapping[int, str]
-    """Image files by frame index."""
+    """Paths of the keyframes that the user has painted, keyed by frame index."""
     styles: list[str]
     """Paths of the selected style images."""
     blend_styles: bool = False
     """Whether several styles can be selected."""
     weight: float = 1.0
+    """Weight of the style loss, as for `--style-weight`."""
     scale: float = 1.0
+    """Relative stroke size, as for `--style-scale`: 2 doubles the size."""
     strength: float = 1.0
+    """Opacity of the stylized frame over the input, in [0, 1]."""
     preserve_color: float = 0.0
+    """Fraction of the input's colours to keep, in [0, 1]."""
     size: int = 0
     """Longest side of the output in pixels. 0 keeps the size of the input."""
     preset: str = "balanced"
+    """Name of the preset that supplies all other settings."""
     first_frame: int = 0
+    """Index of the first frame to stylize. `frames` swaps the two ends if they are reversed."""
     last_frame: int = 0
+    """Index of the last frame to stylize, inclusive."""
     frame: int = 0
     """Index of the previewed frame."""
     mask_mode: str | None = "exclude"
-    """How the selection is treated: "exclude" leaves it unstylized, "only" stylizes nothing
-    else, and the path of an image gives it its own style. None while it is being selected."""
+    """Treatment of the selected objects: "exclude" leaves the objects unstylized, "only" stylizes
+    nothing else, and the path of an image gives the objects that style. None while the user is
+    editing the selection."""
     device: str = "auto"
+    """The device for stylization and tracking, as for `--device`."""
 
     @property
     def frames(self) -> range:
@@ -57,7 +67,7 @@ class Parameters:
 
     @property
     def content(self) -> Frame:
-        """The previewed frame, at preview size."""
+        """The unstylized frame that is being previewed, downscaled to `PREVIEW_SIDE_PX`."""
         return _read_preview_frame(self.source, self.frame)
 
     @cached_property
@@ -76,7 +86,7 @@ class Parameters:
 
     @cached_property
     def job(self) -> Job:
-        """The job that stylizes `frames`."""
+        """The job that stylizes the chosen range of frames at the chosen output size."""
         info = self.source.info
         extension = "png" if info.kind == "image" else "mp4"
         run: dict[str, Any] = {"size": self.size or None}
@@ -90,6 +100,12 @@ class Parameters:
         )
 
     def _create_job(self, output: str, mask_path: Path, **sections: Any) -> Job:
+        """Creates a job from the preset and the controls.
+
+        Args:
+            mask_path: the selection's mask image, or its directory of masks.
+            **sections: further settings, as a dict of values for each section of `Settings`.
+        """
         styles = [*self.styles]
         keyframes = [*self.user_keyframes.values()]
         sections["style"] = {"weight": self.weight, "scale": self.scale, "keyframes": keyframes}

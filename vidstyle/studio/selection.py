@@ -1,4 +1,7 @@
-"""The objects that the user has selected with clicks and strokes, and their tracked masks."""
+"""The objects that the user has selected with clicks and drags, and their tracked masks.
+
+A *stroke* in this module is the path of one such click or drag, not a brush stroke of the style.
+"""
 
 from __future__ import annotations
 
@@ -29,20 +32,24 @@ from vidstyle.types import BoolMask, Frame, Mask
 _REVERSE_CHUNK_FRAMES = 16
 """Number of frames decoded per seek when reading a video backwards."""
 _MAX_CLICK_LENGTH = 0.02
-"""Distance from its start, relative to the frame, up to which a stroke is a click."""
+"""Distance, as a fraction of the frame's width and height, up to which two points count as the same
+click. A stroke that stays this close to its start is a click."""
 _STROKE_SAMPLES = (0.1, 0.5, 0.9)
-"""Positions along a stroke that become point prompts."""
+"""Positions along a stroke that become point prompts, as fractions of the stroke's length."""
 
 
 class Prompt(NamedTuple):
-    """The user's points in one frame, and the coarse mask that results from them."""
+    """The user's point prompts in one frame, and the mask that SAM 2 segments from the points."""
 
     points: tuple[Point, ...]
     mask: BoolMask
 
 
 class TrackedObject:
-    """One object, with its prompts by frame index. The masks of other frames come from `track`."""
+    """One selected object: the user's prompts by frame index, and the object's mask files.
+
+    The masks of the prompted frames are written at once. `track` writes the masks of other frames.
+    """
 
     def __init__(self, source: Source, prompts: dict[int, Prompt], device: torch.device) -> None:
         self.prompts = prompts
@@ -54,9 +61,9 @@ class TrackedObject:
             self.masks.write(frame, prompts[frame.index].mask)
 
     def track(self, until: int | None = None) -> Iterator[int]:
-        """Writes masks until that of frame `until` exists, or all do. Yields each frame index.
+        """Tracks the object until frame `until` has a mask, or through all frames by default.
 
-        A later call resumes tracking, after an error too.
+        Yields the index of each tracked frame. A later call resumes tracking, also after an error.
         """
         if until is not None and self.masks.file(until).exists():
             return
@@ -74,7 +81,11 @@ class TrackedObject:
         self._pending = self._track_prompts()
 
     def _track_prompts(self) -> Iterator[int]:
-        """Tracks each prompt forwards up to the next one, and the first of a shot backwards too."""
+        """Writes the object's missing masks, and yields the index of each frame.
+
+        Each prompt is tracked forwards up to the next prompt or cut. The first prompt of a shot is
+        tracked backwards too. Shots without a prompt get empty masks.
+        """
         for read in (Source.frames, _read_backwards):
             for start, prompt in reversed(self.prompts.items()):
                 shot = next(split_shots(read(self._source, start))).frames
@@ -82,23 +93,23 @@ class TrackedObject:
                 frames = takewhile(lambda frame: frame.index not in self.prompts, shot)
                 yield from self.masks.track(first, prompt.mask, frames, self._device)
         for index in range(self._source.info.frames):
-            if not self.masks.file(index).exists():  # its shot has no prompt
+            if not self.masks.file(index).exists():  # the frame's shot has no prompt
                 self.masks.write(replace(first, index=index), np.zeros_like(prompt.mask))
                 yield index
 
 
 @dataclass(frozen=True, eq=False)
 class Selection:
-    """Any number of objects, which are tracked separately and form one mask."""
+    """The objects that the user has selected. They are tracked separately, and form one mask."""
 
     source: Source
     objects: tuple[TrackedObject, ...] = ()
     directory: Path = Path()
-    """Receives the union of the objects' masks, as one image per frame."""
+    """The directory that receives the union of the objects' masks, as one image per frame."""
     previous: Selection | None = None
     """The selection before the last stroke, for undo."""
     starts_object: bool = False
-    """Whether the next stroke selects another object, instead of correcting one."""
+    """Whether the next stroke selects a new object, instead of correcting an existing object."""
 
     @property
     def absent(self) -> set[int]:
@@ -107,20 +118,25 @@ class Selection:
 
     @property
     def tracked_fraction(self) -> float:
-        """The fraction of the objects' masks that has been written. There must be an object."""
+        """The fraction of the objects' masks that is written, in [0, 1]. Requires an object."""
         counts = [len(os.listdir(tracked.masks.path)) for tracked in self.objects]
         return fmean(counts) / self.source.info.frames
 
     def mask(self, index: int) -> Mask | None:
-        """Returns the union of the objects that have been tracked to a frame, if any."""
+        """Returns the union of the objects' masks in a frame, (H, W) in [0, 1].
+
+        Objects whose tracking has not reached the frame are left out. If no object is left, the
+        result is None.
+        """
         masks = [tracked.masks.read(index) for tracked in self.objects]
         available = [mask for mask in masks if mask is not None]
         return np.maximum.reduce(available) if available else None
 
     def track(self, until: int | None = None) -> Iterator[int]:
-        """Writes the mask of frame `until`, or of all frames, to `directory`.
+        """Tracks all objects, and writes the union of their masks to `directory`.
 
-        Yields the index of each frame that it works on, so that the caller can stop and resume.
+        The union is written for frame `until` only, or for all frames by default. The generator
+        yields the index of each frame that it works on, so that the caller can stop and resume.
         """
         for tracked in self.objects:
             yield from tracked.track(until)
@@ -131,12 +147,14 @@ class Selection:
                 yield index
 
     def with_stroke(self, index: int, stroke: Sequence[Sequence[float]], device: str) -> Selection:
-        """Returns the selection after a click or stroke in frame `index`.
+        """Returns a new selection that includes the user's click or drag in frame `index`.
 
-        It adds a region to the nearest object, or removes one if it lies mostly inside the object.
+        The stroke adds a region to the nearest object, or removes a region if the stroke lies
+        mostly inside that object. If there is no object yet, or `starts_object` is set, the stroke
+        selects a new object.
 
         Args:
-            stroke: points (x, y), both as fractions of the frame width.
+            stroke: the pointer's path as points (x, y), both as fractions of the frame width.
 
         Raises:
             UsageError: an object has not been tracked to this frame, or Transformers is missing.
@@ -186,7 +204,7 @@ def _sample_stroke(stroke: Sequence[Sequence[float]], aspect_ratio: float) -> li
 
 
 def _is_near(point: Point, others: Sequence[Point]) -> bool:
-    """Returns whether one of `others` repeats the click at `point`, and thus replaces it."""
+    """Returns whether any of `others` is close enough to `point` to count as the same click."""
     return any(math.dist(point[:2], other[:2]) <= _MAX_CLICK_LENGTH for other in others)
 
 
@@ -197,7 +215,7 @@ def _to_pixels(points: Sequence[Point], mask: Mask) -> tuple[list[int], list[int
 
 
 def _read_tracked(tracked: TrackedObject, index: int) -> Mask:
-    """Returns an object's mask in a frame. Raises UsageError if tracking has not reached it."""
+    """Returns an object's mask in a frame. Raises UsageError if the frame is not tracked yet."""
     mask = tracked.masks.read(index)
     if mask is None:
         raise UsageError("tracking has not reached this frame; wait for the outline")
@@ -205,7 +223,7 @@ def _read_tracked(tracked: TrackedObject, index: int) -> Mask:
 
 
 def _distance(mask: Mask, points: Sequence[Point]) -> float:
-    """Returns the mean distance in pixels from points to a mask."""
+    """Returns the mean distance in pixels from points to a mask, or infinity for an empty mask."""
     if mask.max() <= 0.5:
         return math.inf
     distances = cv2.distanceTransform((mask <= 0.5).astype(np.uint8), cv2.DIST_L2, 3)
@@ -213,7 +231,7 @@ def _distance(mask: Mask, points: Sequence[Point]) -> float:
 
 
 def _anchor(mask: Mask, corrections: Sequence[Point]) -> Point:
-    """Returns a point deep inside a tracked mask, so that a correction keeps the rest of it."""
+    """Returns a positive point deep inside a mask, so that corrections do not lose the object."""
     inside = (mask > 0.5).astype(np.uint8)
     inside[_to_pixels(corrections, mask)] = 0
     depth = cv2.distanceTransform(np.pad(inside, 1), cv2.DIST_L2, 3)[1:-1, 1:-1]
@@ -223,7 +241,7 @@ def _anchor(mask: Mask, corrections: Sequence[Point]) -> Point:
 
 
 def make_directory(source: Source) -> Path:
-    """Creates a new directory beside the source, with which it expires."""
+    """Creates a uniquely named directory beside the source file, to be deleted with the upload."""
     return Path(tempfile.mkdtemp(prefix="studio-", dir=source.info.path.parent))
 
 

@@ -30,22 +30,24 @@ class Studio:
     One task runs at a time, in a worker thread. Methods must not be called concurrently.
 
     Args:
-        styles: the style images to offer, at least one. The first is selected.
-        device: the value of `run.device`.
+        styles: the style images to offer, at least one. The first image is selected at the start.
+        device: the device to stylize on, as for `--device`.
 
     Attributes:
-        preview: the displayed preview. Until an input is opened, it is a hidden placeholder.
-        previews: the displayed preview and complete ones, by job. Empty until an input is opened.
-        video_job: the job for the current parameters. It runs only after `start`.
+        preview: the displayed preview. A hidden placeholder until an input is opened.
+        previews: a cache of the displayed preview and all completed previews, keyed by their jobs.
+            The cache is empty until an input is opened.
+        video_job: the task that stylizes the whole input with the current parameters. The task
+            runs only after `start`.
         parameters: the current values of the controls.
-        task: the latest task.
-        future: done when no task is left.
+        task: the task that was submitted last.
+        future: the future of `task`, which is done when no task is running or queued.
         result: the output of the last job that was completed.
     """
 
     def __init__(self, styles: Sequence[Path], device: str = "auto") -> None:
         self.available_styles = [*map(str, styles)]
-        placeholder = open_source(styles[-1], RunSettings())  # the first may be a huge scan
+        placeholder = open_source(styles[-1], RunSettings())  # styles[0] may be a huge scan
         selection = Selection(placeholder)
         selected = self.available_styles[:1]
         self.parameters = Parameters(placeholder, selection, {}, selected, device=device)
@@ -89,7 +91,7 @@ class Studio:
         parameters = replace(self.parameters, **fields)
         styles = parameters.styles
         if not parameters.blend_styles:
-            styles = styles[-1:]  # Gradio lists them in the order of selection
+            styles = styles[-1:]  # Gradio lists the styles in the order of selection
         if not styles and not parameters.user_keyframes:
             styles = self.parameters.styles or self.available_styles[:1]
         parameters = replace(parameters, styles=styles)
@@ -99,7 +101,7 @@ class Studio:
             self._show_preview(parameters)
 
     def add_styles(self, paths: Sequence[str]) -> None:
-        """Adds style images and selects them, in addition to the current ones while blending.
+        """Offers and selects new style images. With `blend_styles`, the current styles stay too.
 
         Raises:
             VidstyleError: a file is not a readable image.
@@ -115,13 +117,21 @@ class Studio:
         self.update(frame=frame, mask_mode=None)
 
     def add_stroke(self, points: Sequence[Sequence[float]]) -> None:
-        """Selects an object or corrects its mask. See `Selection.with_stroke`."""
+        """Selects an object, or corrects an object's mask, by a click or drag in the preview.
+
+        Args:
+            points: the pointer's path as points (x, y), both as fractions of the frame width.
+
+        Raises:
+            UsageError: tracking has not reached the previewed frame, or Transformers is missing.
+            WeightsError: SAM 2 cannot be loaded.
+        """
         parameters = self.parameters
         selection = parameters.selection.with_stroke(parameters.frame, points, parameters.device)
         self.update(selection=selection)
 
     def add_object(self) -> None:
-        """Makes the next stroke select another object."""
+        """Makes the next click or drag select a new object, instead of correcting a mask."""
         self.update(selection=replace(self.parameters.selection, starts_object=True))
 
     def undo_selection(self) -> None:
@@ -141,10 +151,10 @@ class Studio:
         return path
 
     def add_keyframes(self, paths: Sequence[str]) -> None:
-        """Adds user keyframes, and previews the last one.
+        """Adds keyframes that the user has painted, and previews the last added keyframe.
 
         Raises:
-            VidstyleError: a file cannot be read or matches no frame, or none has been edited.
+            VidstyleError: a file cannot be read or matches no frame, or no file has been edited.
         """
         source = self.parameters.source
         check_keyframes(paths, source)
@@ -171,12 +181,12 @@ class Studio:
         self._submit(self.video_job)
 
     def stop(self) -> None:
-        """Cancels the job. Completed frames stay in its workspace."""
+        """Cancels the stylization of the input. Completed frames stay in the job's workspace."""
         self._show_preview(self.parameters)
         self.video_job.error = "Stopped. Completed frames are kept."
 
     def _show_preview(self, parameters: Parameters) -> None:
-        """Displays a preview of the parameters, reusing an earlier one with the same job."""
+        """Displays a preview of the parameters, reusing a cached preview that has an equal job."""
         preview = FramePreview(parameters)
         preview.images = self.preview.images  # avoids flashing the unstylized frame
         if parameters.content is not self.parameters.content:
@@ -195,13 +205,14 @@ class Studio:
         self._submit(self.preview)
 
     def _submit(self, task: FramePreview | VideoJob) -> None:
-        """Queues a task. The previous one stops at its next cancellation check."""
+        """Queues a task, and cancels the previous task, which stops at its next progress event."""
         self.task.is_cancelled = self.task is not task
         task.is_cancelled = False
         self.task = task
         self.future = self._executor.submit(self._run, task)
 
     def _run(self, task: FramePreview | VideoJob) -> None:
+        """Runs a task in the worker thread, and records its output or error for the page."""
         try:
             task.stage("starting")
             with translate_memory_errors():
@@ -213,12 +224,15 @@ class Studio:
 
 
 def format_error(error: Exception) -> str:
-    """Returns an error's message in the terms of the page."""
+    """Returns an error's message for the page, with upload paths and `--size` reworded."""
     message = str(error).replace("--size", "output size")
     return shorten_uploads(message or repr(error))
 
 
 def shorten_uploads(text: str) -> str:
-    """Reduces paths of uploads to names. Masks exist only in the cache, so theirs stay."""
+    """Replaces the cache paths of uploaded files in a text by the files' names.
+
+    The paths of masks are kept, since masks exist only in the cache.
+    """
     directory = re.escape(get_upload_folder()) + r"[/\\][0-9a-f]{64}[/\\](?!studio-)"
     return re.sub(directory, "", text)

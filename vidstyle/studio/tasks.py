@@ -21,13 +21,14 @@ from vidstyle.types import Frame, ImageArray, to_uint8
 
 
 class Task(ProgressBar):
-    """Work that records its progress for the page."""
+    """A background task of the studio, which records its progress for the page to display."""
 
     status = ("starting", 0.0)
     """The current stage and its completed fraction, in [0, 1]."""
     images: tuple[Image.Image, Image.Image] | None = None
-    """A content frame and its latest stylized version."""
+    """The content frame and its latest stylized version, for the before/after slider."""
     is_cancelled = False
+    """Whether the task is to stop at its next progress event."""
     _inputs: JobInputs
 
     def __init__(self, parameters: Parameters) -> None:
@@ -35,18 +36,25 @@ class Task(ProgressBar):
         self.parameters = parameters
 
     def stage(self, name: str, fraction: float = 0.0) -> None:
-        """Records the status. Every progress event ends up here, so it checks for cancellation."""
+        """Records the current stage and its completed fraction, in [0, 1], in `status`.
+
+        Raises:
+            CancelledError: the task is cancelled. Every progress event leads to this check.
+        """
         if self.is_cancelled:
             raise CancelledError
         self.status = name, fraction
 
     def show(self, frame: Frame, stylized: ImageArray) -> None:
-        """Composites a stylized frame into `images`."""
+        """Composites a stylized image over its content frame, and stores the pair in `images`."""
         image = self._inputs.composite_frame(stylized, frame, self.parameters.job.settings)
         self.images = Image.fromarray(frame.rgb), Image.fromarray(to_uint8(image))
 
     def track(self, until: int | None = None) -> None:
-        """Tracks the selection up to a frame, or through all, and estimates the time for all."""
+        """Tracks the selected objects up to frame `until`, or through all frames by default.
+
+        The status shows the estimated time that is left to track all frames.
+        """
         selection = self.parameters.selection
         if not selection.objects:
             return
@@ -66,7 +74,7 @@ class FramePreview(Task):
     """Stylizes one frame at preview size, and shows the intermediate results."""
 
     result: StylizedFrame | None = None
-    """The stylized frame, once it is complete."""
+    """The stylized frame before compositing. None until the stylization is complete."""
 
     def run(self) -> None:
         """Tracks the selection up to the frame, stylizes the frame, then completes the tracking."""
@@ -79,27 +87,27 @@ class FramePreview(Task):
         self.track()
 
     def composite(self) -> None:
-        """Applies the current strength and colour preservation to the result, if there is one."""
+        """Updates `images` from `result`, with the current strength and colour preservation."""
         if self.result:
             self.show(self.result.frame, self.result.image)
 
     def step(self, step: Step) -> None:
-        """Shows the intermediate result."""
+        """Reports an optimiser step, and shows the step's intermediate image if it has one."""
         self.stage("rendering preview", step.fraction)
         if step.image:
             self.show(self.parameters.content, step.image())
 
 
 class VideoJob(Task):
-    """Stylizes the video or image."""
+    """The background task that stylizes the whole video or image."""
 
     error = ""
-    """Why the job or the preview stopped. Empty if neither did."""
+    """Message that says why the job or the preview failed or was stopped. Empty otherwise."""
     output: Path | None = None
-    """The stylized file, once it is complete."""
+    """Path of the stylized file. None until the job is complete."""
 
     def run(self) -> None:
-        """Runs the job, resuming an earlier run with the same fingerprint."""
+        """Runs the job, resuming an earlier run that had the same inputs and frame settings."""
         self.track()
         job = self.parameters.job
         self._inputs = JobInputs(job, None, PREVIEW_SIDE_PX)
@@ -115,11 +123,11 @@ class VideoJob(Task):
             keep_workspace=True,
             progress=self,
         )
-        # Each result needs its own URL, or the browser would keep showing the previous one.
+        # Each result needs its own URL, or the browser would keep showing the previous result.
         self.output = output.replace(make_directory(self.parameters.source) / job.output)
 
     def frame(self, index: int, file: Path) -> None:
-        """Composites the completed frame at preview size."""
+        """Reports a saved frame, and shows the frame on the page, composited at preview size."""
         super().frame(index, file)
         if index <= self._shown_index:  # the job is recomputing a damaged frame
             self._frames = self._inputs.source.frames(index)

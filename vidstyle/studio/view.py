@@ -24,26 +24,32 @@ from vidstyle.studio.state import Studio, shorten_uploads
 from vidstyle.types import Frame
 
 Declare = Callable[..., Any]
-"""Receives the class, name and properties of a component. Use `with` to nest components.
+"""A function that declares a component, given the component's class, name and properties.
 
-The name is also the HTML id. Properties such as `on_click` and `on_input` are event handlers.
+The name is also the HTML id. Properties such as `on_click` and `on_input` are event handlers. To
+nest components, declare them in a `with` block on the result.
 """
 
 _OUTPUT_SIDES_PX = (1920, 1280, 960, 640, 320)
+"""Choices for the longest side of the output, in pixels. Only sides below the input's are shown."""
 _BACKGROUND_TINT_RGB = (50, 60, 110)
-"""Colour blended over everything outside the selection."""
+"""Colour, as 8-bit RGB, that is blended over everything outside the selection."""
 _BRUSH_SCRIPT = Path(__file__).with_name("brush.js").read_text("utf-8")
+"""JavaScript that captures the clicks and drags with which the user selects objects."""
 
 _Dropzone = partial(gr.File, show_label=False, elem_classes="dropzone")
+"""Creates an unlabelled area onto which a file can be dropped."""
 _ImagesDropzone = partial(_Dropzone, file_types=["image"], file_count="multiple")
+"""Creates an unlabelled area onto which several images can be dropped."""
 _Slider = partial(gr.Slider, buttons=[])
+"""Creates a slider without a reset button."""
 
 
 def render(studio: Studio, declare: Declare) -> None:
-    """Declares every component of the page."""
+    """Declares every component of the page, with the properties for the studio's current state."""
 
     def control(component_type: Any, name: str, **properties: Any) -> None:
-        """Declares a component that shows and sets the field of `Parameters` with its name."""
+        """Declares a component that shows and sets the `Parameters` field of the same name."""
         field = name.replace("-", "_")
         declare(
             component_type,
@@ -262,7 +268,7 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
 def draw_selection(selection: Selection, frame: Frame) -> Image.Image:
     """Returns the frame with the selection outlined and the background tinted.
 
-    The frame is returned unchanged if it has no mask yet.
+    The frame is returned unchanged if tracking has not produced its mask yet.
     """
     image = Image.fromarray(frame.rgb)
     alpha = selection.mask(frame.index)
@@ -277,6 +283,7 @@ def draw_selection(selection: Selection, frame: Frame) -> Image.Image:
 
 
 def _style_choices(studio: Studio) -> list[tuple[str, str]]:
+    """Returns (label, path) for each style image on offer."""
     paths = studio.available_styles
     return [(Path(path).stem.replace("-", " ").capitalize(), path) for path in paths]
 
@@ -306,7 +313,7 @@ def _selection_hint(selection: Selection) -> str:
 
 
 def _brush_html(selection: Selection, frame: Frame) -> str:
-    """Returns the frame and the SVG layer on which `brush.js` draws."""
+    """Returns HTML for a frame with its selection, and the SVG layer for `brush.js`."""
     image = draw_selection(selection, frame)
     return f"""
         <figure style="--aspect-ratio: {image.width / image.height}">

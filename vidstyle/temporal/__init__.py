@@ -1,1 +1,40 @@
-"""Stylization of one shot: each frame starts from the previous one, and from keyframes."""
+"""Video stylization of one shot: each frame is warped from stylized frames, and then optimised.
+
+Read `loop` first. It holds the default method, and its docstring lists the steps.
+
+The methods:
+
+- `loop`: the default, which uses keyframes and optimises only the pixels that are new.
+- `ruder`: the method of Ruder et al. 2016, which optimises every pixel of every frame.
+- `driver`: the entry point, `stylize_shot`, which runs either method over a shot.
+
+The steps of the methods:
+
+- `analysis`: measures each frame's content, fade and optical flow.
+- `intervals`: chooses the keyframes.
+- `keyframes`: warps keyframes across several frames.
+- `warm_start`: warps and blends stylized frames into the initial image of a frame.
+- `frame_optimizer`: runs the image optimiser of `nst` on a frame.
+- `detail`: finds and corrects changes of thin structures, such as text.
+- `sharpness`: restores the contrast that warping and blending remove.
+
+The data, and the steps before and after stylization:
+
+- `state`: what is carried from frame to frame, above all `Stylization`.
+- `context`: the settings and estimators that all shots of a video share.
+- `style_schedule`: the style weights and style masks of each frame.
+- `composite`: blends a stylized frame over the input frame.
+
+Terms that the modules share:
+
+- Active area: the part of a frame between the letterbox bars. Only this part is stylized.
+- (H, W) is the output size, and (h, w) the working resolution, at which flow and masks are
+  computed. Inside the methods, both sizes cover only the active area.
+- Strokes: the brush texture that stylization adds to the content.
+- Keyframe: a frame that is stylized ahead of the frames before it, as a long-term reference. A
+  given keyframe is supplied from outside: painted by the user, or stylized elsewhere.
+- Reference: a stylized frame that is warped to the current frame. The "reference frame" of a shot
+  is unrelated: it is the input frame to which the colour transfer is fitted.
+- Content descriptor: the colour-transferred frame, (h, w, C), by which frames are compared.
+- Warp confidence: how well a warped reference matches the current frame, per pixel, in [0, 1].
+"""

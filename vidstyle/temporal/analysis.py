@@ -28,57 +28,79 @@ from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
 from vidstyle.types import FloatArray, Flow, Frame, ImageArray, ImageUint8, Size
 
 _SKIN_CONTRAST = 0.4
-"""Value of skin in its channel of the descriptor, on the scale of the colours."""
+"""Value of skin in the skin channel of the content descriptor, whose colours are in [0, 1]. A
+higher value lowers the warp confidence more where skin appears or disappears."""
 _FLASH_THRESHOLD = 0.02
-"""Mean illumination change that misleads the flow. Ordinary footage stays below 0.01."""
+"""Mean absolute illumination change between two frames, in [0, 1], above which the flow is
+estimated again on high-pass filtered frames. Ordinary footage stays below 0.01."""
 _FLASH_SIGMA_PX = 4
+"""Sigma of the Gaussian that separates illumination from texture, in working-resolution pixels."""
 
 
 class FrameContent(NamedTuple):
-    """What the active area of a frame shows."""
+    """The unstylized content of a frame, in the forms that flow estimation and comparisons need.
+
+    All arrays cover only the active area, the part of the frame between the letterbox bars.
+    """
 
     image: FloatArray
-    """(h, w, 3) in [0, 1], without the fade. The flow is estimated on it, since colour transfer
-    can hide edges and amplify noise."""
+    """The frame at the working resolution and at full brightness, (h, w, 3) in [0, 1]. The flow is
+    estimated on this image, since colour transfer can hide edges and amplify noise."""
     descriptor: FloatArray
-    """The content descriptor; see `flow.occlusion`."""
+    """The content descriptor by which frames are compared, (h, w, C): the colour-transferred RGB
+    image, a skin channel and, with masks or several styles, the weight of each style."""
     detail: Detail
-    """At the output size, without the fade and with the contrast of the descriptor."""
+    """The frame's high-pass filtered luma at the output size, (H, W), at full brightness and scaled
+    by the contrast gain of the colour transfer."""
     noise: Noise
-    """Of the descriptor and the detail."""
+    """The sensor noise of the shot, scaled to the contrast of `descriptor` and `detail`."""
 
 
 class FrameAnalysis(NamedTuple):
-    """A frame and its relation to the previous one."""
+    """An input frame with all that is measured before stylization: content, fade and optical flow.
+
+    All arrays except `source` cover only the active area, between the letterbox bars.
+    """
 
     source: Frame
+    """The decoded input frame, with its letterbox bars and its fade."""
     shot: ShotState
-    """The other fields are cropped to its active area."""
+    """The measurements of the shot after this frame, including the active area."""
     colors: ShotColors
-    """Fitted to the reference frame of the shot."""
+    """The colour transfer for this frame, fitted to the shot's current reference frame."""
     blend: StyleBlend
+    """The frame's style weights, and any style masks at the working resolution."""
     given_keyframe: ImageArray | None
-    """Its stylization, if that is painted by hand or computed elsewhere."""
+    """A finished stylization of this frame, (H, W, 3), painted by the user or computed elsewhere.
+    None for a frame that has to be stylized."""
     content: FrameContent
+    """The frame's unstylized content, for flow estimation and for comparisons between frames."""
     brightness: float
-    """The frame's `Exposure.brightness`: below 1 in a fade or in dimmed light."""
+    """Factor in (0, 1] that is divided out of the frame before stylization, and applied again
+    afterwards. It is below 1 in a fade or in dimmed light."""
     opacity: float
-    """Of the stylization over the frame: 0 for a black frame."""
+    """Opacity of the stylized image over the input frame, in [0, 1]. It is 0 for a black frame."""
     has_changed: bool
-    """False for a repeated or black frame, whose `content` is that of the previous frame."""
+    """Whether the frame has new content. A repeated or black frame has none, and shares the
+    previous frame's `content`."""
     backward_flow: Flow
-    """From this frame into the previous one."""
+    """Optical flow from this frame into the previous frame, (h, w, 2) in pixels."""
     forward_flow: Flow
-    """From the previous frame into this one."""
+    """Optical flow from the previous frame into this frame, (h, w, 2) in pixels."""
     is_camera_static: bool = True
+    """Whether the camera has stood still since the previous frame."""
 
     @property
     def size(self) -> Size:
-        """That of the active area, at the output size."""
+        """The output size of the frame without its letterbox bars, (H, W) in pixels."""
         return size_of(self.content.detail)
 
     def restore(self, stylized: npt.NDArray[Any]) -> ImageArray:
-        """Gives an image in [0, 255] the fade, the bars and the bit depth of the frame."""
+        """Returns the output frame: a stylized image with the input's fade, bars and bit depth.
+
+        Args:
+            stylized: the stylized active area at full brightness, (H, W, 3) in [0, 255].
+        """
         image = self.source.image.copy()
         active = image[self.shot.active_area]
         gain = self.opacity * self.brightness * np.iinfo(image.dtype).max / 255
@@ -93,11 +115,15 @@ def describe_frames(
     previous: FrameContent | None,
     context: ShotContext,
 ) -> Iterator[tuple[FrameAnalysis, FrameContent | None]]:
-    """Yields each frame's analysis, still with zero flow, and the content of the frame before.
+    """Analyses consecutive frames of a shot, except for the optical flow, which `add_flow` adds.
 
     Args:
-        shot: the state before the first frame.
-        previous: the content of the frame before the first frame, if there is one.
+        frames: each frame's `Outlook`, from `look_ahead`, with the frame's style weights and masks.
+        shot: the measurements of the shot before the first of `frames`.
+        previous: the content of the frame before `frames`. None at the start of a shot.
+
+    Yields:
+        Each frame's analysis, with zero flow, and the content of the preceding frame, if any.
     """
     area = shot.active_area
     size = size_of(shot.reference.image)
@@ -121,7 +147,8 @@ def describe_frames(
         content = _describe(frame.rgb[area], image, brightness, blend, colors, shot.noise)
         may_repeat = user_keyframe is None
         if previous and may_repeat and not (opacity and _differ(content, previous)):
-            content = previous  # lets slow motion accumulate
+            # Later frames are compared with the last changed frame, so slow motion adds up.
+            content = previous
         analysis = FrameAnalysis(
             frame,
             shot,
@@ -148,13 +175,19 @@ def _describe(
     colors: ShotColors,
     noise: Noise,
 ) -> FrameContent:
+    """Computes the content descriptor and the detail of a frame, at full brightness.
+
+    Args:
+        large: the frame's active area at the output size, (H, W, 3).
+        small: the frame's active area at the working resolution, (h, w, 3) in [0, 1].
+    """
     image = (small / brightness).clip(0, 1)
     tensor = to_tensor(image)
     transferred = colors.apply(tensor, blend, use_palette=False)
     channels = [transferred, _SKIN_CONTRAST * colors.detect_skin(tensor)]
     if blend.masks is not None or len(blend.weights) > 1:
         channels.append(blend.weight_maps(tensor).transpose(0, 1))
-    descriptor = np.dstack([to_array(one, np.float32) for one in channels])
+    descriptor = np.dstack([to_array(group, np.float32) for group in channels])
     gain = colors.contrast_gain / brightness
     detail = extract_detail(large, gain, size_of(image))
     return FrameContent(image, descriptor, detail, noise.amplify(gain))
@@ -166,11 +199,15 @@ def add_flow(
     exact_forward: bool,
     pair: tuple[FrameAnalysis, FrameContent | None],
 ) -> FrameAnalysis:
-    """Completes an item of `describe_frames`.
+    """Returns a frame's analysis with the optical flow and `is_camera_static` filled in.
+
+    The first frame of a shot, a repeated frame and a black frame keep their zero flow. After a
+    flash, the flow is estimated on high-pass filtered frames.
 
     Args:
-        exact_forward: estimate the forward flow. Inverting the backward flow is faster, but
-            wrong at occlusions.
+        exact_forward: whether to estimate the forward flow too. Otherwise the backward flow is
+            inverted, which is faster, but wrong at occlusions.
+        pair: a frame's analysis and the previous frame's content, from `describe_frames`.
     """
     analysis, previous = pair
     if previous is None or not analysis.has_changed:
@@ -199,15 +236,17 @@ def add_flow(
 
 
 def stays_static(frames: Sequence[FrameAnalysis]) -> bool:
-    """Returns whether the camera is static throughout these frames.
+    """Returns whether the camera is static throughout a non-empty sequence of frames.
 
-    In noisy footage, the majority decides, since noise makes the flow of single frames drift.
+    In noisy footage, a majority of static frames is enough, since noise makes the flow of single
+    frames drift.
     """
     static_fraction = fmean(frame.is_camera_static for frame in frames)
     return static_fraction > 0.5 if frames[-1].content.noise.margin else static_fraction == 1
 
 
 def _differ(content: FrameContent, other: FrameContent) -> bool:
+    """Returns whether the descriptors or the detail of two frames differ by more than noise."""
     if has_content_changed(content.descriptor, other.descriptor):
         return True
     return bool(
@@ -218,4 +257,5 @@ def _differ(content: FrameContent, other: FrameContent) -> bool:
 
 
 def _to_frame(index: int, image: FloatArray) -> Frame:
+    """Wraps an image, (h, w, 3) in [0, 1], in the 8-bit `Frame` that a flow estimator takes."""
     return Frame(index, Fraction(0), (255 * image.clip(0, 1)).round().astype(np.uint8))

@@ -1,4 +1,4 @@
-"""Compositing of a stylized frame over its content frame."""
+"""Compositing of a stylized frame over the input frame, by the mask and colour settings."""
 
 from __future__ import annotations
 
@@ -13,27 +13,34 @@ from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.types import Frame, ImageArray
 
 _POISSON_PADDING_PX = 8
-"""Keeps the image border from acting as a boundary of the blended region."""
+"""Padding around the images for Poisson blending, in pixels. The padding keeps the image border
+from acting as a boundary of the blended region."""
 
 
 def shows_content(has_masks: bool, settings: Settings) -> bool:
-    """Returns whether `composite` uses the content frame. If not, it returns the stylized image."""
+    """Returns whether `composite` needs the input frame, because of masks or colour settings.
+
+    If not, `composite` returns the stylized image unchanged.
+    """
     return has_masks or settings.color != ColorSettings()
 
 
 def composite(
     stylized: ImageArray, frame: Frame, masks: torch.Tensor | None, settings: Settings
 ) -> ImageArray:
-    """Composites a stylized image over its content frame.
+    """Composites a stylized image over the input frame.
 
-    The opacity is `color.strength` times the sum of the style masks.
+    The opacity of the stylized image is `color.strength` times the sum of the style masks.
     `color.preserve` blends linearly towards stylizing only the luminance (Gatys et al. 2016,
     "Preserving Color in Neural Artistic Style Transfer").
 
     Args:
-        stylized: (H, W, 3), the size of the frame. The result has the same shape and dtype.
-        masks: the style masks, (num_styles, 1, H, W). None if the styles cover the frame.
-        settings: `color` and `mask.blend` are used.
+        stylized: the stylized image, (H, W, 3), at the size of `frame`.
+        masks: the style masks, (num_styles, 1, H, W) in [0, 1]. None if the styles cover the frame.
+        settings: the job's settings, of which only `color` and `mask.blend` are used.
+
+    Returns:
+        The composite, with the shape and dtype of `stylized`.
     """
     if not shows_content(masks is not None, settings):
         return stylized
@@ -54,11 +61,15 @@ def composite(
 def blend_poisson(image: torch.Tensor, content: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
     """Blends `image` into `content` inside a mask (Pérez et al. 2003, "Poisson Image Editing").
 
-    Works in 8 bits. Pixels just outside the mask change too, so composite the result by the mask.
+    The blend is computed in 8 bits. Pixels just outside the mask change too, so the caller should
+    composite the result by the mask.
 
     Args:
-        image, content: (1, 3, H, W) in [0, 1].
-        mask: (1, 1, H, W), thresholded at half its maximum.
+        image, content: the foreground and the background, (1, 3, H, W) in [0, 1].
+        mask: the region to blend, (1, 1, H, W). The mask is thresholded at half its maximum.
+
+    Returns:
+        The blended image, (1, 3, H, W) in [0, 1], or `image` itself if the mask is empty.
     """
     margin = _POISSON_PADDING_PX
     padding = (margin,) * 4
@@ -67,11 +78,11 @@ def blend_poisson(image: torch.Tensor, content: torch.Tensor, mask: torch.Tensor
     inside = functional.pad(mask, padding, "replicate")[0, 0] > mask.max() / 2
     binary = 255 * inside.byte().numpy()
     binary = cv2.dilate(binary, np.ones((3, 3), np.uint8))  # OpenCV fails on thin regions
-    binary[[0, -1]] = 0  # and on those that touch the border
+    binary[[0, -1]] = 0  # OpenCV also fails on regions that touch the border
     binary[:, [0, -1]] = 0
     left, top, width, height = cv2.boundingRect(binary)
     if not width:
         return image
-    center = left + width // 2, top + height // 2  # OpenCV moves the mask's centre there
+    center = left + width // 2, top + height // 2  # OpenCV centres the mask on this point
     blended = cv2.seamlessClone(foreground, background, binary, center, cv2.NORMAL_CLONE)
     return to_tensor(blended[margin:-margin, margin:-margin])

@@ -1,4 +1,4 @@
-"""What the shots of a video share."""
+"""The settings, estimators and callbacks that all shots of a video share."""
 
 from __future__ import annotations
 
@@ -16,19 +16,28 @@ from vidstyle.types import FloatArray, Frame, ImageArray
 
 @dataclass(frozen=True)
 class ShotContext:
-    """The settings, styles and estimators of a video."""
+    """All that `stylize_shot` needs besides the frames. `Stylizer` builds a context per video."""
 
     settings: Settings
     fit_colors: Callable[[FloatArray], ShotColors]
     """Fits the colour transfer to a reference frame, (h, w, 3) in [0, 1]."""
     create_stylizer: Callable[[ShotColors], ImageStylizer]
+    """Creates the image optimiser that works with a fitted colour transfer."""
     estimate_flow: FlowEstimator
+    """Estimates the optical flow from a frame into another frame."""
     blend_at: Callable[[Frame], StyleBlend]
+    """Returns the style weights and the style masks of a frame."""
     user_keyframes: Mapping[int, ImageArray]
+    """The user's hand-painted keyframes by `Frame.index`, each (H, W, 3) at the frame's size."""
     on_step: StepCallback | None
+    """Callback that receives the progress of the optimisation, or None."""
 
     @property
     def has_effect(self) -> bool:
-        """Whether anything changes the frames. If not, they need no network."""
+        """Whether stylization changes the frames at all. If not, no network is needed.
+
+        There is no effect if the style weight is 0, there are no user keyframes, and the
+        optimisation starts from the content image.
+        """
         has_init = self.settings.optimize.init != "content"
         return bool(self.settings.style.weight or self.user_keyframes or has_init)

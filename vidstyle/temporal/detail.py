@@ -1,6 +1,10 @@
-"""Compares frames at the output size, where the working resolution cannot see text or eyes.
+"""Detects and corrects changes of structures too thin for the working resolution, such as text.
 
-The detail of a frame is its high-pass filtered luma, (H, W) uint8: half its amplitude, around 128.
+The "detail" of a frame is the frame's high-pass filtered luma at the output size. Each stylized
+frame carries the detail of the content that it depicts. Where that detail differs from the current
+frame's detail, the stylized frame shows outdated text, lips or eyes.
+
+In this module, `working_size` is the working resolution, (h, w), which sets the filter sizes.
 """
 
 from __future__ import annotations
@@ -17,22 +21,32 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import ImageUint8, Size
 
 Detail = npt.NDArray[np.uint8]
+"""High-pass filtered luma at the output size, (H, W), stored as `128 + high_pass / 2`."""
 
 _CUTOFF_PX = 4
-"""Side of the box filter that separates the detail, at the working resolution."""
+"""Approximate side of the box filter that separates the detail from the rest of the luma, in
+working-resolution pixels."""
 _CHANGE_LEVELS = 5
-"""Difference of the detail up to which nothing has changed. At twice as much, all has."""
+"""Smallest tolerance of `detail_change_mask`, in 8-bit levels of `Detail`. The mask is 0 up to this
+difference, and saturates at twice this difference."""
 _THIN_EDGE_LEVELS = 15
-"""The same for `restore_thin_edges`. Text exceeds it, and most foliage does not."""
+"""Strength, in 8-bit levels of `Detail`, above which `restore_thin_edges` copies a thin edge. Text
+exceeds this strength, and most foliage does not."""
 _THIN_EDGE_RAMP = np.interp(range(256), (96, 160), (0, 255)).astype(np.uint8)
-"""A soft threshold on their density, at one half. It drops isolated glints."""
+"""Lookup table from the local density of thin edges to a mask, both in [0, 255]. The table is a
+soft threshold at a density of one half, which drops isolated glints."""
 _STROKE_WEIGHT = 0.5
-"""Contrast that strokes keep on changed detail. With more, old text shows through. With less, a
-moving subject looks like a photograph."""
+"""Fraction of their contrast that strokes keep where `replace_detail` changes the detail. With
+more, old text shows through. With less, a moving subject looks like a photograph."""
 
 
 def extract_detail(image: ImageUint8, gain: float, working_size: Size) -> Detail:
-    """Returns the detail of (H, W, 3), multiplied by `gain`."""
+    """Returns the high-pass filtered luma of an RGB image, (H, W, 3), as a `Detail`, (H, W).
+
+    Args:
+        gain: the factor by which the high frequencies are amplified.
+        working_size: the working resolution, (h, w), which sets the cutoff of the filter.
+    """
     luma = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
     base = _low_pass(luma, working_size)
     return np.asarray(cv2.addWeighted(luma, gain / 2, base, -gain / 2, 128), np.uint8)
@@ -41,13 +55,17 @@ def extract_detail(image: ImageUint8, gain: float, working_size: Size) -> Detail
 def detail_change_mask(
     detail: Detail, other: Detail, working_size: Size, tolerance: float
 ) -> ImageUint8:
-    """Returns where one image has an edge that the other lacks, (H, W) in [0, 255].
+    """Returns a mask of the edges that only one of two images has, (H, W) in [0, 255].
 
     Each pixel is compared with the range of its 3 × 3 neighbours in the other image, which forgives
     small errors of the flow (Karis 2014, "High Quality Temporal Supersampling").
 
     Args:
-        tolerance: a difference that does not count, such as noise; at least `_CHANGE_LEVELS`.
+        detail, other: the high-pass filtered luma of two aligned images, (H, W).
+        working_size: the working resolution, (h, w). The mask is dilated and feathered by about one
+            pixel of that resolution.
+        tolerance: the largest difference that is ignored, such as noise, in 8-bit levels. A value
+            below `_CHANGE_LEVELS` is raised to that constant.
     """
     tolerance = max(tolerance, _CHANGE_LEVELS)
     change = cv2.max(_distance_from_range(detail, other), _distance_from_range(other, detail))
@@ -60,7 +78,14 @@ def detail_change_mask(
 def restore_thin_edges(
     image: npt.NDArray[Any], detail: Detail, working_size: Size
 ) -> npt.NDArray[Any]:
-    """Gives a stylized image, (H, W, 3), the strong edges that vanish at the working resolution."""
+    """Copies strong content edges that vanish at the working resolution into a stylized image.
+
+    This keeps subtitles legible in frames that are much larger than the working resolution.
+
+    Args:
+        image: the stylized image, (H, W, 3) in [0, 255]. The result has this shape and dtype.
+        detail: the high-pass filtered luma of the content image, (H, W).
+    """
     visible = resize(resize(detail, working_size), size_of(detail))
     mask = detail_change_mask(detail, visible, working_size, _THIN_EDGE_LEVELS)
     side = 2 * math.ceil(len(detail) / working_size[0]) + 1
@@ -76,17 +101,23 @@ def replace_detail(
     mask: ImageUint8,
     working_size: Size,
 ) -> npt.NDArray[Any]:
-    """Gives a stylized image, (H, W, 3) in [0, 255], a frame's detail within a mask.
+    """Replaces the content detail that a stylized image shows by new detail, within a mask.
+
+    The image's high frequencies are split into the depicted detail and the rest, which is the brush
+    texture. Within the mask, the brush texture is kept at a reduced contrast.
 
     Args:
-        depicted: the detail that the image shows. The rest of its high frequencies are strokes.
+        image: the stylized image, (H, W, 3) in [0, 255]. The result has this shape and dtype.
+        depicted: the `Detail` that the image shows now, (H, W).
+        detail: the `Detail` that the image should show, (H, W).
+        mask: the opacity of the replacement, (H, W) in [0, 255].
     """
-    indices = np.flatnonzero(mask > 0)  # mostly a few per cent of the frame
+    indices = np.flatnonzero(mask > 0)  # the mask usually covers a few per cent of the frame
     if not len(indices):
         return image
     colors, base, old, new, alpha = (
-        one.reshape(mask.size, -1).take(indices, axis=0).astype(np.float32)
-        for one in (image, _low_pass(image, working_size), depicted, detail, mask)
+        array.reshape(mask.size, -1).take(indices, axis=0).astype(np.float32)
+        for array in (image, _low_pass(image, working_size), depicted, detail, mask)
     )
     strokes = colors - base - 2 * (old - 128)
     replaced = (base + 2 * (new - 128) + _STROKE_WEIGHT * strokes).clip(0, 255)
@@ -97,12 +128,16 @@ def replace_detail(
 
 
 def _distance_from_range(detail: Detail, other: Detail) -> npt.NDArray[Any]:
+    """Returns how far each pixel of `detail` lies outside the 3 × 3 value range of `other`."""
     above = cv2.subtract(detail, cv2.dilate(other, np.ones((3, 3))))
     below = cv2.subtract(cv2.erode(other, np.ones((3, 3))), detail)
     return cv2.max(above, below)
 
 
 def _low_pass(image: npt.NDArray[Any], working_size: Size) -> npt.NDArray[Any]:
-    """Two box filters approximate a Gaussian, at a cost that does not depend on its size."""
+    """Blurs an image to remove the frequencies that count as detail.
+
+    Two box filters approximate a Gaussian, at a cost that does not depend on the filter size.
+    """
     side = 2 * round(_CUTOFF_PX / 2 * len(image) / working_size[0]) + 1
     return cv2.blur(cv2.blur(image, (side, side)), (side, side))

@@ -1,6 +1,8 @@
-"""Runs `temporal.loop` or `temporal.ruder` over a shot, while threads analyse the next interval.
+"""Runs `temporal.loop` or `temporal.ruder` over a shot, one keyframe interval at a time.
 
-The loops see only the frames that have changed, without their bars and fades.
+The entry point is `stylize_shot`. Threads analyse the next interval while the current interval is
+stylized. The two methods see only the frames that have changed, without letterbox bars and fades.
+This module puts the bars and fades back, and fills in the black and repeated frames.
 """
 
 from __future__ import annotations
@@ -29,37 +31,44 @@ from vidstyle.types import Frame, ImageArray
 
 
 class Checkpoint(NamedTuple):
-    """All that is needed to resume after a keyframe."""
+    """All that `stylize_shot` needs to resume a shot after a keyframe."""
 
     shot: ShotState
+    """The measurements of the shot after the keyframe."""
     content: FrameContent
+    """The keyframe's unstylized content, with which the next frame is compared."""
     state: LoopState
+    """The stylized images from which the next frame starts."""
 
 
 @dataclass(frozen=True, slots=True)
 class StylizedFrame:
-    """A content frame and its stylization."""
+    """An input frame and its stylized image, as `stylize_shot` yields them."""
 
     frame: Frame
     image: ImageArray
-    """Has the frame's size and bit depth."""
+    """The stylized image before compositing, (H, W, 3), with the input's size and bit depth."""
     checkpoint: Checkpoint | None = None
-    """Only keyframes have one."""
+    """The state from which the shot can be resumed after this frame. None except in keyframes."""
     seconds: float = 0.0
-    """Wall time, which only previews measure."""
+    """Wall time that the stylization took, in seconds. Only previews measure it."""
     debug_maps: DebugMaps | None = None
-    """None for a black or repeated frame."""
+    """The frame's flow, warp confidence and renewed pixels. None if the frame needed no stylizing,
+    like a black or repeated frame."""
 
 
 class EndKeyframe(NamedTuple):
-    """A frame after the last one that is stylized elsewhere. The last interval blends into it.
+    """A keyframe that is stylized elsewhere, and into which the last frames of a shot blend.
 
-    It is the first frame of a loop, or of the next segment of a long shot.
+    The end keyframe follows the last frame, and is not output. It is the first frame of a looping
+    video, or the first frame of the next segment of a long shot.
     """
 
     frame: Frame
+    """The unstylized input frame of the end keyframe."""
     read_image: Callable[[], ImageArray]
-    """Returns its stylization. Called once all earlier intervals have been yielded."""
+    """Returns the end keyframe's stylized image, (H, W, 3). The function is called only after all
+    earlier intervals have been yielded."""
 
 
 def stylize_shot(
@@ -69,13 +78,21 @@ def stylize_shot(
     end: EndKeyframe | None = None,
     shot_frames: Iterable[Frame] | None = None,
 ) -> Iterator[StylizedFrame]:
-    """Lazily stylizes the frames of one shot, which have one size.
+    """Lazily stylizes the frames of one shot, and yields a result per frame, in order.
+
+    Black frames at the start of the shot are passed through. With a temporal weight of 0, every
+    frame is stylized on its own, and `checkpoint`, `end` and `shot_frames` are ignored.
 
     Args:
-        checkpoint: a `StylizedFrame.checkpoint` to resume from. `frames` are those after it.
-        end: the keyframe that the last frames blend into, such as the first of a loop.
-        shot_frames: if `frames` begin in the middle of a shot, the shot's frames from its start.
-            They determine the colour transfer.
+        frames: consecutive frames without a cut, all of the same size.
+        checkpoint: a `StylizedFrame.checkpoint` to resume from. `frames` must then begin with the
+            frame after the checkpoint's keyframe.
+        end: the keyframe that the last frames blend into, such as the first frame of a loop.
+        shot_frames: the shot's frames from its start, if `frames` begin in the middle of the shot
+            without a checkpoint. The earlier frames determine the colour transfer.
+
+    Raises:
+        UsageError: a side of the frames is shorter than `MIN_SIDE_PX`.
     """
     if end is not None and not _has_content(context, end.frame):
         end = None  # a black frame has no strokes to blend into
@@ -86,6 +103,7 @@ def stylize_shot(
     for first in frames:
         if shot_frames is not None and context.settings.temporal.weight:
             shot, shot_frames = _replay_shot(iter(shot_frames), first.index, context), None
+        # In the middle of a shot, a black frame keeps its strokes if only the subject has left.
         is_empty_stage = shot is not None and shot.exposure.opacity
         height, width = size_of(first.image)
         if not (_has_content(context, first) or is_empty_stage):
@@ -99,7 +117,7 @@ def stylize_shot(
                 shot, frames = _analyze_shot(frames, context, leader)
             yield from _stylize_intervals(context, frames, shot, None, end)
             return
-        else:  # every frame is a shot of its own
+        else:  # without a temporal weight, every frame is a shot of its own
             single_shot, single_frame = _analyze_shot(iter([first]), context)
             yield from _stylize_intervals(context, single_frame, single_shot, None, None)
 
@@ -107,17 +125,30 @@ def stylize_shot(
 def _analyze_shot(
     frames: Iterator[Frame], context: ShotContext, leader: Frame | None = None
 ) -> tuple[ShotState, Iterator[Frame]]:
-    """Calls `analyze_shot` with the settings of a video."""
+    """Finds a shot's bars, noise and colour reference, by `analyze_shot` with a video's settings.
+
+    Args:
+        leader: the black frame just before `frames`, if the shot begins with black frames.
+
+    Returns:
+        The measurements before the first frame, and an iterator over all of `frames`.
+    """
     settings = context.settings
-    has_flow_files = settings.flow.estimator not in FLOW_ESTIMATORS  # the files include the bars
+    # Precomputed flow files cover the whole frame, so the bars cannot be cropped.
+    has_flow_files = settings.flow.estimator not in FLOW_ESTIMATORS
     find_bars = settings.method.keep_black and not has_flow_files
     return analyze_shot(frames, _lookahead(context), settings.run.working_size, find_bars, leader)
 
 
 def _replay_shot(frames: Iterator[Frame], stop: int, context: ShotContext) -> ShotState | None:
-    """Returns a sequential run's state before the frame with index `stop`, except for the noise.
+    """Measures a shot up to the frame with index `stop`, without stylizing anything.
 
-    Returns None if all earlier frames of the shot, which `frames` begin with, are black.
+    Args:
+        frames: the shot's frames from its start.
+
+    Returns:
+        The state that a sequential run has before that frame, except for the noise. None if all
+        earlier frames are black.
     """
     leader = None
     for first in takewhile(lambda frame: frame.index < stop, frames):
@@ -131,11 +162,17 @@ def _replay_shot(frames: Iterator[Frame], stop: int, context: ShotContext) -> Sh
 
 
 def _lookahead(context: ShotContext) -> int:
+    """Returns how many frames to read ahead: an interval, or more to find user keyframes."""
     interval = context.settings.temporal.keyframe_interval
     return max(interval, MAX_LOOKAHEAD_FRAMES) if context.user_keyframes else interval
 
 
 def _has_content(context: ShotContext, frame: Frame) -> bool:
+    """Returns whether a frame needs stylizing.
+
+    A frame needs none if the settings have no effect, or if the frame is to stay black and is not a
+    user keyframe.
+    """
     if not context.has_effect:
         return False
     may_stay_black = context.settings.method.keep_black and not frame.is_still
@@ -150,11 +187,17 @@ def _stylize_intervals(
     checkpoint: Checkpoint | None,
     end: EndKeyframe | None,
 ) -> Iterator[StylizedFrame]:
-    """Analyses the frames ahead, and stylizes one keyframe interval at a time."""
-    exact_forward = context.settings.temporal.keyframe_interval == 1  # for `occlusion_mask`
+    """Analyses frames ahead on threads, and stylizes one keyframe interval at a time.
+
+    Args:
+        shot: the measurements of the shot before the first of `frames`.
+    """
+    # Only the forward-backward check of `temporal.ruder` needs an estimated forward flow.
+    exact_forward = context.settings.temporal.keyframe_interval == 1
     _, content, state = checkpoint or (None, None, None)
     if end is not None:
-        end = end._replace(frame=replace(end.frame))  # a loop has the same frame at its start
+        # The end frame is recognised by identity below. Copy it, since a loop also starts with it.
+        end = end._replace(frame=replace(end.frame))
         frames = chain(frames, [end.frame])
     outlooks = look_ahead(frames, shot.active_area)
     analyses = map_ahead(
@@ -184,13 +227,19 @@ def _stylize_intervals(
                 if result.checkpoint is not None:
                     state = result.checkpoint.state
                 yield result
-            members.clear()  # frees the frames before the next are read
+            members.clear()  # frees this interval's frames before more frames are read
 
 
 def _render_interval(
     interval: Interval, state: LoopState | None, optimizer: FrameOptimizer
 ) -> Iterator[StylizedFrame]:
-    """Runs a loop over the changed frames, and yields all frames as they are shown."""
+    """Stylizes an interval by the method that applies, and yields every frame as it is shown.
+
+    Black and repeated frames reuse the latest stylization. The last frame carries a checkpoint.
+
+    Args:
+        state: the state after the previous interval. None at the start of a shot.
+    """
     last = interval.frames[-1]
     if state is None or last.given_keyframe is not None:
         states = loop.approach_keyframe(interval, state, optimizer)
@@ -206,7 +255,7 @@ def _render_interval(
             pending = pending[1:]
             state = next(states)
             maps = state.maps if pending else state.maps.add_renewed(state.keyframe.renewed)
-        assert state is not None  # the first frame of a shot has changed
+        assert state is not None  # the first frame of a shot always counts as changed
         image = frame.restore(state.previous.render(frame.content))
         checkpoint = Checkpoint(frame.shot, frame.content, state) if frame is last else None
         yield StylizedFrame(frame.source, image, checkpoint, debug_maps=maps)

@@ -1,4 +1,4 @@
-"""Connects the loops, which work on arrays, to `ImageStylizer`, which works on tensors."""
+"""Adapter between the video methods, which use arrays, and `ImageStylizer`, which uses tensors."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
 
-import cv2
 import numpy as np
 import numpy.typing as npt
 import torch
@@ -28,17 +27,23 @@ from vidstyle.types import ImageArray, Mask, Size, to_uint8
 
 @dataclass(frozen=True)
 class FrameOptimizer:
-    """Optimises the frames of a shot, and reports its steps."""
+    """Runs the image optimiser on the frames of a shot, and reports the progress."""
 
     settings: Settings
     get_stylizer: Callable[[ShotColors], ImageStylizer]
+    """Returns the image optimiser that works with a frame's colour transfer."""
     on_step: StepCallback | None
+    """Callback that receives the progress of the optimisation, or None."""
     is_painted: bool
-    """Whether the strokes stem from a user keyframe, whose colours new pixels then take."""
+    """Whether the shot has had a user keyframe. New pixels between keyframes then take their
+    colours from the stylized pixels around them, so that they match the painting."""
 
     def stylize(self, frame: FrameAnalysis) -> Stylization:
-        """Returns a frame's given keyframe, or else stylizes it like an image."""
-        # Without long-term references, rounding errors would accumulate.
+        """Stylizes a frame from scratch, like a still image, without using any other frame.
+
+        If the frame has a `given_keyframe`, that image is used, and nothing is optimised.
+        """
+        # Without keyframes, 8-bit rounding errors would accumulate from frame to frame.
         has_keyframes = self.settings.temporal.keyframe_interval > 1
         dtype = np.uint8 if has_keyframes and frame.source.image.dtype == np.uint8 else np.float32
         if frame.given_keyframe is not None:
@@ -56,12 +61,24 @@ class FrameOptimizer:
         masks: UpdateMasks[Mask],
         plan: Callable[[Settings, Size], Schedule],
     ) -> Stylization:
-        """Runs a schedule from a warm start. The result is valid within the update mask."""
+        """Optimises the masked pixels of a frame, starting from warped stylized frames.
+
+        Args:
+            warped: the warm start, which is also the target of the temporal loss.
+            masks: the pixels to optimise, the pixels to restart from the content image, and the
+                weight of the temporal loss, each (h, w) in [0, 1].
+            plan: a function of `nst.schedule` that returns the resolutions, step counts and loss
+                weights for a frame size.
+
+        Returns:
+            The optimised stylization, which is valid only within `masks.update`, so the caller has
+            to blend it into `warped`. If that mask is empty, `warped` itself.
+        """
         if not masks.update.any():
             return warped
         stylizer = self.get_stylizer(frame.colors)
         schedule = plan(stylizer.settings, frame.size)
-        initial = to_tensor(resize(warped.image, schedule.size)[..., :3])
+        initial = to_tensor(resize(warped.image, schedule.size))
         if warped.image.dtype != np.uint8:  # `to_tensor` scales integers only
             initial = (initial / 255).clamp(0, 1)
         arguments = (
@@ -86,7 +103,11 @@ class FrameOptimizer:
     def _to_stylization(
         self, image: torch.Tensor, frame: FrameAnalysis, dtype: npt.DTypeLike
     ) -> Stylization:
-        """Pairs a stylized image, (1, 3, H, W) in [0, 1], with the content of its frame."""
+        """Pairs a stylized image, (1, 3, H, W) in [0, 1], with the content of its frame.
+
+        The image is resized to the output size. In a frame that is too large to be optimised at
+        that size, thin edges are copied from the content image, in place of the edge loss.
+        """
         scale = 1 if dtype == np.uint8 else 255  # `to_array` scales integers only
         array = resize(to_array(scale * image.clamp(0, 1), dtype), frame.size)
         content = frame.content
@@ -96,8 +117,7 @@ class FrameOptimizer:
         if lacks_edge_loss and frame.given_keyframe is None:
             array = restore_thin_edges(array, content.detail, size_of(content.image))
         variance = measure_variance(array, size_of(content.image))
-        merged = cv2.merge([array, content.detail.astype(dtype)])
-        return Stylization(merged, content.descriptor, variance)
+        return Stylization(array, content.detail.astype(dtype), content.descriptor, variance)
 
     def _report(
         self,
@@ -106,10 +126,12 @@ class FrameOptimizer:
         image: torch.Tensor | None,
         losses: Mapping[str, float],
     ) -> None:
+        """Passes a frame's progress, in [0, 1], to `on_step`, with a lazily rendered preview."""
         if self.on_step is not None:
             preview = None if image is None else partial(_render_preview, frame, image)
             self.on_step(Step(frame.source.index, fraction, preview, losses))
 
 
 def _render_preview(frame: FrameAnalysis, image: torch.Tensor) -> ImageArray:
+    """Converts an image under optimisation to an 8-bit output frame, with bars and fade."""
     return to_uint8(frame.restore(resize(to_array(image), frame.size)))

@@ -1,4 +1,4 @@
-"""Decides which frames of a shot are keyframes."""
+"""Splits a shot into keyframe intervals, which decides which frames are keyframes."""
 
 from __future__ import annotations
 
@@ -11,20 +11,26 @@ import numpy as np
 from vidstyle.temporal.analysis import FrameAnalysis
 
 END_BLEND_FRAMES = 12
-"""Minimum length of the interval that blends into a given final keyframe."""
+"""Number of frames, including the `EndKeyframe`, that are reserved for blending into that keyframe.
+The blend is shorter only in a short shot, or after a user keyframe."""
 
 
 class Interval(NamedTuple):
-    """The frames after one keyframe, up to and including the next."""
+    """A keyframe interval: the frames after a keyframe, up to and including the next keyframe."""
 
     frames: list[FrameAnalysis]
+    """The analyses of the interval's frames, in order. The last frame is the keyframe."""
 
     @property
     def changed(self) -> list[FrameAnalysis]:
-        """The frames that need stylizing. The others are black, or repeat the one before."""
+        """The frames of the interval that need stylizing.
+
+        Black frames are left out. So are repeated frames, unless the interval ends in a given
+        keyframe, which is painted by the user or stylized elsewhere.
+        """
         if self.frames[-1].given_keyframe is None:
             return [frame for frame in self.frames if frame.has_changed]
-        # Repeated frames must take part in the blend, or a static shot would jump.
+        # Repeated frames must blend towards the given keyframe too, or a static shot would jump.
         return [frame for frame in self.frames if frame.opacity]
 
 
@@ -35,21 +41,28 @@ def split_into_intervals(
     lookahead: int,
     has_given_end: bool,
 ) -> Iterator[list[FrameAnalysis]]:
-    """Yields the frames of each `Interval`.
+    """Groups the frames of a shot into keyframe intervals, and yields each interval's frames.
+
+    The last frame of an interval is its keyframe. An interval ends at the next user keyframe within
+    `lookahead` frames, or else after `max_length` frames. Without a user keyframe, the first
+    interval of a shot ends at the earliest frame with the least fade, usually the very first frame.
 
     Args:
-        is_first: whether no keyframe precedes the frames.
-        lookahead: how many frames to search for a user keyframe; at least `max_length`.
-        has_given_end: whether the last frame is stylized already, and is blended into.
+        is_first: whether `analyses` start the shot, so that no keyframe precedes them.
+        max_length: the regular number of frames per interval. An interval that ends in a user
+            keyframe or an `EndKeyframe` can be longer.
+        lookahead: the number of frames to search for a user keyframe; at least `max_length`.
+        has_given_end: whether the last of `analyses` is an `EndKeyframe`, for which the last
+            `END_BLEND_FRAMES` frames are kept in one interval.
     """
     buffer_size = lookahead + END_BLEND_FRAMES * has_given_end
     pending: list[FrameAnalysis] = []
     while pending := [*pending, *islice(analyses, buffer_size - len(pending))]:
-        is_user_keyframe = [one.given_keyframe is not None for one in pending[:lookahead]]
+        is_user_keyframe = [frame.given_keyframe is not None for frame in pending[:lookahead]]
         if any(is_user_keyframe):
             length = 1 + is_user_keyframe.index(True)
-        elif is_first:  # a fade-in is propagated backwards from its end
-            gains = [one.opacity * one.brightness for one in pending[:max_length]]
+        elif is_first:  # a fade-in takes its strokes from the frame at which the fade ends
+            gains = [frame.opacity * frame.brightness for frame in pending[:max_length]]
             length = 1 + int(np.argmax(gains))
         else:
             length = min(max_length, len(pending))

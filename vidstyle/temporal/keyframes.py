@@ -25,25 +25,36 @@ from vidstyle.temporal.warm_start import (
 from vidstyle.types import FloatArray, Flow, Mask
 
 _MAX_LOG_MAGNIFICATION = 0.14
-"""Strokes are renewed once a zoom has scaled them by about 15 %."""
+"""Largest absolute `Keyframe.log_magnification` at which strokes are kept. Strokes are renewed once
+a zoom has scaled them by about 15 %."""
 _RESAMPLING_LOG_MAGNIFICATION = 0.005
-"""Each warp blurs like a slight zoom, so a long hand-held shot has its strokes renewed too."""
+"""Amount added to `Keyframe.log_magnification` per interval in which the camera moves. Each warp
+blurs like a slight zoom, so a long hand-held shot has its strokes renewed too."""
 _MAX_MISSING_STYLE_WEIGHT = 0.1
+"""Style weight, in [0, 1], that a pixel may have gained since its strokes were made. Beyond this
+weight, as during a fade between styles, the strokes are renewed."""
 _SPECK_PX = 5
+"""Side of the median filter that keeps specks of changed detail from counting as untracked, in
+working-resolution pixels."""
 _MIN_TRACKED_FRAMES = 3
-"""A keyframe leaves out what the flow cannot follow for this long. Strokes would flash there."""
+"""Number of frames over which the flow must track new content for a keyframe to stylize that
+content. On content that is tracked for less, the keyframe's strokes would flash."""
 
 
 def advance_keyframe(
     keyframe: Keyframe, frames: Sequence[FrameAnalysis]
 ) -> tuple[Stylization, Mask, FloatArray]:
-    """Warps a keyframe to the last of the frames that follow it.
+    """Warps a keyframe to the position of the next keyframe, and rates which strokes can be kept.
+
+    Args:
+        frames: the changed frames after `keyframe`, up to and including the next keyframe.
 
     Returns:
-        The warped keyframe, its confidence, and its new `log_magnification`. The confidence is also
-        0 where the strokes are worn, or of another style.
+        The warped stylization, its warp confidence, (h, w) in [0, 1], and its accumulated
+        `Keyframe.log_magnification`, (h, w). The confidence is also 0 where zooming or repeated
+        warping has degraded the strokes, and where the style has changed.
     """
-    flow = _accumulate_flows(one.backward_flow for one in frames)[-1]
+    flow = _accumulate_flows(frame.backward_flow for frame in frames)[-1]
     is_static = stays_static(frames)
     warped, confidence, flow, _ = warp_reference(
         frames[-1], keyframe.stylization, flow, is_static, keyframe.validity, is_lasting=True
@@ -60,9 +71,19 @@ def advance_keyframe(
 def warp_keyframes(
     frames: Sequence[FrameAnalysis], start: Keyframe | None, end: Keyframe, total_weight: float
 ) -> Iterator[tuple[FrameAnalysis, list[Reference]]]:
-    """Yields each frame with `start` and `end` warped to it. The nearer one weighs more."""
-    to_start = _accumulate_flows(one.backward_flow for one in frames)
-    to_end = _accumulate_flows([0 * to_start[0], *(one.forward_flow for one in frames[:0:-1])])
+    """Yields each frame of an interval with the keyframes on both sides warped to that frame.
+
+    The blend weight moves linearly from `start` to `end`. The last frame gets only `end`.
+
+    Args:
+        frames: the changed frames after `start`, up to and including the frame of `end`.
+        start: the keyframe before the interval. None at the start of a shot.
+        total_weight: the sum of the two keyframes' weights in `blend_references`.
+    """
+    to_start = _accumulate_flows(analysis.backward_flow for analysis in frames)
+    to_end = _accumulate_flows(
+        [0 * to_start[0], *(analysis.forward_flow for analysis in frames[:0:-1])]
+    )
     is_static = stays_static(frames)
     for index, frame in enumerate(frames):
         end_weight = total_weight * ((index + 1) / len(frames))
@@ -80,12 +101,17 @@ def warp_keyframes(
 
 
 def find_untracked_pixels(frames: Sequence[FrameAnalysis]) -> Mask:
-    """Returns the pixels of the last frame that match no slightly earlier one, nor have entered."""
+    """Returns a mask of the last frame's pixels that the flow cannot trace back, (h, w) in [0, 1].
+
+    A pixel is untracked if it does not match the frame `_MIN_TRACKED_FRAMES` earlier, or the first
+    frame if there are fewer. Pixels that have entered the view count as tracked. Given a single
+    frame, all other pixels count as untracked.
+    """
     frames = frames[-1 - _MIN_TRACKED_FRAMES :]
     first, last = frames[0], frames[-1]
-    if first is last:  # nothing shows that a pixel lasts
+    if first is last:  # a single frame cannot show that any pixel is tracked
         return 1 - out_of_view_mask(last.backward_flow).astype(np.float32)
-    steps = [0 * first.backward_flow, *(one.backward_flow for one in frames[1:])]
+    steps = [0 * first.backward_flow, *(frame.backward_flow for frame in frames[1:])]
     flow = _accumulate_flows(steps)[-1]
     flow, confidence = select_flow(
         last.content.descriptor, first.content.descriptor, flow, False, last.content.noise.margin
@@ -99,5 +125,9 @@ def find_untracked_pixels(frames: Sequence[FrameAnalysis]) -> Mask:
 
 
 def _accumulate_flows(steps: Iterable[Flow]) -> list[Flow]:
-    """Turns flows that each lead into the frame before into flows that lead into the first."""
+    """Chains frame-to-frame flows into a flow from each frame to a common target frame.
+
+    The first of `steps` leads into the target frame. Each later step leads into the frame from
+    which the step before it starts.
+    """
     return [*accumulate(steps, lambda rest, step: compose_flows(step, rest))]

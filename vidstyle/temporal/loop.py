@@ -1,22 +1,25 @@
-"""The default method: reuse what the flow can carry over, and optimise only what is new.
+"""The default video method: reuse the stylized pixels that the flow carries, optimise the rest.
 
-The first frame of a shot is stylized like an image. The others come in intervals of up to
-`--keyframe-interval` frames. For each interval:
+The first frame of a shot is stylized like a still image. The other frames come in intervals of up
+to `--keyframe-interval` frames. For each interval (`stylize_interval`):
 
-1. Its last frame is stylized ahead as a keyframe, starting from the keyframe before.
-2. Each frame, the last included, starts as a blend of the warped previous frame and the two warped
-   keyframes. These long-term references keep repeated warping from blurring the strokes.
-3. The pixels that none of the three shows start from the content image and strokes of the style.
-   They are optimised against a pruned VGG, under the content, style and temporal losses (except in
-   `draft`). All others are reused.
+1. The last frame is stylized ahead as a keyframe, starting from the previous keyframe
+   (`stylize_keyframe`).
+2. Each frame, the last included, starts as a blend of three warped references: the previous frame
+   and the keyframes on both sides (`stylize_frame`). The keyframes keep repeated warping from
+   blurring the strokes.
+3. Pixels that no reference shows restart from the content image, plus brush texture from the style
+   image. These pixels are optimised against a pruned VGG, under the content, style and temporal
+   losses (except in the `draft` preset). All other pixels are reused.
 4. For the output, `Stylization.render` adds what has changed in the content since the strokes were
-   made, such as lighting, and restores their contrast. This is not carried to the next frame.
+   made, such as lighting, and restores the contrast of the strokes. These corrections are not
+   carried to the next frame.
 
-`--temporal-weight` scales both the temporal loss and the previous frame's share of the blend.
+`--temporal-weight` scales both the temporal loss and the previous frame's weight in the blend.
 
-`temporal.driver` calls this module for each interval. It takes bars, fades, black and repeated
-frames off before, and puts them back afterwards. The steps and loss weights are in `nst.schedule`,
-and the method without keyframes is in `temporal.ruder`.
+`temporal.driver` calls this module for each interval. The driver removes letterbox bars, fades,
+black frames and repeated frames beforehand, and puts them back afterwards. The step counts and loss
+weights are in `nst.schedule`, and the method without keyframes is in `temporal.ruder`.
 
 Each pixel has one flow vector, so in a dissolve or a reflection the strokes follow one layer only.
 """
@@ -47,21 +50,31 @@ from vidstyle.temporal.warm_start import (
 )
 
 _KEYFRAME_WEIGHT = 1.5
-"""Of both keyframes together in the blend. That of the previous frame is `temporal.weight`."""
+"""Combined weight of the two keyframes in the blend that starts a frame. The previous frame has the
+weight `temporal.weight`."""
 _GIVEN_KEYFRAME_DOMINANCE = 15
-"""Their weight relative to the previous frame's, which would make frames lag behind a given one."""
+"""Combined weight of the two keyframes in `approach_keyframe`, as a multiple of the previous
+frame's weight. High, so that the frames reach a given keyframe without lag."""
 _TRANSITION_PX = 4
-"""Width of the band around a keyframe's new strokes that is optimised under the temporal loss."""
+"""Width of the band around a keyframe's new strokes, in working-resolution pixels. The band is
+optimised under the temporal loss, and joins the new strokes to the old strokes."""
 
 
 def stylize_interval(
     interval: Interval, state: LoopState, optimizer: FrameOptimizer
 ) -> Iterator[LoopState]:
-    """Yields the state after each changed frame of an interval."""
+    """Stylizes a keyframe interval: first the keyframe at its end, then each frame in order.
+
+    Args:
+        state: the state after the previous interval.
+
+    Yields:
+        The state after each frame of `interval.changed`.
+    """
     start, previous = state.keyframe, state.previous
     end = stylize_keyframe(interval, start, optimizer)
     references = warp_keyframes(interval.changed, start, end, _KEYFRAME_WEIGHT)
-    with closing(prefetch(references)) as prefetched:  # a thread warps them one frame ahead
+    with closing(prefetch(references)) as prefetched:  # warps the keyframes one frame ahead
         for frame, keyframes in prefetched:
             previous, maps = stylize_frame(frame, previous, keyframes, optimizer)
             yield LoopState(previous, end, maps)
@@ -73,36 +86,46 @@ def stylize_frame(
     keyframes: Sequence[Reference],
     optimizer: FrameOptimizer,
 ) -> tuple[Stylization, DebugMaps]:
-    """Stylizes a frame from the previous one, if any, and the keyframes, which are warped to it."""
-    # Warp the previous frame, and blend it with the keyframes, each as far as it matches the frame.
+    """Stylizes a frame by blending warped stylized frames, and optimising what they do not show.
+
+    Args:
+        previous: the previous stylized frame, not yet warped. None at the start of a shot.
+        keyframes: the keyframes, already warped to `frame` and weighted by `warp_keyframes`.
+
+    Returns:
+        The frame's stylization, and the maps that show how the frame was made.
+    """
+    # Warp the previous frame, and blend it with the keyframes by warp confidence.
     references = [*keyframes]
     if previous is not None:
         reference = warp_reference(frame, previous, frame.backward_flow, frame.is_camera_static)
         references.append(reference._replace(weight=optimizer.settings.temporal.weight))
     warped, confidence = blend_references(references)
 
-    # Mask what none of them shows: disocclusions, and changed detail such as text.
+    # Mask what no reference shows: disocclusions, and changed detail such as text.
     new = find_new_pixels(frame, warped, confidence)
     region = clean_mask(new)  # isolated pixels are not worth optimising
     new = np.minimum(new, region)
 
-    # Restart those pixels from the content image and strokes, and optimise them.
+    # Restart the masked pixels from the content image plus the style's strokes, and optimise them.
     masks = UpdateMasks(update=new, reinitialize=np.ceil(region), temporal=confidence)
     optimized = optimizer.optimize(frame, warped, masks, plan_new_pixels)
     return warped.blend(optimized, new), DebugMaps(frame.backward_flow, confidence, new)
 
 
 def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimizer) -> Keyframe:
-    """Warps a keyframe to the end of an interval, and optimises what is new and lasting there.
+    """Stylizes the keyframe at the end of an interval, starting from the previous keyframe.
 
-    New regions get all levels of an image, from coarse to fine, and therefore large strokes.
+    The previous keyframe, `start`, is warped across the interval. New regions are optimised from
+    coarse to fine, like a still image, and therefore get large strokes. New regions that the flow
+    cannot track are left out, and marked in `Keyframe.validity`.
     """
     frame = interval.changed[-1]
     warped, confidence, magnification = advance_keyframe(start, interval.changed)
     new = find_new_pixels(frame, warped, confidence)
     if not stays_static(interval.changed):
         warped = warped.relight(frame.content, 1 - new)
-    # Strokes would flash on what the flow cannot follow. It is left to `stylize_frame`.
+    # A keyframe's strokes would flash on untracked pixels, so `stylize_frame` handles those pixels.
     skipped = new * find_untracked_pixels(interval.frames)
     update = grow_mask(clean_mask(new - skipped), _TRANSITION_PX)
     masks = UpdateMasks(update, reinitialize=new * update, temporal=confidence * (1 - new))
@@ -118,10 +141,17 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
 def approach_keyframe(
     interval: Interval, state: LoopState | None, optimizer: FrameOptimizer
 ) -> Iterator[LoopState]:
-    """Like `stylize_interval`, but the last frame does not depend on the earlier ones.
+    """Stylizes an interval whose last frame is independent of the earlier frames.
 
-    It is given (hand-painted, or the start of a loop or of the next segment), or it is the first
-    frame of the shot at full brightness. It is shown as it is, and the frames before lead up to it.
+    The last frame is either a given keyframe (hand-painted, or the start of a loop or of the next
+    segment), or the shot's first frame at full brightness, which is stylized like a still image.
+    That keyframe is shown unblended. The frames before it blend towards it, by `stylize_frame`.
+
+    Args:
+        state: the state after the previous interval. None at the start of a shot.
+
+    Yields:
+        The state after each frame of `interval.changed`.
     """
     previous = state.previous if state else None
     start = Keyframe.without_history(previous) if previous else None

@@ -10,9 +10,10 @@ where c is the occlusion mask, and `temporal_loss` is mean(c · (x − ω)²). T
 `nst.losses`, and α, β and γ in `nst.schedule`. There are no keyframes, and neither the paper's
 long-term loss nor its multi-pass algorithm.
 
-`--keyframe-interval 1` selects this module. `--preset ruder` also turns every addition off, which
-leaves `--iterations` steps of L-BFGS against the whole network, at the output size. As in
-the default, `temporal.driver` has the first frame stylized, and copies repeated frames.
+`--keyframe-interval 1` selects this module. `--preset ruder` also turns off vidstyle's additions,
+such as colour transfer and patch replacement. That leaves `--iterations` steps of L-BFGS against
+the unpruned network, at the output size. As with the default method, `temporal.driver` has the
+first frame stylized by `loop.approach_keyframe`, and copies repeated frames.
 """
 
 from __future__ import annotations
@@ -34,18 +35,28 @@ from vidstyle.temporal.warm_start import warp_reference
 def stylize_frames(
     interval: Interval, state: LoopState, optimizer: FrameOptimizer
 ) -> Iterator[LoopState]:
-    """Yields the state after each changed frame."""
+    """Stylizes each frame from the warped previous frame alone, as in Ruder et al. 2016.
+
+    All pixels are optimised, under the content, style and temporal losses.
+
+    Args:
+        state: the state after the frame before `interval`.
+
+    Yields:
+        The state after each frame of `interval.changed`.
+    """
     previous = state.previous
     for frame in interval.changed:
         # Warp the previous result (section 4.1).
         reference = warp_reference(frame, previous, frame.backward_flow, is_lasting=True)
 
-        # c is 0 where the two flows disagree, and on motion boundaries (eq. 5 and 6).
+        # The occlusion mask c is 0 where the backward and forward flows disagree, and on motion
+        # boundaries (eq. 5 and 6).
         flows = to_tensor(frame.backward_flow), to_tensor(frame.forward_flow)
         consistent = occlusion_mask(*flows)[0, 0].numpy()
 
         # Our flow is cruder than the paper's, so c is also 0 where the warped content does not
-        # match the frame. Those pixels start from the frame instead of ω.
+        # match the frame. Such pixels start from the content image instead of the warped result ω.
         new = disocclusion_mask(reference.confidence)
         masks = UpdateMasks(
             update=np.ones_like(new), reinitialize=new, temporal=consistent * (1 - new)

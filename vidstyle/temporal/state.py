@@ -1,10 +1,13 @@
-"""What the loops carry from frame to frame. A stylized frame is kept with the content it depicts:
+"""The state that `temporal.loop` and `temporal.ruder` carry from frame to frame.
+
+A stylized frame is stored together with the content that it depicts, as a `Stylization`. Both are
+warped alike, so the output for frame t can be corrected by whatever has changed in the content:
 
     output(t) = warp(stylized(reference)) + content(t) − warp(content(reference))
 
-Since each frame's own change is added, lighting, shadows and snow need no special handling. The
-flow and the masks are at the working resolution (h, w). What is too thin for that is compared at
-the output size (H, W); see `temporal.detail`.
+Lighting, shadows and snow therefore need no special handling. The flow and the masks are at the
+working resolution, (h, w). Structures that are too thin for that resolution are compared at the
+output size, (H, W), by `temporal.detail`.
 """
 
 from __future__ import annotations
@@ -28,38 +31,64 @@ from vidstyle.temporal.sharpness import restore_variance
 from vidstyle.types import FloatArray, Flow, ImageUint8, Mask
 
 _CHANGE_SIGMA_PX = 0.6
+"""Sigma of the blur on the colour change that `Stylization.render` adds, in working-resolution
+pixels."""
 _RELIGHT_SIGMA_PX = 4
+"""Sigma of the blur that reduces a colour change to lighting in `Stylization.relight`, in
+working-resolution pixels."""
 _MAX_RELIGHT_LEVELS = 24
-"""With more, a flash in a keyframe would clip the strokes for good."""
+"""Largest colour change that `Stylization.relight` applies, in 8-bit levels. With more, a flash in
+a keyframe would clip the strokes permanently."""
 _CODEC_NOISE_LEVELS = 8
-"""Content changes below this many of 255 levels are dropped, so static regions stay constant."""
+"""Soft threshold on colour changes of the content, in 8-bit levels. Smaller changes are dropped as
+codec noise, so that static regions stay constant."""
 
 
 class Stylization(NamedTuple):
-    """A stylized image and the content that it depicts. Their difference is the residual."""
+    """A stylized image, together with a record of the unstylized content that the image depicts.
+
+    All fields are warped and blended alike, so each pixel keeps the record of the frame in which it
+    was last stylized. Comparing the record with a later frame shows where the image is still valid,
+    and what `render` has to correct.
+    """
 
     image: npt.NDArray[Any]
-    """(H, W, 4) in [0, 255]: RGB without the frame's fade, and the `Detail` that it depicts.
-    uint8, or float32 for more precision."""
+    """The stylized image without the frame's fade, (H, W, 3) RGB in [0, 255]. The dtype is uint8,
+    or float32 for more precision."""
+    detail: npt.NDArray[Any]
+    """High-pass filtered luma of the content that the image depicts, (H, W). The values are encoded
+    as in `Detail`, but have the image's dtype."""
     descriptor: FloatArray
-    """Per pixel, the content descriptor of the frame in which its strokes were created."""
+    """Content descriptor (see `FrameContent.descriptor`), (h, w, C), of the frame in which each
+    pixel was last stylized, plus any lighting change that `relight` has applied since."""
     variance: FloatArray
-    """(h, w): that of their finest band at that time; see `temporal.sharpness`."""
+    """Local high-frequency variance of the image, (h, w) in squared 8-bit levels, at the time when
+    each pixel was last stylized. `render` restores this variance."""
 
     def blend(self, other: Stylization, alpha: Mask) -> Stylization:
-        """Interpolates towards `other` by `alpha`, (h, w). Equal pixels stay bit-identical."""
+        """Interpolates all fields towards `other`. Pixels that are equal stay bit-identical.
+
+        Args:
+            alpha: the weight of `other`, (h, w) in [0, 1].
+        """
         if other is self or not alpha.any():
             return self
         large_alpha = resize(alpha, size_of(self.image), "bilinear")
         image = blend_images(self.image, other.image, large_alpha)
+        detail = blend_images(self.detail, other.detail, large_alpha)
         change = alpha[..., None] * (other.descriptor - self.descriptor)
         variance = self.variance + alpha * (other.variance - self.variance)
-        return Stylization(image, self.descriptor + change, variance)
+        return Stylization(image, detail, self.descriptor + change, variance)
 
     def relight(self, content: FrameContent, mask: Mask) -> Stylization:
-        """Adopts a frame's smooth change of colours within a mask, (h, w).
+        """Returns a copy whose image and descriptor have taken on the lighting of a later frame.
 
-        Otherwise old and new strokes would depict different exposures, and the old stop matching.
+        Without relighting, old and new strokes would depict different exposures, and the old
+        strokes would stop matching the frames.
+
+        Args:
+            content: the content of the frame to which this stylization has been warped.
+            mask: the region to relight, (h, w) in [0, 1].
         """
         change = gaussian_blur(
             255 * mask[..., None] * (content.descriptor - self.descriptor), _RELIGHT_SIGMA_PX
@@ -67,71 +96,90 @@ class Stylization(NamedTuple):
         change = soft_threshold(change, _CODEC_NOISE_LEVELS)
         change = change.clip(-_MAX_RELIGHT_LEVELS, _MAX_RELIGHT_LEVELS)
         change[..., 3:] = 0
-        large = resize(change[..., :4], size_of(self.image), "bilinear")
+        large = resize(change[..., :3], size_of(self.image), "bilinear")
         image = add_saturated(self.image, large, self.image.dtype)
-        return Stylization(image, self.descriptor + change / np.float32(255), self.variance)
+        return self._replace(image=image, descriptor=self.descriptor + change / np.float32(255))
 
     def changed_detail(self, content: FrameContent) -> ImageUint8:
-        """Returns where a frame's detail is not the depicted one, (H, W) in [0, 255]."""
-        depicted = np.asarray(cv2.convertScaleAbs(cv2.extractChannel(self.image, 3)), np.uint8)
+        """Returns a mask, (H, W) in [0, 255], of where a frame's edges differ from `detail`."""
+        depicted = np.asarray(cv2.convertScaleAbs(self.detail), np.uint8)
         return detail_change_mask(
             content.detail, depicted, size_of(self.descriptor), content.noise.fine
         )
 
     def correct(self, content: FrameContent) -> Stylization:
-        """Returns a copy with the colours of `render`."""
-        return self._replace(image=np.dstack([self.render(content), self.image[..., 3]]))
+        """Returns a copy whose image is the result of `render`. The other fields are unchanged."""
+        return self._replace(image=self.render(content))
 
     def render(self, content: FrameContent) -> npt.NDArray[Any]:
-        """Returns the image, (H, W, 3), corrected where a frame differs from the depicted one."""
+        """Returns the image to show for a frame, (H, W, 3) in [0, 255], still without the fade.
+
+        The strokes get back the contrast that warping has removed. Then the colour difference
+        between the frame and the depicted content is added, and outdated detail is replaced.
+
+        Args:
+            content: the content of the frame to which this stylization has been warped.
+        """
         change = content.noise.remove((content.descriptor - self.descriptor)[..., :3])
         change = gaussian_blur(255 * change, _CHANGE_SIGMA_PX)
         change = soft_threshold(change, _CODEC_NOISE_LEVELS)
         change = resize(change, size_of(self.image), "bilinear")
-        colors = restore_variance(cv2.cvtColor(self.image, cv2.COLOR_RGBA2RGB), self.variance)
+        colors = restore_variance(self.image, self.variance)
         image = add_saturated(colors, change, colors.dtype)
         mask = self.changed_detail(content)
-        depicted = cv2.extractChannel(self.image, 3)
-        return replace_detail(image, depicted, content.detail, mask, size_of(self.descriptor))
+        return replace_detail(image, self.detail, content.detail, mask, size_of(self.descriptor))
 
 
 class Keyframe(NamedTuple):
-    """A stylized keyframe and the state accumulated up to it."""
+    """A stylized keyframe, with the per-pixel history that decides when strokes are renewed."""
 
     stylization: Stylization
+    """The keyframe's stylized image, and the content that the image depicts."""
     log_magnification: FloatArray
-    """(h, w): by how much warping has scaled the strokes since they were created."""
+    """Natural logarithm of the factor by which warping has scaled the strokes since they were
+    created, (h, w). Includes a small allowance for the blur of each warp."""
     validity: Mask
-    """Where it has strokes."""
+    """Mask of the pixels that may serve as a reference, (h, w). The mask is 0 on new content that
+    the keyframe has left out, because the flow could not track that content."""
     renewed: Mask
-    """Where they are new."""
+    """Mask of the pixels that got new strokes in this keyframe, (h, w), for the debug maps."""
 
     @classmethod
     def without_history(cls, stylization: Stylization) -> Keyframe:
-        """Returns a keyframe that does not depend on an earlier one."""
+        """Returns a keyframe with no history: all its strokes count as valid and unscaled."""
         zeros = np.zeros(size_of(stylization.descriptor), np.float32)
         return cls(stylization, zeros, 1 - zeros, zeros)
 
 
 class DebugMaps(NamedTuple):
-    """How a frame was made. All are at the working resolution, without letterbox bars."""
+    """The per-pixel maps that `--debug` writes to show how a frame was made.
+
+    All maps are at the working resolution, without the letterbox bars.
+    """
 
     backward_flow: Flow
+    """Optical flow from the frame into the previous frame, (h, w, 2) in pixels."""
     confidence: Mask
+    """Warp confidence of the best reference, (h, w) in [0, 1]. With `temporal.ruder`, this is the
+    occlusion mask instead."""
     renewed: Mask
-    """Where the strokes are new."""
+    """Mask of the pixels that got new strokes in the frame, (h, w) in [0, 1]."""
 
     def add_renewed(self, mask: Mask) -> DebugMaps:
-        """Includes the new strokes of a keyframe."""
+        """Returns a copy in which a mask, (h, w), also counts as renewed and has no confidence.
+
+        This adds the strokes that a keyframe got when it was stylized ahead.
+        """
         confidence = self.confidence * (1 - mask)
         return DebugMaps(self.backward_flow, confidence, np.maximum(self.renewed, mask))
 
 
 class LoopState(NamedTuple):
-    """The state after a frame."""
+    """The result of stylizing a frame, from which the next frame is stylized."""
 
     previous: Stylization
-    """That frame."""
+    """The stylization of the frame that has just been finished."""
     keyframe: Keyframe
-    """The latest one that has been stylized."""
+    """The most recently stylized keyframe. Within an interval, this keyframe still lies ahead."""
     maps: DebugMaps
+    """The debug maps of the frame that has just been finished."""

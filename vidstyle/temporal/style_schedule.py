@@ -18,11 +18,17 @@ _RISE_DISTANCE_PER_SIGMA = 2.56
 
 
 class StyleSchedule:
-    """Provides the style weights and masks of each frame, in any order.
+    """Provides the style weights and style masks of each frame. Frames may come in any order.
 
     Args:
-        masks: one per style, or one fewer, in which case the last style fills the rest.
-        rate, start: the frame rate, and the time of frame 0 in seconds, for `style.schedule`.
+        masks: a mask reader per style. With one reader fewer, the last style fills the rest of the
+            frame. With no readers, the styles cover the whole frame.
+        rate: the frame rate in frames per second, for positions in `style.schedule`.
+        start: the presentation time of frame 0 in seconds, for positions in `style.schedule`.
+
+    Attributes:
+        shows_content: whether every style has a mask, so that pixels outside the masks stay
+            unstylized.
 
     Raises:
         UsageError: the number of weights or masks does not match `num_styles`.
@@ -48,11 +54,14 @@ class StyleSchedule:
         self.shows_content = bool(masks) and not self._has_background_style
 
     def composite_masks(self, frame: Frame) -> torch.Tensor | None:
-        """Returns the masks outside which a frame stays unstylized. None if the styles cover it."""
+        """Returns the style masks for `composite`, outside which a frame stays unstylized.
+
+        The masks are (num_styles, 1, H, W) in [0, 1]. Returns None if the styles cover the frame.
+        """
         return self.at(frame).masks if self.shows_content else None
 
     def at(self, frame: Frame) -> StyleBlend:
-        """Returns the style weights of a frame and, if there are any, its masks.
+        """Returns the style weights of a frame, and the frame's style masks if there are any.
 
         The masks are (num_styles, 1, H, W) at the frame's size, and sum to at most 1 per pixel.
 
@@ -75,7 +84,7 @@ class StyleSchedule:
         return StyleBlend(self._weights, torch.from_numpy(masks)[:, None])
 
     def _scheduled_weights(self, frame: Frame) -> tuple[float, ...]:
-        """Returns the weights when each style fades in linearly over `style.fade` seconds."""
+        """Returns a frame's style weights. Styles fade in linearly over `style.fade` seconds."""
         fade = self._settings.style.fade
         weights = [1.0]
         for start in self._style_starts[1:]:
@@ -85,6 +94,7 @@ class StyleSchedule:
         return tuple(weights)
 
     def _seconds_since(self, start: Position, frame: Frame) -> float:
+        """Returns the seconds from a schedule position to a frame; negative before the position."""
         if start.frames is not None:
             return float((frame.index - start.frames) / self._rate)
         elapsed = frame.time - self._start - (start.seconds or 0)

@@ -1,4 +1,8 @@
-"""Builds the initial image of a frame from stylized frames, which are its references."""
+"""Builds the initial image of a frame, its warm start, from other stylized frames.
+
+These references, the previous frame and the keyframes, are warped to the frame (`warp_reference`)
+and averaged (`blend_references`). `find_new_pixels` then masks what no reference shows.
+"""
 
 from __future__ import annotations
 
@@ -17,18 +21,22 @@ from vidstyle.temporal.state import Stylization
 from vidstyle.types import Flow, Mask
 
 _CONFIDENCE_EXPONENT = 4
-"""Sharpness of the blend. A low one causes ghosting, a high one switches references abruptly."""
+"""Power to which the warp confidence is raised to weight a reference in the blend. A lower exponent
+causes ghosting, and a higher exponent switches between references abruptly."""
 
 
 class Reference(NamedTuple):
-    """A stylized frame, warped to the current frame."""
+    """A stylized frame that has been warped to the current frame, with the warp's reliability."""
 
     warped: Stylization
+    """The stylized frame and the content that it depicts, aligned with the current frame."""
     confidence: Mask
+    """Warp confidence, (h, w) in [0, 1]: how well the warped content matches the current frame."""
     flow: Flow
-    """From the current frame into the reference."""
+    """The flow that was used for the warp, (h, w, 2) in pixels, from the current frame into the
+    stylized frame."""
     weight: float = 1.0
-    """In the blend with other references."""
+    """Weight of this reference in `blend_references`, relative to the other references."""
 
 
 @timed("warping")
@@ -40,20 +48,30 @@ def warp_reference(
     validity: Mask | None = None,
     is_lasting: bool = False,
 ) -> Reference:
-    """Warps a stylized frame to the current one, and rates the flow; see `select_flow`.
+    """Warps a stylized frame to the current frame, and measures the warp confidence.
+
+    For a keyframe or a static camera, `select_flow` first replaces the flow by the camera's motion
+    where that motion matches, so that passing objects do not drag the background's strokes along.
 
     Args:
-        validity: for a keyframe, where it has strokes.
+        frame: the current frame.
+        flow: the flow from `frame` into `stylization`, (h, w, 2) in pixels.
+        validity: the `Keyframe.validity` mask, (h, w), if `stylization` is a keyframe. The warped
+            mask multiplies the confidence.
+        is_lasting: whether the result will be warped many more times. If so, even a large image
+            gets Lanczos interpolation, which is sharper but slower than bicubic interpolation.
     """
     descriptors = frame.content.descriptor, stylization.descriptor
     noise = frame.content.noise.margin
     if is_camera_static or validity is not None:
         flow, confidence = select_flow(*descriptors, flow, is_camera_static, noise)
-    else:  # the flow of a single frame has dragged little
+    else:  # over a single frame, the flow drags the background's strokes only slightly
         confidence = warp_confidence(*descriptors, flow, noise)
     descriptor = sample(stylization.descriptor, flow, cv2.INTER_CUBIC)
-    image = warp_array(stylization.image, flow, is_lasting)
-    warped = Stylization(image, descriptor, sample(stylization.variance, flow))
+    # One warp of four channels is faster than two warps.
+    channels = warp_array(cv2.merge([stylization.image, stylization.detail]), flow, is_lasting)
+    image, detail = cv2.cvtColor(channels, cv2.COLOR_RGBA2RGB), cv2.extractChannel(channels, 3)
+    warped = Stylization(image, detail, descriptor, sample(stylization.variance, flow))
     if validity is not None:
         confidence *= sample(validity, flow)
     return Reference(warped, confidence, flow)
@@ -61,9 +79,13 @@ def warp_reference(
 
 @timed("warping")
 def blend_references(references: Sequence[Reference]) -> tuple[Stylization, Mask]:
-    """Averages references by weight and confidence. Also returns the highest confidence.
+    """Averages warped references per pixel, by their weights and their warp confidence.
 
-    The mean minimises the sum of their temporal losses (Ruder et al. 2016, eq. 9).
+    The weighted mean minimises the sum of the references' temporal losses (Ruder et al. 2016,
+    eq. 9).
+
+    Returns:
+        The blended stylization, and the highest confidence of any reference, (h, w) in [0, 1].
     """
     result = references[0].warped
     total: Any = 0
@@ -75,6 +97,14 @@ def blend_references(references: Sequence[Reference]) -> tuple[Stylization, Mask
 
 
 def find_new_pixels(frame: FrameAnalysis, warped: Stylization, confidence: Mask) -> Mask:
-    """Returns the pixels that need new strokes: disocclusions, and changed detail such as text."""
+    """Returns a mask of the pixels that need new strokes, (h, w) in [0, 1].
+
+    The mask covers disocclusions, where the warp confidence is low, and changed detail, such as
+    text.
+
+    Args:
+        warped: the warm start, a stylization that has been warped to `frame`.
+        confidence: the warp confidence of `warped`, (h, w) in [0, 1].
+    """
     changed = resize(warped.changed_detail(frame.content), size_of(confidence), "area")
     return np.maximum(disocclusion_mask(confidence), changed / np.float32(255))

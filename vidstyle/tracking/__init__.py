@@ -1,4 +1,11 @@
-"""Object selection and tracking with SAM 2, and matting."""
+"""Object selection and tracking with SAM 2 (Segment Anything Model 2), and alpha matting.
+
+Read `segment` first.
+
+- `segment`: segments an object in one image, from points or a rough mask, and computes its matte.
+- `track`: propagates an object's mask through the frames of a shot.
+- `model`: downloads and loads SAM 2, and prepares its input.
+"""
 
 from importlib.util import find_spec
 
@@ -6,7 +13,7 @@ from vidstyle.errors import UsageError
 
 
 def check_installed() -> None:
-    """Raises UsageError if the optional dependency is missing. Does not load torch."""
+    """Raises UsageError if Transformers, which runs SAM 2, is missing. Does not load torch."""
     if find_spec("transformers") is None:
         raise UsageError(
             "selecting and tracking objects requires Transformers: pip install 'transformers>=5'"

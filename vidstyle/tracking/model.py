@@ -20,13 +20,18 @@ if TYPE_CHECKING:
     from transformers import Sam2VideoModel
 
 REPOSITORY = "facebook/sam2.1-hiera-tiny"
+"""Hugging Face repository of the SAM 2.1 weights."""
 REVISION = "de431c4043854a71d8101e17995dfe596bf101a5"
+"""Commit of `REPOSITORY` to download, pinned so that the weights never change."""
 INPUT_SIDE_PX = 512
-"""Side of the square that the model sees. It was trained at 1024, which is much slower."""
+"""Side, in pixels, of the square to which images are resized for SAM 2. The model was trained at
+1024, which is much slower."""
 
 
 def load_model(device: torch.device, side: int | None = None) -> Sam2VideoModel:
-    """Loads the model for inputs of `side` pixels, by default `INPUT_SIDE_PX`. Cached.
+    """Loads SAM 2 for square inputs of `side` pixels, by default `INPUT_SIDE_PX`.
+
+    The weights are downloaded on first use, and the model is cached per device and side.
 
     Raises:
         UsageError: Transformers is not installed.
@@ -36,7 +41,11 @@ def load_model(device: torch.device, side: int | None = None) -> Sam2VideoModel:
 
 
 def preprocess(model: Sam2VideoModel, image: ImageUint8) -> torch.Tensor:
-    """Returns the model's input for an image: (1, 3, side, side), on the model's device."""
+    """Converts an image, (H, W, 3) uint8, to SAM 2's input, (1, 3, side, side).
+
+    The image is stretched to a square, normalised with the ImageNet statistics, and moved to the
+    model's device.
+    """
     square = to_tensor(resize(image, (model.image_size, model.image_size)))
     return ((square - IMAGENET_MEAN[:, None, None]) / IMAGENET_STD[:, None, None]).to(model.device)
 
@@ -53,7 +62,7 @@ def _load_model(device: torch.device, side: int) -> Sam2VideoModel:
             f"{describe_failure(error)}; fix that, or give a mask for every frame"
         ) from error
     try:
-        from transformers import Sam2VideoConfig, Sam2VideoModel  # takes seconds
+        from transformers import Sam2VideoConfig, Sam2VideoModel  # the import takes seconds
 
         with _silence_transformers():
             config = Sam2VideoConfig.from_pretrained(directory)
@@ -62,7 +71,7 @@ def _load_model(device: torch.device, side: int) -> Sam2VideoModel:
             config.vision_config.backbone_feature_sizes = [[side // n] * 2 for n in (4, 8, 16)]
             config.memory_attention_rope_feat_sizes = [side // 16] * 2
             model = Sam2VideoModel.from_pretrained(directory, config=config)
-    except Exception as error:  # as above
+    except Exception as error:  # errors can come from several libraries
         raise WeightsError(
             f"cannot load SAM 2 ({describe_failure(error)}); run pip install -U transformers, "
             f"or delete {directory.parents[1]} to download it again"

@@ -1,6 +1,7 @@
 """Segments an object in one image with SAM 2, from points or from a rough mask.
 
-The results are coarse masks, of `coarse_size`. `matte` brings them to the image's size.
+The results are *coarse masks*: boolean arrays, (h, w), at the reduced size that `coarse_size`
+returns. `matte` upsamples a coarse mask to a soft alpha matte at the image's size.
 """
 
 from __future__ import annotations
@@ -20,39 +21,52 @@ from vidstyle.tracking.model import load_model, preprocess
 from vidstyle.types import BoolMask, FloatArray, ImageUint8, Mask, Size
 
 _COARSE_SIDE_PX = 768
+"""Upper limit on the longest side of a coarse mask, in pixels."""
 _MATTE_RADIUS_PX = 2
+"""Window radius of the guided filter in `matte`, in pixels of the coarse mask."""
 _MATTE_EPSILON = 1e-4 * 255**2
+"""Regularisation of the guided filter in `matte`, in squared 8-bit levels. The matte does not
+follow image edges whose variance is below this value."""
 _MASK_LOGIT = 10
 """The logit of a pixel inside a mask prompt, as in SAM 2's own mask inputs."""
 _MIN_REFINED_IOU = 0.6
-"""A region that overlaps its refinement less than this does not outline an object."""
+"""Smallest intersection over union between a region of a rough mask and SAM 2's refinement of the
+region. Below this value, the region is taken to outline no object, and is kept unrefined."""
 _MIN_REFINED_FRACTION = 0.001
-"""Area, relative to the image, below which a region is too small for the model to refine."""
+"""Smallest area of a region that SAM 2 is asked to refine, as a fraction of the image's area."""
 _MIN_BACKGROUND_BORDER_FRACTION = 0.75
-"""A mask that covers more of the image's border than this marks the background of an object."""
+"""Fraction of the image's border pixels above which a mask is taken to mark the background around
+an object, rather than the object."""
 
 NEGATIVE, POSITIVE, _BOX_TOP_LEFT, _BOX_BOTTOM_RIGHT = range(4)
-"""SAM 2's point labels."""
+"""SAM 2's point labels: outside the object, inside the object, and the two corners of a box."""
 
 
 class Point(NamedTuple):
-    """A point prompt. Its coordinates are fractions of the image's width and height."""
+    """A point prompt for SAM 2. The coordinates are fractions of the image's width and height."""
 
     x: float
     y: float
     label: int = POSITIVE
+    """`POSITIVE` for a point on the object, `NEGATIVE` for a point off it, or a box corner."""
 
 
 def segment(
     image: ImageUint8, points: Sequence[Point], device: torch.device, mask: Mask | None = None
 ) -> BoolMask:
-    """Returns the coarse mask of the object that includes the positive points, but no negative one.
+    """Segments the object that includes the positive points and excludes the negative points.
 
     Args:
-        mask: an earlier estimate that the points correct, of any size.
+        image: an RGB image, (H, W, 3) uint8.
+        mask: an earlier estimate of the object for the points to correct, (h, w) in [0, 1], of any
+            size.
+
+    Returns:
+        The object's boolean mask, at the image's `coarse_size`.
 
     Raises:
-        UsageError, WeightsError: see `load_model`.
+        UsageError: Transformers is not installed.
+        WeightsError: SAM 2 cannot be downloaded or loaded.
     """
     candidates = _predict(image, points, device, mask)
     # One point can mean a part or the whole. The model's own score often prefers a part.
@@ -61,12 +75,20 @@ def segment(
 
 
 def refine_mask(image: ImageUint8, rough_mask: Mask, device: torch.device) -> BoolMask:
-    """Fits each connected region of a mask to the outline of its object. Returns a coarse mask.
+    """Fits each connected region of a rough mask to the outline of the region's object.
 
     A region that does not outline an object, such as one half of the image, is kept as it is.
 
+    Args:
+        image: an RGB image, (H, W, 3) uint8.
+        rough_mask: a mask, (h, w) in [0, 1], of any size, which is thresholded at 0.5.
+
+    Returns:
+        The refined boolean mask, at the image's `coarse_size`.
+
     Raises:
-        UsageError, WeightsError: see `load_model`.
+        UsageError: Transformers is not installed.
+        WeightsError: SAM 2 cannot be downloaded or loaded.
     """
     rough = to_coarse_mask(rough_mask - 0.5, size_of(image))
     if is_background(rough):
@@ -90,30 +112,34 @@ def refine_mask(image: ImageUint8, rough_mask: Mask, device: torch.device) -> Bo
 
 
 def matte(image: ImageUint8, mask: BoolMask) -> Mask:
-    """Upsamples a coarse mask to an alpha matte at the image's size, with detail such as hair."""
+    """Upsamples a boolean mask to an alpha matte, (H, W) in [0, 1], at the image's size.
+
+    A guided filter (He et al. 2010) fits the matte to the image's edges, which recovers detail such
+    as hair.
+    """
     alpha = guided_filter(mask.astype(np.float32), image, _MATTE_RADIUS_PX, _MATTE_EPSILON)
     return alpha.clip(0, 1)
 
 
 def is_background(mask: BoolMask) -> bool:
-    """Returns whether a mask surrounds the image, so that the objects are in its complement."""
+    """Returns whether a mask covers most of the image's border, and so marks the background."""
     border = np.concatenate([mask[0], mask[-1], mask[:, 0], mask[:, -1]])
     return bool(border.mean() > _MIN_BACKGROUND_BORDER_FRACTION)
 
 
 def iou(first: BoolMask, second: BoolMask) -> float:
-    """Returns the intersection over union of two masks. It is 1 if both are empty."""
+    """Returns the intersection over union of two boolean masks, or 1 if both masks are empty."""
     union = (first | second).sum()
     return float((first & second).sum() / union) if union else 1.0
 
 
 def coarse_size(size: Size) -> Size:
-    """Returns the size of the coarse masks of an image."""
+    """Returns the reduced (height, width) at which masks are computed for an image of `size`."""
     return fit_size(size, _COARSE_SIDE_PX, min_side=1)
 
 
 def to_coarse_mask(logits: FloatArray, size: Size) -> BoolMask:
-    """Thresholds logits, (h, w), at 0 into the coarse mask of an image of this size."""
+    """Resizes logits, (h, w), to the `coarse_size` of an image, and thresholds them at 0."""
     return np.asarray(resize(logits, coarse_size(size), "bilinear") > 0)
 
 
@@ -121,7 +147,7 @@ def to_coarse_mask(logits: FloatArray, size: Size) -> BoolMask:
 def _predict(
     image: ImageUint8, points: Sequence[Point], device: torch.device, mask: Mask | None
 ) -> FloatArray:
-    """Returns the logits of the candidate masks, (N, h, w): three for one point, else one."""
+    """Returns SAM 2's logits of N candidate masks, (N, h, w). N is 3 for a single point, else 1."""
     model = load_model(device)
     *high_resolution, embedding = _embed(image.tobytes(), size_of(image), device)
     mask_logits = None
@@ -148,6 +174,7 @@ def _predict(
 
 @lru_cache(maxsize=1)  # the next prompt is usually in the same image
 def _embed(pixels: bytes, size: Size, device: torch.device) -> list[torch.Tensor]:
+    """Returns SAM 2's feature maps of an RGB image, which is passed as bytes to be hashable."""
     model = load_model(device)
     image = np.frombuffer(pixels, np.uint8).reshape(*size, 3)
     return model.get_image_embeddings(preprocess(model, image))

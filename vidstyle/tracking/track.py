@@ -1,4 +1,4 @@
-"""Tracks an object through a shot with SAM 2, and with optical flow in the frames that it skips."""
+"""Tracks an object through a shot: with SAM 2 in every second frame, and optical flow between."""
 
 from __future__ import annotations
 
@@ -16,26 +16,31 @@ from vidstyle.tracking.segment import coarse_size, is_background, to_coarse_mask
 from vidstyle.types import BoolMask, FloatArray, Frame, ImageUint8
 
 _FLOW_SIDE_PX = 384
-"""Longest side of the frames in which the motion of masks is estimated."""
+"""Longest side, in pixels, of the frames on which the flow for warping masks is estimated."""
 _MAX_LOGIT = 4
-"""Logits are clipped before they are averaged, so that neither neighbour outweighs the other."""
+"""Magnitude to which the mask logits of a skipped frame's two neighbours are clipped before they
+are summed, so that neither neighbour outweighs the other."""
 
 
 def track(
     first: Frame, mask: BoolMask, frames: Iterable[Frame], device: torch.device
 ) -> Iterator[tuple[Frame, BoolMask]]:
-    """Yields each of `frames` with its coarse mask, which is empty where the object is absent.
+    """Tracks an object through `frames`, and yields each frame with the object's mask.
 
-    The model sees every second frame, and the last one.
+    The masks are boolean, of `coarse_size`, and empty where the object is absent. SAM 2 sees every
+    second frame and the last frame. The mask of a skipped frame is warped from both neighbours with
+    optical flow.
 
     Args:
-        first, mask: a frame and the object's mask in it, of any size.
-        frames: the frames after `first`, or those before it in reverse order.
+        first: the frame in which the object is known.
+        mask: the object's boolean mask in `first`, (h, w), of any size.
+        frames: the frames after `first`, or the frames before `first` in reverse order.
 
     Raises:
-        UsageError, WeightsError: see `load_model`.
+        UsageError: Transformers is not installed.
+        WeightsError: SAM 2 cannot be downloaded or loaded.
     """
-    if is_background(mask):  # the model tracks objects
+    if is_background(mask):  # SAM 2 tracks objects, so track the background's complement
         yield from ((frame, ~tracked) for frame, tracked in track(first, ~mask, frames, device))
         return
     size = size_of(first.rgb)
@@ -44,7 +49,7 @@ def track(
         yield from ((frame, np.zeros(coarse_size(size), np.bool_)) for frame in remaining)
     tracker = None
     for skipped in remaining:
-        if tracker is None:  # a still image does not need it
+        if tracker is None:  # created late, since a still image needs no tracker
             tracker = Tracker(mask, device)
             previous = first, tracker.step(first.rgb)
         frame = next(remaining, skipped)
@@ -57,15 +62,15 @@ def track(
 
 
 class Tracker:
-    """SAM 2's memory of one object. Its size does not depend on the number of frames.
+    """Tracks one object with SAM 2, frame by frame, in memory that does not grow with the video.
 
     Args:
-        mask: the object in the image of the first `step`.
+        mask: the object's boolean mask, (h, w) of any size, in the image of the first `step`.
     """
 
     def __init__(self, mask: BoolMask, device: torch.device) -> None:
         self._model = load_model(device)
-        from transformers import Sam2VideoInferenceSession  # `load_model` reports if it is missing
+        from transformers import Sam2VideoInferenceSession  # `load_model` checked for the package
 
         self._session = Sam2VideoInferenceSession(
             inference_device=device,
@@ -93,7 +98,7 @@ class Tracker:
 
 
 def _warp_logits(reference: Frame, logits: FloatArray, frame: Frame) -> FloatArray:
-    """Warps the logits of `reference` to `frame`, at a reduced size."""
+    """Warps the mask logits of `reference` to `frame` with optical flow, at a reduced size."""
     size = fit_size(size_of(frame.rgb), _FLOW_SIDE_PX)
     flow = farneback(resize(frame.rgb, size, "area"), resize(reference.rgb, size, "area"))
     resized = resize(logits, size_of(flow), "bilinear")
