@@ -2,7 +2,7 @@
 
 Each stylizes the same 73 frames of the cockatoo at 256×144, with its own step counts. `ruder` takes
 most of the time. `benchmarks.metrics` defines the figures, which are measured before compression.
-The time is for all frames. The share of pixels that steps may change leaves out the first frame.
+The time is for all frames. The fraction of pixels that steps may change leaves out the first frame.
 """
 
 import argparse
@@ -29,7 +29,7 @@ METHODS = {
 
 
 def run_method(frames: list[Frame], keywords: dict) -> tuple[list[np.ndarray], float, float]:
-    """Returns the stylized frames, their time in seconds, and the share of pixels optimised."""
+    """Returns the stylized frames, their time in seconds, and the fraction of pixels optimised."""
     from vidstyle import Stylizer
     from vidstyle.temporal.frame_optimizer import FrameOptimizer
 
@@ -51,8 +51,8 @@ def run_method(frames: list[Frame], keywords: dict) -> tuple[list[np.ndarray], f
         start = time.perf_counter()
         images = list(stylizer.video(frame.rgb for frame in frames))
         seconds = time.perf_counter() - start
-    share = np.mean([np.mean(mask) for mask in is_optimized[1:]])
-    return images, seconds, share
+    fraction = np.mean([np.mean(mask) for mask in is_optimized[1:]])
+    return images, seconds, fraction
 
 
 def print_row(frames: list[Frame], images: list[np.ndarray], *cells: str) -> None:
@@ -72,8 +72,8 @@ def main() -> None:
     print("|---" * 7 + "|")
     print_row(frames, [frame.rgb for frame in frames], "source", "", "")
     for name in names:
-        images, seconds, share = run_method(frames, METHODS[name])
-        print_row(frames, images, name, f"{seconds:.0f} s", f"{100 * share:.1f} %")
+        images, seconds, fraction = run_method(frames, METHODS[name])
+        print_row(frames, images, name, f"{seconds:.0f} s", f"{100 * fraction:.1f} %")
 
 
 if __name__ == "__main__":

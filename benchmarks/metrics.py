@@ -35,6 +35,8 @@ import re
 import sys
 from collections import defaultdict, deque
 from collections.abc import Container, Iterable
+from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
@@ -48,7 +50,7 @@ from vidstyle.media.images import read_image
 from vidstyle.media.source import open_pair
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import fit_size, resize, size_of
-from vidstyle.ops.warp import resize_flow
+from vidstyle.ops.warp import out_of_view_mask, resize_flow
 from vidstyle.shots.cuts import split_shots
 from vidstyle.types import Frame, Size
 
@@ -62,7 +64,9 @@ MIN_CHANGE_LEVELS = 8
 MIN_OBJECT_SPEED_PX = 1
 """Per frame, relative to the camera."""
 MIN_COVERAGE = 0.99
-"""Share of an interpolated pixel that must come from valid ones."""
+"""Fraction of an interpolated pixel that must come from valid pixels."""
+MAX_OVERSHOOT_PX = 1 - MIN_COVERAGE
+"""How far outside the image a flow vector may end, and still give a pixel `MIN_COVERAGE`."""
 MAX_ROUNDING_PX = 4
 """By which scaling and encoding can change the shape of a frame."""
 FLOW_GRID_POINTS = 128
@@ -99,7 +103,8 @@ class VideoMetrics(NamedTuple):
         )
 
 
-class GroundTruth(NamedTuple):
+@dataclass
+class GroundTruth:
     """The directories of one scene in the layout of MPI Sintel."""
 
     flows: Path
@@ -107,7 +112,11 @@ class GroundTruth(NamedTuple):
     first_number: int = 1
     """In the names of the files that belong to the source's first frame."""
 
-    def read(self, index: int, size: Size) -> tuple[np.ndarray, np.ndarray]:
+    def __post_init__(self) -> None:
+        # `track` needs each file for `max(GAPS)` frames in a row.
+        self.read = lru_cache(max(GAPS) + 1)(self._read)
+
+    def _read(self, index: int, size: Size) -> tuple[np.ndarray, np.ndarray]:
         """Returns the flow from a frame into the next, (H, W, 2), and what stays visible, (H, W).
 
         Raises:
@@ -128,7 +137,7 @@ class GroundTruth(NamedTuple):
                     "give the frames that it belongs to as the source"
                 )
         is_visible = mask[..., 0] == 0
-        if not (is_visible & in_view_mask(flow)).any():
+        if not (is_visible & ~out_of_view_mask(flow, MAX_OVERSHOOT_PX)).any():
             raise MediaError(f"{flow_path} and {mask_path} leave no pixel to compare; check both")
         return flow, is_visible.astype(np.float32)
 
@@ -142,7 +151,9 @@ class GroundTruth(NamedTuple):
             visibility *= warp(step_visibility, flow)
             flow += warp(step, flow)
         flow = resize_flow(flow, size, "area")
-        return flow, (resize(visibility, size, "area") > MIN_COVERAGE) & in_view_mask(flow)
+        return flow, (resize(visibility, size, "area") > MIN_COVERAGE) & ~out_of_view_mask(
+            flow, MAX_OVERSHOOT_PX
+        )
 
 
 def measure(
@@ -287,12 +298,7 @@ def valid_flow_mask(flow: np.ndarray, reverse_flow: np.ndarray) -> np.ndarray:
         np.square(derivative).sum(axis=2) for derivative in np.gradient(flow, axis=(0, 1))
     )
     is_smooth = gradient <= 0.01 * squared_norm + 0.002
-    return is_consistent & is_smooth & in_view_mask(flow)
-
-
-def in_view_mask(flow: np.ndarray) -> np.ndarray:
-    """Returns the pixels, (H, W), whose flow ends within the image."""
-    return warp(np.ones(size_of(flow), np.float32), flow) > MIN_COVERAGE
+    return is_consistent & is_smooth & ~out_of_view_mask(flow, MAX_OVERSHOOT_PX)
 
 
 def warp(image: np.ndarray, flow: np.ndarray) -> np.ndarray:
@@ -329,8 +335,8 @@ def report(arguments: argparse.Namespace) -> str:
     expected_height = width * source.info.height / source.info.width
     if abs(height - expected_height) > MAX_ROUNDING_PX:
         raise UsageError(f"{arguments.stylized}: not of the source's shape; crop both alike")
-    first, first_stylized = (parse_sintel_number(one.names[0]) for one in (source, stylized))
-    if first and first_stylized and first != first_stylized:
+    first, first_stylized = (parse_sintel_number(video.names[0]) for video in (source, stylized))
+    if None not in (first, first_stylized) and first != first_stylized:
         raise UsageError(
             f"{arguments.stylized}: starts at frame {first_stylized}, but the source at {first}; "
             "give the same frames"

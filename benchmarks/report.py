@@ -100,10 +100,10 @@ def run_command(argv: list[str]) -> dict[str, float]:
     return figures
 
 
-def measure_run(argv: list[str], output: str | None = None) -> dict[str, float]:
+def measure_run(argv: list[str]) -> dict[str, float]:
     """Stylizes a clip in a new process, and returns its figures by name."""
     with tempfile.TemporaryDirectory() as directory:
-        argv = [*argv, "-o", output or f"{directory}/out.mp4"]
+        argv = [*argv, "-o", f"{directory}/out.mp4"]
         argv += ["--workspace", directory, "--keep-workspace"]
         start = time.time()  # the clock of modification times
         with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
