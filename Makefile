@@ -3,26 +3,30 @@
 PYTHON ?= python3
 VENV := .venv
 INSTALL := $(VENV)/bin/python -m pip install --quiet --no-compile --constraint constraints.txt --editable
+PYTEST := $(VENV)/bin/python -m pytest -n 2 --dist loadfile --max-worker-restart 0
 
 # Many containers set this, which makes every process spend seconds recompiling torch.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test coverage lint types docs notebook clean
+.PHONY: demo test test-all coverage lint types docs notebook clean
 
 demo: $(VENV)/.installed
 	$(VENV)/bin/vidstyle sample_media/clip.mp4 sample_media/style.jpg -o out.mp4 -y
 
 test: $(VENV)/.installed-test
-	$(VENV)/bin/python -m pytest -n 2 --dist loadfile --max-worker-restart 0
+	$(PYTEST) -m "not slow"
+
+test-all: $(VENV)/.installed-dev
+	$(PYTEST)
 
 coverage:
-	PYTEST_ADDOPTS="--cov $$PYTEST_ADDOPTS" $(MAKE) test
+	PYTEST_ADDOPTS="--cov $$PYTEST_ADDOPTS" $(MAKE) test-all
 
-lint: $(VENV)/.installed-test
+lint: $(VENV)/.installed-dev
 	$(VENV)/bin/ruff check .
 	$(VENV)/bin/ruff format --check .
 
-types: $(VENV)/.installed-test
+types: $(VENV)/.installed-dev
 	$(VENV)/bin/mypy
 
 docs: $(VENV)/.installed-docs

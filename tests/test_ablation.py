@@ -1,17 +1,21 @@
 """Each loss must improve what it is meant to, compared with a run that lacks only that loss."""
 
 from functools import cache
+from itertools import islice
 
 import numpy as np
 import pytest
 
+from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES
 from tests.engine import Engine
 from tests.nst.test_image_stylizer import content_error
 from tests.temporal.test_stylizer import stack_images, to_frames
 from vidstyle import Settings, Stylizer, gram, gram_loss
 from vidstyle.media.images import read_style
+from vidstyle.media.source import open_source
 from vidstyle.nst.objective import Objective
+from vidstyle.nst.terms import TERMS
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
 
@@ -79,6 +83,19 @@ def test_temporal_loss_keeps_the_strokes_beside_new_pixels(preset):
     videos = (stylize(preset, "pan", without) for without in (None, "temporal"))
     whole, ablated = ((last[..., 46:52] - first[..., 54:60]).abs().mean() for first, last in videos)
     assert whole < {"ruder": 0.85, "balanced": 0.92}[preset] * ablated
+
+
+def test_temporal_loss_lowers_the_warping_error_of_real_footage(monkeypatch):
+    """Without keyframes, every step changes all pixels, so only this loss holds the strokes."""
+    frames = [*islice(open_source(SAMPLES / "cockatoo.mp4").downscale(64).frames(), 6)]
+    errors = []
+    for build_term in TERMS["temporal"], lambda tile: None:
+        monkeypatch.setitem(TERMS, "temporal", build_term)
+        stylized = Stylizer(STYLE, keyframe_interval=1).video(frame.rgb for frame in frames)
+        errors.append(measure(frames, stylized).rms_errors[1])
+    whole, ablated = errors
+    print(errors)
+    assert whole < 0.85 * ablated
 
 
 def test_steps_between_keyframes_approach_the_style(network):

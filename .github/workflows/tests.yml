@@ -26,7 +26,7 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       # The Makefile expects .venv/bin, which does not exist on Windows.
-      - run: python -m pip install --constraint constraints.txt --editable ".[test]"
+      - run: python -m pip install --constraint constraints.txt --editable ".[dev]"
       - run: python -m pytest -n 2 --dist loadfile --max-worker-restart 0
 
   # This job has not been run yet. The runner is reported to have a working MPS device:
