@@ -88,13 +88,13 @@ def test_temporal_loss_keeps_the_strokes_beside_new_pixels(preset):
 def test_temporal_loss_lowers_the_warping_error_of_real_footage(monkeypatch):
     """Without keyframes, every step changes all pixels, so only this loss holds the strokes."""
     frames = [*islice(open_source(SAMPLES / "cockatoo.mp4").downscale(64).frames(), 6)]
+    stylizer = Stylizer(STYLE, keyframe_interval=1, iterations=6)
     errors = []
     for build_term in TERMS["temporal"], lambda tile: None:
         monkeypatch.setitem(TERMS, "temporal", build_term)
-        stylized = Stylizer(STYLE, keyframe_interval=1).video(frame.rgb for frame in frames)
+        stylized = stylizer.video(frame.rgb for frame in frames)
         errors.append(measure(frames, stylized).rms_errors[1])
     whole, ablated = errors
-    print(errors)
     assert whole < 0.85 * ablated
 
 
