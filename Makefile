@@ -22,7 +22,7 @@ test-all: $(VENV)/.installed-dev
 coverage:
 	PYTEST_ADDOPTS="--cov $$PYTEST_ADDOPTS" $(MAKE) test-all
 
-lint: $(VENV)/.installed-dev
+lint: $(VENV)/.installed-test
 	$(VENV)/bin/ruff check .
 	$(VENV)/bin/ruff format --check .
 

@@ -29,6 +29,12 @@ if platform.machine() in ("x86_64", "AMD64"):
     os.environ.update(ATEN_CPU_CAPABILITY="avx2", MKL_CBWR="AVX2", ONEDNN_MAX_CPU_ISA="AVX2")
 
 
+def pytest_itemcollected(item: pytest.Function) -> None:
+    """Marks the tests that need SAM 2 as slow, since `make test` does not install it."""
+    if "sam" in item.fixturenames:
+        item.add_marker(pytest.mark.slow)
+
+
 def configure_hub(patch: pytest.MonkeyPatch, cache: str, offline: bool) -> None:
     """Configures huggingface_hub in this process and in its subprocesses."""
     patch.setattr("huggingface_hub.constants.HF_HUB_CACHE", cache)
@@ -76,6 +82,7 @@ def sam(offline_hub: tuple[str, bool]) -> Iterator[None]:
 
     Only that size is cached, so a test that lacks this fixture fails in any order.
     """
+    pytest.importorskip("transformers")
     from vidstyle.device import resolve_device
     from vidstyle.tracking import model
 

@@ -415,8 +415,9 @@ class TemporalSettings(_Section):
     keyframe_interval: int = _setting(
         24,
         "--keyframe-interval",
-        "maximum number of frames between keyframes, which are stylized ahead as long-term "
-        "references; 1 uses no keyframes, and optimises all pixels of every frame",
+        "number of frames from one keyframe to the next; keyframes are stylized ahead as "
+        "long-term references. The interval before a painted keyframe or the end of a loop can be "
+        "longer. 1 uses no keyframes, and optimises all pixels of every frame",
         ge=1,
         le=100,
     )

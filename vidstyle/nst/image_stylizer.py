@@ -111,13 +111,14 @@ class ImageStylizer:
         blend: StyleBlend,
         progress: ProgressCallback = ignore_progress,
     ) -> torch.Tensor:
-        """Stylizes a frame from coarse to fine, starting from the warped previous stylized frame.
+        """Stylizes a frame from coarse to fine, starting from a warped stylized frame.
 
-        Only the pixels in `masks.update` change.
+        The result is valid only within `masks.update`, so the caller blends it into `warped`.
 
         Args:
             schedule: the levels to run, including at least one coarse level.
-            warped: the warped previous stylized frame, (1, 3, H, W) in [0, 1].
+            warped: the warm start and the target of the temporal loss, (1, 3, H, W) in [0, 1]: the
+                previous keyframe or frame, warped to `frame`.
             frame: the unstylized frame, (1, 3, H, W) in [0, 1].
             masks: the regions to update, each (1, 1, h, w) at the working resolution.
 
@@ -155,7 +156,8 @@ class ImageStylizer:
 
         Args:
             schedule: a single fine level, from `plan_new_pixels`.
-            warped: the warped previous stylized frame, (1, 3, H, W) in [0, 1], at the level's size.
+            warped: the blend of the warped previous frame and keyframes, (1, 3, H, W) in [0, 1], at
+                the level's size.
             frame: the unstylized frame, (1, 3, H, W) in [0, 1].
             masks: the regions to update, each (1, 1, h, w) at the working resolution.
             inpaint: whether new pixels take their colours from similar pixels of `warped`, which

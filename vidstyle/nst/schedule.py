@@ -250,7 +250,9 @@ def _plan_regions(
 def plan_all_pixels(settings: Settings, size: Size) -> Schedule:
     """Returns the schedule of a later frame in a video without keyframes (Ruder et al. 2016).
 
-    Every level gets `optimize.iterations` steps. With the `ruder` preset, there is only one level.
+    Each level gets `optimize.iterations` steps, with two exceptions: fine levels above
+    `MAX_OPTIMIZED_SCALE` get only patches, and a count of 1 becomes 0 on the coarse levels after
+    the first. With the `ruder` preset, there is only one level.
     """
     steps = settings.optimize.iterations
     return _plan(settings, size, _Budget(steps, steps, steps))

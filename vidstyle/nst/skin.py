@@ -24,11 +24,13 @@ _HUE_RADIUS_DEGREES = 28.0
 _SATURATIONS = (0.06, 0.25, 0.7, 0.95)
 """HSV saturations at which the likelihood starts to rise, reaches 1, starts to fall and is 0."""
 _SCENERY_FRACTIONS = (0.3, 0.7)
-"""Fractions of a frame with skin hues, but unlike its faces, between which the generic model is
-switched off. Sand, fur or wood that fills the frame must change for the style to show."""
+"""Two fractions of the reference frame that have skin hues but match no detected face. The generic
+model has full weight below the first fraction, and none above the second. Otherwise sand, fur or
+wood that fills the frame would be protected from the style."""
 _FACE_SCORES = 0.05, 0.3
-"""Range over which a detection starts to count as a face. The score is the fourth power of the face
-confidence, times the match of the hue. A cat scores about 0.01."""
+"""Two face scores, at which `SkinDetector.face_confidence` is 0 and 1. The score is the fourth
+power of the detector's confidence, times the match with the hue of skin. A cat scores about
+0.01."""
 _FACE_CHROMA_TOLERANCE = 0.6
 """Distance from a face's relative chroma, as a fraction of that chroma, at which a pixel stops
 counting as the same skin. At 1, grey would count."""
@@ -38,21 +40,23 @@ _HOLE_FRACTION = 1 / 20
 """Diameter of the holes in the mask that are closed, relative to the frame's shorter side.
 Highlights on dark skin are nearly grey, and would otherwise become pale blotches."""
 _MAX_BRIGHTNESS_GAIN = 1.12
-"""Largest factor on the brightness of skin. An offset instead would flatten the shading."""
+"""Largest factor by which the colour transfer may brighten skin in a normally exposed shot. An
+offset instead of a factor would flatten the shading."""
 _MAX_BRIGHTNESS_FALL = 0.05
 """Darkening of skin that every style may cause, in RGB units. That is about 5 in CIE L*."""
 _DARK_STYLE_FRACTION = 0.5
 """Fraction of the whole frame's darkening that skin may share, if that exceeds the fixed limit.
 With less, faces would glow in a dark style."""
 _MIN_WHITE_LEVEL = 0.5
-"""A frame whose highlights are below this level is underexposed, and its skin may brighten."""
+"""Level of the reference frame's highlights, in [0, 1], below which a shot counts as underexposed.
+Skin may then also brighten by the factor that would raise the highlights to this level."""
 _CHROMA_GAINS = (0.9, 1.4)
 """Range of the factor on the chroma of skin in which the skin still looks like skin."""
 _COLOR_TOLERANCE = 0.05
 """RGB distance by which skin may exceed the other limits, towards the colours of the style."""
 _TONE_CURVE_WIDTH = 0.4
-"""Range of brightness above a face's, in RGB units, over which `limit_shadows` ends. With less,
-highlights on dark skin would be blotches."""
+"""Range of input brightness above `SkinDetector.face_level`, in RGB units, over which the ceiling
+of `limit_shadows` rises to white. With less, highlights on dark skin would be blotches."""
 _TONE_CELL_FRACTION = 1 / 32
 """Size of the areas whose mean colour is restored, relative to the frame's longer side. With less,
 the strokes would be removed too."""
@@ -67,7 +71,8 @@ class SkinDetector:
 
     Attributes:
         face_confidence: how certain it is that the reference frame shows a face, in [0, 1].
-        face_level: the typical brightness of the darkest face, in [0, 1].
+        face_level: the lower quartile of the brightness of the detected faces, in [0, 1]. The
+            quartile lets the darker of two faces decide.
     """
 
     def __init__(self, reference_frame: torch.Tensor, faces: torch.Tensor | None = None) -> None:
@@ -107,7 +112,11 @@ class SkinDetector:
 
 
 class SkinLimits:
-    """The limits on one style's change of skin in a shot. Images are (1, 3, H, W) in [0, 1]."""
+    """Limits how far the colour transfer to one style may change the skin in a shot.
+
+    In the methods, `original` is an input frame, and `mapped` is that frame after colour transfer.
+    All images are (1, 3, H, W) in [0, 1].
+    """
 
     def __init__(
         self, reference_frame: torch.Tensor, style: torch.Tensor, skin: SkinDetector
@@ -119,7 +128,7 @@ class SkinLimits:
         self._max_gain = _MAX_BRIGHTNESS_GAIN * max(_MIN_WHITE_LEVEL / max(white_level, 1e-3), 1)
 
     def limit_shadows(self, mapped: torch.Tensor, original: torch.Tensor) -> torch.Tensor:
-        """Darkens `mapped`, so that what is darker than a face in `original` stays darker.
+        """Darkens a colour-transferred frame, so that pixels darker than the faces stay darker.
 
         Otherwise a bright style would make black hair paler than dark skin, and the face would look
         like a mask. The limit is one tone curve for the whole frame, so it has no edges.
@@ -135,8 +144,9 @@ class SkinLimits:
         return torch.lerp(mapped, gain * mapped, self._skin.face_confidence)
 
     def limit_skin(self, mapped: torch.Tensor, original: torch.Tensor) -> torch.Tensor:
-        """Returns the colours nearest to `mapped` that keep the hue and tone of `original`.
+        """Pulls the colours of a colour-transferred frame back towards the input's hue and tone.
 
+        All pixels are treated as skin, so the caller blends the result by a skin mask.
         Colour transfer alone turns dark skin pale in a bright style. In a bright room, it turns
         skin black, olive or neon, since skin is the dark, warm tail of the colours.
         """

@@ -1,7 +1,7 @@
 """The default video method: reuse the stylized pixels that the flow carries, optimise the rest.
 
-The first frame of a shot is stylized like a still image. The other frames come in intervals of up
-to `--keyframe-interval` frames. For each interval (`stylize_interval`):
+The first frame of a shot is stylized like a still image. The other frames come in intervals of
+usually `--keyframe-interval` frames. For each interval (`stylize_interval`):
 
 1. The last frame is stylized ahead as a keyframe, starting from the previous keyframe
    (`stylize_keyframe`).
