@@ -80,7 +80,7 @@ class SkinDetector:
         self.face_confidence = 0.0
         self.face_level = 1.0
         self._face_color = None
-        if faces is not None and faces.any():
+        if faces is not None and faces.max() > 0:
             confidence = to_array(resize(faces, size_of(rgb), "bilinear"), np.float32)[..., 0]
             # Only the core of a detection is certain to be on the face.
             weights = confidence**4 * _match_skin_hue(rgb)

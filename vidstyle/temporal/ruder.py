@@ -13,8 +13,8 @@ long-term loss nor its multi-pass algorithm.
 `--keyframe-interval 1` selects this module. `--preset ruder` also turns off vidstyle's additions,
 such as colour transfer and patch replacement. That leaves `--iterations` steps of L-BFGS against
 the unpruned network, at the output size. As with the default method, `temporal.driver` has the
-first frame stylized by `loop.approach_keyframe`, and copies repeated frames. The frames that lead up
-to a painted keyframe, or to the end of a loop, also go through `loop.approach_keyframe`.
+first frame stylized by `loop.approach_keyframe`, and copies repeated frames. The frames that lead
+up to a painted keyframe, or to the end of a loop, also go through `loop.approach_keyframe`.
 """
 
 from __future__ import annotations
