@@ -63,6 +63,7 @@ def test_content_loss_keeps_the_content(network, preset, clip):
     assert whole < 0.97 * ablated
 
 
+@pytest.mark.slow
 def test_strong_content_loss_keeps_the_content_in_the_published_method(network):
     """At the preset's own weight, the effect in ten steps is as small as rounding errors."""
     content = to_tensor(FACE)
@@ -85,6 +86,7 @@ def test_temporal_loss_keeps_the_strokes_beside_new_pixels(preset):
     assert whole < {"ruder": 0.85, "balanced": 0.92}[preset] * ablated
 
 
+@pytest.mark.slow
 def test_temporal_loss_lowers_the_warping_error_of_real_footage(monkeypatch):
     """Without keyframes, every step changes all pixels, so only this loss holds the strokes."""
     frames = [*islice(open_source(SAMPLES / "cockatoo.mp4").downscale(64).frames(), 6)]

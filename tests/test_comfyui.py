@@ -20,6 +20,7 @@ def options(tmp_path):
     return {"preset": str(preset), "style": torch.from_numpy(moving(0)[None] / 255).float()}
 
 
+@pytest.mark.slow
 def test_video_keeps_audio_and_reports_progress(tmp_path, options):
     video = make_clip(tmp_path / "video.mp4", 2, audio="aac")
     events = []
@@ -43,6 +44,7 @@ def test_another_strength_reuses_the_stylized_frames(tmp_path, options, monkeypa
     assert half.read_bytes() != full.read_bytes()
 
 
+@pytest.mark.slow
 def test_cancelled_job_resumes(tmp_path, options):
     video = make_clip(tmp_path / "video.mp4", 3)
     fractions = []
@@ -69,6 +71,7 @@ def test_images_are_stylized_only_inside_mask(options, as_video, sam):
     assert column_differences[40:].max() < 0.001
 
 
+@pytest.mark.slow
 def test_job_resumes_on_cpu_after_running_out_of_memory(tmp_path, options):
     arguments = make_clip(tmp_path / "video.mp4", 3), "out.mp4", tmp_path
 

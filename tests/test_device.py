@@ -191,6 +191,7 @@ def stylize_video(device, loss):
 stylize_video_cached = cache(stylize_video)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", ["nearest", "histogram"])
 def test_video_matches_cpu_result(device, loss):
     error = np.abs(stylize_video(device, loss) - stylize_video_cached("cpu", loss)) / 257
@@ -228,16 +229,19 @@ def stylize_image(device, preset, content_size, style_size):
     return stylize_still(Engine([style], settings), content).astype(int)
 
 
+@pytest.mark.slow
 def test_gatys_preset_matches_cpu_result(device):
     arguments = "gatys", (32, 48), (40, 40)
     result = stylize_image(device, *arguments)
     assert np.abs(result - stylize_image("cpu", *arguments)).mean() < 0.1
 
 
+@pytest.mark.slow
 def test_images_as_long_as_a_12_megapixel_photo_are_stylized(device):
     assert stylize_image(device, "balanced", (16, 4032), (4032, 64)).shape == (16, 4032, 3)
 
 
+@pytest.mark.slow
 def test_frame_between_keyframes_has_few_transfers_and_no_new_shapes(simulator):
     """Two squares of changing sizes show something else in each frame."""
     images = [random_blocks(0, (120, 240), 16) for _ in range(6)]

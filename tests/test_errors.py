@@ -84,6 +84,7 @@ def nan_features(self, image, layers, call=VGG.__call__):
     return {name: torch.nan * value for name, value in call(self, image, layers).items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "message"), [(fill_gpu, "out of GPU memory"), (nan_features, "loss is not finite")]
 )

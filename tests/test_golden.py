@@ -22,6 +22,7 @@ def test_result_matches_golden_file(name):
     assert report.golden_difference(name, result) < report.MAX_CPU_DIFFERENCE
 
 
+@pytest.mark.slow
 def test_golden_video_needs_the_steps_after_its_first_frame(monkeypatch):
     """The first frame has one coarse and one fine level."""
     optimizers = iter([lbfgs, lbfgs])
@@ -38,6 +39,7 @@ def test_golden_video_needs_the_steps_after_its_first_frame(monkeypatch):
     assert report.golden_difference(name, result) > report.MAX_GPU_DIFFERENCE
 
 
+@pytest.mark.slow
 def test_report_prints_its_table_and_fails_on_a_wrong_result(monkeypatch, capsys):
     def invert(name, *_):
         return 255 - report.read_image(report.GOLDEN_DIRECTORY / f"{name}.png")

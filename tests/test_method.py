@@ -56,6 +56,7 @@ def pans(request):
     return frames, videos
 
 
+@pytest.mark.slow
 def test_temporal_weight_lowers_warping_error(pans):
     frames, videos = pans
     errors = [measure(frames, video).rms_errors[1] ** 2 for video in videos]
@@ -71,6 +72,7 @@ def test_keyframe_interval_of_one_optimizes_whole_frame(pans):
     assert change.reshape(6, 8, 8, 8, 3).mean(axis=(1, 3, 4)).min() > 1
 
 
+@pytest.mark.slow
 def test_command_reconstructs_content_from_noise_without_style(tmp_path, monkeypatch):
     """A shallow layer gives back the pixels, a deep one does not."""
     monkeypatch.chdir(tmp_path)
@@ -177,6 +179,7 @@ def test_other_style_layers_keep_every_loss():
     assert {"structure", "edge"} <= set(refinement)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("style_name", ["starry-night", "linocut"])
 def test_gray_photo_in_gray_style_stays_gray(style_name):
     photo, style = (
@@ -190,6 +193,7 @@ def test_gray_photo_in_gray_style_stays_gray(style_name):
     assert mean_difference(stylized, photo) > 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("context", [torch.no_grad, torch.inference_mode])
 def test_stylizer_works_with_gradients_disabled(context):
     settings = Settings.from_mapping(ONE_STEP)

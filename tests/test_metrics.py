@@ -20,12 +20,14 @@ def evaluate(stylized):
     return measure(frames, stylized)
 
 
+@pytest.mark.slow
 def test_unchanged_video_scores_1():
     metrics = evaluate(VIDEO)
     assert metrics.rms_errors == metrics.source_rms_errors
     assert metrics.sharpness == pytest.approx(1)
 
 
+@pytest.mark.slow
 def test_normalized_error_detects_flicker_and_ignores_contrast():
     flickering = [frame // 2 + 30 * (index % 2) for index, frame in enumerate(VIDEO)]
     assert evaluate(flickering).normalized_error(1) > 10
@@ -33,17 +35,20 @@ def test_normalized_error_detects_flicker_and_ignores_contrast():
     assert evaluate(flat).normalized_error(1) == pytest.approx(1, rel=0.2)
 
 
+@pytest.mark.slow
 def test_long_term_error_detects_slow_drift():
     fading = [(frame * (1 - 0.04 * index)).astype(np.uint8) for index, frame in enumerate(VIDEO)]
     metrics = evaluate(fading)
     assert metrics.normalized_error(10) > 2 * metrics.normalized_error(1)
 
 
+@pytest.mark.slow
 def test_fidelity_detects_a_frozen_video():
     assert evaluate(VIDEO).fidelity > 0.99
     assert evaluate([VIDEO[0]] * len(VIDEO)).fidelity < 0.5
 
 
+@pytest.mark.slow
 def test_evenness_detects_a_subject_that_turns_into_a_photograph():
     scene = Scene(size=(96, 144), pan=(0, 0), zoom=1, turn=0, disc_radius=0.25)
     frames = [Frame(t, Fraction(t, 24), scene.frame(t)) for t in range(5)]
@@ -54,6 +59,7 @@ def test_evenness_detects_a_subject_that_turns_into_a_photograph():
     assert measure(frames, [*uneven, even[4]], keyframes={0, 4}).evenness < 0.6
 
 
+@pytest.mark.slow
 def test_detail_left_compares_the_end_with_the_first_frame():
     assert evaluate(8 * VIDEO[:1] + 4 * [VIDEO[0] // 2]).detail_left == pytest.approx(
         0.25, abs=0.01

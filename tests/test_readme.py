@@ -127,6 +127,7 @@ def test_gallery_commands_pass_validation(tmp_path, monkeypatch):
         Job.create(arguments.source, arguments.styles, arguments.output, settings).check()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("page", "outputs"),
     [

@@ -69,6 +69,7 @@ def describe(path: Path) -> tuple[Any, ...]:
         return codec.name, codec.codec_tag, codec.profile, codec.pix_fmt, colors, container.duration
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("timing", DURATIONS)
 @pytest.mark.parametrize(("name", "encode"), FORMATS, ids=str)
 def test_joined_chunks_have_the_frames_times_and_audio_of_a_single_chunk(
@@ -88,6 +89,7 @@ def test_joined_chunks_have_the_frames_times_and_audio_of_a_single_chunk(
     assert describe(joined) == describe(whole)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("ffmpeg"), reason="needs the ffmpeg command")
 @pytest.mark.parametrize(("name", "encode"), FORMATS, ids=str)
 def test_ffmpeg_decodes_joined_chunks(name: str, encode: dict[str, Any], tmp_path: Path) -> None:

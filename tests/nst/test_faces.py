@@ -24,6 +24,7 @@ def face_confidence(array, network):
     return detect_faces(network(image, [FACE_LAYER])[FACE_LAYER], network)[0, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("exposure", [1.0, 0.3])
 def test_detects_another_face_but_not_flag_or_uniform(network, exposure):
     confidence = face_confidence((exposure * read_style(OTHER_FACE)).astype(np.uint8), network)
@@ -46,6 +47,7 @@ def face_mask(image, network):
     return estimator.estimate(image, torch.ones_like(image[:, :1])).faces[0, 0]
 
 
+@pytest.mark.slow
 def test_face_detection_is_contrast_invariant(network):
     clear = resize(to_tensor(read_style(OTHER_FACE)), (256, 256)).clamp(0, 1)
     mask = face_mask(clear, network)
@@ -53,6 +55,7 @@ def test_face_detection_is_contrast_invariant(network):
     np.testing.assert_allclose(face_mask(0.7 + 0.25 * clear, network), mask, atol=0.05)
 
 
+@pytest.mark.slow
 @pytest.mark.xfail(reason="VGG-16 does not find this face", raises=AssertionError, strict=True)
 def test_detects_animal_face(network):
     rabbit = to_tensor(read_style(Path(__file__).with_name("rabbit.jpg")))
@@ -64,6 +67,7 @@ def test_building_is_not_detected_as_face(network):
     assert face_confidence(read_style(SAMPLES / "photo.jpg"), network).max() < 0.1
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("real_hub")
 def test_pale_sky_is_not_detected_as_face_with_torchvision_weights():
     network = load_vgg(model="vgg16")

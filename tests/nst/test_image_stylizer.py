@@ -74,6 +74,7 @@ def results_by_loss():
     }
 
 
+@pytest.mark.slow
 def test_every_style_loss_reduces_gram_error(results_by_loss, network):
     before = style_error(network, CONTENT, STYLE)
     for loss, stylized in results_by_loss.items():
@@ -101,6 +102,7 @@ def test_warm_start_stays_in_style_gamut():
     assert stylized.std(dim=1).max() < 0.005
 
 
+@pytest.mark.slow
 def test_high_content_weight_preserves_content(network):
     loose, faithful = (
         make_stylizer(STYLE, content={"weight": weight}).stylize(CONTENT, SINGLE_STYLE)
@@ -129,6 +131,7 @@ def test_style_order_does_not_matter():
     assert (forward - reverse).abs().mean() < 0.02
 
 
+@pytest.mark.slow
 def test_linocut_contrast_is_reproduced():
     photo = resize(read_style(SAMPLES / "photo.jpg"), (96, 144))
     linocut = read_style(SAMPLES / "styles" / "linocut.jpg")
@@ -200,6 +203,7 @@ def test_skin_in_a_bright_room_keeps_its_color_and_shading(tone):
     assert light.mean() > 1.1 * shadow.mean()
 
 
+@pytest.mark.slow
 def test_face_stays_warm_in_a_style_with_few_warm_colors():
     face = to_tensor(resize(read_style(Path(__file__).with_name("hopper.jpg")), (128, 128)))
     style = to_tensor(read_style(SAMPLES / "styles" / "starry-night.jpg"))
@@ -215,6 +219,7 @@ def test_skin_colored_scenery_takes_the_colors_of_the_style():
     assert blue > red
 
 
+@pytest.mark.slow
 def test_warm_start_leaves_no_colored_specks_on_a_face():
     """One coarse step under a face's content weight overshoots next to the renewed region."""
     face = to_tensor(resize(read_style(SAMPLES / "face.jpg"), (128, 128)))
@@ -242,6 +247,7 @@ def test_white_page_stays_light():
     assert stylizer.stylize(page, SINGLE_STYLE).mean() > STYLE.mean() + 0.15
 
 
+@pytest.mark.slow
 def test_init_and_seed_change_result():
     images = []
     for init, seed in (("content", 0), ("style", 0), ("noise", 0), ("noise", 1)):
@@ -251,6 +257,7 @@ def test_init_and_seed_change_result():
     assert all((a - b).abs().mean() > 1e-3 for i, a in enumerate(images) for b in images[:i])
 
 
+@pytest.mark.slow
 def test_content_is_reconstructed_from_noise_without_style(network):
     stylizer = make_stylizer(
         optimize={"init": "noise", "first_iterations": 30}, style={"weight": 0}
@@ -274,6 +281,7 @@ def test_optimizer_minimizes_quadratic(name):
         assert (result - target).abs().max() < 0.02
 
 
+@pytest.mark.slow
 def test_upsampling_preserves_coarse_structure():
     content = smooth_noise(3, (144, 192), cell_size=24)
     stylizer = make_stylizer(STYLE, run={"working_size": 64})
@@ -343,6 +351,7 @@ def test_unknown_device_raises():
         resolve_device("cud")
 
 
+@pytest.mark.slow
 def test_subtitle_stays_legible():
     photo = Image.open(SAMPLES / "photo.jpg").resize((160, 106))
     font = ImageFont.load_default(16)

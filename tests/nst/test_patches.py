@@ -74,6 +74,7 @@ def test_flat_style_covers_image_of_any_size(size, patch_size):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("patch_size", [4, 6, 8])
 @pytest.mark.parametrize("name", ["great-wave.jpg", "auvers.jpg"])
 def test_flat_color_gets_texture_without_a_lattice(name, patch_size):

@@ -43,6 +43,7 @@ def test_pruned_channels_follow_those_of_the_full_network(network):
     assert correlations.nan_to_num().amax(dim=1).median() > 0.65
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "style",
     [torch.zeros(1, 3, 32, 32), STYLE[..., :2, :1], STYLE[:, :1].repeat(1, 3, 1, 1)],
@@ -53,6 +54,7 @@ def test_draft_is_finite_for_any_style(network, style):
     assert result.isfinite().all()
 
 
+@pytest.mark.slow
 def test_subtle_draft_leaves_no_specks_on_a_face():
     dog = resize(next(read_clip(SAMPLES / "clip.mp4")), (135, 201))
     style = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), (180, 240))
@@ -60,6 +62,7 @@ def test_subtle_draft_leaves_no_specks_on_a_face():
     assert np.diff(change[55:85, 65:100], axis=1).std() < 15  # 33 with specks
 
 
+@pytest.mark.slow
 def test_preview_predicts_colors_and_layout_at_a_fraction_of_the_cost(network):
     stylizers = [
         make_stylizer(network, STYLE, s) for s in (Settings(), preview_settings(Settings()))
@@ -72,6 +75,7 @@ def test_preview_predicts_colors_and_layout_at_a_fraction_of_the_cost(network):
     assert costs[1] < costs[0] / 10
 
 
+@pytest.mark.slow
 def test_default_prunes_the_working_size_of_later_keyframes_only(network):
     ones = torch.ones_like(PHOTO[:, :1])
     costs = []

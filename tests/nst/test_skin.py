@@ -56,6 +56,7 @@ def assert_tone_is_kept(source, result, face=FACE):
     assert min(-MAX_SHIFT, frame_shift) <= shift <= MAX_SHIFT
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tone", MONK_TONES)
 @pytest.mark.parametrize("style", COLORED_STYLES)
 def test_color_transfer_keeps_every_tone(style, tone):
@@ -63,6 +64,7 @@ def test_color_transfer_keeps_every_tone(style, tone):
     assert_tone_is_kept(portrait, transfer_colors(style, portrait))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("style", "tone", "preset"),
     [
@@ -99,6 +101,7 @@ def test_dark_face_beside_a_light_face_stays_lighter_than_black_clothes():
     assert measure_lab(result[100:116, 24:44])[0] < measure_lab(result[FACE])[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tone", MONK_TONES[3:])
 def test_face_before_an_orange_wall_stays_warm_and_the_wall_takes_the_style(tone):
     portrait = make_portrait(tone)

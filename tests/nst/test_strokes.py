@@ -4,6 +4,7 @@ import threading
 
 import cv2
 import numpy as np
+import pytest
 import torch
 
 from benchmarks.styles import SAMPLES
@@ -33,6 +34,7 @@ def test_flat_style_adds_no_strokes():
     assert sampler.sample(RAMP, RAMP, RAMP[:, :1]).abs().max() < 1e-4
 
 
+@pytest.mark.slow
 def test_smooth_subject_between_keyframes_gets_strokes_unless_it_is_skin():
     details = []
     for color in (60, 110, 200), (200, 150, 120):
@@ -46,6 +48,7 @@ def test_smooth_subject_between_keyframes_gets_strokes_unless_it_is_skin():
     assert skin < 0.5 * cloth
 
 
+@pytest.mark.slow
 def test_finest_detail_outlasts_many_warps():
     scene = Scene(size=(48, 64), pan=(0.25, 0.25), zoom=1, turn=0, disc_radius=0)
     frames = to_frames([scene.frame(t) for t in range(15)])
@@ -72,6 +75,7 @@ def test_atlases_and_rounded_tiles_cover_any_mask_in_few_shapes():
     assert len(tile_shapes) <= 16
 
 
+@pytest.mark.slow
 def test_frames_are_read_on_the_calling_thread():
     def read_frames():
         for _ in range(90):  # beyond the lookahead for the first frame
@@ -90,6 +94,7 @@ def test_thin_strip_of_a_large_frame_is_covered_by_rounded_tiles():
     assert not mask.any()
 
 
+@pytest.mark.slow
 def test_keyframes_repeat_their_convolution_shapes(monkeypatch):
     """The pan speeds up, so each keyframe has a wider strip of new pixels."""
     shapes = []

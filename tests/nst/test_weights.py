@@ -138,6 +138,7 @@ def test_default_does_not_fall_back(download_errors):
         weights_file()
 
 
+@pytest.mark.slow
 def test_job_resumes_on_the_fallback_once_vgg19_downloads(vgg19_file, tmp_path, monkeypatch):
     files = {"vgg16": weights_file(), "vgg19": vgg19_file}
     monkeypatch.setattr(weights, "_download", files.get)
@@ -197,6 +198,7 @@ def test_download_without_a_connection_is_not_retried(monkeypatch):
     assert time.monotonic() - start < 15  # the retries take 23 seconds per model
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("real_hub")
 def test_vgg16_is_downloaded_and_stylizes():
     """Downloads 0.6 GB into the user's cache, once."""

@@ -15,6 +15,7 @@ from vidstyle.errors import BatchError, UsageError
 from vidstyle.pipeline.batch import stylize_batch
 
 
+@pytest.mark.slow
 def test_batch_stylizes_each_valid_input_once(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -36,7 +36,10 @@ from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
 CHUNK = 8
 """Frames per chunk under the fixture `short_chunks`."""
 LENGTH = 5 * CHUNK
-SETTINGS = fast_settings(temporal={"keyframe_interval": 4})
+SETTINGS = fast_settings(
+    temporal={"keyframe_interval": 4},
+    method=dict.fromkeys(("color_transfer", "saliency", "patches"), False),
+)
 NO_STYLE = fast_settings(style={"weight": 0})
 
 
@@ -81,6 +84,7 @@ def flip_bit(file):
     file.write_bytes(data)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("length", [1, 2, *range(CHUNK_FRAMES, CHUNK_FRAMES + 4)])
 def test_lengths_around_a_chunk_keep_frames_times_and_audio(length, tmp_path):
     clip = make_clip(tmp_path / "in.mp4", length, audio="aac")
@@ -95,6 +99,7 @@ def test_lengths_around_a_chunk_keep_frames_times_and_audio(length, tmp_path):
         assert sum(line.startswith("0,") for line in result.stdout.splitlines()) == length
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("short_chunks")
 @pytest.mark.parametrize("name", ["out.mp4", "out"])
 def test_slow_encoder_bounds_the_saved_frames_and_checkpoints(name, inputs, tmp_path, monkeypatch):
@@ -115,6 +120,7 @@ def test_slow_encoder_bounds_the_saved_frames_and_checkpoints(name, inputs, tmp_
     assert max(checkpoint_counts) <= 3
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("short_chunks")
 def test_finished_chunks_can_be_played(inputs, tmp_path):
     workspace = interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK + 4)
@@ -125,6 +131,7 @@ def test_finished_chunks_can_be_played(inputs, tmp_path):
     np.testing.assert_array_equal(played, read_stack(output)[: 2 * CHUNK])
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("short_chunks")
 @pytest.mark.parametrize("name", ["out.mp4", "out.mkv", "out", "out.gif"])
 def test_job_resumes_identically_from_the_disk_as_it_is_before_any_renaming_or_deletion(
@@ -158,6 +165,7 @@ def test_job_resumes_identically_from_the_disk_as_it_is_before_any_renaming_or_d
         assert {file.relative_to(kill): data for file, data in snapshot(kill).items()} == finished
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("frame_count", [CHUNK, CHUNK + 1, 3 * CHUNK + 6, LENGTH])
 def test_job_resumes_from_its_last_keyframe(frame_count, inputs, expected, tmp_path):
     interrupt(inputs, tmp_path / "out.mp4", frame_count)
@@ -167,6 +175,7 @@ def test_job_resumes_from_its_last_keyframe(frame_count, inputs, expected, tmp_p
     assert min(progress.steps, default=LENGTH) > frame_count - 1 - 4
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("short_chunks")
 def test_compositing_and_loops_do_not_depend_on_the_chunks(inputs, tmp_path, monkeypatch):
     for index in range(LENGTH):
@@ -182,6 +191,7 @@ def test_compositing_and_loops_do_not_depend_on_the_chunks(inputs, tmp_path, mon
     assert read_files(chunked) == read_files(stylize(*inputs, tmp_path / "a", SETTINGS, **options))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "message"),
     [
@@ -200,6 +210,7 @@ def test_other_output_settings_are_refused_once_frames_are_deleted(
     assert stylize(*inputs, tmp_path / "out.mp4", SETTINGS).read_bytes() == expected
 
 
+@pytest.mark.slow
 def test_kept_frames_are_encoded_again_with_other_settings(inputs, expected, tmp_path):
     interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK + 5, keep_workspace=True, strength=0.5)
     progress = Recorder()
@@ -208,6 +219,7 @@ def test_kept_frames_are_encoded_again_with_other_settings(inputs, expected, tmp
     assert min(progress.steps) > 2 * CHUNK
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keep_workspace", [False, True])
 def test_damaged_frame_costs_at_most_a_chunk(keep_workspace, inputs, expected, tmp_path, caplog):
     output = tmp_path / "out.mp4"
@@ -223,6 +235,7 @@ def test_damaged_frame_costs_at_most_a_chunk(keep_workspace, inputs, expected, t
     assert min(progress.steps) > 2 * CHUNK - 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", ["flipped bit", "deleted", "empty record", "edited record"])
 def test_damaged_chunk_is_named_and_recomputed(damage, inputs, expected, tmp_path, caplog):
     workspace = interrupt(inputs, tmp_path / "out.mp4", 4 * CHUNK + 5)
@@ -244,6 +257,7 @@ def test_damaged_chunk_is_named_and_recomputed(damage, inputs, expected, tmp_pat
     assert not set(progress.steps) & set(range(2 * CHUNK + 1, 4 * CHUNK))
 
 
+@pytest.mark.slow
 def test_interrupted_repair_resumes(inputs, expected, tmp_path):
     class InterruptRepair(Recorder):
         def step(self, step):
@@ -260,6 +274,7 @@ def test_interrupted_repair_resumes(inputs, expected, tmp_path):
     assert min(progress.steps) > CHUNK
 
 
+@pytest.mark.slow
 def test_missing_frame_of_a_kept_workspace_is_recomputed(inputs, expected, tmp_path):
     output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS, keep_workspace=True, strength=0.5)
     Workspace(tmp_path / "out.mp4.vidstyle").frame_file(3 * CHUNK + 1).unlink()
@@ -269,6 +284,7 @@ def test_missing_frame_of_a_kept_workspace_is_recomputed(inputs, expected, tmp_p
     assert progress.frames == [3 * CHUNK + 1]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("short_chunks")
 def test_keeping_the_workspace_too_late_is_reported(inputs, tmp_path, caplog):
     interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK)
@@ -276,6 +292,7 @@ def test_keeping_the_workspace_too_late_is_reported(inputs, tmp_path, caplog):
     assert "an earlier run without this flag has deleted frames" in caplog.text
 
 
+@pytest.mark.slow
 def test_chunk_that_is_damaged_during_the_run_is_not_joined(inputs, expected, tmp_path):
     class Damage(Recorder):
         def frame(self, index, file):

@@ -29,6 +29,8 @@ from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.run import stylize
 from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
 
+pytestmark = pytest.mark.slow
+
 
 class NodeKiller(Recorder):
     """Kills a node after the first frame, and checks that the workspace is locked."""

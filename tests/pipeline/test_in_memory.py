@@ -50,6 +50,7 @@ def loaded_models(network, tmp_path, monkeypatch):
     return requests
 
 
+@pytest.mark.slow
 def test_image_and_video_with_a_cut_match_the_command(monkeypatch):
     keywords = FAST | {"size": 40, "strength": 0.8, "mask": "mask.png", "init": "other.png"}
     flags = [f"--{key.replace('_', '-')}={value}" for key, value in keywords.items()]
@@ -67,6 +68,7 @@ def test_image_and_video_with_a_cut_match_the_command(monkeypatch):
     assert shots == [0, 3]
 
 
+@pytest.mark.slow
 def test_result_has_the_kind_of_the_input():
     tensor = torch.tensor(PHOTO).permute(2, 0, 1)
     stylizer = Stylizer(torch.tensor(STYLE).permute(2, 0, 1) / 255, device="cpu", **FAST)
@@ -87,6 +89,7 @@ def test_result_has_the_kind_of_the_input():
     np.testing.assert_array_equal(stylizer(rgba)[..., 3], rgba[..., 3])
 
 
+@pytest.mark.slow
 def test_mask_in_memory_matches_mask_file():
     mask = np.array(Image.open("mask.png"))[..., 0] > 0
     expected = Stylizer(STYLE, mask="mask.png", **FAST)(PHOTO)
@@ -102,6 +105,7 @@ def test_mask_in_memory_matches_mask_file():
             stylizer(PHOTO, mask=given)
 
 
+@pytest.mark.slow
 def test_keyframe_in_memory_matches_keyframe_file():
     overlay = np.zeros((40, 48, 4), np.uint8)
     overlay[8:32, 8:32] = 255, 0, 0, 255
@@ -211,6 +215,7 @@ PREREQUISITES = {
 """Settings without which another has no effect."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("info", flag_table(), ids=lambda info: info.keyword)
 def test_every_setting_is_applied_or_refused(info, loaded_models):
     name = info.keyword
@@ -312,6 +317,7 @@ def torch_state():
     return new.dtype, new.device, modes, torch.get_rng_state().tolist()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("context", [torch.no_grad, unusual_torch_state])
 def test_torch_state_of_the_caller_is_ignored_and_preserved(context):
     def run():
@@ -330,6 +336,7 @@ def test_torch_state_of_the_caller_is_ignored_and_preserved(context):
     np.testing.assert_array_equal(results, run())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "keywords", [{}, {"preset": "ruder", "model": "vgg16"}, {"mask": "mask.png"}], ids=str
 )
@@ -426,6 +433,7 @@ class CustomPath:
         return iter(())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [str, Path, CustomPath])
 def test_every_path_argument_is_read_alike(path, tmp_path, monkeypatch):
     for variable in ("HOME", "USERPROFILE"):

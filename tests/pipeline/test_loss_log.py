@@ -24,6 +24,7 @@ def read_rows(name):
     return list(csv.DictReader(Path(name).read_text().splitlines()))
 
 
+@pytest.mark.slow
 def test_log_has_every_step_and_every_term():
     steps = []
     progress = Progress()
@@ -51,6 +52,7 @@ def test_log_and_files_number_frames_like_start():
     assert [file.name for file in Path("out").iterdir()] == ["frame_000002.png"]
 
 
+@pytest.mark.slow
 def test_resumed_job_appends():
     job = "clip.mkv", "style.png", "a.mkv", fast_settings()
     with pytest.raises(Interrupted):

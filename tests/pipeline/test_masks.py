@@ -47,6 +47,7 @@ def track(video: Path, **sections: dict[str, Any]) -> np.ndarray:
     return read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
 
 
+@pytest.mark.slow
 def test_mask_tracks_moving_object_and_restarts_in_each_shot(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -60,6 +61,7 @@ def test_mask_tracks_moving_object_and_restarts_in_each_shot(
     assert "mask.png was applied anew after a cut, at frame 5," in message
 
 
+@pytest.mark.slow
 def test_each_shot_starts_from_its_own_frame_of_a_mask_video(tmp_path: Path) -> None:
     video = make_video(tmp_path, (SCENE, range(3)), (MOVED_SCENE, range(3)))
     (tmp_path / "masks").mkdir()
@@ -69,6 +71,7 @@ def test_each_shot_starts_from_its_own_frame_of_a_mask_video(tmp_path: Path) -> 
     assert iou(masks[5], MOVED_SCENE.on_disc(2)) > 0.9
 
 
+@pytest.mark.slow
 def test_point_in_input_pixels_selects_object_up_to_the_cut(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -81,6 +84,7 @@ def test_point_in_input_pixels_selects_object_up_to_the_cut(
     assert message.startswith("--select: the object of 38,54 is absent from frames 3-5;")
 
 
+@pytest.mark.slow
 def test_warning_names_frames_from_which_object_is_absent(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -98,6 +102,7 @@ def test_black_mask_is_rejected(tmp_path: Path) -> None:
         track(make_video(tmp_path, (SCENE, range(2))), mask=mask)
 
 
+@pytest.mark.slow
 def test_job_interrupted_before_its_first_frame_does_not_track_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -117,6 +122,7 @@ def test_job_interrupted_before_its_first_frame_does_not_track_again(
     assert np.median(change[~SCENE.on_disc(1)]) > 2
 
 
+@pytest.mark.slow
 def test_interrupted_tracking_continues_from_the_last_mask(tmp_path: Path) -> None:
     class Interrupt(Progress):
         def stage(self, name: str, fraction: float = 0.0) -> None:

@@ -79,6 +79,7 @@ def test_preview_refines_rough_mask_to_be_tracked(tmp_path, sam):
     assert (change & on_disc).sum() > 0.8 * (change | on_disc).sum()
 
 
+@pytest.mark.slow
 def test_estimated_cost_is_close_to_actual_cost(tmp_path):
     """Uses a pan, since a static camera costs less. Steps stand for time only at full width."""
     style = make_style(tmp_path / "style.png")

@@ -95,6 +95,7 @@ def test_killed_job_resumes_from_checkpoint_with_identical_frames(
     assert list(output.parent.iterdir()) == [output]
 
 
+@pytest.mark.slow
 def test_job_with_another_end_or_style_scale_is_refused_and_loses_nothing(
     video: Path, style: Path, expected: list[bytes], tmp_path: Path
 ) -> None:
@@ -141,6 +142,7 @@ def test_resuming_gives_identical_frames(
     assert read_files(tmp_path / "out") == read_files(tmp_path / "uninterrupted")
 
 
+@pytest.mark.slow
 def test_color_settings_reuse_frames_of_kept_workspace(
     video: Path, style: Path, tmp_path: Path
 ) -> None:
@@ -165,6 +167,7 @@ def test_color_settings_reuse_frames_of_kept_workspace(
     assert np.abs(recomposite(preserve=0.25) - (0.75 * stylized + 0.25 * preserved)).max() <= 1
 
 
+@pytest.mark.slow
 def test_another_output_encodes_kept_frames_only_after_they_are_renamed(
     video: Path, style: Path, tmp_path: Path
 ) -> None:
@@ -180,6 +183,7 @@ def test_another_output_encodes_kept_frames_only_after_they_are_renamed(
     assert not any(tmp_path.glob("*.vidstyle"))
 
 
+@pytest.mark.slow
 def test_only_masked_region_is_stylized(video: Path, style: Path, tmp_path: Path) -> None:
     mask = np.zeros((32, 48), np.uint8)
     mask[:, 24:] = 255

@@ -96,6 +96,7 @@ def test_segments_are_equal_and_not_too_short(length, temporal, starts):
     assert split_evenly(range(10, 10 + length), 4, TemporalSettings(**temporal)) == starts
 
 
+@pytest.mark.slow
 def test_change_at_seam_is_no_larger_than_elsewhere(
     split_output, take, style, tmp_path, monkeypatch
 ):
@@ -110,6 +111,7 @@ def test_change_at_seam_is_no_larger_than_elsewhere(
     assert changes(read_stack(job.output))[SEAM - 1] > 1.5 * elsewhere
 
 
+@pytest.mark.slow
 def test_split_survives_resuming_with_other_workers_or_none(split_output, take, style, tmp_path):
     """The first segment runs first, as after a failed worker, so it computes its end keyframe."""
     job = Job.create(take, style, tmp_path / "out", make_settings())
@@ -140,6 +142,7 @@ def test_shot_with_user_keyframe_is_not_split(region, take, style, tmp_path):
     assert len(plan(job, workers=2)) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ends_with_cut", [False, True])
 def test_loop_closes_only_last_shot_and_not_across_cut(ends_with_cut, style, tmp_path):
     scene = Scene(size=(32, 48))
@@ -167,6 +170,7 @@ def test_loop_does_not_blend_into_black_first_frame(style, tmp_path):
     assert read_files(looped) == read_files(plain)
 
 
+@pytest.mark.slow
 def test_loop_with_flow_directory_resumes_with_identical_frames(style, tmp_path):
     take = make_take(tmp_path / "take.mkv", 16)
     scene = Scene(size=(32, 48))

@@ -52,6 +52,7 @@ def stylize_from_keyframes(video, keyframes, tmp_path):
     return [np.array(Image.open(path)) for path in sorted((tmp_path / "out").iterdir())]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("saved_as", ["png", "jpg", "layer", "upscaled 16-bit"])
 def test_user_keyframe_is_reproduced_in_any_format(saved_as, video, keyframes, tmp_path):
     """The second keyframe is not edited, only re-saved as JPEG."""

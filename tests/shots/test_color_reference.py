@@ -19,6 +19,7 @@ def dissolve(first, second, weights):
     return to_frames([((1 - w) * first + w * second).astype(np.uint8) for w in weights])
 
 
+@pytest.mark.slow
 def test_colors_follow_a_walk_into_daylight_and_resume():
     """The change begins beyond the lookahead for the reference frame."""
     frames = dissolve(0.4 * PHOTO, PHOTO, np.interp(range(110), (66, 96), (0, 1)))

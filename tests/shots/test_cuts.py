@@ -150,6 +150,7 @@ def test_flashes_fades_and_subtitles_are_not_cuts() -> None:
     assert cuts(titled) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("clip", "expected"), [("clip.mp4", []), ("cockatoo.mp4", []), ("city.mp4", [12])]
 )
@@ -193,6 +194,7 @@ def test_cuts_none_leaves_only_named_cuts(tmp_path: Path) -> None:
         assert [shot.first for shot in split_shots(frames)] == expected
 
 
+@pytest.mark.slow
 def test_cuts_none_applies_in_memory() -> None:
     def last_frame(**keywords: str) -> np.ndarray:
         stylizer = Stylizer(PAN[0], settings=fast_settings(), size=48, **keywords)

@@ -6,6 +6,7 @@ the output would show them. A few stylize the frames, to check that the output f
 
 import numpy as np
 import pytest
+import torch
 
 from benchmarks.styles import SAMPLES
 from tests.engine import Engine
@@ -28,6 +29,8 @@ from vidstyle.ops.resize import resize
 from vidstyle.shots.cuts import split_shots
 from vidstyle.temporal import driver
 from vidstyle.temporal.driver import StylizedFrame
+
+pytestmark = pytest.mark.slow
 
 STYLE = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), (64, 80))
 MAX_STEP_LEVELS = 8
@@ -53,6 +56,10 @@ def transfer_colors(engine, monkeypatch):
         return np.stack(results).astype(float)
 
     monkeypatch.setattr(driver, "_render_interval", render)
+    # These two take most of the time, and the shots have no faces and are shown without a palette.
+    monkeypatch.setattr("vidstyle.stylizer.locate_faces", lambda *_: None)
+    grey = torch.full((1, 3, 2, 2, 2), 0.5)
+    monkeypatch.setattr("vidstyle.nst.color_transfer._fit_palette", lambda *_: grey)
     return run
 
 

@@ -4,6 +4,7 @@ from fractions import Fraction
 from itertools import islice
 
 import numpy as np
+import pytest
 
 from benchmarks.video import lamps
 from tests.engine import Engine
@@ -15,6 +16,7 @@ from vidstyle.temporal.analysis import add_flow, describe_frames
 from vidstyle.types import Frame
 
 
+@pytest.mark.slow
 def test_flash_is_not_mistaken_for_motion() -> None:
     """The camera moves by up to 3 pixels while a lamp switches on and off.
 

@@ -35,12 +35,14 @@ def keyframe_indices(frames: list[Frame], limit: int) -> list[int]:
     return [result.frame.index for result in results if result.checkpoint is not None]
 
 
+@pytest.mark.slow
 def test_keyframes_of_a_calm_shot_are_as_far_apart_as_allowed() -> None:
     scene = Scene(size=SIZE, pan=(0.5, 0), zoom=1, turn=0, disc_radius=0)
     frames = to_frames([scene.frame(t) for t in range(23)])
     assert keyframe_indices(frames, limit=10) == [0, 10, 20, 22]
 
 
+@pytest.mark.slow
 def test_weight_of_the_previous_frame_lowers_the_warping_error() -> None:
     scene = Scene(size=SIZE)
     frames = to_frames([scene.frame(t) for t in range(8)])
@@ -87,6 +89,7 @@ def assert_no_jump(distances: Any) -> None:
     assert steps.max() < 1.5 / min(len(distances), END_BLEND_FRAMES)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("length", "interval"),
     [(1, 24), (2, 24), (5, 2), (12, 24), (13, 24), (14, 24), (18, 4), (26, 24), (2, 1), (15, 1)],
@@ -99,12 +102,14 @@ def test_repeated_frames_blend_into_the_end_keyframe() -> None:
     assert_no_jump(stylize_towards_end(swaying(1) * 9))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("black", [[0], [0, 1, 2, 3, 4, 5, 6], [4], [6, 7]], ids=str)
 def test_black_frames_stay_black_before_an_end_keyframe(black: list[int]) -> None:
     images = [BLACK if index in black else image for index, image in enumerate(swaying(9))]
     assert_no_jump(stylize_towards_end(images))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("index", [0, 10])
 def test_user_keyframe_blends_into_the_end_keyframe(index: int) -> None:
     images = swaying(17)
@@ -113,6 +118,7 @@ def test_user_keyframe_blends_into_the_end_keyframe(index: int) -> None:
     assert_no_jump(distances[index:])
 
 
+@pytest.mark.slow
 def test_black_end_keyframe_is_ignored() -> None:
     *frames, last = to_frames([*swaying(4), BLACK])
     results = make_stylizer().video(frames, end=EndKeyframe(last, lambda: BLACK))
@@ -120,6 +126,7 @@ def test_black_end_keyframe_is_ignored() -> None:
     np.testing.assert_array_equal(stack_images(results), stack_images(expected))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("interval", [1, 24])
 @pytest.mark.parametrize("pattern", ["x", "xx", ".", ".xx", "xx.", "ux", "xxu"])
 def test_short_loop_keeps_its_black_frames_and_user_keyframes(pattern: str, interval: int) -> None:
@@ -136,6 +143,7 @@ def test_short_loop_keeps_its_black_frames_and_user_keyframes(pattern: str, inte
         np.testing.assert_array_equal(images[index], image)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("interval", [1, 3])
 @pytest.mark.parametrize("size", [(4, 4), (5, 7), (16, 400), (400, 16), (4, 800)], ids=str)
 def test_tiny_and_thin_frames_are_stylized(size: tuple[int, int], interval: int) -> None:
@@ -149,6 +157,7 @@ def set_thread_count(monkeypatch: pytest.MonkeyPatch, threads: int) -> None:
     monkeypatch.setattr("vidstyle.concurrency.thread_count", lambda: threads)
 
 
+@pytest.mark.slow
 def test_frames_do_not_depend_on_the_number_of_threads(monkeypatch: pytest.MonkeyPatch) -> None:
     scene = Scene(size=SIZE, pan=(4, 0), disc_step=(5, 1))
     frames = to_frames([scene.frame(t) for t in range(13)])

@@ -19,6 +19,7 @@ from vidstyle.flow.occlusion import select_flow
 from vidstyle.ops.contours import smooth_along_contours
 
 
+@pytest.mark.slow
 def test_video_flickers_much_less_than_independent_frames() -> None:
     scene = Scene(size=(64, 96), pan=(0.7, -0.3), disc_radius=0)
     frames = to_frames([scene.frame(t) for t in range(12)])
@@ -39,6 +40,7 @@ def test_frames_between_keyframes_are_as_sharp_as_the_keyframes() -> None:
     assert detail / detail[0] == pytest.approx(1, abs=0.11)
 
 
+@pytest.mark.slow
 def test_strokes_do_not_jitter_under_image_noise() -> None:
     """A noisy pan by whole pixels. Noise in the flow would move the strokes."""
     scene = Scene(size=(64, 96), pan=(2, 0), zoom=1, turn=0, disc_radius=0)
@@ -54,6 +56,7 @@ def test_strokes_do_not_jitter_under_image_noise() -> None:
     assert estimated < 2.5  # the input changes by 4.5
 
 
+@pytest.mark.slow
 def test_snow_has_the_same_contrast_on_and_between_keyframes() -> None:
     wall = cv2.GaussianBlur(PANORAMA[:, :96], (0, 0), 2) // 2 + 30
     snow = np.zeros((9, 64, 96), np.uint8)
@@ -71,6 +74,7 @@ def test_snow_has_the_same_contrast_on_and_between_keyframes() -> None:
     assert np.delete(contrasts, [3, 7]).mean() == pytest.approx(on_keyframes, rel=0.15)
 
 
+@pytest.mark.slow
 def test_static_background_is_constant_while_an_object_passes() -> None:
     images = [random_blocks(0, (96, 128), 16) for _ in range(9)]
     for index, image in enumerate(images[1:]):
@@ -115,6 +119,7 @@ def changing_square(side: int) -> list[np.ndarray]:
     return images
 
 
+@pytest.mark.slow
 def test_every_changed_frame_is_optimized_under_the_three_losses() -> None:
     steps = []
     stylizer = Stylizer(PANORAMA, first_iterations=1, working_size=64)
@@ -124,6 +129,7 @@ def test_every_changed_frame_is_optimized_under_the_three_losses() -> None:
         assert min(step.losses[name] for name in ("content", "style", "temporal")) > 1e-4
 
 
+@pytest.mark.slow
 def test_cost_of_a_frame_follows_its_changed_area() -> None:
     stylizer = make_stylizer()
     videos = (stylizer.video(to_frames(changing_square(side))) for side in (24, 80))

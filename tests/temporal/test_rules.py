@@ -2,6 +2,7 @@
 
 import cv2
 import numpy as np
+import pytest
 
 from benchmarks.styles import SAMPLES
 from tests.scenes import Scene
@@ -10,6 +11,7 @@ from vidstyle.media.images import read_style
 from vidstyle.ops.resize import resize
 
 
+@pytest.mark.slow
 def test_strokes_survive_a_pan_with_rising_exposure():
     """Without relighting, the seam between old and new strokes stops matching the frames."""
     photo = resize(read_style(SAMPLES / "photo.jpg"), (96, 160))[:64]
@@ -19,6 +21,7 @@ def test_strokes_survive_a_pan_with_rising_exposure():
     assert sum(result.debug_maps.renewed[:, :76].mean() for result in results) < 0.35
 
 
+@pytest.mark.slow
 def test_scenery_keeps_its_strokes_after_a_subject_has_crossed_a_pan():
     scene = Scene((64, 128), pan=(1, 0), zoom=1, turn=0, disc_start=(0, 0.6), disc_step=(9, 0))
     frames = to_frames([scene.frame(t) for t in range(12)])

@@ -43,6 +43,7 @@ def roll_credits():
     return [roll[top : top + 72] for top in range(0, 110, 5)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sigma", [3, 6])
 def test_sensor_noise_is_not_amplified(stylize, sigma):
     images = film_at_night(sigma)
@@ -56,11 +57,13 @@ def test_sensor_noise_is_not_amplified(stylize, sigma):
     assert change[:, 106:114].mean() > 40  # the figure
 
 
+@pytest.mark.slow
 def test_ground_of_rolling_credits_keeps_its_brightness(stylize):
     ground = stylize(roll_credits())[:, :, :24].mean(axis=(1, 2, 3))
     assert np.ptp(ground) < 12
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("top", [30, 66])
 def test_title_on_black_fades_with_its_ground(stylize, top):
     title = np.zeros_like(PHOTO)
@@ -70,6 +73,7 @@ def test_title_on_black_fades_with_its_ground(stylize, top):
     assert means / means[0] == pytest.approx(gains, abs=0.05)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pan_px", [0, 1])
 def test_large_object_leaves_the_colors_of_the_scenery(stylize, pan_px):
     images = [PHOTO[:, pan_px * t :][:, :112].copy() for t in range(16)]
@@ -80,6 +84,7 @@ def test_large_object_leaves_the_colors_of_the_scenery(stylize, pan_px):
     assert np.abs(change.mean(axis=(0, 1))).max() < 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("images", [film_at_night(6), roll_credits()], ids=["night", "credits"])
 def test_still_scene_resumes_exactly(images):
     frames = to_frames(images)
@@ -90,6 +95,7 @@ def test_still_scene_resumes_exactly(images):
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[9:]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("color_transfer", [True, False])
 def test_segment_has_the_color_reference_of_a_sequential_run(color_transfer):
     """A black frame interrupts a walk into daylight."""
@@ -118,6 +124,7 @@ def test_noise_is_measured_despite_a_held_first_frame():
     assert measure_noise(list(images), (72, 128)).coarse > 5
 
 
+@pytest.mark.slow
 def test_user_keyframe_of_another_shot_has_no_effect():
     frames = to_frames(changing_square(40))
     plain = make_stylizer().video(frames)

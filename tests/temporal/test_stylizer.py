@@ -58,6 +58,7 @@ def stack_images(results: Iterable[StylizedFrame]) -> Any:
     return np.stack([result.image for result in results]).astype(int)
 
 
+@pytest.mark.slow
 def test_only_changed_regions_are_optimized() -> None:
     """The first frame is repeated, then an object crosses a static background."""
     wall = random_blocks(0, (64, 128), 16)
@@ -75,6 +76,7 @@ def test_only_changed_regions_are_optimized() -> None:
     assert np.abs(last - first)[16:40, 32:84].mean() < 1  # the background is restored
 
 
+@pytest.mark.slow
 def test_stylization_follows_camera_and_resumes_from_checkpoint() -> None:
     """The video is animated on twos and has two black frames after the first interval.
 
@@ -97,6 +99,7 @@ def test_stylization_follows_camera_and_resumes_from_checkpoint() -> None:
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results)[after:])
 
 
+@pytest.mark.slow
 def test_region_revealed_between_keyframes_gets_strokes() -> None:
     wide = cv2.GaussianBlur(PANORAMA, (0, 0), 3)
     frames = to_frames([wide[:, left : left + 96] for left in (0, 6, 12, 6, 0)])
@@ -107,6 +110,7 @@ def test_region_revealed_between_keyframes_gets_strokes() -> None:
     assert revealed_detail > 0.6 * np.abs(np.diff(first, axis=1)).mean()
 
 
+@pytest.mark.slow
 def test_stylization_follows_subpixel_camera_motion() -> None:
     """A motion of 0.08 pixels per frame is below the flow's noise level."""
     wide = cv2.GaussianBlur(PANORAMA, (0, 0), 3)
@@ -120,6 +124,7 @@ def test_stylization_follows_subpixel_camera_motion() -> None:
     assert dx == pytest.approx(-0.08 * 31, abs=0.9)
 
 
+@pytest.mark.slow
 def test_slow_zoom_does_not_stretch_strokes() -> None:
     """The zoom is only 4 % per keyframe interval, so the distortion has to accumulate."""
     scene = cv2.GaussianBlur(random_blocks(3), (0, 0), 2)
@@ -134,6 +139,7 @@ def test_slow_zoom_does_not_stretch_strokes() -> None:
     assert np.corrcoef(strokes)[0, 1] < 0.4  # 0.6 with propagation alone
 
 
+@pytest.mark.slow
 def test_revealed_sky_does_not_repeat_adjacent_strokes() -> None:
     sky = cv2.GaussianBlur(random_blocks(3, (40, 128), 16), (0, 0), 10) // 8 + 170
     ground = random_blocks(4, (56, 96), 4)
@@ -158,6 +164,7 @@ def test_fades_letterbox_and_subtitles_are_preserved() -> None:
     assert dusk.mean() / full.mean() == pytest.approx(0.5, abs=0.15)
 
 
+@pytest.mark.slow
 def test_bars_are_cropped_for_the_whole_shot() -> None:
     """The scene goes dark along the bars, and a subtitle reaches from one into the scene."""
     images = [PANORAMA[:, t : t + 96].copy() for t in range(4)]
@@ -179,6 +186,7 @@ def test_star_field_and_black_image_are_stylized() -> None:
     assert stylize_still(stylizer, black).mean() > 20
 
 
+@pytest.mark.slow
 def test_moving_object_stays_opaque_during_fade() -> None:
     """The frame after the fade resembles its stylization as a single image."""
     faded = []
@@ -221,6 +229,7 @@ def test_flash_does_not_affect_later_frames() -> None:
     assert after.mean() == pytest.approx(before.mean(), rel=0.1)
 
 
+@pytest.mark.slow
 def test_abrupt_content_change_is_stylized_again() -> None:
     frames = to_frames([random_blocks(seed) for seed in (3, 4, 4)])
     *_, last = stack_images(make_stylizer().video(frames))
@@ -256,6 +265,7 @@ def test_loop_ends_like_its_first_frame() -> None:
     assert np.abs(last - first).mean() < 2
 
 
+@pytest.mark.slow
 def test_zero_temporal_weight_stylizes_frames_independently() -> None:
     frames = panning(2)
     _, second = make_stylizer(temporal={"weight": 0}).video(frames)
@@ -269,6 +279,7 @@ def make_user_keyframe(frame: Frame, left: int) -> Any:
     return image
 
 
+@pytest.mark.slow
 def test_user_keyframes_propagate_in_both_directions() -> None:
     """Propagation spans several keyframe intervals, and can be resumed."""
     frames = panning(12, speed=1)
@@ -324,6 +335,7 @@ def test_keyframe_preserves_strokes_next_to_disocclusion() -> None:
     assert np.abs(keyframe[8:-8, 78:82] - first[8:-8, 86:90]).mean() < 4
 
 
+@pytest.mark.slow
 def test_interleaved_videos_match_sequential_results() -> None:
     """The videos differ in colour and motion, but share the cached style activations."""
     dark_pan = to_frames([random_blocks(7, (80, 96))[2 * t : 2 * t + 64] // 2 for t in range(5)])

@@ -196,6 +196,7 @@ def test_usage_errors_are_reported_in_one_line(files, capsys):
         assert expected in error
 
 
+@pytest.mark.slow
 def test_usage_errors_and_unreadable_files_are_reported_before_torch_is_imported(files):
     Path("text.jpg").write_text("not an image")
     commands = [*USAGE_ERRORS, "clip.mp4 text.jpg -o a.mp4", "studio notes.txt"]
@@ -208,6 +209,7 @@ def test_usage_errors_and_unreadable_files_are_reported_before_torch_is_imported
     subprocess.run([sys.executable, "-c", program], check=True)
 
 
+@pytest.mark.slow
 def test_stylization_comparison_and_quiet_batch(files, capsys):
     command = ["clip.mp4", "style.jpg", "-o", "stylized.mp4", "--compare", "both.mp4"]
     assert cli.main([*command, *FEW_STEPS]) == 0
@@ -220,6 +222,7 @@ def test_stylization_comparison_and_quiet_batch(files, capsys):
     assert len(read_frames(Path("stylized/one.mp4"))) == 1
 
 
+@pytest.mark.slow
 def test_verbose_logs_device_model_shots_and_stage_times(files, capsys):
     command = ["clip.mp4", "style.jpg", "-o", "a.mp4", "-y", *FEW_STEPS]
     # A new process, because the model is loaded, and logged, only once per process.

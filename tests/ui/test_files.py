@@ -37,6 +37,7 @@ def contents():
     return {path: path.is_file() and path.read_bytes() for path in Path().rglob("*")}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("overwrite", [["-y"], []])
 @pytest.mark.parametrize(
     "command",
@@ -144,11 +145,13 @@ def test_stale_frames_are_named(output, caplog):
     assert "4: frame_000002.png to frame_000005.png" in caplog.text
 
 
+@pytest.mark.slow
 def test_stale_debug_images_are_named(caplog):
     stylize("mask.png", "style.png", "a.png", fast_settings(), debug="debug", fresh=True)
     assert "not from this job (1: photo.png)" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", [0, 550])
 def test_trial_reads_the_input_once(first, monkeypatch):
     clip = make_clip(Path("long.mkv"), 600, rate=10, audio="aac", options={"g": "10"})
@@ -160,6 +163,7 @@ def test_trial_reads_the_input_once(first, monkeypatch):
     assert total * 0.9 < shift.call_count < total * 1.3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".mp4", ".mkv", ".ts"])
 def test_partial_reading_loses_no_audio(suffix):
     clip = make_clip(Path(f"long{suffix}"), 150, rate=10, audio="aac", options={"g": "10"})

@@ -112,6 +112,7 @@ def test_second_interrupt_does_not_break_the_cleanup():
     assert line.startswith("Interrupted")
 
 
+@pytest.mark.slow
 def test_full_disk_during_tracking_names_the_workspace_flag(monkeypatch, capsys):
     pytest.importorskip("transformers")
     full = Mock(side_effect=OSError(errno.ENOSPC, "No space left on device"))
@@ -121,6 +122,7 @@ def test_full_disk_during_tracking_names_the_workspace_flag(monkeypatch, capsys)
     assert "another disk with --workspace" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_studio_is_local_or_has_a_password(capsys):
     studio = pytest.importorskip("vidstyle.studio")
     page = Mock(**{"launch.return_value": (None, "URL", None)})

@@ -18,6 +18,8 @@ from vidstyle.studio.selection import Selection
 from vidstyle.tracking.segment import iou
 from vidstyle.tracking.track import Tracker
 
+pytestmark = pytest.mark.slow
+
 BACKGROUND = Scene(size=(120, 200), disc_radius=0).frame(0)
 
 

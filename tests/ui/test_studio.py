@@ -30,6 +30,8 @@ from vidstyle.studio.state import Studio
 from vidstyle.studio.tasks import VideoJob
 from vidstyle.studio.view import draw_selection, render
 
+pytestmark = pytest.mark.slow
+
 FAST_SETTINGS = {
     "optimize": {"first_iterations": 2, "iterations": 1},
     "content": {"layers": ["relu2_1"]},

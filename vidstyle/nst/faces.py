@@ -70,8 +70,8 @@ def locate_faces(frame: torch.Tensor, network: VGG) -> torch.Tensor:
     relative = frame / (brightness.clamp_min(0) + _BRIGHTNESS_OFFSET)
     image = normalize_exposure(relative, relative)
     confidences = []
-    for side in _SEARCH_SIDES_PX:
-        scaled = resize(image, fit_size(size_of(frame), side))
+    for size in dict.fromkeys(fit_size(size_of(frame), side) for side in _SEARCH_SIDES_PX):
+        scaled = resize(image, size)
         confidences.append(detect_faces(network(scaled, [FACE_LAYER])[FACE_LAYER], network))
         if confidences[-1].max() == 1:
             break
