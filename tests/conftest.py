@@ -35,6 +35,11 @@ def pytest_itemcollected(item: pytest.Function) -> None:
         item.add_marker(pytest.mark.slow)
 
 
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Starts the longest files first, so that neither core waits for the other at the end."""
+    items.sort(key=lambda item: item.path.name not in ("test_ablation.py", "test_properties.py"))
+
+
 def configure_hub(patch: pytest.MonkeyPatch, cache: str, offline: bool) -> None:
     """Configures huggingface_hub in this process and in its subprocesses."""
     patch.setattr("huggingface_hub.constants.HF_HUB_CACHE", cache)

@@ -95,6 +95,7 @@ def test_placeholder_mask_is_ignored(options):
     assert (output - images).abs().mean() > 0.001
 
 
+@pytest.mark.slow  # needs the extra `dev`
 def test_errors_use_node_input_labels(tmp_path, options):
     arguments = make_clip(tmp_path / "video.mp4", 1), "out.mp4", tmp_path, ignore_progress
     square = torch.ones(1, 50, 50)

@@ -117,6 +117,7 @@ def test_every_command_on_a_page_runs(page, tmp_path, monkeypatch, sam):
         check_outputs([*argv, *FAST_FLAGS])
 
 
+@pytest.mark.slow  # needs the extra `dev`
 def test_gallery_commands_pass_validation(tmp_path, monkeypatch):
     """The commands are not run, because these videos take too long."""
     monkeypatch.chdir(tmp_path)

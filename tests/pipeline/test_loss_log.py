@@ -71,6 +71,7 @@ def test_command_replaces_the_log_with_overwrite():
     assert float(read_rows("old.csv")[0]["total"]) > 0
 
 
+@pytest.mark.slow  # needs the extra `dev`
 @pytest.mark.parametrize(
     ("flags", "message"),
     [

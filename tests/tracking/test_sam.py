@@ -89,6 +89,7 @@ def test_missing_package_is_reported_before_the_job_starts(tmp_path, monkeypatch
         job.check()
 
 
+@pytest.mark.slow  # needs the extra `dev`
 def test_failed_download_is_reported_in_one_line():
     with pytest.raises(
         WeightsError, match=r"^cannot download SAM 2 .* offline mode is enabled.*frame$"

@@ -187,6 +187,7 @@ USAGE_ERRORS = {
 }
 
 
+@pytest.mark.slow  # needs the extra `dev`
 def test_usage_errors_are_reported_in_one_line(files, capsys):
     for command, expected in USAGE_ERRORS.items():
         assert cli.main(command.split()) == 2, command
