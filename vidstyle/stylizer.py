@@ -54,6 +54,7 @@ from vidstyle.media.source import (
 from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.faces import locate_faces
 from vidstyle.nst.image_stylizer import ImageStylizer
+from vidstyle.nst.skin import FaceTone
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.nst.vgg import VGG
 from vidstyle.nst.weights import load_vgg
@@ -288,6 +289,7 @@ class Stylizer:
         """
         context = ShotContext(
             self._settings,
+            self._measure_faces,
             self._fit_colors,
             self._create_image_stylizer,
             self._estimate_flow,
@@ -337,18 +339,20 @@ class Stylizer:
 
     @cached_property
     def _cpu_network(self) -> VGG:
-        """The network for `_fit_colors`, which runs in a thread that must not use a GPU."""
+        """The network for `_measure_faces`, which runs in a thread that must not use a GPU."""
         if self._device.type == "cpu":
             return self._style_bank.network
         return load_vgg(self._settings.run.weights, "cpu", self._settings.run.model)
 
-    def _fit_colors(self, reference_frame: FloatArray) -> ShotColors:
+    def _measure_faces(self, frame: FloatArray) -> FaceTone:
+        """Returns the skin tone of the faces in a frame, (h, w, 3) in [0, 1]."""
+        if not self._settings.method.color_transfer:
+            return FaceTone()
+        return FaceTone.measure(frame, locate_faces(to_tensor(frame), self._cpu_network))
+
+    def _fit_colors(self, reference_frame: FloatArray, face: FaceTone) -> ShotColors:
         """Fits a shot's colour transfer to a reference frame, (h, w, 3) in [0, 1]."""
-        reference = to_tensor(reference_frame)
-        faces = None
-        if self._settings.method.color_transfer:
-            faces = locate_faces(reference, self._cpu_network)
-        return ShotColors(self._style_bank.images, self._settings, reference, faces)
+        return ShotColors(self._style_bank.images, self._settings, to_tensor(reference_frame), face)
 
     def _create_image_stylizer(self, colors: ShotColors) -> ImageStylizer:
         init_image = None if self._init_image is None else to_tensor(self._init_image)

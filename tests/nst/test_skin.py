@@ -8,11 +8,16 @@ import numpy as np
 import pytest
 
 from benchmarks.styles import SAMPLES
+from tests.engine import Engine
+from tests.pipeline.helpers import fast_settings
+from tests.temporal.test_stylizer import stack_images, to_frames
 from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
+from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.temporal.driver import Checkpoint
 
 MONK_TONES = "f6ede4 f3e7db f7ead0 eadaba d7bd96 a07e56 825c43 604134 3a312a 292420".split()  # noqa: SIM905
 """The Monk Skin Tone Scale (Monk 2019), from light to dark."""
@@ -45,9 +50,13 @@ def measure_lab(image):
     return cv2.cvtColor(image / np.float32(255), cv2.COLOR_RGB2Lab).mean(axis=(0, 1))
 
 
+def fit_colors(style, image):
+    stylizer, reference = Stylizer(read_sample_style(style)), image / np.float32(255)
+    return stylizer._fit_colors(reference, stylizer._measure_faces(reference))
+
+
 def transfer_colors(style, image):
-    colors = Stylizer(read_sample_style(style))._fit_colors(image / np.float32(255))
-    return to_array(colors.apply(to_tensor(image), StyleBlend((1.0,))))
+    return to_array(fit_colors(style, image).apply(to_tensor(image), StyleBlend((1.0,))))
 
 
 def assert_tone_is_kept(source, result, face=FACE):
@@ -115,9 +124,28 @@ def test_face_before_an_orange_wall_stays_warm_and_the_wall_takes_the_style(tone
 def test_grey_footage_keeps_its_tone_without_counting_as_skin():
     portrait = make_portrait(MONK_TONES[7]).mean(axis=2, keepdims=True).repeat(3, axis=2)
     portrait = portrait.astype(np.uint8)
-    colors = Stylizer(read_sample_style("composition"))._fit_colors(portrait / np.float32(255))
+    colors = fit_colors("composition", portrait)
     assert not colors.detect_skin(to_tensor(portrait)).any()
     assert_tone_is_kept(portrait, transfer_colors("composition", portrait))
+
+
+@pytest.mark.slow
+def test_shadows_do_not_jump_when_a_face_leaves_and_the_job_resumes_exactly():
+    portrait = make_portrait(MONK_TONES[7])
+    scenery = resize(read_style(SAMPLES / "photo.jpg"), (SIDE, SIDE))
+    portrait[:20, :20] = scenery[:20, :20] = 25
+    frames = to_frames([portrait] * 2 + [scenery] * 34)
+    settings = fast_settings(temporal={"keyframe_interval": 16})
+    engine = Engine([read_sample_style("composition")], settings)
+    results = [*engine.video(frames)]
+    corner = stack_images(results[2:])[:, :12, :12].mean(axis=(1, 2, 3))
+    assert corner[-1] > corner[0] + 30
+    assert np.abs(np.diff(corner)).max() <= 8
+    arrays = {key: np.array(value) for key, value in to_arrays(results[16].checkpoint).items()}
+    checkpoint = from_arrays(Checkpoint, arrays)
+    assert 0 < checkpoint.shot.face.confidence < 1
+    resumed = engine.video(frames[17:], checkpoint)
+    np.testing.assert_array_equal(stack_images(resumed), stack_images(results[17:]))
 
 
 def test_close_up_stays_warm():

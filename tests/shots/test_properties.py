@@ -57,7 +57,7 @@ def transfer_colors(engine, monkeypatch):
 
     monkeypatch.setattr(driver, "_render_interval", render)
     # These two take most of the time, and the shots have no faces and are shown without a palette.
-    monkeypatch.setattr("vidstyle.stylizer.locate_faces", lambda *_: None)
+    monkeypatch.setattr("vidstyle.stylizer.locate_faces", lambda *_: torch.zeros(1))
     grey = torch.full((1, 3, 2, 2, 2), 0.5)
     monkeypatch.setattr("vidstyle.nst.color_transfer._fit_palette", lambda *_: grey)
     return run

@@ -16,7 +16,7 @@ from torch.nn import functional
 
 from vidstyle.config.settings import Settings
 from vidstyle.nst.inputs import StyleBlend
-from vidstyle.nst.skin import SkinDetector, SkinLimits
+from vidstyle.nst.skin import FaceTone, SkinDetector, SkinLimits
 from vidstyle.ops.color import Gamut, apply_color_map, fit_color_map
 from vidstyle.ops.filters import gaussian_blur, guided_filter
 from vidstyle.ops.resize import fit_size, resize, size_of
@@ -163,8 +163,7 @@ class ShotColors:
         styles: the style images, each (1, 3, H, W) in [0, 1].
         reference_frame: the unstylized frame that stands for the colours of the shot, (1, 3, h, w)
             in [0, 1], on the CPU.
-        faces: the face confidence of the reference frame, from `locate_faces`. The skin detector
-            takes the colour of skin from these faces.
+        face: the skin tone of the shot's faces, for `SkinDetector`.
 
     Attributes:
         detect_skin: the shot's `SkinDetector`.
@@ -177,10 +176,10 @@ class ShotColors:
         styles: Sequence[torch.Tensor],
         settings: Settings,
         reference_frame: torch.Tensor,
-        faces: torch.Tensor | None = None,
+        face: FaceTone | None = None,
     ) -> None:
         self.reference_frame = reference_frame
-        self.detect_skin = SkinDetector(reference_frame, faces)
+        self.detect_skin = SkinDetector(reference_frame, face)
         self._amount = settings.style.amount
         self.transfers = []
         if settings.method.color_transfer and self._amount:

@@ -218,7 +218,7 @@ class ImageStylizer:
         image = self._smooth_contours(image, inputs, small.people * small.reinitialize_mask)
         if self._colors.transfers:
             # Arms are not salient, but in a shot with a face, skin colours are likely to be skin.
-            people = small.people.clamp_min(self._colors.detect_skin.face_confidence)
+            people = small.people.clamp_min(self._colors.detect_skin.face.confidence)
             skin = small.skin * people * small.reinitialize_mask
             image = restore_skin_tone(image, inputs.content, skin)
         update_mask = resize(inputs.update_mask, schedule.size, "bilinear")

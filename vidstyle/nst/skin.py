@@ -7,6 +7,7 @@ range of hues, and the colour of the faces that are detected in the shot's refer
 from __future__ import annotations
 
 import math
+from typing import NamedTuple
 
 import cv2
 import numpy as np
@@ -28,9 +29,12 @@ _SCENERY_FRACTIONS = (0.3, 0.7)
 model has full weight below the first fraction, and none above the second. Otherwise sand, fur or
 wood that fills the frame would be protected from the style."""
 _FACE_SCORES = 0.05, 0.3
-"""Two face scores, at which `SkinDetector.face_confidence` is 0 and 1. The score is the fourth
+"""Two face scores, at which `FaceTone.confidence` is 0 and 1. The score is the fourth
 power of the detector's confidence, times the match with the hue of skin. A cat scores about
 0.01."""
+_FACE_TRANSITION_SECONDS = 0.7
+"""Time in which the protection of a face begins or ends while a shot's colours adapt. It must not
+exceed the shortest adaptation. With less, dark regions would jump in a bright style."""
 _FACE_CHROMA_TOLERANCE = 0.6
 """Distance from a face's relative chroma, as a fraction of that chroma, at which a pixel stops
 counting as the same skin. At 1, grey would count."""
@@ -55,11 +59,51 @@ _CHROMA_GAINS = (0.9, 1.4)
 _COLOR_TOLERANCE = 0.05
 """RGB distance by which skin may exceed the other limits, towards the colours of the style."""
 _TONE_CURVE_WIDTH = 0.4
-"""Range of input brightness above `SkinDetector.face_level`, in RGB units, over which the ceiling
+"""Range of input brightness above `FaceTone.level`, in RGB units, over which the ceiling
 of `limit_shadows` rises to white. With less, highlights on dark skin would be blotches."""
 _TONE_CELL_FRACTION = 1 / 32
 """Size of the areas whose mean colour is restored, relative to the frame's longer side. With less,
 the strokes would be removed too."""
+
+
+class FaceTone(NamedTuple):
+    """The skin tone of the faces in a shot. The default value describes a shot without a face."""
+
+    confidence: float = 0.0
+    """How certain it is that the shot shows a face, in [0, 1]."""
+    level: float = 1.0
+    """Lower quartile of the faces' brightness, in [0, 1]. The darker of two faces thus decides."""
+    color: FloatArray = np.ones(3, np.float32)
+    """Median RGB colour of the faces, (3,) in [0, 1]."""
+
+    @classmethod
+    def measure(cls, frame: FloatArray, faces: torch.Tensor) -> FaceTone:
+        """Measures the faces in a frame, (h, w, 3) in [0, 1], given the map of `locate_faces`."""
+        if not faces.max() > 0:
+            return cls()
+        rgb = frame.clip(0, 1)
+        confidence = to_array(resize(faces, size_of(rgb), "bilinear"), np.float32)[..., 0]
+        # Only the core of a detection is certain to be on the face.
+        scores = confidence**4 * _match_skin_hue(rgb)
+        pixels = rgb[scores >= scores.max() / 2]
+        return cls(
+            float(np.interp(scores.max(), _FACE_SCORES, (0, 1))),
+            float(np.quantile(pixels.mean(axis=1), 0.25)),
+            np.median(pixels, axis=0),
+        )
+
+    def approach(self, target: FaceTone, seconds: float) -> FaceTone:
+        """Returns the tone after moving towards `target` for this many seconds.
+
+        A detection comes and goes at once, but the colours that depend on it must not jump.
+        """
+        step = seconds / _FACE_TRANSITION_SECONDS
+        confidence = np.clip(target.confidence, self.confidence - step, self.confidence + step)
+        target_weight = step * target.confidence
+        fraction = target_weight / (target_weight + self.confidence + 1e-9)
+        level = self.level + fraction * (target.level - self.level)
+        color = self.color + np.float32(fraction) * (target.color - self.color)
+        return FaceTone(float(confidence), level, color)
 
 
 class SkinDetector:
@@ -67,29 +111,12 @@ class SkinDetector:
 
     Args:
         reference_frame: (1, 3, h, w) in [0, 1].
-        faces: the result of `locate_faces` for the reference frame, if it is known.
-
-    Attributes:
-        face_confidence: how certain it is that the reference frame shows a face, in [0, 1].
-        face_level: the lower quartile of the brightness of the detected faces, in [0, 1]. The
-            quartile lets the darker of two faces decide.
+        face: the tone of the shot's faces, if that is known. It is also an attribute.
     """
 
-    def __init__(self, reference_frame: torch.Tensor, faces: torch.Tensor | None = None) -> None:
+    def __init__(self, reference_frame: torch.Tensor, face: FaceTone | None = None) -> None:
         rgb = to_array(reference_frame, np.float32).clip(0, 1)
-        self.face_confidence = 0.0
-        self.face_level = 1.0
-        self._face_color = None
-        if faces is not None and faces.max() > 0:
-            confidence = to_array(resize(faces, size_of(rgb), "bilinear"), np.float32)[..., 0]
-            # Only the core of a detection is certain to be on the face.
-            weights = confidence**4 * _match_skin_hue(rgb)
-            pixels = rgb[weights >= weights.max() / 2]
-            self.face_confidence = float(np.interp(weights.max(), _FACE_SCORES, (0, 1)))
-            self.face_level = float(np.quantile(pixels.mean(axis=1), 0.25))
-            color = np.median(pixels, axis=0)
-            if np.ptp(color) > _SATURATIONS[0] * color.max():  # grey would match any grey footage
-                self._face_color = color
+        self.face = face or FaceTone()
         scenery_fraction = np.mean(_match_skin_range(rgb) * (1 - self._match_face(rgb)))
         self._generic_weight = float(np.interp(scenery_fraction, _SCENERY_FRACTIONS, (1, 0)))
 
@@ -106,9 +133,9 @@ class SkinDetector:
 
     def _match_face(self, rgb: FloatArray) -> FloatArray | float:
         """Returns the likelihood of skin, (H, W), according to the colour of the detected faces."""
-        if self._face_color is None:
-            return 0.0
-        return self.face_confidence * _match_face_color(rgb, self._face_color)
+        confidence, _, color = self.face
+        is_grey = np.ptp(color) <= _SATURATIONS[0] * color.max()  # would match any grey footage
+        return 0.0 if is_grey or not confidence else confidence * _match_face_color(rgb, color)
 
 
 class SkinLimits:
@@ -133,15 +160,15 @@ class SkinLimits:
         Otherwise a bright style would make black hair paler than dark skin, and the face would look
         like a mask. The limit is one tone curve for the whole frame, so it has no edges.
         """
-        if not self._skin.face_confidence:
+        if not self._skin.face.confidence:
             return mapped
-        face = self._skin.face_level
+        face = self._skin.face.level
         top = self._max_gain * face + _COLOR_TOLERANCE
         knots = 0, face, face + _TONE_CURVE_WIDTH
         ceiling = np.interp(original.mean(dim=1).numpy(), knots, (top / 2, top, max(top, 1)))
         brightness = mapped.mean(dim=1, keepdim=True).clamp_min(1e-3)
         gain = (torch.from_numpy(ceiling).to(mapped) / brightness).clamp(max=1)
-        return torch.lerp(mapped, gain * mapped, self._skin.face_confidence)
+        return torch.lerp(mapped, gain * mapped, self._skin.face.confidence)
 
     def limit_skin(self, mapped: torch.Tensor, original: torch.Tensor) -> torch.Tensor:
         """Pulls the colours of a colour-transferred frame back towards the input's hue and tone.

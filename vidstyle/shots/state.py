@@ -10,6 +10,7 @@ from typing import NamedTuple
 import numpy as np
 
 from vidstyle.config.settings import Settings
+from vidstyle.nst.skin import FaceTone
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.shots.bars import STABLE_BAR_FRAMES, do_bars_move, find_active_area
 from vidstyle.shots.color_reference import ColorReference
@@ -60,6 +61,8 @@ class ShotState(NamedTuple):
     """The current estimate of the sensor noise."""
     time: float
     """Presentation time of the latest frame, in seconds."""
+    face: FaceTone | None = None
+    """The skin tone of the shot's faces, once `temporal.analysis` has measured it."""
     is_painted: bool = False
     """Whether the shot has had a user keyframe: a frame that the user painted by hand."""
 

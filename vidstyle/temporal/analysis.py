@@ -128,14 +128,17 @@ def describe_frames(
     area = shot.active_area
     size = size_of(shot.reference.image)
     zero_flow = np.zeros((*size, 2), np.float32)
-    colors = context.fit_colors(shot.reference.image)
+    face = shot.face or context.measure_faces(shot.reference.image)
+    colors = context.fit_colors(shot.reference.image, face)
     for outlook, blend in frames:
-        frame, reference_image = outlook.frame, shot.reference.image
+        frame, earlier = outlook.frame, shot
         noise = shot.noise.follow(frame.index, outlook.images, size)
-        shot = shot.follow(outlook, context.settings)._replace(noise=noise)
-        if shot.reference.image is not reference_image:
-            colors = context.fit_colors(shot.reference.image)
+        shot = shot.follow(outlook, context.settings)
         image = shot.shrink(frame)
+        if shot.reference.image is not earlier.reference.image:
+            face = face.approach(context.measure_faces(image), max(shot.time - earlier.time, 0))
+            colors = context.fit_colors(shot.reference.image, face)
+        shot = shot._replace(noise=noise, face=face)
         brightness = opacity = 1.0
         user_keyframe = context.user_keyframes.get(frame.index)
         if user_keyframe is not None:

@@ -10,6 +10,7 @@ from vidstyle.flow.estimators import FlowEstimator
 from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend
+from vidstyle.nst.skin import FaceTone
 from vidstyle.progress import StepCallback
 from vidstyle.types import FloatArray, Frame, ImageArray
 
@@ -19,7 +20,9 @@ class ShotContext:
     """All that `stylize_shot` needs besides the frames. `Stylizer` builds a context per video."""
 
     settings: Settings
-    fit_colors: Callable[[FloatArray], ShotColors]
+    measure_faces: Callable[[FloatArray], FaceTone]
+    """Measures the skin tone of the faces in a frame, (h, w, 3) in [0, 1]."""
+    fit_colors: Callable[[FloatArray, FaceTone], ShotColors]
     """Fits the colour transfer to a reference frame, (h, w, 3) in [0, 1]."""
     create_stylizer: Callable[[ShotColors], ImageStylizer]
     """Creates the image optimiser that works with a fitted colour transfer."""
