@@ -112,7 +112,12 @@ def measure_run(argv: list[str]) -> dict[str, float]:
         frames = [file.stat().st_mtime for file in Path(directory).glob("*/frames/[0-9]*.png")]
     first = min(frames) - start
     later = (seconds - first) / max(len(frames) - 1, 1)
-    return {"start-up and first frame (s)": first, "later frame (s)": later, **figures}
+    return {
+        "whole job (s)": seconds,
+        "start-up and first frame (s)": first,
+        "later frame (s)": later,
+        **figures,
+    }
 
 
 def describe_machine(device: str) -> str:
