@@ -13,7 +13,9 @@ even steady strokes an error, which grows with their sharpness, so read the two 
 
 The flow is estimated, and then motion boundaries are excluded too. Or it is the ground truth, in
 the layout of MPI Sintel: `frame_0001.flo` leads from the first frame into the second, and
-`frame_0001.png` is white where the first is occluded in the second. Longer gaps chain these.
+`frame_0001.png` is white where the first is occluded in the second. Longer gaps chain these files.
+The warping error covers only the pairs of frames that have a flow file, and is `nan` for a gap that
+no chain of files spans. The other metrics cover all frames.
 
 **Sharpness**: the variance of the Laplacian, relative to that of the source.
 
@@ -116,19 +118,24 @@ class GroundTruth:
         # `track` needs each file for `max(GAPS)` frames in a row.
         self.read = lru_cache(max(GAPS) + 1)(self._read)
 
+    def flow_path(self, index: int) -> Path:
+        """Returns the path of the flow from the frame with this zero-based index into the next."""
+        return self.flows / f"frame_{self.first_number + index:04}.flo"
+
+    def count_pairs(self, first: int, last: int) -> int:
+        """Counts the pairs of consecutive frames, from index `first` to `last`, that have flow."""
+        return sum(self.flow_path(index).is_file() for index in range(first, last))
+
     def _read(self, index: int, size: Size) -> tuple[np.ndarray, np.ndarray]:
         """Returns the flow from a frame into the next, (H, W, 2), and what stays visible, (H, W).
 
         Raises:
             MediaError: a file is missing, damaged, or not of the source's `size`.
         """
-        stem = f"frame_{self.first_number + index:04}"
-        flow_path, mask_path = self.flows / f"{stem}.flo", self.occlusions / f"{stem}.png"
-        for flag, path in ("--flow", flow_path), ("--occlusions", mask_path):
-            if not path.is_file():
-                raise MediaError(
-                    f"{path}: missing; {flag} needs a file for all frames but the last"
-                )
+        flow_path = self.flow_path(index)
+        mask_path = self.occlusions / f"{flow_path.stem}.png"
+        if not mask_path.is_file():
+            raise MediaError(f"{mask_path}: missing; --occlusions needs a mask for each flow file")
         flow, mask = read_flow_file(flow_path), read_image(mask_path)
         for path, values in (flow_path, flow), (mask_path, mask):
             if size_of(values) != size:
@@ -177,7 +184,9 @@ def measure(
             details.append(sharpness(output))
             sums["sharpness"] += sharpness(original), details[-1]
             for gap in (gap for gap in GAPS if gap <= len(history)):
-                if truth:  # its flow leads forwards
+                if truth and truth.count_pairs(frame.index - gap, frame.index) < gap:
+                    continue
+                if truth:  # the ground-truth flow leads forwards
                     target, other = history[-gap], pair
                     flow, is_valid = truth.track(frame, gap, size_of(output))
                 else:
@@ -342,12 +351,18 @@ def report(arguments: argparse.Namespace) -> str:
             "give the same frames"
         )
     truth = None
+    scope = f"{count} of {total} frames"
     if arguments.flow:
         truth = GroundTruth(arguments.flow, arguments.occlusions, 1 if first is None else first)
+        pairs = truth.count_pairs(0, count - 1)
+        if not pairs:
+            raise UsageError(
+                f"--flow: {arguments.flow} has no file for a pair of the stylized frames, "
+                f"such as {truth.flow_path(0).name}; give the flow directory of this scene"
+            )
+        scope += f", true flow for {pairs} of {count - 1} pairs"
     images = (frame.rgb for frame in stylized.frames())
-    return (
-        f"{count} of {total} frames: {measure(source.frames(), images, arguments.keyframes, truth)}"
-    )
+    return f"{scope}: {measure(source.frames(), images, arguments.keyframes, truth)}"
 
 
 def parse_sintel_number(name: str) -> int | None:

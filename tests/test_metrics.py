@@ -104,6 +104,34 @@ def test_true_flow_gives_the_exact_error_in_levels(sintel, capsys, has_first_fra
     assert " 3.00 at gap 1 (source 0.00), 30.00 at gap 10 (source 0.00)" in capsys.readouterr().out
 
 
+def test_only_pairs_with_a_flow_file_are_measured(sintel, capsys):
+    for path in [*Path("flow").iterdir(), *Path("occlusions").iterdir()]:
+        if path.stem != "frame_0002":
+            path.unlink()
+    write_image(Path("stylized/frame_0003.png"), sintel[2].rgb + 10)  # frame 2 has 3 added
+    main()
+    expected = "1 of 11 pairs: warping error 7.00 at gap 1 (source 0.00), nan at gap 10"
+    assert expected in capsys.readouterr().out
+
+
+def test_long_gap_uses_only_complete_chains_of_flow_files(sintel, capsys):
+    Path("flow/frame_0001.flo").unlink()
+    main()
+    expected = "10 of 11 pairs: warping error 3.00 at gap 1 (source 0.00), 30.00 at gap 10"
+    assert expected in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("pattern", "name"),
+    [("flow/*", "frame_0001.flo"), ("occlusions/frame_0003.png", "frame_0003.png")],
+)
+def test_missing_ground_truth_is_named_in_one_line(sintel, pattern, name):
+    for path in [*Path().glob(pattern)]:
+        path.unlink()
+    with pytest.raises(SystemExit, match=rf"^error: .*{name}.*$"):
+        main()
+
+
 def test_true_flow_is_scaled_to_a_smaller_result(sintel):
     halves = [frame.rgb[::2, ::2] for frame in sintel]
     truth = GroundTruth(Path("flow"), Path("occlusions"))
@@ -111,13 +139,11 @@ def test_true_flow_is_scaled_to_a_smaller_result(sintel):
 
 
 @pytest.mark.parametrize("name", ["flow/frame_0003.flo", "occlusions/frame_0003.png"])
-@pytest.mark.parametrize("fault", ["missing", "truncated", "signature", "size"])
+@pytest.mark.parametrize("fault", ["truncated", "signature", "size"])
 def test_bad_ground_truth_is_named_in_one_line(sintel, name, fault):
     path = Path(name)
     data = path.read_bytes()
-    if fault == "missing":
-        path.unlink()
-    elif fault == "size":
+    if fault == "size":
         write = cv2.writeOpticalFlow if path.suffix == ".flo" else cv2.imwrite
         write(name, np.zeros((8, 8, 2), np.float32) if path.suffix == ".flo" else VIDEO[0])
     else:
