@@ -148,6 +148,15 @@ def test_mask_without_white(capfd):
     assert capfd.readouterr().err.count("mask.png has no white") == 1
 
 
+@pytest.mark.parametrize(("level", "warnings"), [(0, 0), (128, 1)])
+def test_inverted_mask_needs_black_instead_of_white(level, warnings, capfd):
+    write_image(Path("mask.png"), 0 * moving(0) + level)
+    flags = ["--style-weight", "0", "--mask", "mask.png", "--mask-invert"]
+    assert cli.main(["photo.png", "photo.png", *flags, "-o", "a.png"]) == 0
+    log = capfd.readouterr().err
+    assert log.count("warning") == log.count("mask.png has no black") == warnings
+
+
 @pytest.mark.parametrize("name", ["a.mov", "a.webm", "a.apng", "a.webp", "a.gif"])
 def test_transparency_after_an_opaque_frame(name):
     image = np.dstack([moving(0), np.full_like(moving(0)[..., 0], 255)])

@@ -74,7 +74,7 @@ def read_masks(path: Path) -> Iterator[Mask]:
 def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
     """Checks that a mask input fits the frames and selects something.
 
-    Logs a warning if no mask has a nearly white pixel.
+    Logs a warning if no mask has a nearly white pixel, or with `invert` a nearly black pixel.
 
     Args:
         frame_size: (height, width) of the frames to which the masks will be applied.
@@ -83,17 +83,19 @@ def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
     Raises:
         UsageError: a mask has the wrong aspect ratio, or the masks are empty in every frame.
     """
-    darkest, brightest = 1.0, 0.0
+    strongest = 0.0
     for values in read_masks(path):
         check_aspect_ratio(f"--mask: {path}", size_of(values), frame_size)
-        darkest, brightest = min(darkest, values.min()), max(brightest, values.max())
-        is_empty = darkest == 1 if invert else brightest == 0
-        if brightest > _MIN_MASK_WHITE and not is_empty:
+        strongest = max(strongest, 1 - values.min() if invert else values.max())
+        if strongest > _MIN_MASK_WHITE:
             return
-    if is_empty:
+    if not strongest:
         color = "white" if invert else "black or transparent"
         raise UsageError(f"--mask: {path} is entirely {color}; mark the region to stylize")
-    logger.warning("%s has no white, so it selects nothing fully; paint the region white", path)
+    color = "black" if invert else "white"
+    logger.warning(
+        "%s has no %s, so it selects nothing fully; paint the region %s", path, color, color
+    )
 
 
 class MaskSequence:
