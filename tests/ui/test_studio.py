@@ -272,6 +272,16 @@ def test_only_selected_object_is_stylized(selecting):
     assert elsewhere < 1
 
 
+def test_selection_applies_if_a_user_keyframe_is_the_only_style(selecting, tmp_path):
+    cv2.imwrite(str(tmp_path / "frame_000001.png"), 255 - SCENE.frame(1))
+    selecting.add_keyframes([str(tmp_path / "frame_000001.png")])
+    selecting.update(styles=[], mask_mode="only")
+    wait_for_preview(selecting)
+    on_disc, elsewhere = mean_differences(*preview_arrays(selecting), 1)
+    assert on_disc > 5
+    assert elsewhere < 1
+
+
 def test_selected_object_gets_its_own_style(selecting, tmp_path):
     cv2.imwrite(str(tmp_path / "red.png"), np.full((64, 64, 3), RED[::-1], np.uint8))
     selecting.update(mask_mode=str(tmp_path / "red.png"))

@@ -110,6 +110,7 @@ class Parameters:
         keyframes = [*self.user_keyframes.values()]
         sections["style"] = {"weight": self.weight, "scale": self.scale, "keyframes": keyframes}
         if self.selection.objects:
+            styles = styles or [*keyframes]  # each mask belongs to a style
             paths = [str(mask_path)] * len(styles)
             sections["mask"] = {"paths": paths, "invert": self.mask_mode != "only"}
             if self.mask_mode not in (None, "exclude", "only"):
