@@ -13,7 +13,7 @@ from tqdm.auto import tqdm
 
 from vidstyle.progress import Progress, Step
 
-_LATER_FRAME_COST = 0.035
+_LATER_FRAME_COST = 0.02
 """Average time to stylize a later frame of a shot, as a fraction of the first frame's time."""
 _MIN_COST_FOR_ESTIMATE = 0.2
 """Completed work before the remaining time is shown, as a fraction of the first frame's cost.
@@ -96,7 +96,7 @@ class ProgressBar(Progress):
         self._total_frames = 1
         self._done_frames = 0
         self._position = 0.0
-        self._first_frame_time: float | None = None
+        self._second_frame_time: float | None = None
         self._resumed_cost = 0.0
         self._start_time = time.monotonic()
 
@@ -106,7 +106,7 @@ class ProgressBar(Progress):
         self._total_frames = total
         self._done_frames = done
         self._position = 0.0
-        self._first_frame_time = None
+        self._second_frame_time = None
         self._resumed_cost = video_cost(done)
         self._start_time = time.monotonic()
         if done:
@@ -123,8 +123,8 @@ class ProgressBar(Progress):
     def frame(self, index: int, file: Path) -> None:
         """Advances the bar to the next frame."""
         self._done_frames += 1
-        if self._done_frames == 1:
-            self._first_frame_time = time.monotonic()
+        if self._done_frames == 2:
+            self._second_frame_time = time.monotonic()
         self._show_stylization(self._done_frames)
 
     def stage(self, name: str, fraction: float = 0.0) -> None:
@@ -174,9 +174,10 @@ class ProgressBar(Progress):
         if cost_of_this_run > _MIN_COST_FOR_ESTIMATE:
             elapsed = time.monotonic() - self._start_time
             remaining = elapsed / cost_of_this_run * (total_cost - done_cost)
-            if self._first_frame_time is not None and self._position > 2:
+            if self._second_frame_time is not None and self._position >= 3:
                 # Later frames cost more than assumed if each is a keyframe, or after many cuts.
-                rate = (time.monotonic() - self._first_frame_time) / (self._position - 1)
+                # The rate omits the second frame, which waits for a whole interval's keyframe.
+                rate = (time.monotonic() - self._second_frame_time) / (self._position - 2)
                 remaining = max(remaining, rate * (self._total_frames - self._position))
             text += f", about {format_duration(remaining)} left"
         self.stylized_fraction = done_cost / total_cost

@@ -1,6 +1,7 @@
 """Tests of the `--preview` contact sheet."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import cv2
 import numpy as np
@@ -15,7 +16,10 @@ from vidstyle import cli
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style
 from vidstyle.media.source import open_source
+from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.resize import resize
+from vidstyle.pipeline.inputs import JobInputs
+from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preview import preview, relative_cost
 from vidstyle.progress import Progress
 
@@ -77,6 +81,21 @@ def test_preview_refines_rough_mask_to_be_tracked(tmp_path, sam):
     change = np.abs(sheet[24:216, left : left + 256] - sheet[24:216, 24:280]).max(axis=2) > 30
     on_disc = scene.on_disc(0)
     assert (change & on_disc).sum() > 0.8 * (change | on_disc).sum()
+
+
+def test_time_of_a_preview_leaves_out_the_download_of_the_network(tmp_path, monkeypatch):
+    clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
+
+    def download(*arguments):
+        clock.now += 600
+        return load_vgg(*arguments)
+
+    monkeypatch.setattr("vidstyle.pipeline.inputs.time", clock)
+    monkeypatch.setattr("vidstyle.stylizer.load_vgg", download)
+    image = make_style(tmp_path / "style.png")
+    inputs = JobInputs(Job.create(image, [image], tmp_path / "out.png", fast_settings()))
+    assert inputs.stylize_frame(0).seconds == 0
+    assert clock.now > 0
 
 
 @pytest.mark.slow

@@ -53,6 +53,23 @@ def test_remaining_time_is_extrapolated_from_the_first_frame(terminal, capsys, c
     assert f"0 of 101 frames, about {remaining} left" in capsys.readouterr().err
 
 
+@pytest.mark.parametrize(("keyframe_seconds", "frame_seconds"), [(8, 0.3), (0, 10)])
+def test_remaining_time_is_right_soon_after_the_first_frame(
+    terminal, clock, monkeypatch, keyframe_seconds, frame_seconds
+):
+    """The second frame waits for the keyframe of its interval, unless there are no keyframes."""
+    estimates = []
+    monkeypatch.setattr(console, "format_duration", estimates.append)
+    durations = [25] + 4 * ([keyframe_seconds + frame_seconds] + 23 * [frame_seconds])
+    bar = console.ProgressBar()
+    bar.start(Path("clip.mp4"), len(durations), 0)
+    for index in range(4):
+        clock.now += durations[index]
+        bar.frame(index, Path(f"{index}.png"))
+    bar.close()
+    assert 1 / 1.5 < estimates[-1] / sum(durations[4:]) < 1.5
+
+
 def test_bar_advances_while_a_keyframe_is_optimized_and_never_goes_back(terminal, capsys):
     bar = console.ProgressBar()
     bar.start(Path("clip.mp4"), 101, 0)

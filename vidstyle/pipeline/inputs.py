@@ -87,8 +87,9 @@ class JobInputs:
     def stylize_frame(self, index: int) -> StylizedFrame:
         """Stylizes one frame independently of its neighbours, and records the time in `seconds`."""
         frame = next(self.source.frames(index))
+        context = self.context  # may download the network, which must not count as stylization
         start = time.monotonic()
-        (result,) = write_debug_images(self.job, stylize_shot(iter([frame]), self.context))
+        (result,) = write_debug_images(self.job, stylize_shot(iter([frame]), context))
         return replace(result, seconds=time.monotonic() - start)
 
     def composite_frame(self, stylized: ImageArray, frame: Frame, settings: Settings) -> ImageArray:

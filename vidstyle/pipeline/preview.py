@@ -19,6 +19,8 @@ from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_file, check_no_overlap, output_kind
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import existing_frames
+from vidstyle.media.source import scale_size
+from vidstyle.nst.schedule import plan_image
 from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.job import Job
 from vidstyle.progress import Progress
@@ -39,8 +41,11 @@ _COLUMNS = 4
 """Largest number of cells in a row of the contact sheet."""
 _MAX_PREVIEW_STEPS = 6
 """Upper limit on `optimize.first_iterations` in a preview that uses the pruned network."""
-_PRUNING_SPEEDUP = 3
+_PRUNING_SPEEDUP = 2.5
 """Assumed time to stylize one image with the full network, relative to the pruned network."""
+_FRAME_HANDLING_COST = 0.06
+"""Time to decode, analyse, warp and encode a frame of the preview's size, as a fraction of the
+preview's time. Check a change with `python -m benchmarks.estimate`."""
 
 
 def preview(
@@ -119,16 +124,21 @@ def preview_settings(settings: Settings) -> Settings:
 def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) -> float:
     """Estimates the run time of a full job as a multiple of the run time of its preview.
 
-    The estimate assumes a single shot, and a cost that is linear in the side length rather than the
-    area, since only the refinement stage runs at full resolution.
+    The estimate assumes a single shot with moderate motion. The cost of optimisation follows the
+    largest level that gets optimiser steps, and the other costs follow the output size. Both grow
+    with the side length rather than the area, since much of the work has a fixed resolution.
 
     Args:
         stylized: the previewed frame, at preview size.
         info: the properties of the full job's source.
         settings: the full job's settings, before `preview_settings`.
     """
-    max_side = settings.run.size or max(info.size)
-    scale = max_side / max(stylized.frame.rgb.shape)
+    size = scale_size(info.size, settings.run.size)
+    preview_side = max(size_of(stylized.frame.rgb))
+    handling_cost = _FRAME_HANDLING_COST * info.frames * max(size) / preview_side
+    schedule = plan_image(settings, size)
+    optimized_sides = [max(level.size) for level in schedule.coarse + schedule.fine if level.steps]
+    scale = max(optimized_sides) / preview_side
     if preview_settings(settings) != settings:
         scale *= _PRUNING_SPEEDUP * max(settings.optimize.first_iterations / _MAX_PREVIEW_STEPS, 1)
     frames = video_cost(info.frames)
@@ -137,7 +147,7 @@ def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) 
     elif settings.temporal.keyframe_interval == 1:
         relative_steps = settings.optimize.iterations / settings.optimize.first_iterations
         frames = 1 + relative_steps * (info.frames - 1)
-    return scale * frames
+    return scale * frames + handling_cost
 
 
 def _draw_contact_sheet(cells: Sequence[tuple[ImageArray, str]]) -> ImageArray:
