@@ -41,9 +41,9 @@ _COLUMNS = 4
 """Largest number of cells in a row of the contact sheet."""
 _MAX_PREVIEW_STEPS = 6
 """Upper limit on `optimize.first_iterations` in a preview that uses the pruned network."""
-_PRUNING_SPEEDUP = 2.5
+_PRUNING_SPEEDUP = 2.3
 """Assumed time to stylize one image with the full network, relative to the pruned network."""
-_FRAME_HANDLING_COST = 0.06
+_FRAME_HANDLING_COST = 0.055
 """Time to decode, analyse, warp and encode a frame of the preview's size, as a fraction of the
 preview's time. Check a change with `python -m benchmarks.estimate`."""
 

@@ -47,8 +47,9 @@ _EVENT_OPTIONS = {
 }
 """Options of every event listener. They make the events of all browser tabs run one at a time,
 since `Studio` is not thread-safe."""
-_POLL_INTERVAL_SECONDS = 0.4
-"""Time between a browser tab's requests for updates while a task is running, in seconds."""
+_POLL_INTERVAL_SECONDS = 0.8
+"""Time between a browser tab's requests for updates while a task is running, in seconds. More
+frequent updates take CPU time from the task, and inflate the time estimate that a preview gives."""
 _IDLE_POLL_INTERVAL_SECONDS = 15
 """Time between a browser tab's requests for updates while no task is running, in seconds. The
 interval is long, since only another tab can then change the state."""
