@@ -22,11 +22,12 @@ RESULTS = ROOT / ".gallery"
 GALLERY_ENTRY = re.compile(r"!\[[^\]]*\]\(images/(\S+)\)\n\n```bash\n(.*?)```", re.DOTALL)
 """Matches the file name of a gallery image and the commands that produce it."""
 VIDEO_SIZE = (640, 360)
-STILL_SIZE = (420, 280)
+STILL_WIDTH_PX = 420
 STILL_COLUMNS = 3
 GAP_PX = 4
 MAX_ANIMATION_FRAMES = 20
-"""WebP has no motion compensation, so each frame takes about 40 kB."""
+"""Most frames in the animation of one result. WebP has no motion compensation, so each frame takes
+about 40 kB. A comparison keeps all frames, since dropping frames would change the flicker."""
 
 
 def run(command: str) -> tuple[list[Image.Image], Path, Path, float]:
@@ -81,16 +82,20 @@ def write_animation(commands: list[str], path: Path) -> None:
     panels = []
     for command in commands:
         results, source, style, duration = run(command)
-        panels.append([make_tile(f, VIDEO_SIZE, label_of(command) or "result") for f in results])
-    if len(panels) == 1:
+        size = min(results[0].size, VIDEO_SIZE)
+        panels.append([make_tile(frame, size, label_of(command) or "result") for frame in results])
+    if len(commands) == 1:
         size = VIDEO_SIZE[0] // 2, (VIDEO_SIZE[1] - GAP_PX) // 2
         style_tile = make_tile(read_frames(style)[0], size, "style")
         contents = [make_tile(frame, size, "content") for frame in read_frames(source)]
         panels.insert(0, [join([content, style_tile], 1) for content in contents])
     frames = [join([*tiles], len(tiles)) for tiles in zip(*panels, strict=False)]
-    step = 1 if len(frames) <= MAX_ANIMATION_FRAMES else 2
-    first, *others = frames[::step][:MAX_ANIMATION_FRAMES]
-    options = {"duration": round(step * duration), "loop": 0, "quality": 40, "method": 6}
+    if len(commands) == 1 and len(frames) > MAX_ANIMATION_FRAMES:
+        frames = frames[::2][:MAX_ANIMATION_FRAMES]
+        duration *= 2
+    first, *others = frames
+    quality = 40 if len(commands) == 1 else 70  # compression would hide a comparison's fine flicker
+    options = {"duration": round(duration), "loop": 0, "quality": quality, "method": 6}
     first.save(path, append_images=others, **options)
 
 
@@ -99,8 +104,9 @@ def write_sheet(commands: list[str], path: Path) -> None:
     tiles = []
     for command in commands:
         (result,), source, _, _ = run(command)
-        tiles.append(make_tile(result, STILL_SIZE, label_of(command)))
-    content = make_tile(read_frames(source)[0], STILL_SIZE, "content")
+        size = STILL_WIDTH_PX, round(STILL_WIDTH_PX * result.height / result.width)
+        tiles.append(make_tile(result, size, label_of(command)))
+    content = make_tile(read_frames(source)[0], size, "content")
     join([content, *tiles], STILL_COLUMNS).save(path, quality=82)
 
 
