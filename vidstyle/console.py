@@ -24,7 +24,7 @@ _LINE_INTERVAL_SECONDS = 30
 
 def format_duration(seconds: float) -> str:
     """Formats a duration as `85 s`, `3 min` or `2 h 5 min`."""
-    if seconds < 90:
+    if seconds < 180:  # rounding to minutes would be off by up to a third
         return f"{max(round(seconds), 1)} s"
     minutes = round(seconds / 60)
     if minutes < 60:
@@ -176,7 +176,7 @@ class ProgressBar(Progress):
             remaining = elapsed / cost_of_this_run * (total_cost - done_cost)
             if self._second_frame_time is not None and self._position >= 3:
                 # Later frames cost more than assumed if each is a keyframe, or after many cuts.
-                # The rate omits the second frame, which waits for a whole interval's keyframe.
+                # The rate omits the second frame, whose time includes the next keyframe.
                 rate = (time.monotonic() - self._second_frame_time) / (self._position - 2)
                 remaining = max(remaining, rate * (self._total_frames - self._position))
             text += f", about {format_duration(remaining)} left"

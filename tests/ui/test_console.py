@@ -13,6 +13,7 @@ from vidstyle.progress import Step
 def test_format_duration():
     assert console.format_duration(0.2) == "1 s"
     assert console.format_duration(85) == "85 s"
+    assert console.format_duration(150) == "150 s"
     assert console.format_duration(200) == "3 min"
     assert console.format_duration(3599) == "1 h 0 min"
     assert console.format_duration(7500) == "2 h 5 min"
