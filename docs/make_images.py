@@ -82,7 +82,7 @@ def write_animation(commands: list[str], path: Path) -> None:
     panels = []
     for command in commands:
         results, source, style, duration = run(command)
-        size = min(results[0].size, VIDEO_SIZE)
+        size = VIDEO_SIZE if len(commands) == 1 else results[0].size
         panels.append([make_tile(frame, size, label_of(command) or "result") for frame in results])
     if len(commands) == 1:
         size = VIDEO_SIZE[0] // 2, (VIDEO_SIZE[1] - GAP_PX) // 2

@@ -125,8 +125,9 @@ def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) 
     """Estimates the run time of a full job as a multiple of the run time of its preview.
 
     The estimate assumes a single shot with moderate motion. The cost of optimisation follows the
-    largest level that gets optimiser steps, and the other costs follow the output size. Both grow
-    with the side length rather than the area, since much of the work has a fixed resolution.
+    first frame's largest level that gets optimiser steps, and the other costs follow the output
+    size. Both costs grow with the side length rather than the area, since much of the work has a
+    fixed resolution.
 
     Args:
         stylized: the previewed frame, at preview size.
