@@ -9,13 +9,11 @@ import argparse
 import shutil
 import sys
 import time
-from dataclasses import replace
 from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from vidstyle import cli
-from vidstyle.pipeline.preview import relative_cost
 
 
 def time_job(path: str, preset: str, max_frames: int, size: int) -> tuple[float, float]:
@@ -26,10 +24,13 @@ def time_job(path: str, preset: str, max_frames: int, size: int) -> tuple[float,
     studio = Studio(bundled_styles())
     studio.update(preset=preset)
     studio.open(path)
-    info = studio.parameters.source.info
-    info = replace(info, frames=min(info.frames, max_frames))
-    studio.update(last_frame=info.frames - 1, size=size)
+    frames = studio.parameters.frames[:max_frames]
+    studio.update(last_frame=frames[-1], size=size)
     studio.future.result()
+    estimate = studio.estimate_seconds()
+    if estimate is None:
+        reason = studio.video_job.error or "the middle frame is black; use another clip"
+        sys.exit(f"error: {Path(path).name}: {reason}")
 
     start = time.monotonic()
     studio.start()
@@ -37,8 +38,7 @@ def time_job(path: str, preset: str, max_frames: int, size: int) -> tuple[float,
     actual = time.monotonic() - start
     if studio.video_job.error:
         sys.exit(f"error: {studio.video_job.error}")
-    sample = studio.preview.result
-    return sample.seconds * relative_cost(sample, info, studio.parameters.job.settings), actual
+    return estimate, actual
 
 
 def main() -> None:

@@ -79,22 +79,23 @@ def label_of(command: str) -> str:
 
 def write_animation(commands: list[str], path: Path) -> None:
     """Shows one result beside its content and style, or several results beside each other."""
+    is_single = len(commands) == 1
     panels = []
     for command in commands:
         results, source, style, duration = run(command)
-        size = VIDEO_SIZE if len(commands) == 1 else results[0].size
+        size = VIDEO_SIZE if is_single else results[0].size
         panels.append([make_tile(frame, size, label_of(command) or "result") for frame in results])
-    if len(commands) == 1:
+    if is_single:
         size = VIDEO_SIZE[0] // 2, (VIDEO_SIZE[1] - GAP_PX) // 2
         style_tile = make_tile(read_frames(style)[0], size, "style")
         contents = [make_tile(frame, size, "content") for frame in read_frames(source)]
         panels.insert(0, [join([content, style_tile], 1) for content in contents])
     frames = [join([*tiles], len(tiles)) for tiles in zip(*panels, strict=False)]
-    if len(commands) == 1 and len(frames) > MAX_ANIMATION_FRAMES:
+    if is_single and len(frames) > MAX_ANIMATION_FRAMES:
         frames = frames[::2][:MAX_ANIMATION_FRAMES]
         duration *= 2
     first, *others = frames
-    quality = 40 if len(commands) == 1 else 70  # compression would hide a comparison's fine flicker
+    quality = 40 if is_single else 70  # compression would hide a comparison's fine flicker
     options = {"duration": round(duration), "loop": 0, "quality": quality, "method": 6}
     first.save(path, append_images=others, **options)
 

@@ -70,7 +70,7 @@ class FaceTone(NamedTuple):
     """The skin tone of the faces in a shot. The default value describes a shot without a face."""
 
     confidence: float = 0.0
-    """How certain it is that the shot shows a face, in [0, 1]."""
+    """Confidence that the shot shows a face, in [0, 1]."""
     level: float = 1.0
     """Lower quartile of the faces' brightness, in [0, 1]. The darker of two faces thus decides."""
     color: FloatArray = np.ones(3, np.float32)

@@ -18,6 +18,7 @@ from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.preview import relative_cost
 from vidstyle.pipeline.user_keyframes import check_keyframes, read_keyframes
 from vidstyle.studio.parameters import Parameters
 from vidstyle.studio.selection import Selection
@@ -63,6 +64,17 @@ class Studio:
     def is_running(self) -> bool:
         """Whether `video_job` is running. Parameter updates are ignored meanwhile."""
         return self.task is self.video_job and not self.future.done()
+
+    def estimate_seconds(self) -> float | None:
+        """Estimates the run time of `video_job` from the run time of the displayed preview.
+
+        Returns None until the preview is complete, and for a black frame, which takes no steps.
+        """
+        sample = self.preview.result
+        if not (sample and sample.checkpoint):
+            return None
+        info = replace(self.parameters.source.info, frames=len(self.parameters.frames))
+        return sample.seconds * relative_cost(sample, info, self.parameters.job.settings)
 
     def open(self, path: str) -> None:
         """Opens a video or image, and resets the parameters that belong to the previous input.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import html
 from collections.abc import Callable
-from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
@@ -17,7 +16,6 @@ from vidstyle.config.flags import format_command
 from vidstyle.console import format_duration
 from vidstyle.media.images import read_style
 from vidstyle.pipeline.masks import format_frames
-from vidstyle.pipeline.preview import relative_cost
 from vidstyle.studio.parameters import Parameters
 from vidstyle.studio.selection import Selection
 from vidstyle.studio.state import Studio, shorten_uploads
@@ -328,15 +326,12 @@ def _status_html(studio: Studio) -> str:
     video_job = studio.video_job
     if video_job.error or video_job.output:
         return html.escape(video_job.error)
-    parameters = studio.parameters
     status = ""
     if not studio.future.done():
         stage, fraction = studio.task.status
         status = f'<progress value="{fraction}"></progress>{html.escape(stage)}<br>'
-    sample = studio.preview.result
-    if sample and sample.checkpoint and not studio.is_running:  # black frames take no steps
-        info = replace(parameters.source.info, frames=len(parameters.frames))
-        seconds = sample.seconds * relative_cost(sample, info, parameters.job.settings)
+    seconds = None if studio.is_running else studio.estimate_seconds()
+    if seconds is not None:
         status += f"Stylizing will take about {format_duration(seconds)}."
     return status
 
