@@ -7,6 +7,7 @@ A `Stylizer` owns the style images, the network and the flow estimator. Jobs on 
 from __future__ import annotations
 
 import logging
+import math
 from collections import deque
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
@@ -15,6 +16,7 @@ from dataclasses import replace
 from fractions import Fraction
 from functools import cached_property
 from itertools import chain, tee
+from numbers import Real
 from pathlib import Path
 from typing import Any, Self, TypeVar, overload
 
@@ -176,6 +178,7 @@ class Stylizer:
         self,
         frames: Iterable[ImageLike],
         *,
+        fps: float | Fraction = DEFAULT_FPS,
         mask: Masks = (),
         keyframes: Mapping[int, ImageLike] | None = None,
         on_step: StepCallback | None = None,
@@ -187,6 +190,8 @@ class Stylizer:
 
         Args:
             frames: images of one size and bit depth, such as a tensor (T, C, H, W).
+            fps: the frame rate, in frames per second. The rate sets the pace at which the colours
+                adapt to new content, and tells a flash from a lamp.
             mask: a mask that is 1 where the style applies, bool or in [0, 1]: (H, W) for all
                 frames, or (T, H, W) for each frame. A list has one mask per style, or one fewer,
                 in which case the last style fills the rest. Overrides the settings' mask files.
@@ -197,7 +202,7 @@ class Stylizer:
 
         Raises:
             UsageError: a frame has the wrong type, shape or range, or differs from the first frame
-                in size or bit depth.
+                in size or bit depth, or `fps` is not a positive number.
             MediaError: a file cannot be read.
             WeightsError: the model cannot be loaded.
             OutOfMemoryError: the GPU or the main memory is full.
@@ -207,7 +212,9 @@ class Stylizer:
                 f"expected an iterable of frames, got {type(frames).__name__}; "
                 "for a video file, use vidstyle.stylize"
             )
-        return _isolate(self._stylize(frames, mask, keyframes, on_step))
+        if not (isinstance(fps, Real) and 0 < fps < math.inf):
+            raise UsageError(f"fps: expected a positive number of frames per second, got {fps!r}")
+        return _isolate(self._stylize(frames, mask, keyframes, on_step, fps=fps))
 
     def _stylize(
         self,
@@ -216,11 +223,12 @@ class Stylizer:
         keyframes: Mapping[int, ImageLike] | None = None,
         on_step: StepCallback | None = None,
         is_still: bool = False,
+        fps: float | Fraction = DEFAULT_FPS,
     ) -> Generator[Any]:
         """Yields each image stylized and composited, in the type and dtype of the input."""
         restorers: deque[Restorer] = deque()
         user_keyframes = {index: to_pixels(image)[0] for index, image in (keyframes or {}).items()}
-        frames, ahead = tee(self._read_frames(images, is_still, restorers, user_keyframes))
+        frames, ahead = tee(self._read_frames(images, is_still, fps, restorers, user_keyframes))
         first = next(ahead, None)
         if first is None:
             return
@@ -362,6 +370,7 @@ class Stylizer:
         self,
         images: Iterable[ImageLike],
         is_still: bool,
+        fps: float | Fraction,
         restorers: deque[Restorer],
         keyframes: dict[int, ImageArray],
     ) -> Iterator[Frame]:
@@ -392,7 +401,7 @@ class Stylizer:
                 keyframes[index] = overlay_keyframe(keyframes[index], to_uint8(scaled[..., :3]))
             yield Frame(
                 index,
-                index / Fraction(DEFAULT_FPS),
+                index / Fraction(float(fps)).limit_denominator(),
                 np.ascontiguousarray(scaled[..., :3]),
                 alpha=scaled[..., 3] if scaled.shape[2] == 4 else None,
                 is_still=is_still,

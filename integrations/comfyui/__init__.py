@@ -99,7 +99,7 @@ def common_inputs() -> list[Any]:
 
 
 def device_input() -> Any:
-    """Returns the device input. It is optional and last, so that older workflows stay valid."""
+    """Returns the device input. It is optional, so that older workflows stay valid."""
     return io.Combo.Input(
         "device",
         ["auto", *available_devices()],
@@ -188,11 +188,20 @@ class StylizeImages(io.ComfyNode):
             label_off="separate images",
             tooltip="Video frames are stylized with temporal consistency.",
         )
+        fps = io.Float.Input(
+            "fps",
+            "frame rate",
+            optional=True,
+            default=24,
+            min=1,
+            max=240,
+            tooltip="Of video frames. Sets the pace at which the colours adapt to new content.",
+        )
         return io.Schema(
             node_id="VidstyleStylizeImages",
             display_name="Stylize Images",
             category="vidstyle",
-            inputs=[images, *common_inputs(), as_video, device_input()],
+            inputs=[images, *common_inputs(), as_video, device_input(), fps],
             outputs=[io.Image.Output(display_name="stylized")],
             description="Transfers the style of an image to a batch of images, either "
             "independently or as temporally consistent video frames.",

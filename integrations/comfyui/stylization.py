@@ -152,6 +152,7 @@ def stylize_images(
     on_progress: ProgressCallback,
     as_video: bool = True,
     device: str = "auto",
+    fps: float = 24,
     **inputs: Any,
 ) -> torch.Tensor:
     """Like `stylize`, from IMAGE to IMAGE in memory. Without `as_video`, images are independent."""
@@ -167,7 +168,8 @@ def stylize_images(
         masks = [torch.stack(tracked)] * len(masks)
     with closing(NodeProgress(on_progress)) as progress:
         progress.start(Path("images"), len(images), 0)
-        results = [*stylizer.video(map(_to_rgb, images), mask=masks, on_step=progress.step)]
+        frames = map(_to_rgb, images)
+        results = [*stylizer.video(frames, fps=fps, mask=masks, on_step=progress.step)]
     on_progress(1.0, results[-1][None])
     return torch.stack([result.permute(1, 2, 0) for result in results])
 

@@ -11,6 +11,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style
 from vidstyle.nst.faces import FACE_LAYER, detect_faces
 from vidstyle.nst.saliency import SaliencyEstimator
+from vidstyle.nst.skin import FaceTone, SkinDetector
 from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
@@ -44,7 +45,8 @@ def test_detects_face_but_not_helmet(network, exposure):
 def face_mask(image, network):
     settings = Settings.from_mapping({"run": {"working_size": 512}})
     estimator = SaliencyEstimator(network, image, settings)
-    return estimator.estimate(image, torch.ones_like(image[:, :1])).faces[0, 0]
+    skin = SkinDetector(image, FaceTone())
+    return estimator.estimate(image, torch.ones_like(image[:, :1]), skin).faces[0, 0]
 
 
 @pytest.mark.slow

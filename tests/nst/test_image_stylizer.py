@@ -22,6 +22,7 @@ from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest_neighbors, relative_
 from vidstyle.nst.optimizers import OPTIMIZERS
 from vidstyle.nst.saliency import saliency
 from vidstyle.nst.schedule import plan_keyframe
+from vidstyle.nst.skin import FaceTone, SkinDetector
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.color import match_colors
@@ -46,7 +47,7 @@ SINGLE_STYLE = StyleBlend((1.0,))
 def make_stylizer(*styles, reference_frame=CONTENT, **sections):
     settings = Settings.from_mapping({"optimize": {"first_iterations": 4}}, sections)
     bank = StyleBank(styles, settings, load_vgg())
-    return ImageStylizer(bank, settings, ShotColors(styles, settings, reference_frame))
+    return ImageStylizer(bank, settings, ShotColors(styles, settings, reference_frame, FaceTone()))
 
 
 def content_error(network, image, other, layer):
@@ -139,16 +140,22 @@ def test_linocut_contrast_is_reproduced():
     assert contrast_over_style(stylized, linocut).min() > 0.7
 
 
+def transfer_colors(style, frame):
+    """Returns a frame after the colour transfer that is fitted to it, without a known face."""
+    skin = SkinDetector(frame, FaceTone())
+    return ColorTransfer(style, frame, skin).apply(frame, skin)
+
+
 def test_region_is_assigned_style_pixels_of_similar_color():
     """The whole frame uses the style uniformly, although the style is darker."""
     style = torch.full((1, 3, 32, 32), 0.2)
     style[..., :8, :] = 0.8
     frame = torch.linspace(1, 0, 32).view(32, 1).expand(1, 3, 32, 32)
-    transfer = ColorTransfer(style, frame)
+    transfer = ColorTransfer(style, frame, SkinDetector(frame, FaceTone()))
     sky = torch.zeros(1, 1, 32, 32)
     sky[..., :4, :] = 1
     for region, bright_fraction in ((sky, 1.0), (torch.ones_like(sky), 0.25)):
-        weights = transfer.style_weights(transfer.apply(frame), region)
+        weights = transfer.style_weights(transfer_colors(style, frame), region)
         assert weights[..., :8, :].sum() / weights.sum() == pytest.approx(bright_fraction, abs=0.1)
 
 
@@ -157,9 +164,8 @@ def test_color_transfer_boosts_weak_detail_without_halos():
     frame = torch.linspace(0.6, 0.7, 80).view(80, 1).repeat(1, 3, 1, 160)
     frame[..., :60] -= 0.5
     frame[..., 120:123] -= 0.03
-    transfer = ColorTransfer(style, frame)
     linear = match_colors(frame, style)[0, 0, 40]
-    boosted = transfer.apply(frame)[0, 0, 40]
+    boosted = transfer_colors(style, frame)[0, 0, 40]
     assert boosted[100] - boosted[121] > 1.5 * (linear[100] - linear[121])
     halo = boosted[61:80].max() - boosted[100]
     assert halo < 0.1 * (boosted[100] - boosted[30])
@@ -168,12 +174,11 @@ def test_color_transfer_boosts_weak_detail_without_halos():
 def test_color_transfer_approaches_style_palette():
     palette = torch.tensor([[0.1, 0.1, 0.3], [0.9, 0.3, 0.1], [0.9, 0.9, 0.8]])
     style = palette.T.repeat_interleave(16, dim=1)[None, :, None].expand(1, 3, 32, 48)
-    transfer = ColorTransfer(style, CONTENT)
 
     def distance(image):
         return torch.cdist(image[0].flatten(1).T, palette).amin(dim=1).mean()
 
-    assert distance(transfer.apply(CONTENT)) < 0.7 * distance(match_colors(CONTENT, style))
+    assert distance(transfer_colors(style, CONTENT)) < 0.7 * distance(match_colors(CONTENT, style))
 
 
 def test_color_transfer_does_not_clip_midtones_of_bright_scene():
@@ -182,9 +187,8 @@ def test_color_transfer_does_not_clip_midtones_of_bright_scene():
     for column, level in ((20, 0.1), (70, 0.4), (120, 0.55)):
         frame[..., 30:50, column : column + 20] = level
     style = torch.linspace(0, 0.8, 160).expand(1, 3, 80, 160)
-    transfer = ColorTransfer(style, frame)
     assert match_colors(frame, style)[0, 0, 40, 80] < 0.02  # matching the variance clips it
-    shadow, darker, lighter = transfer.apply(frame)[0, 0, 40, [30, 80, 130]]
+    shadow, darker, lighter = transfer_colors(style, frame)[0, 0, 40, [30, 80, 130]]
     assert darker > shadow + 0.05
     assert lighter > darker + 0.02
 
@@ -195,7 +199,7 @@ def test_skin_in_a_bright_room_keeps_its_color_and_shading(tone):
     shading = torch.linspace(0.75, 1, 32)
     frame[..., 24:56, 64:96] = torch.tensor(tone).view(3, 1, 1) / 255 * shading
     style = to_tensor(read_style(SAMPLES / "styles" / "starry-night.jpg"))
-    result = ColorTransfer(style, frame).apply(frame)
+    result = transfer_colors(style, frame)
     shadow, light = result[0, :, 40, [68, 91]].T
     red, green, blue = light
     assert min(red, green) > blue > 0.45 * green  # not a saturated olive
@@ -215,7 +219,7 @@ def test_face_stays_warm_in_a_style_with_few_warm_colors():
 def test_skin_colored_scenery_takes_the_colors_of_the_style():
     sand = torch.tensor([0.8, 0.6, 0.45]).view(3, 1, 1) * (0.7 + 0.3 * CONTENT[:, :1])
     style = to_tensor(read_style(SAMPLES / "styles" / "starry-night.jpg"))
-    red, _, blue = ColorTransfer(style, sand).apply(sand).mean(dim=(0, 2, 3))
+    red, _, blue = transfer_colors(style, sand).mean(dim=(0, 2, 3))
     assert blue > red
 
 
@@ -237,7 +241,7 @@ def test_warm_start_leaves_no_colored_specks_on_a_face():
 def test_color_transfer_is_finite_for_single_row():
     strip = CONTENT[..., :1, :]
     square = STYLE[..., :32, :32]
-    assert ColorTransfer(square, strip).apply(strip).isfinite().all()
+    assert transfer_colors(square, strip).isfinite().all()
 
 
 def test_white_page_stays_light():

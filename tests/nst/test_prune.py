@@ -14,6 +14,7 @@ from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend, UpdateMasks
 from vidstyle.nst.schedule import plan_keyframe
+from vidstyle.nst.skin import FaceTone
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
@@ -25,9 +26,8 @@ BLEND = StyleBlend((1.0,))
 
 
 def make_stylizer(network, style, settings):
-    return ImageStylizer(
-        StyleBank([style], settings, network), settings, ShotColors([style], settings, PHOTO)
-    )
+    colors = ShotColors([style], settings, PHOTO, FaceTone())
+    return ImageStylizer(StyleBank([style], settings, network), settings, colors)
 
 
 def test_pruned_channels_follow_those_of_the_full_network(network):

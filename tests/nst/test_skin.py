@@ -1,5 +1,6 @@
 """Tests that people keep their skin tone, on a portrait in the ten tones of the Monk scale."""
 
+from fractions import Fraction
 from functools import cache
 from pathlib import Path
 
@@ -18,6 +19,7 @@ from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.temporal.driver import Checkpoint
+from vidstyle.types import Frame
 
 MONK_TONES = "f6ede4 f3e7db f7ead0 eadaba d7bd96 a07e56 825c43 604134 3a312a 292420".split()  # noqa: SIM905
 """The Monk Skin Tone Scale (Monk 2019), from light to dark."""
@@ -143,9 +145,35 @@ def test_shadows_do_not_jump_when_a_face_leaves_and_the_job_resumes_exactly():
     assert np.abs(np.diff(corner)).max() <= 8
     arrays = {key: np.array(value) for key, value in to_arrays(results[16].checkpoint).items()}
     checkpoint = from_arrays(Checkpoint, arrays)
-    assert 0 < checkpoint.shot.face.confidence < 1
+    assert 0 < checkpoint.shot.faces.tone.confidence < 1
     resumed = engine.video(frames[17:], checkpoint)
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[17:]))
+
+
+def stylize_slowly(style, images):
+    """Stylizes images as one shot of four frames per second."""
+    frames = [Frame(index, Fraction(index, 4), image) for index, image in enumerate(images)]
+    return stack_images(Engine([read_sample_style(style)], fast_settings()).video(frames))
+
+
+@pytest.mark.slow
+def test_face_stays_warm_when_the_white_balance_turns_cooler():
+    portrait = 0.85 * make_portrait(MONK_TONES[5])
+    shifts = np.interp(range(24), (1, 5), (0, 1))
+    images = [np.uint8(portrait * (1 + shift * np.array([-0.12, 0, 0.18]))) for shift in shifts]
+    red, _, blue = stylize_slowly("starry-night", images)[-1][FACE].mean(axis=(0, 1))
+    assert red >= blue
+
+
+@pytest.mark.slow
+def test_face_that_enters_is_protected():
+    """The face has the colours of a wall that fills the frame, so its hue does not protect it."""
+    portrait = make_portrait(MONK_TONES[7])
+    portrait[:, :38] = portrait[:, 92:] = portrait[96:] = 225, 125, 45
+    empty = portrait.copy()
+    empty[30:84, 40:90] = 110, 60, 20
+    result = stylize_slowly("composition", [empty] * 5 + [portrait] * 16)[-1]
+    assert_tone_is_kept(portrait, result.astype(np.uint8))
 
 
 def test_close_up_stays_warm():

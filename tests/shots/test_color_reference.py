@@ -3,11 +3,12 @@
 import numpy as np
 import pytest
 
+from tests.nst.test_image_stylizer import transfer_colors
 from tests.pipeline.helpers import stylize_still
 from tests.scenes import procedural_image
 from tests.temporal.test_stylizer import STYLE, make_stylizer, stack_images, to_frames
 from vidstyle.config.settings import Settings
-from vidstyle.nst.color_transfer import ColorTransfer
+from vidstyle.nst.skin import FaceTone
 from vidstyle.ops.convert import to_tensor
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.state import analyze_shot, look_ahead
@@ -33,12 +34,13 @@ def test_colors_follow_a_walk_into_daylight_and_resume():
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[index + 1 :]))
 
 
-def test_fade_leaves_the_reference_unchanged():
-    frames = dissolve(PHOTO, 0 * PHOTO, np.linspace(0, 1, 50))
-    shot, _ = analyze_shot(iter(frames), 24, 48, find_bars=False)
+@pytest.mark.parametrize("length", [50, 100, 240])
+def test_fade_leaves_the_reference_unchanged(length):
+    frames = dissolve(PHOTO, 0 * PHOTO, np.linspace(0, 1, length))
+    shot, _ = analyze_shot(iter(frames), 48, False, lambda _: FaceTone())
     image = shot.reference.image
     for outlook in look_ahead(frames, shot.active_area):
-        shot = shot.follow(outlook, Settings())
+        shot = shot.follow(outlook, Settings(), lambda _: FaceTone())
     assert shot.reference.image is image
 
 
@@ -55,7 +57,7 @@ def test_slightly_brighter_sky_gives_a_similar_content_target(sky_rows):
     for level in (241, 243):
         image = to_tensor(PHOTO)
         image[..., :sky_rows, :] = level / 255
-        means.append(float(ColorTransfer(to_tensor(STYLE), image).apply(image).mean()))
+        means.append(float(transfer_colors(to_tensor(STYLE), image).mean()))
     assert means[1] == pytest.approx(means[0], abs=0.02)
 
 

@@ -17,6 +17,7 @@ from vidstyle import Stylizer
 from vidstyle.config.settings import RunSettings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
+from vidstyle.nst.skin import FaceTone
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.state import analyze_shot
 from vidstyle.types import Frame
@@ -183,7 +184,7 @@ def test_zoom_on_black_is_one_uncropped_shot(margins: range, times: int) -> None
     ]
     images = repeat_frames(zoom, times)
     assert cuts(images) == []
-    shot, _ = analyze_shot(to_frames(images), 2, 32, find_bars=True)
+    shot, _ = analyze_shot(to_frames(images), 32, True, lambda _: FaceTone())
     assert shot.active_area == (slice(0, 180), slice(0, 320))
 
 

@@ -1,4 +1,4 @@
-"""Tests the two properties of `vidstyle.shots` on generated shots.
+"""Tests the properties of `vidstyle.shots` on generated shots.
 
 Most tests skip the strokes, which have no mean colour, and inspect the colour-transferred frames as
 the output would show them. A few stylize the frames, to check that the output follows.
@@ -34,6 +34,8 @@ pytestmark = pytest.mark.slow
 
 STYLE = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), (64, 80))
 MAX_STEP_LEVELS = 8
+FINAL_GAINS = {"dims": 0.4, "switched off": 0.35}
+"""The light that is left at the end of a generated shot. The result keeps this dimming."""
 
 
 @pytest.fixture(scope="module")
@@ -47,7 +49,8 @@ def transfer_colors(engine, monkeypatch):
 
     def render(interval, *_):
         for frame in interval.frames:
-            image = frame.colors.apply(to_tensor(frame.content.image), frame.blend, False)
+            colors = frame.colors.with_face(frame.shot.faces.tone)
+            image = colors.apply(to_tensor(frame.content.image), frame.blend, False)
             yield StylizedFrame(frame.source, frame.restore(to_array(image)))
 
     def run(images):
@@ -96,8 +99,10 @@ def test_background_does_not_jump(transfer_colors, seed):
 @pytest.mark.parametrize("seed", range(100, 116))
 def test_colors_two_seconds_after_a_change_are_those_of_a_fresh_shot(transfer_colors, seed):
     subjects = "none", "enters", "walks"
-    images = GeneratedShot.draw(seed, subject=subjects, light=LIGHTS, camera=CAMERAS).render()
-    assert_like_fresh_shot(transfer_colors(images)[-1], transfer_colors(images[-1:])[0])
+    shot = GeneratedShot.draw(seed, subject=subjects, light=LIGHTS, camera=CAMERAS)
+    images = shot.render()
+    last, fresh = transfer_colors(images)[-1], transfer_colors(images[-1:])[0]
+    assert_like_fresh_shot(last / FINAL_GAINS.get(shot.light, 1), fresh)
 
 
 @pytest.mark.parametrize("seed", range(200, 206))
@@ -165,7 +170,8 @@ def test_stylized_black_background_does_not_jump(stylize, subject):
 def test_stylized_frames_catch_up_gradually(stylize, change):
     images = GeneratedShot(1, **change).render()
     video = stylize(images)
-    assert_like_fresh_shot(video[-1], stylize(images[-1:])[0])
+    gain = FINAL_GAINS.get(change.get("light"), 1)
+    assert_like_fresh_shot(video[-1] / gain, stylize(images[-1:])[0])
     assert measure_steps(video)[measure_steps(images) < 1].max() <= MAX_STEP_LEVELS
 
 

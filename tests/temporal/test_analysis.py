@@ -23,8 +23,8 @@ def test_flash_is_not_mistaken_for_motion() -> None:
     Without high-pass filtering, the flow is off by 19 pixels.
     """
     frames = [Frame(t, Fraction(t, 24), image) for t, image in enumerate(islice(lamps(), 5))]
-    shot, _ = analyze_shot(iter(frames[:1]), 1, max(frames[0].rgb.shape), find_bars=False)
     context = Engine([procedural_image(40, 40)], Settings())._context
+    shot, _ = analyze_shot(iter(frames[:1]), max(frames[0].rgb.shape), False, context.measure_faces)
     outlooks = look_ahead(frames, shot.active_area)
     pairs = [(outlook, context.blend_at(outlook.frame)) for outlook in outlooks]
     described = describe_frames(pairs, shot, None, context)

@@ -114,7 +114,7 @@ def test_black_doorway_does_not_stop_the_colors_from_following_the_light():
     lit[:, :36] = 0
     reference = ColorReference.start(0.2 * lit)
     for _ in range(40):
-        reference = reference.follow(lit, brightness=1, seconds=1 / 20)
+        reference = reference.follow(lit, seconds=1 / 20)
     assert reference.image.mean() > 0.9 * lit.mean()
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from fractions import Fraction
 from typing import Any
+from unittest.mock import patch
 
 import cv2
 import numpy as np
@@ -14,6 +15,7 @@ from tests.engine import Engine, measure_cost, measure_costs
 from tests.pipeline.helpers import stylize_still
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
+from vidstyle.flow.occlusion import select_flow
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.progress import Step
 from vidstyle.temporal.driver import EndKeyframe, StylizedFrame
@@ -137,6 +139,21 @@ def test_slow_zoom_does_not_stretch_strokes() -> None:
     stretched = cv2.warpAffine(first.astype(np.float32), zoom, (96, 64), flags=cv2.INTER_CUBIC)
     strokes = np.diff([stretched, last], axis=2).reshape(2, -1)
     assert np.corrcoef(strokes)[0, 1] < 0.4  # 0.6 with propagation alone
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("zoom_per_frame", "is_static"), [(0, True), (1 / 1200, False)])
+def test_slow_zoom_is_no_static_camera(zoom_per_frame: float, is_static: bool) -> None:
+    """From one frame to the next, no pixel moves by more than 0.05."""
+    scene = cv2.GaussianBlur(random_blocks(3), (0, 0), 1.5)
+    images = []
+    for index in range(25):
+        zoom = cv2.getRotationMatrix2D((48, 32), 0, 1 + zoom_per_frame * index)
+        images.append(cv2.warpAffine(scene, zoom, (96, 64), flags=cv2.INTER_CUBIC))
+        images[-1][:4, :4] = 255 * (index % 2)  # so that no frame is a repetition
+    with patch("vidstyle.temporal.warm_start.select_flow", wraps=select_flow) as select:
+        stack_images(make_stylizer().video(to_frames(images)))
+    assert {call.args[3] for call in select.call_args_list} == {is_static}
 
 
 @pytest.mark.slow

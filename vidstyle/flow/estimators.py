@@ -38,7 +38,7 @@ FlowEstimator = Callable[[Frame, Frame], Flow]
 The flow points from `current` into `reference`, and has the size of `current`.
 """
 
-_DIS_MIN_SIDE_PX = 64
+DIS_MIN_SIDE_PX = 64
 """Side, in pixels, to which smaller images are padded for DIS (dense inverse search). OpenCV's DIS
 crashes at some sizes just above 12 pixels."""
 _RAFT_MIN_SIDE_PX = 128
@@ -206,7 +206,7 @@ def _preprocess(image: ImageUint8) -> Gray:
     """Converts an RGB image to a slightly blurred grey image, padded to DIS's minimum size."""
     gray = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
     blurred = cv2.GaussianBlur(gray, (0, 0), 1)
-    return _pad_to(np.asarray(blurred, np.uint8), _DIS_MIN_SIDE_PX, _DIS_MIN_SIDE_PX)
+    return _pad_to(np.asarray(blurred, np.uint8), DIS_MIN_SIDE_PX, DIS_MIN_SIDE_PX)
 
 
 def _pad_to(values: npt.NDArray[np.uint8], height: int, width: int) -> npt.NDArray[np.uint8]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from copy import copy
 
 import numpy as np
 import torch
@@ -68,7 +69,7 @@ class ColorTransfer:
     Args:
         style: the style image.
         reference_frame: the unstylized frame that stands for the colours of the shot.
-        skin: the shot's skin detector. By default, a detector that knows no faces is created.
+        skin: the skin detector for the reference frame.
 
     Attributes:
         contrast_gain: the factor by which the mapping scales the standard deviation of the
@@ -77,7 +78,7 @@ class ColorTransfer:
     """
 
     def __init__(
-        self, style: torch.Tensor, reference_frame: torch.Tensor, skin: SkinDetector | None = None
+        self, style: torch.Tensor, reference_frame: torch.Tensor, skin: SkinDetector
     ) -> None:
         self._style = style
         self._gamut = Gamut(style)
@@ -92,16 +93,17 @@ class ColorTransfer:
         shadow_depth = self._mean_luminance - _black_point(mapped)
         style_depth = self._mean_luminance - _black_point(style)
         self._shadow_gain = min(style_depth / max(shadow_depth, 1e-3), 1.0)
-        self._skin = skin or SkinDetector(reference_frame)
-        self._skin_limits = SkinLimits(reference_frame, style, self._skin)
-        transferred = self.apply(reference_frame)
+        self._skin_limits = SkinLimits(reference_frame, style)
+        transferred = self.apply(reference_frame, skin)
         self._style_assignment = SinkhornTransport(
             _thumbnail_pixels(transferred), _thumbnail_pixels(style), _COLOR_SIGMA
         )
         after, before = (image.std() + _FLAT_STD for image in (transferred, reference_frame))
         self.contrast_gain = float(after / before)
 
-    def apply(self, image: torch.Tensor, use_palette: bool = True) -> torch.Tensor:
+    def apply(
+        self, image: torch.Tensor, detect_skin: SkinDetector, use_palette: bool = True
+    ) -> torch.Tensor:
         """Returns an image in the colours of the style, (1, 3, H, W) in [0, 1].
 
         A linear map matches the mean and covariance of the colours. Weak detail is then amplified,
@@ -118,8 +120,8 @@ class ColorTransfer:
         if use_palette:
             target = (target + _apply_lut(self._palette, target)) / 2  # the full LUT flattens faces
         original = _to_analysis_size(image)
-        skin = self._skin(original)
-        target = self._skin_limits.limit_shadows(target, original)
+        skin = detect_skin(original)
+        target = self._skin_limits.limit_shadows(target, original, detect_skin.face)
         target = torch.lerp(target, self._skin_limits.limit_skin(target, original), skin)
         result = mapped + resize(target - small, size_of(image))
         skin = resize(skin, size_of(image), "bilinear")
@@ -176,7 +178,7 @@ class ShotColors:
         styles: Sequence[torch.Tensor],
         settings: Settings,
         reference_frame: torch.Tensor,
-        face: FaceTone | None = None,
+        face: FaceTone,
     ) -> None:
         self.reference_frame = reference_frame
         self.detect_skin = SkinDetector(reference_frame, face)
@@ -188,6 +190,13 @@ class ShotColors:
             ]
         self.contrast_gain = max([1.0, *(transfer.contrast_gain for transfer in self.transfers)])
 
+    def with_face(self, face: FaceTone) -> ShotColors:
+        """Returns a copy that protects another skin tone. Nothing is fitted again."""
+        colors = copy(self)
+        colors.detect_skin = copy(self.detect_skin)
+        colors.detect_skin.face = face
+        return colors
+
     def apply(
         self, image: torch.Tensor, blend: StyleBlend, use_palette: bool = True
     ) -> torch.Tensor:
@@ -196,9 +205,10 @@ class ShotColors:
         The image is unchanged if colour transfer is disabled. For `use_palette`, see
         `ColorTransfer.apply`.
         """
-        return self._blend(
-            image, [transfer.apply(image, use_palette) for transfer in self.transfers], blend
-        )
+        versions = [
+            transfer.apply(image, self.detect_skin, use_palette) for transfer in self.transfers
+        ]
+        return self._blend(image, versions, blend)
 
     def clamp_chroma(self, image: torch.Tensor, blend: StyleBlend) -> torch.Tensor:
         """Removes the hues that the styles do not have from a stylized image, (1, 3, H, W).

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
+from copy import copy
 from functools import cache
 
 import numpy as np
@@ -21,7 +22,7 @@ from vidstyle.nst.inputs import StyleBlend, StylizationInputs, UpdateMasks
 from vidstyle.nst.levels import LevelRunner
 from vidstyle.nst.saliency import Saliency, SaliencyEstimator
 from vidstyle.nst.schedule import Level, Schedule, plan_image
-from vidstyle.nst.skin import restore_skin_tone
+from vidstyle.nst.skin import FaceTone, restore_skin_tone
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.atlas import Atlas
 from vidstyle.ops.contours import smooth_along_contours
@@ -78,10 +79,14 @@ class ImageStylizer:
         self.settings = settings
         self._colors = colors
         self._init_image = init_image
-        self._saliency = SaliencyEstimator(
-            bank.network, colors.reference_frame, settings, colors.detect_skin
-        )
+        self._saliency = SaliencyEstimator(bank.network, colors.reference_frame, settings)
         self._runner = LevelRunner(bank, settings, colors)
+
+    def with_face(self, face: FaceTone) -> ImageStylizer:
+        """Returns a copy that protects another skin tone, and shares the cached activations."""
+        stylizer = copy(self)
+        stylizer._colors = self._colors.with_face(face)
+        return stylizer
 
     @timed("optimisation")
     def stylize(
@@ -97,7 +102,7 @@ class ImageStylizer:
         initial = resize(initial, schedule.coarse[-1].size)
         ones = torch.ones_like(initial[:, :1])
         masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones)
-        saliency = self._saliency.estimate(frame, ones)
+        saliency = self._saliency.estimate(frame, ones, self._colors.detect_skin)
         inputs = StylizationInputs(blend, content, content, *masks, *saliency)
         return self._run(schedule, initial, inputs, progress)
 
@@ -133,7 +138,7 @@ class ImageStylizer:
         if self.settings.method.color_transfer:
             filled = inpaint_colors(filled, initial, reinitialize)
         initial = torch.lerp(initial, low_pass(filled, schedule.coarse[0].size), reinitialize)
-        saliency = self._saliency.estimate(frame, masks.update)
+        saliency = self._saliency.estimate(frame, masks.update, self._colors.detect_skin)
         inputs = StylizationInputs(blend, content, warped, *masks, *saliency)
         return self._run(schedule, initial, inputs, progress)
 

@@ -69,26 +69,20 @@ class SaliencyEstimator:
         network: the full network, not a pruned version.
         reference_frame: the unstylized frame that fixes the exposure and the scale of the saliency
             for the shot, (1, 3, h, w) in [0, 1] at the working resolution.
-        skin: the shot's skin detector. By default, a detector that knows no faces is created.
     """
 
-    def __init__(
-        self,
-        network: VGG,
-        reference_frame: torch.Tensor,
-        settings: Settings,
-        skin: SkinDetector | None = None,
-    ) -> None:
+    def __init__(self, network: VGG, reference_frame: torch.Tensor, settings: Settings) -> None:
         self._network = network
         self._reference_frame = reference_frame
         self._settings = settings
         self._size = fit_size(size_of(reference_frame), settings.run.working_size)
         if settings.optimize.network_width == "pruned":
             self._size = fit_size(self._size, _DRAFT_SIDE_PX)
-        self._skin = skin or SkinDetector(reference_frame)
         self._layers = FACE_LAYER, max(network.convolutions)
 
-    def estimate(self, frame: torch.Tensor, mask: torch.Tensor) -> Saliency:
+    def estimate(
+        self, frame: torch.Tensor, mask: torch.Tensor, detect_skin: SkinDetector
+    ) -> Saliency:
         """Returns the content weight map and the subject masks of a frame.
 
         If saliency is disabled or the content weight is 0, the weight map is uniform and the
@@ -105,7 +99,7 @@ class SaliencyEstimator:
             return Saliency(zeros + content.weight, zeros, zeros, zeros, zeros)
         frame = resize(frame, self._size)
         objects, faces = self._detect(frame, resize(mask, self._size, "bilinear"))
-        skin = self._skin(frame)
+        skin = detect_skin(frame)
         salient_skin = dilate(skin, _SKIN_DILATION_PX) * objects.clamp(max=1)
         people = _MAX_SALIENCY * torch.maximum(faces, _SKIN_WEIGHT * salient_skin)
         weight = content.weight * torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), people)

@@ -1,7 +1,7 @@
 """Detects skin by its colour, and keeps its tone through colour transfer and optimisation.
 
 Colour needs no tracking, and finds hands and small faces too. Two models are combined: a generic
-range of hues, and the colour of the faces that are detected in the shot's reference frame.
+range of hues, and the colour of the faces that are detected in the shot.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ _FACE_SCORES = 0.05, 0.3
 """Two face scores, at which `FaceTone.confidence` is 0 and 1. The score is the fourth
 power of the detector's confidence, times the match with the hue of skin. A cat scores about
 0.01."""
-_FACE_TRANSITION_SECONDS = 0.7
-"""Time in which the protection of a face begins or ends while a shot's colours adapt. It must not
-exceed the shortest adaptation. With less, dark regions would jump in a bright style."""
+_FACE_TRANSITION_SECONDS = 1.0
+"""Time in which the protection of a face begins or ends. With less, dark regions would jump in a
+bright style."""
 _FACE_CHROMA_TOLERANCE = 0.6
 """Distance from a face's relative chroma, as a fraction of that chroma, at which a pixel stops
 counting as the same skin. At 1, grey would count."""
@@ -111,12 +111,14 @@ class SkinDetector:
 
     Args:
         reference_frame: (1, 3, h, w) in [0, 1].
-        face: the tone of the shot's faces, if that is known. It is also an attribute.
+        face: the tone of the shot's faces, which is also an attribute. The attribute may be
+            replaced as the faces change.
     """
 
-    def __init__(self, reference_frame: torch.Tensor, face: FaceTone | None = None) -> None:
+    def __init__(self, reference_frame: torch.Tensor, face: FaceTone) -> None:
         rgb = to_array(reference_frame, np.float32).clip(0, 1)
-        self.face = face or FaceTone()
+        self.face = face
+        self._fitted_color = face.color
         scenery_fraction = np.mean(_match_skin_range(rgb) * (1 - self._match_face(rgb)))
         self._generic_weight = float(np.interp(scenery_fraction, _SCENERY_FRACTIONS, (1, 0)))
 
@@ -135,7 +137,9 @@ class SkinDetector:
         """Returns the likelihood of skin, (H, W), according to the colour of the detected faces."""
         confidence, _, color = self.face
         is_grey = np.ptp(color) <= _SATURATIONS[0] * color.max()  # would match any grey footage
-        return 0.0 if is_grey or not confidence else confidence * _match_face_color(rgb, color)
+        if is_grey or not confidence:
+            return 0.0
+        return confidence * _match_face_color(rgb, color, self._fitted_color)
 
 
 class SkinLimits:
@@ -145,30 +149,28 @@ class SkinLimits:
     All images are (1, 3, H, W) in [0, 1].
     """
 
-    def __init__(
-        self, reference_frame: torch.Tensor, style: torch.Tensor, skin: SkinDetector
-    ) -> None:
-        self._skin = skin
+    def __init__(self, reference_frame: torch.Tensor, style: torch.Tensor) -> None:
         darkening = float(reference_frame.mean() - style.mean())
         self._max_fall = max(_MAX_BRIGHTNESS_FALL, _DARK_STYLE_FRACTION * darkening)
         white_level = float(reference_frame.amax(dim=1).quantile(0.99))
         self._max_gain = _MAX_BRIGHTNESS_GAIN * max(_MIN_WHITE_LEVEL / max(white_level, 1e-3), 1)
 
-    def limit_shadows(self, mapped: torch.Tensor, original: torch.Tensor) -> torch.Tensor:
+    def limit_shadows(
+        self, mapped: torch.Tensor, original: torch.Tensor, face: FaceTone
+    ) -> torch.Tensor:
         """Darkens a colour-transferred frame, so that pixels darker than the faces stay darker.
 
         Otherwise a bright style would make black hair paler than dark skin, and the face would look
         like a mask. The limit is one tone curve for the whole frame, so it has no edges.
         """
-        if not self._skin.face.confidence:
+        if not face.confidence:
             return mapped
-        face = self._skin.face.level
-        top = self._max_gain * face + _COLOR_TOLERANCE
-        knots = 0, face, face + _TONE_CURVE_WIDTH
+        top = self._max_gain * face.level + _COLOR_TOLERANCE
+        knots = 0, face.level, face.level + _TONE_CURVE_WIDTH
         ceiling = np.interp(original.mean(dim=1).numpy(), knots, (top / 2, top, max(top, 1)))
         brightness = mapped.mean(dim=1, keepdim=True).clamp_min(1e-3)
         gain = (torch.from_numpy(ceiling).to(mapped) / brightness).clamp(max=1)
-        return torch.lerp(mapped, gain * mapped, self._skin.face.confidence)
+        return torch.lerp(mapped, gain * mapped, face.confidence)
 
     def limit_skin(self, mapped: torch.Tensor, original: torch.Tensor) -> torch.Tensor:
         """Pulls the colours of a colour-transferred frame back towards the input's hue and tone.
@@ -225,17 +227,23 @@ def _match_skin_range(rgb: FloatArray) -> FloatArray:
     return gaussian_blur(likelihood.astype(np.float32), 1)
 
 
-def _match_face_color(rgb: FloatArray, face_color: FloatArray) -> FloatArray:
-    """Returns how similar each pixel of (H, W, 3) is to a face's RGB colour, in [0, 1]."""
+def _match_face_color(
+    rgb: FloatArray, face_color: FloatArray, earlier_color: FloatArray
+) -> FloatArray:
+    """Returns how similar each pixel of (H, W, 3) is to a face's RGB colour, in [0, 1].
+
+    The tolerance grows with the chroma of `face_color` or of `earlier_color`, whichever is larger:
+    a cooler white balance makes a face greyer, but no more uniform.
+    """
     rgb = gaussian_blur(rgb, 1) + np.float32(0.02)  # black pixels have no chroma of their own
-    face_color = face_color + np.float32(0.02)
+    colors = np.stack([face_color, earlier_color]) + np.float32(0.02)
     channel_mean = np.full((1, 3), 1 / 3)
     brightness = cv2.transform(rgb, channel_mean)
-    face_chroma = face_color / face_color.mean() - 1
+    face_chromas = colors / colors.mean(axis=1, keepdims=True) - 1
     chroma = rgb / brightness[..., None] - 1
-    squared_distance = cv2.transform(np.square(chroma - face_chroma), channel_mean)
-    squared_tolerance = _FACE_CHROMA_TOLERANCE**2 * np.square(face_chroma).mean() + 1e-6
+    squared_distance = cv2.transform(np.square(chroma - face_chromas[0]), channel_mean)
+    squared_tolerance = _FACE_CHROMA_TOLERANCE**2 * np.square(face_chromas).mean(1).max() + 1e-6
     chroma_error = squared_distance / squared_tolerance
-    log_ratio = np.log(brightness / face_color.mean())
+    log_ratio = np.log(brightness / colors[0].mean())
     brightness_error = np.square(log_ratio / math.log(_FACE_BRIGHTNESS_TOLERANCE))
     return np.exp(-np.square(chroma_error) - np.square(brightness_error), dtype=np.float32)

@@ -207,7 +207,8 @@ def _end_keyframe(inputs: JobInputs, segment: Segment, workspace: Workspace) -> 
         following = next(other for other in segments if other.frames.start == index)
         return next(_stylize(inputs, following, workspace, _decode(inputs, following.frames))).image
 
-    return EndKeyframe(next(inputs.source.frames(index)), read_or_stylize)
+    frames = _decode(inputs, range(index, segment.shot.stop))
+    return EndKeyframe(next(frames), read_or_stylize, frames)
 
 
 def _closes_loop(inputs: JobInputs, shot: range) -> bool:

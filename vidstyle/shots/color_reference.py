@@ -1,4 +1,6 @@
-"""Lets the colour transfer follow lasting changes within a shot, as automatic exposure does.
+"""Lets the colour transfer follow new content within a shot, such as the end of a pan or a wipe.
+
+All frames here have the light divided out, so a change of the light alone starts no adaptation.
 
 A background model separates lasting changes from passing objects: a pixel enters the model only
 after the pixel has differed from the model for a while. Once the colours of the model have left the
@@ -14,7 +16,7 @@ import numpy as np
 from vidstyle.ops.color import apply_color_map, fit_color_map
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import fit_size, resize, size_of
-from vidstyle.shots.exposure import measure_contrast
+from vidstyle.shots.light import measure_contrast
 from vidstyle.types import FloatArray
 
 _COLOR_TOLERANCE = 0.3
@@ -55,18 +57,26 @@ class ColorReference(NamedTuple):
         thumbnail = resize(frame, fit_size(size_of(frame), _BACKGROUND_SIDE_PX), "area")
         return cls(frame, thumbnail, np.zeros(size_of(thumbnail), np.float32))
 
-    def follow(self, frame: FloatArray, brightness: float, seconds: float) -> ColorReference:
+    @property
+    def is_adapting(self) -> bool:
+        """Whether the reference frame is turning into the current frame."""
+        return self.remaining_seconds > 0
+
+    def brighten(self, factor: float) -> ColorReference:
+        """Returns the colour reference as it looks in `factor` times as much light."""
+        return self._replace(image=factor * self.image, background=factor * self.background)
+
+    def follow(self, frame: FloatArray, seconds: float) -> ColorReference:
         """Returns the colour reference, updated with the next frame.
 
         Unless an adaptation is running, the result's `image` is the same object as `self.image`.
 
         Args:
             frame: the next frame at the working resolution, (h, w, 3) in [0, 1].
-            brightness: the factor in (0, 1] by which the frame is dimmed (`Exposure.brightness`).
             seconds: the time since the previous frame.
         """
-        if self.remaining_seconds:
-            return self._adapt(frame, brightness, seconds)
+        if self.is_adapting:
+            return self._adapt(frame, seconds)
         size = size_of(self.background)
         thumbnail, reference = resize(frame, size, "area"), resize(self.image, size, "area")
         contrast = min(measure_contrast(reference), measure_contrast(thumbnail))
@@ -81,7 +91,7 @@ class ColorReference(NamedTuple):
         remaining_seconds = _ADAPTATION_SECONDS - delay if distance > tolerance else 0.0
         return ColorReference(self.image, background, changed_seconds, remaining_seconds)
 
-    def _adapt(self, frame: FloatArray, brightness: float, seconds: float) -> ColorReference:
+    def _adapt(self, frame: FloatArray, seconds: float) -> ColorReference:
         """Moves the reference frame one step towards a frame.
 
         The colours move along the optimal transport map (McCann 1997, displacement interpolation).
@@ -91,11 +101,7 @@ class ColorReference(NamedTuple):
             return self.start(frame)
         # An adaptation after a short delay has time to spare, and slows down towards its end.
         step = seconds / min(self.remaining_seconds, _ADAPTATION_SECONDS - max(_DELAY_SECONDS))
-        # The result's contrast is inversely proportional to the reference's contrast. The step is
-        # corrected for that, so that the result of a darkened room brightens at an even pace.
-        ratio = max(measure_contrast(self.image) / (measure_contrast(frame) + 1e-3), 1)
-        step = step * ratio / (1 - step + step * ratio)
-        matched = _match_colors(frame / np.float32(brightness), self.image)
+        matched = _match_colors(frame, self.image)
         colors = matched + step * (frame - matched)
         image = _match_colors(self.image + step * (frame - self.image), colors)
         return self._replace(image=image, remaining_seconds=self.remaining_seconds - seconds)

@@ -10,14 +10,14 @@ from typing import NamedTuple
 import numpy as np
 
 from vidstyle.config.settings import Settings
-from vidstyle.nst.skin import FaceTone
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.shots.bars import STABLE_BAR_FRAMES, do_bars_move, find_active_area
 from vidstyle.shots.color_reference import ColorReference
-from vidstyle.shots.exposure import (
-    MAX_LOOKAHEAD_FRAMES,
-    Exposure,
+from vidstyle.shots.faces import FaceMeasurer, ShotFaces
+from vidstyle.shots.light import (
+    FLASH_SECONDS,
     Levels,
+    Light,
     count_fade_frames,
     measure_contrast,
 )
@@ -25,15 +25,26 @@ from vidstyle.shots.noise import NOISE_GAP_FRAMES, Noise, measure_noise
 from vidstyle.types import FloatArray, Frame, ImageUint8, Region
 
 _MIN_REFERENCE_CONTRAST = 0.5
-"""Lowest contrast of the first reference frame, as a fraction of the highest contrast at the shot's
-start. With a higher value, a passing object would often be in the reference frame. With a lower
-value, a plain title card could become the reference frame."""
-_MIN_FADED_IN_CONTRAST = 0.9
-"""Lowest contrast of the first reference frame if the shot starts with a fade, as a fraction of the
+"""Lowest contrast at which a shot's first frame is the reference frame, as a fraction of the
+highest contrast at the shot's start. With a higher value, a passing object would often be in the
+reference frame. With a lower value, a plain title card could become the reference frame."""
+_MIN_FADED_IN_CONTRAST = 0.95
+"""Lowest contrast of the first reference frame after a fade or a title card, as a fraction of the
 highest contrast at the shot's start."""
+_START_SECONDS = 1, 3
+"""Time at the start of a shot in which the first reference frame is chosen: usually, and if the
+contrast is still rising. A longer fade-in reaches full brightness early."""
+_MAX_HELD_FRAMES = 180
+"""Most frames that are held in memory to look ahead by a given time, whatever the frame rate."""
+_MIN_CONTRAST_RISE = 1.15
+"""Factor by which the contrast must grow in the second half of a shot's first second to count as
+still rising."""
+_MAX_GAIN = 1.08
+"""Value of `Light.gain` above which the reference frame is brightened to match. Skin brightens in
+steps of this size, and each step costs a new fit of the colour transfer."""
 _MAX_FRAME_SECONDS = 0.125
 """Longest time step between two frames. A frame that is shown for longer counts as this long, so
-that no adaptation of colours or exposure becomes a jump."""
+that no adaptation of colours or light becomes a jump."""
 
 
 class Outlook(NamedTuple):
@@ -42,6 +53,9 @@ class Outlook(NamedTuple):
     frame: Frame
     levels: Levels
     """The brightness statistics of the frame's active area."""
+    persistence: float
+    """Lowest mean of the frames of the next `FLASH_SECONDS`, as a fraction of this frame's mean. It
+    is 0 if the shot ends sooner."""
     fade_frames: int
     """Length in frames of the input's fade to or from black that begins here, or 0."""
     images: list[ImageUint8]
@@ -55,51 +69,64 @@ class ShotState(NamedTuple):
     """The part of the frames between the letterbox bars. Only the active area is stylized."""
     reference: ColorReference
     """The reference frame to which the colour transfer is fitted, with its background model."""
-    exposure: Exposure
-    """The darkening of the latest frame by a fade or by dimmed light."""
+    light: Light
+    """The light on the latest frame, relative to the light on the reference frame."""
+    faces: ShotFaces
+    """The skin tone of the shot's faces."""
     noise: Noise
     """The current estimate of the sensor noise."""
+    image: FloatArray
+    """The active area of the latest frame at the working resolution, (h, w, 3) in [0, 1]."""
     time: float
     """Presentation time of the latest frame, in seconds."""
-    face: FaceTone | None = None
-    """The skin tone of the shot's faces, once `temporal.analysis` has measured it."""
     is_painted: bool = False
     """Whether the shot has had a user keyframe: a frame that the user painted by hand."""
 
-    def shrink(self, frame: Frame) -> FloatArray:
-        """Returns a frame's active area at the working resolution, (h, w, 3) in [0, 1]."""
-        return resize(frame.rgb[self.active_area], size_of(self.reference.image)) / np.float32(255)
-
-    def follow(self, outlook: Outlook, settings: Settings) -> ShotState:
-        """Returns the state with the exposure and the colour reference updated for the next frame.
+    def follow(
+        self, outlook: Outlook, settings: Settings, measure_faces: FaceMeasurer
+    ) -> ShotState:
+        """Returns the state with the light, colour reference and faces updated for the next frame.
 
         The noise is left unchanged; `Noise.follow` updates the noise.
         """
-        time = float(outlook.frame.time)
+        frame, levels = outlook.frame, outlook.levels
+        time = float(frame.time)
         seconds = float(np.clip(time - self.time, 0, _MAX_FRAME_SECONDS))
-        image = self.shrink(outlook.frame)
-        reference = self.reference
-        exposure = self.exposure.follow(
-            outlook.levels, outlook.fade_frames, image, reference.image, seconds
+        image = resize(frame.rgb[self.active_area], size_of(self.image)) / np.float32(255)
+        reference, faces = self.reference, self.faces
+        intensity = self.light.measure_intensity(levels, image, self.image, reference.image)
+        light = self.light.follow(
+            levels, intensity, outlook.persistence, outlook.fade_frames, seconds
         )
-        shows_colors = outlook.levels.opacity and not exposure.fade_frames
-        if shows_colors and settings.method.color_transfer:
-            reference = reference.follow(image, exposure.brightness, seconds)
-        return self._replace(reference=reference, exposure=exposure, time=time)
+        if light.gain > _MAX_GAIN:
+            reference, faces = reference.brighten(light.gain), faces.brighten(light.gain)
+            light = light._replace(intensity=intensity / light.gain, gain=1.0)
+        if levels.opacity == 1 and settings.method.color_transfer:
+            scene = image / light.intensity
+            reference = reference.follow(scene, seconds)
+            # An adaptation of the colours has begun or ended.
+            is_new_scene = reference.is_adapting != self.reference.is_adapting
+            faces = faces.follow(scene, seconds, is_new_scene, measure_faces)
+        if reference.image is not self.reference.image:
+            faces = faces._replace(fitted=faces.tone)
+        return self._replace(reference=reference, light=light, faces=faces, image=image, time=time)
 
 
 def analyze_shot(
-    frames: Iterator[Frame], count: int, max_side: int, find_bars: bool, leader: Frame | None = None
+    frames: Iterator[Frame],
+    max_side: int,
+    find_bars: bool,
+    measure_faces: FaceMeasurer,
+    leader: Frame | None = None,
 ) -> tuple[ShotState, Iterator[Frame]]:
-    """Finds the letterbox bars, the noise and the first reference frame at the start of a shot.
+    """Finds the letterbox bars, noise, faces and first reference frame at the start of a shot.
 
     The reference frame, to which the colour transfer is fitted, is the first frame with enough
-    contrast. If the contrast is still rising after `count` frames, as in a fade-in, more frames are
-    read.
+    contrast. One second of frames is read, or three if the contrast is still rising, as in a
+    fade-in.
 
     Args:
         frames: the frames of the shot. There must be at least one.
-        count: the number of frames among which the reference frame is chosen.
         max_side: the longer side of the working resolution, in pixels.
         find_bars: whether to look for bars. If not, the active area is the whole frame.
         leader: the black frame before `frames`, if the shot begins with black frames.
@@ -108,15 +135,17 @@ def analyze_shot(
         The state before the first of `frames`, and an iterator over all of `frames`, including the
         frames that the analysis has read.
     """
-    candidates = [*islice(frames, count)]
-    contrasts = [measure_contrast(frame.rgb) for frame in candidates]
-    if contrasts[-1] == max(contrasts):
-        more = [*islice(frames, max(MAX_LOOKAHEAD_FRAMES - count, 0))]
-        candidates += more
-        contrasts += [measure_contrast(frame.rgb) for frame in more]
-    is_fading = count_fade_frames(Levels.measure(frame.rgb) for frame in candidates)
-    min_contrast = _MIN_FADED_IN_CONTRAST if is_fading else _MIN_REFERENCE_CONTRAST
-    is_clear = np.array(contrasts) >= min_contrast * max(contrasts)
+    candidates = [next(frames)]
+    for seconds in _START_SECONDS:
+        for frame in islice(frames, _MAX_HELD_FRAMES - len(candidates)):
+            candidates.append(frame)
+            if frame.time - candidates[0].time >= seconds:
+                break
+        contrasts = [measure_contrast(frame.rgb) for frame in candidates]
+        if contrasts[-1] <= _MIN_CONTRAST_RISE * contrasts[len(contrasts) // 2]:
+            break
+    is_fading = leader or contrasts[0] < _MIN_REFERENCE_CONTRAST * max(contrasts)
+    is_clear = np.array(contrasts) >= _MIN_FADED_IN_CONTRAST * max(contrasts)
     height, width = size_of(candidates[0].rgb)
     area = slice(0, height), slice(0, width)
     if find_bars:
@@ -126,23 +155,29 @@ def analyze_shot(
             area = area if do_bars_move(candidates) else inside
     candidates += islice(frames, NOISE_GAP_FRAMES)
     images = [frame.rgb[area] for frame in candidates]
-    reference = images[is_clear.argmax()]
+    reference = images[is_clear.argmax() if is_fading else 0]
     small = resize(reference, fit_size(size_of(reference), max_side)) / np.float32(255)
     levels = Levels.measure(leader.rgb[area] if leader else reference)
+    face = measure_faces(small)
     state = ShotState(
         area,
         ColorReference.start(small),
-        Exposure(levels, levels.background, opacity=levels.opacity),
+        Light(levels, levels.background, levels.opacity),
+        ShotFaces(face, face, face),
         measure_noise(images, size_of(small)),
+        small,
         float((leader or candidates[0]).time),
     )
     return state, chain(iter(candidates), frames)  # `iter` frees the list once it has been used
 
 
-def look_ahead(frames: Iterable[Frame], area: Region) -> Iterator[Outlook]:
+def look_ahead(
+    frames: Iterable[Frame], area: Region, last: Frame | None = None
+) -> Iterator[Outlook]:
     """Yields each frame as an `Outlook`, with its brightness, its fade and the next few images.
 
     Only the active `area` is measured. Frames are read a few ahead, or up to the end of a fade.
+    The frames after `last`, if given, are only looked at, and not yielded.
     """
     unread = ((frame, Levels.measure(frame.rgb[area])) for frame in frames)
     window: deque[tuple[Frame, Levels]] = deque()
@@ -156,4 +191,19 @@ def look_ahead(frames: Iterable[Frame], area: Region) -> Iterator[Outlook]:
 
     while images := [frame.rgb[area] for frame, _ in islice(peek(), NOISE_GAP_FRAMES + 1)]:
         fade_frames = count_fade_frames(levels for _, levels in peek())
-        yield Outlook(*window.popleft(), fade_frames, images)
+        persistence = _measure_persistence(islice(peek(), _MAX_HELD_FRAMES))
+        frame, levels = window.popleft()
+        yield Outlook(frame, levels, persistence, fade_frames, images)
+        if frame is last:
+            return
+
+
+def _measure_persistence(upcoming: Iterator[tuple[Frame, Levels]]) -> float:
+    """Returns the `Outlook.persistence` of the first of the `upcoming` frames."""
+    first, first_levels = next(upcoming)
+    lowest = first_levels.mean
+    for frame, levels in upcoming:
+        if frame.time - first.time > FLASH_SECONDS:
+            return lowest / (first_levels.mean + 1e-6)
+        lowest = min(lowest, levels.mean)
+    return 0.0

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from fractions import Fraction
-from statistics import fmean
 from typing import Any, NamedTuple
 
 import cv2
@@ -67,7 +66,8 @@ class FrameAnalysis(NamedTuple):
     shot: ShotState
     """The measurements of the shot after this frame, including the active area."""
     colors: ShotColors
-    """The colour transfer for this frame, fitted to the shot's current reference frame."""
+    """The colour transfer, fitted to the shot's current reference frame. The transfer is shared by
+    many frames, so pass the frame's skin tone to `ShotColors.with_face`."""
     blend: StyleBlend
     """The frame's style weights, and any style masks at the working resolution."""
     given_keyframe: ImageArray | None
@@ -76,8 +76,8 @@ class FrameAnalysis(NamedTuple):
     content: FrameContent
     """The frame's unstylized content, for flow estimation and for comparisons between frames."""
     brightness: float
-    """Factor in (0, 1] that is divided out of the frame before stylization, and applied again
-    afterwards. It is below 1 in a fade or in dimmed light."""
+    """The light, as a positive factor that is divided out of the frame before stylization. The
+    factor is below 1 in a fade or in dimmed light."""
     opacity: float
     """Opacity of the stylized image over the input frame, in [0, 1]. It is 0 for a black frame."""
     has_changed: bool
@@ -87,8 +87,13 @@ class FrameAnalysis(NamedTuple):
     """Optical flow from this frame into the previous frame, (h, w, 2) in pixels."""
     forward_flow: Flow
     """Optical flow from the previous frame into this frame, (h, w, 2) in pixels."""
-    is_camera_static: bool = True
-    """Whether the camera has stood still since the previous frame."""
+    is_camera_static: bool = False
+    """Whether the camera stands still throughout the frame's keyframe interval."""
+
+    @property
+    def dimming(self) -> float:
+        """The factor in (0, 1] that darkens the stylized frame: the light, up to full light."""
+        return min(self.brightness, 1)
 
     @property
     def size(self) -> Size:
@@ -103,7 +108,7 @@ class FrameAnalysis(NamedTuple):
         """
         image = self.source.image.copy()
         active = image[self.shot.active_area]
-        gain = self.opacity * self.brightness * np.iinfo(image.dtype).max / 255
+        gain = self.opacity * self.dimming * np.iinfo(image.dtype).max / 255
         depth = cv2.CV_8U if image.dtype == np.uint8 else cv2.CV_16U
         active[:] = cv2.addWeighted(stylized, gain, active, 1 - self.opacity, 0, dtype=depth)
         return image
@@ -128,26 +133,23 @@ def describe_frames(
     area = shot.active_area
     size = size_of(shot.reference.image)
     zero_flow = np.zeros((*size, 2), np.float32)
-    face = shot.face or context.measure_faces(shot.reference.image)
-    colors = context.fit_colors(shot.reference.image, face)
+    colors = context.fit_colors(shot.reference.image, shot.faces.fitted)
     for outlook, blend in frames:
         frame, earlier = outlook.frame, shot
         noise = shot.noise.follow(frame.index, outlook.images, size)
-        shot = shot.follow(outlook, context.settings)
-        image = shot.shrink(frame)
+        shot = shot.follow(outlook, context.settings, context.measure_faces)._replace(noise=noise)
         if shot.reference.image is not earlier.reference.image:
-            face = face.approach(context.measure_faces(image), max(shot.time - earlier.time, 0))
-            colors = context.fit_colors(shot.reference.image, face)
-        shot = shot._replace(noise=noise, face=face)
+            colors = context.fit_colors(shot.reference.image, shot.faces.fitted)
         brightness = opacity = 1.0
         user_keyframe = context.user_keyframes.get(frame.index)
         if user_keyframe is not None:
             user_keyframe = user_keyframe[area]
             shot = shot._replace(is_painted=True)
         elif context.settings.method.keep_black and not frame.is_still:
-            brightness, opacity = shot.exposure.brightness, shot.exposure.opacity
+            brightness, opacity = shot.light.brightness, shot.light.opacity
         blend = blend.transform(lambda masks: resize(crop(masks, area), size, "bilinear"))
-        content = _describe(frame.rgb[area], image, brightness, blend, colors, shot.noise)
+        with_face = colors.with_face(shot.faces.tone)
+        content = _describe(frame.rgb[area], shot.image, brightness, blend, with_face, shot.noise)
         may_repeat = user_keyframe is None
         if previous and may_repeat and not (opacity and _differ(content, previous)):
             # Later frames are compared with the last changed frame, so slow motion adds up.
@@ -202,7 +204,7 @@ def add_flow(
     exact_forward: bool,
     pair: tuple[FrameAnalysis, FrameContent | None],
 ) -> FrameAnalysis:
-    """Returns a frame's analysis with the optical flow and `is_camera_static` filled in.
+    """Returns a frame's analysis with the optical flow filled in.
 
     The first frame of a shot, a repeated frame and a black frame keep their zero flow. After a
     flash, the flow is estimated on high-pass filtered frames.
@@ -231,21 +233,23 @@ def add_flow(
         images = [high_pass(image, _FLASH_SIGMA_PX, offset=0.5) for image in images]
         backward = estimate(images)
     forward = estimate(images, is_forward=True) if exact_forward else invert_flow(backward)
-    return analysis._replace(
-        backward_flow=backward,
-        forward_flow=forward,
-        is_camera_static=is_camera_static(images[0], backward, analysis.content.noise.margin),
-    )
+    return analysis._replace(backward_flow=backward, forward_flow=forward)
 
 
-def stays_static(frames: Sequence[FrameAnalysis]) -> bool:
-    """Returns whether the camera is static throughout a non-empty sequence of frames.
+@timed("optical flow")
+def mark_static_camera(frames: list[FrameAnalysis], start: FrameContent) -> list[FrameAnalysis]:
+    """Returns the frames of a keyframe interval with `is_camera_static` filled in.
 
-    In noisy footage, a majority of static frames is enough, since noise makes the flow of single
-    frames drift.
+    The interval is judged as a whole, since the motion of a slow zoom from one frame to the next is
+    smaller than the error of the flow.
+
+    Args:
+        start: the content of the frame before the interval.
     """
-    static_fraction = fmean(frame.is_camera_static for frame in frames)
-    return static_fraction > 0.5 if frames[-1].content.noise.margin else static_fraction == 1
+    # The middle frame reveals a camera that has moved away and back.
+    samples = frames[-1].content, frames[len(frames) // 2].content
+    is_static = all(is_camera_static(end.image, start.image, end.noise.margin) for end in samples)
+    return [frame._replace(is_camera_static=is_static) for frame in frames]
 
 
 def _differ(content: FrameContent, other: FrameContent) -> bool:

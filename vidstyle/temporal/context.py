@@ -12,6 +12,7 @@ from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.nst.skin import FaceTone
 from vidstyle.progress import StepCallback
+from vidstyle.shots.faces import FaceMeasurer
 from vidstyle.types import FloatArray, Frame, ImageArray
 
 
@@ -20,7 +21,7 @@ class ShotContext:
     """All that `stylize_shot` needs besides the frames. `Stylizer` builds a context per video."""
 
     settings: Settings
-    measure_faces: Callable[[FloatArray], FaceTone]
+    measure_faces: FaceMeasurer
     """Measures the skin tone of the faces in a frame, (h, w, 3) in [0, 1]."""
     fit_colors: Callable[[FloatArray, FaceTone], ShotColors]
     """Fits the colour transfer to a reference frame, (h, w, 3) in [0, 1]."""

@@ -19,10 +19,10 @@ from vidstyle.config.settings import FLOW_ESTIMATORS
 from vidstyle.errors import UsageError
 from vidstyle.nst.schedule import MIN_SIDE_PX
 from vidstyle.ops.resize import size_of
-from vidstyle.shots.exposure import MAX_LOOKAHEAD_FRAMES, Levels
+from vidstyle.shots.light import MAX_LOOKAHEAD_FRAMES, Levels
 from vidstyle.shots.state import ShotState, analyze_shot, look_ahead
 from vidstyle.temporal import loop, ruder
-from vidstyle.temporal.analysis import FrameContent, add_flow, describe_frames
+from vidstyle.temporal.analysis import FrameContent, add_flow, describe_frames, mark_static_camera
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval, split_into_intervals
@@ -69,6 +69,8 @@ class EndKeyframe(NamedTuple):
     read_image: Callable[[], ImageArray]
     """Returns the end keyframe's stylized image, (H, W, 3). The function is called only after all
     earlier intervals have been yielded."""
+    later_frames: Iterable[Frame] = ()
+    """The input frames after the end keyframe, which show whether a change of the light lasts."""
 
 
 def stylize_shot(
@@ -104,7 +106,7 @@ def stylize_shot(
         if shot_frames is not None and context.settings.temporal.weight:
             shot, shot_frames = _replay_shot(iter(shot_frames), first.index, context), None
         # In the middle of a shot, a black frame keeps its strokes if only the subject has left.
-        is_empty_stage = shot is not None and shot.exposure.opacity
+        is_empty_stage = shot is not None and shot.light.opacity
         height, width = size_of(first.image)
         if not (_has_content(context, first) or is_empty_stage):
             leader = first
@@ -137,7 +139,7 @@ def _analyze_shot(
     # Precomputed flow files cover the whole frame, so the bars cannot be cropped.
     has_flow_files = settings.flow.estimator not in FLOW_ESTIMATORS
     find_bars = settings.method.keep_black and not has_flow_files
-    return analyze_shot(frames, _lookahead(context), settings.run.working_size, find_bars, leader)
+    return analyze_shot(frames, settings.run.working_size, find_bars, context.measure_faces, leader)
 
 
 def _replay_shot(frames: Iterator[Frame], stop: int, context: ShotContext) -> ShotState | None:
@@ -155,7 +157,7 @@ def _replay_shot(frames: Iterator[Frame], stop: int, context: ShotContext) -> Sh
         if _has_content(context, first):
             shot, frames = _analyze_shot(chain([first], frames), context, leader)
             for outlook in islice(look_ahead(frames, shot.active_area), stop - first.index):
-                shot = shot.follow(outlook, context.settings)
+                shot = shot.follow(outlook, context.settings, context.measure_faces)
             return shot
         leader = first
     return None
@@ -198,8 +200,8 @@ def _stylize_intervals(
     if end is not None:
         # The end frame is recognised by identity below. Copy it, since a loop also starts with it.
         end = end._replace(frame=replace(end.frame))
-        frames = chain(frames, [end.frame])
-    outlooks = look_ahead(frames, shot.active_area)
+        frames = chain(frames, [end.frame], end.later_frames)
+    outlooks = look_ahead(frames, shot.active_area, end and end.frame)
     analyses = map_ahead(
         partial(describe_frames, shot=shot, previous=content, context=context),
         partial(add_flow, context.estimate_flow, exact_forward),
@@ -216,7 +218,10 @@ def _stylize_intervals(
     get_stylizer = lru_cache(maxsize=1)(context.create_stylizer)
     with closing(analyses):
         for members in intervals:
+            if content is not None:
+                members[:] = mark_static_camera(members, content)
             last = members[-1]
+            content = last.content
             count = len(members)
             if end is not None and last.source is end.frame:
                 members[-1] = last._replace(given_keyframe=end.read_image()[shot.active_area])

@@ -47,10 +47,10 @@ class FrameOptimizer:
         has_keyframes = self.settings.temporal.keyframe_interval > 1
         dtype = np.uint8 if has_keyframes and frame.source.image.dtype == np.uint8 else np.float32
         if frame.given_keyframe is not None:
-            image = to_tensor(frame.given_keyframe) / frame.brightness
+            image = to_tensor(frame.given_keyframe) / frame.dimming
         else:
             content = self._remove_fade(frame, frame.size)
-            stylizer = self.get_stylizer(frame.colors)
+            stylizer = self.get_stylizer(frame.colors).with_face(frame.shot.faces.tone)
             image = stylizer.stylize(content, frame.blend, partial(self._report, frame))
         return self._to_stylization(image, frame, dtype)
 
@@ -76,7 +76,7 @@ class FrameOptimizer:
         """
         if not masks.update.any():
             return warped
-        stylizer = self.get_stylizer(frame.colors)
+        stylizer = self.get_stylizer(frame.colors).with_face(frame.shot.faces.tone)
         schedule = plan(stylizer.settings, frame.size)
         initial = to_tensor(resize(warped.image, schedule.size))
         if warped.image.dtype != np.uint8:  # `to_tensor` scales integers only

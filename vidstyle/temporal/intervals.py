@@ -62,7 +62,7 @@ def split_into_intervals(
         if any(is_user_keyframe):
             length = 1 + is_user_keyframe.index(True)
         elif is_first:  # a fade-in takes its strokes from the frame at which the fade ends
-            gains = [frame.opacity * frame.brightness for frame in pending[:max_length]]
+            gains = [frame.opacity * frame.dimming for frame in pending[:max_length]]
             length = 1 + int(np.argmax(gains))
         else:
             length = min(max_length, len(pending))

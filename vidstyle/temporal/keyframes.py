@@ -15,7 +15,7 @@ from vidstyle.flow.occlusion import (
 )
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.warp import compose_flows, log_magnification, out_of_view_mask, sample, warp_array
-from vidstyle.temporal.analysis import FrameAnalysis, stays_static
+from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.detail import detail_change_mask
 from vidstyle.temporal.state import Keyframe, Stylization
 from vidstyle.temporal.warm_start import (
@@ -55,7 +55,7 @@ def advance_keyframe(
         warping has degraded the strokes, and where the style has changed.
     """
     flow = _accumulate_flows(frame.backward_flow for frame in frames)[-1]
-    is_static = stays_static(frames)
+    is_static = frames[-1].is_camera_static
     warped, confidence, flow, _ = warp_reference(
         frames[-1], keyframe.stylization, flow, is_static, keyframe.validity, is_lasting=True
     )
@@ -84,7 +84,7 @@ def warp_keyframes(
     to_end = _accumulate_flows(
         [0 * to_start[0], *(analysis.forward_flow for analysis in frames[:0:-1])]
     )
-    is_static = stays_static(frames)
+    is_static = frames[-1].is_camera_static
     for index, frame in enumerate(frames):
         end_weight = total_weight * ((index + 1) / len(frames))
         references = []

@@ -37,7 +37,7 @@ from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import UpdateMasks
 from vidstyle.nst.schedule import plan_keyframe, plan_new_pixels
 from vidstyle.ops.filters import grow_mask
-from vidstyle.temporal.analysis import FrameAnalysis, stays_static
+from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
 from vidstyle.temporal.keyframes import advance_keyframe, find_untracked_pixels, warp_keyframes
@@ -123,7 +123,7 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     frame = interval.changed[-1]
     warped, confidence, magnification = advance_keyframe(start, interval.changed)
     new = find_new_pixels(frame, warped, confidence)
-    if not stays_static(interval.changed):
+    if not frame.is_camera_static:
         warped = warped.relight(frame.content, 1 - new)
     # A keyframe's strokes would flash on untracked pixels, so `stylize_frame` handles those pixels.
     skipped = new * find_untracked_pixels(interval.frames)
