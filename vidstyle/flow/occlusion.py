@@ -242,9 +242,9 @@ def is_camera_static(image: FloatArray, earlier: FloatArray, noise: float = 0.0)
     """
     details = [high_pass(frame[..., 1], _LIGHTING_SIGMA_PX) for frame in (image, earlier)]
     gain = _DETAIL_STD_LEVELS / (details[0].std() + 1e-6)
-    normalized = [gain * detail for detail in details]
+    after, before = (gain * detail for detail in details)
     # Without a pyramid, a passing object cannot drag the flow of the scenery around it along.
-    flow = cv2.calcOpticalFlowFarneback(*normalized, None, 0.5, 0, _WINDOW_PX[0], 3, 5, 1.1, 0)
+    flow = cv2.calcOpticalFlowFarneback(after, before, None, 0.5, 0, _WINDOW_PX[0], 3, 5, 1.1, 0)
     texture = np.minimum(*(cv2.blur(np.abs(detail), _NEIGHBORHOOD_PX) for detail in details))
     vectors = flow[texture >= np.median(texture)]
     tolerance = _FLOW_NOISE_PX + _FLOW_PX_PER_NOISE * noise

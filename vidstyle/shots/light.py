@@ -203,12 +203,12 @@ def _measure_light_ratio(frame: FloatArray, other: FloatArray) -> float:
     Both frames are (h, w, 3) in [0, 1]. Without enough common lit surfaces, the factor is 1.
     """
     size = fit_size(size_of(frame), _THUMBNAIL_SIDE_PX, DIS_MIN_SIDE_PX)
-    after, before = (resize(x, size, "area").max(axis=2) for x in (frame, other))
+    after, before = (resize(rgb, size, "area").max(axis=2) + 1e-6 for rgb in (frame, other))
     # The flow assumes constant brightness, so both thumbnails get the same mean.
-    normalized = (cv2.convertScaleAbs(x, alpha=100 / (x.mean() + 1e-6)) for x in (after, before))
+    first, second = (cv2.convertScaleAbs(grey, alpha=100 / grey.mean()) for grey in (after, before))
     estimator = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_ULTRAFAST)
     estimator.setFinestScale(0)
-    flow = estimator.calc(*normalized, None)
+    flow = estimator.calc(first, second, np.zeros((*size, 2), np.float32))
     before = sample(before, flow)
     is_lit = (after > _MIN_LIT_FRACTION * after.max()) & (before > _MIN_LIT_FRACTION * before.max())
     is_usable = is_lit & ~out_of_view_mask(flow)
