@@ -1,12 +1,17 @@
 """Runs `stylize_shot` as a job does, for tests that inspect checkpoints and costs."""
 
+from collections import defaultdict
 from dataclasses import replace
 from unittest.mock import patch
 
+import numpy as np
+
 from vidstyle.nst.objective import Objective
+from vidstyle.nst.schedule import plan_new_pixels
 from vidstyle.nst.vgg import block_of
 from vidstyle.stylizer import Stylizer
 from vidstyle.temporal.driver import stylize_shot
+from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.style_schedule import StyleSchedule
 
 
@@ -24,6 +29,20 @@ class Engine:
         fields["blend_at"] = schedule and schedule.at
         context = replace(self._context, **{key: value for key, value in fields.items() if value})
         return stylize_shot(iter(frames), context, checkpoint, end, shot_frames)
+
+
+def find_renewed_pixels(results):
+    """Consumes stylized frames, and returns them with the masks of new strokes by frame index."""
+    optimize = FrameOptimizer.optimize
+    renewed = defaultdict(float)
+
+    def optimize_and_record(self, frame, warped, masks, plan):
+        mask = masks.update if plan is plan_new_pixels else masks.reinitialize
+        renewed[frame.source.index] = np.maximum(renewed[frame.source.index], mask)
+        return optimize(self, frame, warped, masks, plan)
+
+    with patch.object(FrameOptimizer, "optimize", optimize_and_record):
+        return [*results], dict(renewed)
 
 
 def count_multiplications(network, layers):

@@ -100,7 +100,6 @@ _FILE_SETTINGS = (
     "--end",
     "--fps",
     "--workspace",
-    "--debug",
 )
 """Flags that `Stylizer` rejects, because the settings need timestamps, a second pass over the
 input, or an output file."""

@@ -200,7 +200,6 @@ REFUSED = {
     "end": 1,
     "fps": 1,
     "workspace": "work",
-    "debug": "debug",
     "device": "cuda:99",
 }
 PREREQUISITES = {
@@ -442,7 +441,7 @@ def test_every_path_argument_is_read_alike(path, tmp_path, monkeypatch):
     Path("vgg.safetensors").symlink_to(weights.weights_file())
     Path("frames/backward_2_1.flo").touch()
     names = {"mask": "mask.png", "init": "other.png", "weights": "vgg.safetensors"}
-    names |= dict.fromkeys(("flow", "keyframes", "workspace", "debug"), "frames")
+    names |= dict.fromkeys(("flow", "keyframes", "workspace"), "frames")
     for keyword, name in names.items():
         expected = resolve_settings(stylize, None, None, {keyword: str(tmp_path / name)})
         assert resolve_settings(stylize, None, None, {keyword: path(f"~/{name}")}) == expected

@@ -5,7 +5,7 @@ import numpy as np
 import pytest
 
 from benchmarks.metrics import measure
-from tests.engine import measure_costs
+from tests.engine import find_renewed_pixels, measure_costs
 from tests.scenes import Scene
 from tests.temporal.test_stylizer import (
     PANORAMA,
@@ -98,7 +98,8 @@ def test_text_is_legible_in_the_frame_in_which_it_changes_at_five_times_the_work
     for image, text in zip(images, 2 * ["see you Monday"] + 4 * ["not until Friday"], strict=True):
         cv2.putText(image, text, (90, 140), cv2.FONT_HERSHEY_SIMPLEX, 0.6, (255, 255, 255))
     images[4][:2, :2] = 255  # so that the last frames are no repetitions
-    results = list(make_stylizer(run={"working_size": 64}).video(to_frames(images)))
+    stylizer = make_stylizer(run={"working_size": 64})
+    results, renewed = find_renewed_pixels(stylizer.video(to_frames(images)))
     stylized = stack_images(results)
 
     def similarity(image: np.ndarray, other: np.ndarray) -> float:
@@ -108,7 +109,7 @@ def test_text_is_legible_in_the_frame_in_which_it_changes_at_five_times_the_work
     for index, image in enumerate(stylized):
         assert similarity(image, images[index]) > 0.7
         assert similarity(image, images[5 if index < 2 else 0]) < similarity(*images[1:3]) + 0.2
-    assert results[5].debug_maps.renewed[25:29, 20:44].mean() > 0.8
+    assert renewed[5][25:29, 20:44].mean() > 0.8
     assert (stylized[:, 48:80] == stylized[0, 48:80]).all()
 
 

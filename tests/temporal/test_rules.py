@@ -5,6 +5,7 @@ import numpy as np
 import pytest
 
 from benchmarks.styles import SAMPLES
+from tests.engine import find_renewed_pixels
 from tests.scenes import Scene
 from tests.temporal.test_stylizer import PANORAMA, make_stylizer, stack_images, to_frames
 from vidstyle.media.images import read_style
@@ -17,8 +18,8 @@ def test_strokes_survive_a_pan_with_rising_exposure():
     photo = resize(read_style(SAMPLES / "photo.jpg"), (96, 160))[:64]
     images = [np.uint8((0.7 + 0.02 * t) * photo[:, 4 * t :][:, :96]) for t in range(15)]
     stylizer = make_stylizer(temporal={"keyframe_interval": 6})
-    _, *results = stylizer.video(to_frames(images))
-    assert sum(result.debug_maps.renewed[:, :76].mean() for result in results) < 0.35
+    _, renewed = find_renewed_pixels(stylizer.video(to_frames(images)))
+    assert sum(mask[:, :76].mean() for mask in renewed.values()) < 0.35
 
 
 @pytest.mark.slow
@@ -32,8 +33,8 @@ def test_scenery_keeps_its_strokes_after_a_subject_has_crossed_a_pan():
 def test_isolated_specks_are_not_optimized():
     images = [cv2.GaussianBlur(PANORAMA[:, :96], (0, 0), 3) for _ in range(3)]
     images[1][16::32, 16::32] += 40
-    _, result, _ = make_stylizer().video(to_frames(images))
-    assert not result.debug_maps.renewed.any()
+    _, renewed = find_renewed_pixels(make_stylizer().video(to_frames(images)))
+    assert not renewed[1].any()
 
 
 def test_object_without_edges_gets_its_own_strokes():
@@ -41,5 +42,5 @@ def test_object_without_edges_gets_its_own_strokes():
     images = [np.hstack([np.full((64, 64, 3), 128, np.uint8), PANORAMA[:, :32]]) for _ in range(3)]
     blob = cv2.GaussianBlur(cv2.circle(np.zeros((64, 96)), (16, 32), 16, 1, -1), (0, 0), 4)
     images[1] = np.uint8(images[1] + blob[..., None] * (-90, 30, 80))
-    _, result, _ = make_stylizer().video(to_frames(images))
-    assert result.debug_maps.renewed[28:36, 12:20].mean() > 0.9
+    _, renewed = find_renewed_pixels(make_stylizer().video(to_frames(images)))
+    assert renewed[1][28:36, 12:20].mean() > 0.9

@@ -20,7 +20,7 @@ from vidstyle.pipeline.job import Job
 def files(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     names = ["photo", "style", "mask", "photo.preview", "shot/000", "shot/001", "take10"]
-    names += ["out/frame_000000", "a.png.vidstyle/0/style", "debug/a.png/flow/photo"]
+    names += ["out/frame_000000", "a.png.vidstyle/0/style", "full/other"]
     for name in names:
         Path(name).parent.mkdir(parents=True, exist_ok=True)
         make_style(Path(f"{name}.png"))
@@ -53,7 +53,6 @@ def contents():
         "photo.png style.png --init mask.png -o mask.png",
         "photo.png --keyframes photo.preview.png -o photo.preview.png",
         "photo.png a.png.vidstyle/0/style.png -o a.png --fresh",
-        "debug/a.png/flow/photo.png style.png -o a.png --debug debug",
         "photo.png style.png -o b.png --compare style.png",
         "photo.png style.png -o b.png --config custom.toml --loss-log custom.toml",
         "shot/%03d.png link/%03d.png --compare shot",
@@ -128,8 +127,8 @@ def test_comparison_cannot_replace_an_input_of_a_batch(capsys):
     ],
 )
 def test_error_for_a_directory_with_files_offers_a_file_in_it(source, flag, name, capsys):
-    assert cli.main([source, "style.png", flag, "debug"]) == 2
-    assert f"{flag} {Path('debug', name)}" in capsys.readouterr().err
+    assert cli.main([source, "style.png", flag, "full"]) == 2
+    assert f"{flag} {Path('full', name)}" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("output", [".", "shot/new%03d.png", "shot/new"])
@@ -143,12 +142,6 @@ def test_stale_frames_are_named(output, caplog):
     assert not caplog.text
     convert(Path("clip.mkv"), Path(output), overwrite=True, end="2f")
     assert "4: frame_000002.png to frame_000005.png" in caplog.text
-
-
-@pytest.mark.slow
-def test_stale_debug_images_are_named(caplog):
-    stylize("mask.png", "style.png", "a.png", fast_settings(), debug="debug", fresh=True)
-    assert "not from this job (1: photo.png)" in caplog.text
 
 
 @pytest.mark.slow

@@ -43,7 +43,7 @@ def _argparse_options(info: FlagInfo) -> dict[str, Any]:
         return {"action": "append", "metavar": "X,Y"}
     if info.key == "preserve":  # `expand_bare_flags` supplies a missing amount
         return {"metavar": "AMOUNT", "nargs": "?"}
-    if info.key in ("workspace", "debug"):
+    if info.key == "workspace":
         return {"metavar": "DIR"}
     if "tuple" in str(info.annotation):
         return {"action": "extend", "metavar": info.key.upper(), "nargs": "+"}

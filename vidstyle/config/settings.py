@@ -631,13 +631,6 @@ class RunSettings(_Section):
         "output is written (default: the output's directory)",
         affects_frames=False,
     )
-    debug: NewPath | None = _setting(
-        None,
-        "--debug",
-        "directory for diagnostic images of each frame: the optical flow, the warp confidence, the "
-        "re-stylized region, and whether the frame is a keyframe",
-        affects_frames=False,
-    )
 
 
 # Settings -----------------------------------------------------------------------------------------

@@ -13,5 +13,5 @@ ranges of frames), which are finally joined. Read `run` first.
 - `batch`: runs one job per input in a directory.
 - `cluster`: stylizes segments in parallel with Ray.
 - `preview`, `compare`: write a contact sheet of presets or styles, and a side-by-side comparison.
-- `loss_log`, `debug`: write the loss terms of each step, and diagnostic images of each frame.
+- `loss_log`: writes the loss terms of each optimiser step.
 """

@@ -10,7 +10,6 @@ from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.images import read_style
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.pipeline.debug import write_debug_images
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import open_masks
 from vidstyle.pipeline.user_keyframes import read_keyframes
@@ -89,7 +88,7 @@ class JobInputs:
         frame = next(self.source.frames(index))
         context = self.context  # may download the network, which must not count as stylization
         start = time.monotonic()
-        (result,) = write_debug_images(self.job, stylize_shot(iter([frame]), context))
+        (result,) = stylize_shot(iter([frame]), context)
         return replace(result, seconds=time.monotonic() - start)
 
     def composite_frame(self, stylized: ImageArray, frame: Frame, settings: Settings) -> ImageArray:

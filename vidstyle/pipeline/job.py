@@ -96,15 +96,6 @@ class Job:
         return stem.parent / f"{shorten_name(stem.name)}.vidstyle"
 
     @property
-    def debug_directory(self) -> Path | None:
-        """The job's subdirectory of `run.debug`, named after the output. None if that is unset.
-
-        Each job has a subdirectory because the jobs of a batch share `run.debug`.
-        """
-        debug = self.settings.run.debug
-        return debug and debug / self.output.name
-
-    @property
     def inputs(self) -> list[Path]:
         """The files, directories of frames and numbered sequences that the job reads."""
         return [self.source, *self.styles, *self.settings.input_paths]
@@ -112,11 +103,8 @@ class Job:
     @property
     def outputs(self) -> list[Path]:
         """The paths that the job can write, replace or delete."""
-        paths = written_paths(self.output, self.source)
-        paths += [self.workspace_directory, *self.workspace_directory.rglob("*")]
-        if debug := self.debug_directory:
-            paths += [debug, *debug.glob("*/*.png")]
-        return paths
+        workspace = self.workspace_directory
+        return [*written_paths(self.output, self.source), workspace, *workspace.rglob("*")]
 
     def open_source(self) -> Source:
         """Opens the job's input, with the frame range, rate and size of `settings.run`."""
@@ -132,15 +120,14 @@ class Job:
         info = self.check_inputs()
         check_no_overlap(self.outputs, self.inputs)
         check_output(self.output, self.settings.encode, overwrite, info)
-        run = self.settings.run
-        for setting, directory in (("--workspace", run.workspace), ("--debug", run.debug)):
-            try:
-                if directory is not None:
-                    check_parent_writable(directory / self.output.name)
-            except UsageError:
-                raise UsageError(
-                    f"{setting}: cannot write to {directory}; choose a writable directory"
-                ) from None
+        directory = self.settings.run.workspace
+        try:
+            if directory is not None:
+                check_parent_writable(directory / self.output.name)
+        except UsageError:
+            raise UsageError(
+                f"--workspace: cannot write to {directory}; choose a writable directory"
+            ) from None
 
     def check_inputs(self) -> MediaInfo:
         """Validates the source, styles, user keyframes and masks, but not the output.

@@ -11,7 +11,6 @@ from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError, WorkspaceError, translate_memory_errors
 from vidstyle.media.encode import check_no_overlap
-from vidstyle.media.sequences import warn_about_stale_frames
 from vidstyle.paths import PathLike, to_path
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.job import Job, check_workers
@@ -125,10 +124,6 @@ def stylize(
             chunks.join(inputs.source.times)
             if not keep_workspace:
                 workspace.remove()
-    if job.debug_directory is not None:
-        directory = job.debug_directory / "flow"
-        written = (directory / f"{Path(name).stem}.png" for name in inputs.source.names)
-        warn_about_stale_frames(directory, written)
     return job.output
 
 

@@ -19,7 +19,6 @@ from vidstyle.config.settings import TemporalSettings
 from vidstyle.errors import MediaError
 from vidstyle.media.source import Source
 from vidstyle.pipeline.checkpoints import from_arrays
-from vidstyle.pipeline.debug import write_debug_images
 from vidstyle.pipeline.encoder import ChunkEncoder
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.saving import FrameCallback, save_frames
@@ -124,8 +123,7 @@ def _fill_gap(
     start, arrays = workspace.load_checkpoint(range(segment.frames.start, gap.start))
     frames = chain(_decode(inputs, range(start, gap.start)), frames)
     results = _stylize(inputs, segment, workspace, frames, from_arrays(Checkpoint, arrays))
-    needed = write_debug_images(inputs.job, islice(results, gap.stop - start))
-    save_frames(needed, workspace, segment.frames.start, report)
+    save_frames(islice(results, gap.stop - start), workspace, segment.frames.start, report)
 
 
 def decode_shots(source: Source) -> Iterator[Shot]:

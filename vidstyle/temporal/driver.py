@@ -26,7 +26,7 @@ from vidstyle.temporal.analysis import FrameContent, add_flow, describe_frames, 
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval, split_into_intervals
-from vidstyle.temporal.state import DebugMaps, LoopState
+from vidstyle.temporal.state import LoopState
 from vidstyle.types import Frame, ImageArray
 
 
@@ -51,10 +51,7 @@ class StylizedFrame:
     checkpoint: Checkpoint | None = None
     """The state from which the shot can be resumed after this frame. None except in keyframes."""
     seconds: float = 0.0
-    """Wall time that the stylization took, in seconds. Only previews measure it."""
-    debug_maps: DebugMaps | None = None
-    """The frame's flow, warp confidence and renewed pixels. None if the frame needed no stylizing,
-    like a black or repeated frame."""
+    """Wall time that the stylization took, in seconds. Only the studio's previews use it."""
 
 
 class EndKeyframe(NamedTuple):
@@ -255,12 +252,10 @@ def _render_interval(
 
     pending = interval.changed
     for frame in interval.frames:
-        maps = None
         if pending and frame is pending[0]:
             pending = pending[1:]
             state = next(states)
-            maps = state.maps if pending else state.maps.add_renewed(state.keyframe.renewed)
         assert state is not None  # the first frame of a shot always counts as changed
         image = frame.restore(state.previous.render(frame.content))
         checkpoint = Checkpoint(frame.shot, frame.content, state) if frame is last else None
-        yield StylizedFrame(frame.source, image, checkpoint, debug_maps=maps)
+        yield StylizedFrame(frame.source, image, checkpoint)

@@ -41,7 +41,7 @@ from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
 from vidstyle.temporal.keyframes import advance_keyframe, find_untracked_pixels, warp_keyframes
-from vidstyle.temporal.state import DebugMaps, Keyframe, LoopState, Stylization
+from vidstyle.temporal.state import Keyframe, LoopState, Stylization
 from vidstyle.temporal.warm_start import (
     Reference,
     blend_references,
@@ -76,8 +76,8 @@ def stylize_interval(
     references = warp_keyframes(interval.changed, start, end, _KEYFRAME_WEIGHT)
     with closing(prefetch(references)) as prefetched:  # warps the keyframes one frame ahead
         for frame, keyframes in prefetched:
-            previous, maps = stylize_frame(frame, previous, keyframes, optimizer)
-            yield LoopState(previous, end, maps)
+            previous = stylize_frame(frame, previous, keyframes, optimizer)
+            yield LoopState(previous, end)
 
 
 def stylize_frame(
@@ -85,15 +85,12 @@ def stylize_frame(
     previous: Stylization | None,
     keyframes: Sequence[Reference],
     optimizer: FrameOptimizer,
-) -> tuple[Stylization, DebugMaps]:
+) -> Stylization:
     """Stylizes a frame by blending warped stylized frames, and optimising what they do not show.
 
     Args:
         previous: the previous stylized frame, not yet warped. None at the start of a shot.
         keyframes: the keyframes, already warped to `frame` and weighted by `warp_keyframes`.
-
-    Returns:
-        The frame's stylization, and the maps that show how the frame was made.
     """
     # Warp the previous frame, and blend it with the keyframes by warp confidence.
     references = [*keyframes]
@@ -110,7 +107,7 @@ def stylize_frame(
     # Restart the masked pixels from the content image plus the style's strokes, and optimise them.
     masks = UpdateMasks(update=new, reinitialize=np.ceil(region), temporal=confidence)
     optimized = optimizer.optimize(frame, warped, masks, plan_new_pixels)
-    return warped.blend(optimized, new), DebugMaps(frame.backward_flow, confidence, new)
+    return warped.blend(optimized, new)
 
 
 def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimizer) -> Keyframe:
@@ -134,7 +131,6 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
         warped.blend(optimized, update),
         log_magnification=magnification * (1 - new),
         validity=1 - skipped,
-        renewed=masks.reinitialize,
     )
 
 
@@ -159,7 +155,6 @@ def approach_keyframe(
     weight = _GIVEN_KEYFRAME_DOMINANCE * optimizer.settings.temporal.weight
     references = warp_keyframes(interval.changed, start, end, weight)
     for frame, keyframes in islice(references, len(interval.changed) - 1):
-        previous, maps = stylize_frame(frame, previous, keyframes, optimizer)
-        yield LoopState(previous, end, maps)
-    maps = DebugMaps(interval.changed[-1].backward_flow, 0 * end.validity, end.validity)
-    yield LoopState(end.stylization, end, maps)
+        previous = stylize_frame(frame, previous, keyframes, optimizer)
+        yield LoopState(previous, end)
+    yield LoopState(end.stylization, end)

@@ -29,7 +29,7 @@ from vidstyle.nst.schedule import plan_all_pixels
 from vidstyle.ops.convert import to_tensor
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
-from vidstyle.temporal.state import DebugMaps, LoopState
+from vidstyle.temporal.state import LoopState
 from vidstyle.temporal.warm_start import warp_reference
 
 
@@ -65,5 +65,4 @@ def stylize_frames(
 
         # Minimise the content, style and temporal losses (eq. 7 and 8).
         previous = optimizer.optimize(frame, reference.warped, masks, plan_all_pixels)
-        maps = DebugMaps(frame.backward_flow, consistent, new)
-        yield state._replace(previous=previous, maps=maps)
+        yield state._replace(previous=previous)

@@ -28,7 +28,7 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.temporal.analysis import FrameContent
 from vidstyle.temporal.detail import detail_change_mask, replace_detail
 from vidstyle.temporal.sharpness import restore_variance
-from vidstyle.types import FloatArray, Flow, ImageUint8, Mask
+from vidstyle.types import FloatArray, ImageUint8, Mask
 
 _CHANGE_SIGMA_PX = 0.6
 """Sigma of the blur on the colour change that `Stylization.render` adds, in working-resolution
@@ -141,37 +141,12 @@ class Keyframe(NamedTuple):
     validity: Mask
     """Mask of the pixels that may serve as a reference, (h, w). The mask is 0 on new content that
     the keyframe has left out, because the flow could not track that content."""
-    renewed: Mask
-    """Mask of the pixels that got new strokes in this keyframe, (h, w), for the debug maps."""
 
     @classmethod
     def without_history(cls, stylization: Stylization) -> Keyframe:
         """Returns a keyframe with no history: all its strokes count as valid and unscaled."""
         zeros = np.zeros(size_of(stylization.descriptor), np.float32)
-        return cls(stylization, zeros, 1 - zeros, zeros)
-
-
-class DebugMaps(NamedTuple):
-    """The per-pixel maps that `--debug` writes to show how a frame was made.
-
-    All maps are at the working resolution, without the letterbox bars.
-    """
-
-    backward_flow: Flow
-    """Optical flow from the frame into the previous frame, (h, w, 2) in pixels."""
-    confidence: Mask
-    """Warp confidence of the best reference, (h, w) in [0, 1]. With `temporal.ruder`, this is the
-    occlusion mask instead."""
-    renewed: Mask
-    """Mask of the pixels that got new strokes in the frame, (h, w) in [0, 1]."""
-
-    def add_renewed(self, mask: Mask) -> DebugMaps:
-        """Returns a copy in which a mask, (h, w), also counts as renewed and has no confidence.
-
-        This adds the strokes that a keyframe got when it was stylized ahead.
-        """
-        confidence = self.confidence * (1 - mask)
-        return DebugMaps(self.backward_flow, confidence, np.maximum(self.renewed, mask))
+        return cls(stylization, zeros, 1 - zeros)
 
 
 class LoopState(NamedTuple):
@@ -181,5 +156,3 @@ class LoopState(NamedTuple):
     """The stylization of the frame that has just been finished."""
     keyframe: Keyframe
     """The most recently stylized keyframe. Within an interval, this keyframe still lies ahead."""
-    maps: DebugMaps
-    """The debug maps of the frame that has just been finished."""
