@@ -20,8 +20,9 @@ from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.preview import preview, relative_cost
+from vidstyle.pipeline.preview import preview
 from vidstyle.progress import Progress
+from vidstyle.studio.estimate import relative_cost
 
 PRESETS = {"one": fast_settings(), "two": fast_settings(color={"preserve": 1.0})}
 

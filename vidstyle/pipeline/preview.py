@@ -1,4 +1,4 @@
-"""Contact sheet of one frame stylized with several presets or styles, with run time estimates."""
+"""Contact sheet of one frame stylized with several presets or styles."""
 
 from __future__ import annotations
 
@@ -7,27 +7,20 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import product
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import numpy as np
 from PIL import Image, ImageDraw
 
 from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings
-from vidstyle.console import format_duration, video_cost
 from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_file, check_no_overlap, output_kind
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import existing_frames
-from vidstyle.media.source import scale_size
-from vidstyle.nst.schedule import plan_image
 from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.job import Job
 from vidstyle.progress import Progress
-from vidstyle.types import ImageArray, MediaInfo, to_uint8
-
-if TYPE_CHECKING:
-    from vidstyle.temporal.driver import StylizedFrame
+from vidstyle.types import ImageArray, to_uint8
 
 _MAX_THUMBNAIL_SIDE_PX = 320
 """Longest side, in pixels, at which the previewed frame is stylized and shown."""
@@ -39,13 +32,8 @@ _MIN_CAPTION_WIDTH_PX = 200
 """Smallest width of a cell, in pixels, which leaves room for the caption of a narrow thumbnail."""
 _COLUMNS = 4
 """Largest number of cells in a row of the contact sheet."""
-_MAX_PREVIEW_STEPS = 6
+MAX_PREVIEW_STEPS = 6
 """Upper limit on `optimize.first_iterations` in a preview that uses the pruned network."""
-_PRUNING_SPEEDUP = 2.3
-"""Assumed time to stylize one image with the full network, relative to the pruned network."""
-_FRAME_HANDLING_COST = 0.055
-"""Time to decode, analyse, warp and encode a frame of the preview's size, as a fraction of the
-preview's time. Check a change with `python -m benchmarks.estimate`."""
 
 
 def preview(
@@ -58,8 +46,7 @@ def preview(
 ) -> None:
     """Stylizes one downscaled frame with each preset, and writes a contact sheet.
 
-    Uses the frame at `run.start` if that is set, else the middle frame. Each caption gives the
-    estimated run time of the full job.
+    Uses the frame at `run.start` if that is set, else the middle frame.
 
     Args:
         source: a video, an image, a directory of frames, or a pattern such as `shot.%04d.png`.
@@ -99,9 +86,8 @@ def preview(
         if cache_key not in cache:  # presets that differ only in compositing share one result
             cache[cache_key] = inputs.stylize_frame(index)
         stylized = cache[cache_key]
-        seconds = stylized.seconds * relative_cost(stylized, info, settings)
         image = inputs.composite_frame(stylized.image, stylized.frame, settings)
-        cells.append((image, f"{name}\nabout {format_duration(seconds)}"))
+        cells.append((image, name))
 
     originals = [(stylized.frame.image, f"source\nat {float(stylized.frame.time):.1f} s")]
     originals += [(read_style(path), path.name) for path in styles if path.is_file()]
@@ -116,39 +102,9 @@ def preview_settings(settings: Settings) -> Settings:
     """
     if settings.optimize.network_width != "auto" or not settings.method.color_transfer:
         return settings
-    steps = min(settings.optimize.first_iterations, _MAX_PREVIEW_STEPS)
+    steps = min(settings.optimize.first_iterations, MAX_PREVIEW_STEPS)
     changes = {"network_width": "pruned", "first_iterations": steps}
     return resolve_settings(preview_settings, settings, None, changes)
-
-
-def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) -> float:
-    """Estimates the run time of a full job as a multiple of the run time of its preview.
-
-    The estimate assumes a single shot with moderate motion. The cost of optimisation follows the
-    first frame's largest level that gets optimiser steps, and the other costs follow the output
-    size. Both costs grow with the side length rather than the area, since much of the work has a
-    fixed resolution.
-
-    Args:
-        stylized: the previewed frame, at preview size.
-        info: the properties of the full job's source.
-        settings: the full job's settings, before `preview_settings`.
-    """
-    size = scale_size(info.size, settings.run.size)
-    preview_side = max(size_of(stylized.frame.rgb))
-    handling_cost = _FRAME_HANDLING_COST * info.frames * max(size) / preview_side
-    schedule = plan_image(settings, size)
-    optimized_sides = [max(level.size) for level in schedule.coarse + schedule.fine if level.steps]
-    scale = max(optimized_sides) / preview_side
-    if preview_settings(settings) != settings:
-        scale *= _PRUNING_SPEEDUP * max(settings.optimize.first_iterations / _MAX_PREVIEW_STEPS, 1)
-    frames = video_cost(info.frames)
-    if not settings.temporal.weight:
-        frames = info.frames
-    elif settings.temporal.keyframe_interval == 1:
-        relative_steps = settings.optimize.iterations / settings.optimize.first_iterations
-        frames = 1 + relative_steps * (info.frames - 1)
-    return scale * frames + handling_cost
 
 
 def _draw_contact_sheet(cells: Sequence[tuple[ImageArray, str]]) -> ImageArray:

@@ -18,8 +18,8 @@ from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.preview import relative_cost
 from vidstyle.pipeline.user_keyframes import check_keyframes, read_keyframes
+from vidstyle.studio.estimate import relative_cost
 from vidstyle.studio.parameters import Parameters
 from vidstyle.studio.selection import Selection
 from vidstyle.studio.tasks import FramePreview, VideoJob

@@ -1,0 +1,48 @@
+"""Estimates the run time of the studio's job from the run time of its preview."""
+
+from __future__ import annotations
+
+from vidstyle.config.settings import Settings
+from vidstyle.console import video_cost
+from vidstyle.media.source import scale_size
+from vidstyle.nst.schedule import plan_image
+from vidstyle.ops.resize import size_of
+from vidstyle.pipeline.preview import MAX_PREVIEW_STEPS, preview_settings
+from vidstyle.temporal.driver import StylizedFrame
+from vidstyle.types import MediaInfo
+
+_PRUNING_SPEEDUP = 2.3
+"""Assumed time to stylize one image with the full network, relative to the pruned network."""
+_FRAME_HANDLING_COST = 0.055
+"""Time to decode, analyse, warp and encode a frame of the preview's size, as a fraction of the
+preview's time. Check a change with `python -m benchmarks.estimate`."""
+
+
+def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) -> float:
+    """Estimates the run time of a full job as a multiple of the run time of its preview.
+
+    The estimate assumes a single shot with moderate motion. The cost of optimisation follows the
+    first frame's largest level that gets optimiser steps, and the other costs follow the output
+    size. Both costs grow with the side length rather than the area, since much of the work has a
+    fixed resolution.
+
+    Args:
+        stylized: the previewed frame, at preview size.
+        info: the properties of the full job's source.
+        settings: the full job's settings, before `preview_settings`.
+    """
+    size = scale_size(info.size, settings.run.size)
+    preview_side = max(size_of(stylized.frame.rgb))
+    handling_cost = _FRAME_HANDLING_COST * info.frames * max(size) / preview_side
+    schedule = plan_image(settings, size)
+    optimized_sides = [max(level.size) for level in schedule.coarse + schedule.fine if level.steps]
+    scale = max(optimized_sides) / preview_side
+    if preview_settings(settings) != settings:
+        scale *= _PRUNING_SPEEDUP * max(settings.optimize.first_iterations / MAX_PREVIEW_STEPS, 1)
+    frames = video_cost(info.frames)
+    if not settings.temporal.weight:
+        frames = info.frames
+    elif settings.temporal.keyframe_interval == 1:
+        relative_steps = settings.optimize.iterations / settings.optimize.first_iterations
+        frames = 1 + relative_steps * (info.frames - 1)
+    return scale * frames + handling_cost
