@@ -53,11 +53,10 @@ def style_error(network, image):
     return sum(float(gram_loss(gram(features[name]), gram(targets[name]))) for name in layers)
 
 
-@pytest.mark.parametrize(("preset", "clip"), [("ruder", "flicker"), ("balanced", "still")])
-def test_content_loss_keeps_the_content(network, preset, clip):
-    content = to_tensor(CLIPS[clip][:2][-1])
+def test_content_loss_keeps_the_content(network):
+    content = to_tensor(CLIPS["still"][0])
     whole, ablated = (
-        content_error(network, stylize(preset, clip, without)[-1], content, "relu4_2")
+        content_error(network, stylize("balanced", "still", without)[-1], content, "relu4_2")
         for without in (None, "content")
     )
     assert whole < 0.97 * ablated

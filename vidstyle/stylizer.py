@@ -66,6 +66,7 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.paths import PathLike, is_path
 from vidstyle.progress import StepCallback
 from vidstyle.shots.cuts import split_shots
+from vidstyle.shots.light import measure_contrast
 from vidstyle.temporal.composite import composite
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.driver import stylize_shot
@@ -103,6 +104,8 @@ _FILE_SETTINGS = (
 )
 """Flags that `Stylizer` rejects, because the settings need timestamps, a second pass over the
 input, or an output file."""
+_MAX_FLAT_STYLE_STD = 2
+"""Standard deviation, in 8-bit levels, below which a style image counts as one flat colour."""
 _MAX_BLANK_STD = 10
 """Largest standard deviation of a blank frame, in 8-bit levels. `--recolor-style` skips blank
 frames, which are too flat to take colours from."""
@@ -324,6 +327,13 @@ class Stylizer:
         """Initialises the attributes, for both the constructor and `for_job`."""
         self._styles = styles
         self._settings = settings
+        for number, style in enumerate(styles, 1):
+            if measure_contrast(style) < _MAX_FLAT_STYLE_STD:
+                logger.warning(
+                    "style %d is one flat colour, so the result will be nearly blank; "
+                    "choose an image with strokes or texture",
+                    number,
+                )
         _ = self._estimate_flow  # fail now if the flow estimator or the device is not available
         path = settings.optimize.init_image
         self._init_image = None if path is None else read_style(path, MAX_INIT_PIXELS)

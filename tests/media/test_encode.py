@@ -14,6 +14,7 @@ import pytest
 
 from tests.clips import make_clip, moving, quadrants, read_frames, read_times
 from tests.media.helpers import convert, matches_frame, mean_abs_error, read
+from tests.scenes import procedural_image
 from vidstyle.config.settings import EncodeSettings, RunSettings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.encode import (
@@ -185,6 +186,41 @@ def test_animation_timing_is_preserved(tmp_path: Path, suffix: str) -> None:
     assert matches_frame(frames[9].rgb, 9)
     fast = convert(make_clip(tmp_path / "fast.mp4", 30, rate=60), tmp_path / f"b{suffix}")
     assert open_source(fast, RunSettings()).info.duration == Fraction(1, 2)
+
+
+def paint_still_scene() -> list[np.ndarray]:
+    """Returns blue strokes with a yellow star, across which a square of changing colours moves."""
+    images = [np.uint8(procedural_image(72, 128) * [0.4, 0.6, 1]) for _ in range(12)]
+    for number, image in enumerate(images):
+        image[4:10, 4:10] = 250, 220, 30
+        image[48:, 8 * number :][:, :24] = np.roll(procedural_image(24, 24, number), number, axis=2)
+    return images
+
+
+@pytest.mark.parametrize("suffix", [".gif", ".webp"])
+def test_animation_keeps_still_pixels_and_stores_them_once(tmp_path: Path, suffix: str) -> None:
+    images = paint_still_scene()
+    path = write(tmp_path / f"a{suffix}", images)
+    decoded = np.stack([frame.rgb for frame in read(path)]).astype(int)
+    assert (decoded[:, :40] == decoded[0, :40]).all()
+    assert np.abs(decoded[-1, 6:8, 6:8] - (250, 220, 30)).max() < 25
+    assert np.abs(decoded - images).mean() < 5
+    assert path.stat().st_size < 4 * write(tmp_path / f"b{suffix}", images[:1]).stat().st_size
+
+
+@pytest.mark.parametrize("suffix", [".gif", ".webp", ".apng"])
+def test_opaque_frame_does_not_show_through_the_next_frame(tmp_path: Path, suffix: str) -> None:
+    opaque = np.full((48, 64, 4), 255, np.uint8)
+    frames = read(write(tmp_path / f"a{suffix}", [RGBA_IMAGES[0], opaque, RGBA_IMAGES[1]]))
+    assert mean_abs_error(frames[2].alpha, RGBA_IMAGES[1][..., 3]) < 3
+
+
+def test_parts_of_a_video_add_up_to_the_whole(tmp_path: Path) -> None:
+    """The boundary lies inside an ordinary frame, and then inside a held frame."""
+    video = make_clip(tmp_path / "in.mp4", 8, pts=[0, 1, 2, 3, 9, 10, 11, 12], rate=10)
+    for boundary in "0.25", "0.55":
+        parts = [open_source(video, RunSettings(**{key: boundary})) for key in ("end", "start")]
+        assert sum(part.info.duration for part in parts) == open_source(video).info.duration
 
 
 def test_output_kind_is_inferred_from_the_path() -> None:

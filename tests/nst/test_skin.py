@@ -28,6 +28,8 @@ SIDE = 128
 FACE = np.s_[44:70, 52:78]
 MAX_SHIFT = 15
 """In CIE L*."""
+MAX_CHROMA_SHIFT = 12
+"""Distance in the plane of CIE a* and b*."""
 
 
 @cache
@@ -72,7 +74,10 @@ def assert_tone_is_kept(source, result, face=FACE):
 @pytest.mark.parametrize("style", COLORED_STYLES)
 def test_color_transfer_keeps_every_tone(style, tone):
     portrait = make_portrait(tone)
-    assert_tone_is_kept(portrait, transfer_colors(style, portrait))
+    result = transfer_colors(style, portrait)
+    assert_tone_is_kept(portrait, result)
+    chroma_shift = measure_lab(result[FACE])[1:] - measure_lab(portrait[FACE])[1:]
+    assert np.linalg.norm(chroma_shift) < MAX_CHROMA_SHIFT
 
 
 @pytest.mark.slow

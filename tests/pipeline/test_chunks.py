@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import errno
+import os
 import shutil
 import subprocess
+import threading
 import time
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
+from pkgutil import resolve_name
 from types import SimpleNamespace
 
 import numpy as np
@@ -163,6 +166,84 @@ def test_job_resumes_identically_from_the_disk_as_it_is_before_any_renaming_or_d
     for kill in kills:
         stylize(clip, [], kill / name, NO_STYLE, overwrite=(kill / name).is_file())
         assert {file.relative_to(kill): data for file, data in snapshot(kill).items()} == finished
+
+
+@pytest.mark.slow
+def test_stylized_job_resumes_identically_from_a_kill_beside_the_encoder(
+    inputs, short_chunks, tmp_path, monkeypatch
+):
+    """Copies the disk around checkpoints and chunks, while the encoder's thread runs too."""
+    directory = tmp_path / "job"
+    directory.mkdir()
+    lock, kills, threads = threading.Lock(), [], set()
+    temporary_files = shutil.ignore_patterns(".*.part.*", ".encoding-*")  # they are being written
+
+    def copy_first(operation):
+        def run(path, *arguments, **options):
+            with lock:
+                if path.suffix in (".npz", ".json", ".mp4") and path.exists():
+                    threads.add(threading.current_thread() if path.suffix == ".mp4" else None)
+                    kills.append(tmp_path / f"kill{len(kills)}")
+                    shutil.copytree(directory, kills[-1], ignore=temporary_files)
+                return operation(path, *arguments, **options)
+
+        return run
+
+    options = {"end": f"{CHUNK + 6}f", "overwrite": True}
+    with monkeypatch.context() as patch:
+        patch.setattr(Path, "replace", copy_first(Path.replace))
+        patch.setattr(Path, "unlink", copy_first(Path.unlink))
+        finished = stylize(*inputs, directory / "out.mp4", SETTINGS, **options).read_bytes()
+    assert threads - {None, threading.main_thread()}
+    assert any([*kill.glob("*/checkpoints/*")] and [*kill.glob("*/chunks/*")] for kill in kills)
+    for kill in kills:
+        assert stylize(*inputs, kill / "out.mp4", SETTINGS, **options).read_bytes() == finished
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("suffix", [".png", ".npz", ".mp4", ".json", ""])
+def test_read_error_stops_the_job_and_deletes_nothing(
+    suffix, inputs, expected, tmp_path, monkeypatch
+):
+    """The empty suffix stands for the listing of a directory."""
+    output = tmp_path / "out.mp4"
+    workspace = interrupt(inputs, output, 2 * CHUNK - 1, keep_workspace=True)
+    before = snapshot(workspace.directory)
+
+    def fail_in_workspace(function):
+        def run(path=".", *arguments, **options):
+            is_inside = str(path).startswith(f"{workspace.directory}{os.sep}")
+            is_read = "w" not in str(arguments[:1]) and Path(str(path)).name[:1] not in "j."
+            if is_inside and is_read and Path(path).suffix == suffix:
+                raise OSError(errno.EIO, "Input/output error", path)
+            return function(path, *arguments, **options)
+
+        return run
+
+    with monkeypatch.context() as patch:
+        for name in "builtins.open", "io.open", "os.listdir":
+            patch.setattr(name, fail_in_workspace(resolve_name(name)))
+        with pytest.raises(WorkspaceError, match=r"cannot read .*: Input/output error; saved"):
+            stylize(*inputs, output, SETTINGS, keep_workspace=True)
+    kept = {
+        file: data for file, data in before.items() if suffix != ".png" or file.suffix != ".npz"
+    }
+    assert kept.items() <= snapshot(workspace.directory).items()  # later checkpoints replace some
+    assert stylize(*inputs, output, SETTINGS).read_bytes() == expected
+
+
+@pytest.mark.usefixtures("short_chunks")
+@pytest.mark.parametrize("output", ["out", "out.%02d.png"])
+def test_renumbered_frames_are_refused_once_chunks_have_the_old_names(output, tmp_path):
+    source = tmp_path / "in" / "%02d.png"
+    source.parent.mkdir()
+    for number in range(2 * CHUNK + 4):
+        write_png(source.with_name(f"{number:02}.png"), np.full((16, 16, 3), 9 * number, np.uint8))
+    interrupt((source, []), tmp_path / output, 2 * CHUNK, NO_STYLE)
+    for file in sorted(source.parent.iterdir(), reverse=True):
+        file.rename(file.with_stem(f"{int(file.stem) + 1:02}"))
+    with pytest.raises(UsageError, match=r"input frames 00\.png to 19\.png.*now 01\.png to 20"):
+        stylize(source, [], tmp_path / output, NO_STYLE)
 
 
 @pytest.mark.slow
@@ -346,9 +427,10 @@ def test_frames_are_moved_to_another_disk_one_by_one(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     ("name", "keep_frames", "dtype", "required"),
     [
-        ("a.mp4", False, np.uint8, "846kB"),
-        ("a.mp4", False, np.uint16, "1.69MB"),
-        ("a.mp4", True, np.uint8, "3.00GB"),
+        ("a.mp4", False, np.uint8, "101MB"),
+        ("a.mp4", False, np.uint16, "102MB"),
+        ("a.mov", False, np.uint8, "1.20GB"),
+        ("a.mp4", True, np.uint8, "3.10GB"),
         ("frames", False, np.uint8, "3.00GB"),
     ],
 )

@@ -270,6 +270,12 @@ def test_invalid_keywords_are_refused(keywords, message):
             function("frames", "style.png", "out/", **keywords)
 
 
+@pytest.mark.parametrize(("style", "is_flat"), [(STYLE, False), (0 * STYLE + (9, 80, 200), True)])
+def test_flat_style_gets_a_warning(style, is_flat, caplog):
+    Stylizer([OTHER_STYLE, style.astype(np.uint8)])
+    assert ("style 2 is one flat colour" in caplog.text) == is_flat
+
+
 def test_error_during_stylization_names_the_flag():
     with pytest.raises(UsageError, match=r"^--style-layers: VGG-16 has no relu4_4"):
         Stylizer(STYLE, style_layers="relu4_4")(PHOTO)

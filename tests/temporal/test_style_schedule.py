@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+import atexit
+import shutil
+from dataclasses import replace
 from fractions import Fraction
+from functools import cache
 from pathlib import Path
+from tempfile import mkdtemp
 
 import cv2
 import numpy as np
@@ -14,11 +19,11 @@ from tests.clips import make_clip
 from tests.scenes import Scene
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
-from vidstyle.media.source import open_source
+from vidstyle.media.source import Source, open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import open_masks
 from vidstyle.temporal.style_schedule import StyleSchedule
-from vidstyle.types import Frame, MediaInfo
+from vidstyle.types import Frame
 
 SIZE = (48, 64)
 SCENE = Scene(size=SIZE)
@@ -27,21 +32,22 @@ SCENE = Scene(size=SIZE)
 def make_schedule(
     styles: int, size: tuple[int, int] = SIZE, start: int = 0, **sections: dict[str, object]
 ) -> StyleSchedule:
-    info = MediaInfo(
-        Path("x"),
-        "frames",
-        size[1],
-        size[0],
-        Fraction(24),
-        100,
-        Fraction(100, 24),
-        Fraction(start, 24),
-    )
-    return open_schedule(Settings.from_mapping(sections), styles, info)
+    """Returns the schedule for 100 frames at 24 frames per second, from frame `start` on."""
+    source = open_source(make_blank_clip(size))
+    source.info = replace(source.info, start=Fraction(start, 24))
+    return open_schedule(Settings.from_mapping(sections), styles, source)
 
 
-def open_schedule(settings: Settings, styles: int, info: MediaInfo) -> StyleSchedule:
-    masks = open_masks(Job(info.path, (), Path("out"), settings), info)
+@cache
+def make_blank_clip(size: tuple[int, int]) -> Path:
+    directory = mkdtemp()
+    atexit.register(shutil.rmtree, directory)
+    return make_clip(Path(directory, "blank.mp4"), [np.zeros((*size, 3), np.uint8)] * 100, rate=24)
+
+
+def open_schedule(settings: Settings, styles: int, source: Source) -> StyleSchedule:
+    info = source.info
+    masks = open_masks(Job(info.path, (), Path("out"), settings), source)
     return StyleSchedule(settings, styles, masks, info.rate, info.start)
 
 
@@ -172,7 +178,7 @@ def test_mask_video_supports_random_access(
     ] == [True] * 4
     for path in (video, tmp_path / "masks"):
         schedule = make_schedule(1, mask={"paths": [str(path)]})
-        assert "has only 4 frames, but the input has 100" in caplog.messages[-1]
+        assert "ends 96 frames before the input" in caplog.messages[-1]
         for t in (0, 1, 1, 3, 2, 5):
             assert ((masks_at(schedule, frame(t))[0] > 0.5) == discs[min(t, 3)]).mean() > 0.99, (
                 path.name,
@@ -188,8 +194,8 @@ def test_mask_directory_stays_in_sync_at_another_frame_rate(tmp_path: Path) -> N
     settings = Settings.from_mapping(
         {"mask": {"paths": [str(tmp_path)]}, "run": {"fps": 12, "start": "2f"}}
     )
-    info = open_source(make_clip(tmp_path / "video.mp4", 8, rate=24), settings.run).info
-    schedule = open_schedule(settings, 1, info)
+    source = open_source(make_clip(tmp_path / "video.mp4", 8, rate=24), settings.run)
+    schedule = open_schedule(settings, 1, source)
     assert [round(8 * masks_at(schedule, frame(t)).mean()) for t in range(3)] == [2, 4, 6]
 
 

@@ -44,7 +44,7 @@ def test_one_point_selects_whole_object(clip, sam):
 
 
 def test_points_on_different_objects_select_both(clip, sam):
-    (select,) = object_selectors(fast_settings(mask={"select": ["270,110", "450,80"]}), clip.info)
+    (select,) = object_selectors(fast_settings(mask={"select": ["270,110", "450,80"]}), clip)
     mask = select(next(clip.frames()))
     assert mask[DOG].mean() > 0.9
     assert mask[40:120, 440:480].mean() > 0.9  # the door frame

@@ -532,7 +532,8 @@ class EncodeSettings(_Section):
     codec: str | None = _setting(
         None,
         "--codec",
-        "video encoder, any that PyAV provides (default: depends on the output's extension)",
+        "video encoder, such as libx264, libx265, libsvtav1, libvpx-vp9, prores_ks, dnxhd or ffv1 "
+        "(default: depends on the output's extension)",
         affects_frames=False,
     )
     codec_profile: str | None = _setting(

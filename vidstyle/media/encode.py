@@ -23,6 +23,7 @@ import numpy as np
 
 from vidstyle.config.settings import EncodeSettings
 from vidstyle.errors import MediaError, UsageError
+from vidstyle.media.animation import write_animation
 from vidstyle.media.decode import lost_in_decoding, open_video
 from vidstyle.media.diagnostics import capture_ffmpeg_log
 from vidstyle.media.exr import import_openexr
@@ -30,7 +31,9 @@ from vidstyle.media.images import (
     ANIMATED_SUFFIXES,
     WRITABLE_SUFFIXES,
     atomic_write,
-    write_image_output,
+    read_metadata,
+    stack_alpha,
+    write_image,
 )
 from vidstyle.media.sequences import (
     check_not_stream,
@@ -286,8 +289,12 @@ def write_chunk(
     file = directory / f"{stem}{output.suffix}"
     if kind == "frames":
         write_sequence_chunk(directory, output, frames, info)
+    elif kind == "image" and info.frames > 1:
+        write_animation(file, frames, info)
     elif kind == "image":
-        write_image_output(file, frames, info)
+        (frame,) = frames
+        metadata = read_metadata(info.path) if info.kind == "image" else {}
+        write_image(file, stack_alpha(frame), **metadata)
     else:
         with atomic_write(file) as temporary:
             encode_video_chunk(temporary, output, frames, info, encode)

@@ -7,10 +7,8 @@ import io
 import math
 import os
 import threading
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from fractions import Fraction
-from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -25,7 +23,7 @@ from vidstyle.media.color import to_rgb
 from vidstyle.media.diagnostics import collect_diagnostics
 from vidstyle.media.exr import read_exr, read_exr_size, write_exr
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.types import Frame, ImageArray, ImageUint8, MediaInfo, Size, to_uint8, to_uint16
+from vidstyle.types import Frame, ImageArray, ImageUint8, Size, to_uint8, to_uint16
 
 with suppress(ImportError):  # optional dependency
     import pillow_heif
@@ -434,8 +432,11 @@ def write_image(path: Path, image: ImageArray, **metadata: Any) -> None:
         elif pixels.dtype == np.uint16 and suffix in _16_BIT_SUFFIXES:
             write_with_opencv(temporary, pixels)
         else:
+            pixels = to_uint8(pixels).copy()
+            if suffix == ".gif":  # GIF has only binary transparency
+                pixels[..., 3:] = np.where(pixels[..., 3:] > 127, 255, 0)
+            converted = Image.fromarray(pixels)
             # PNG compression level 1 is five times faster than the default, for 10 % more bytes.
-            converted = _to_pillow(pixels, suffix)
             converted.save(temporary, quality=95, subsampling=0, compress_level=1, **metadata)
 
 
@@ -450,32 +451,7 @@ def write_with_opencv(path: Path, image: ImageArray, *options: int) -> None:
     path.write_bytes(data.data)
 
 
-def _to_pillow(image: ImageArray, suffix: str) -> Image.Image:
-    """Converts (H, W, 3 or 4) to an 8-bit Pillow image."""
-    pixels = to_uint8(image).copy()
-    if suffix == ".gif":  # GIF has only binary transparency
-        pixels[..., 3:] = np.where(pixels[..., 3:] > 127, 255, 0)
-    return Image.fromarray(pixels)
-
-
-def write_image_output(path: Path, frames: Iterable[Frame], info: MediaInfo) -> None:
-    """Writes one frame as an image, or several frames as an animation.
-
-    If `info` describes a still image, the EXIF data and DPI of that image are copied.
-
-    Raises:
-        MediaError: the file cannot be written.
-    """
-    frames = list(frames)
-    if len(frames) == 1:
-        metadata = _read_metadata(info.path) if info.kind == "image" else {}
-        write_image(path, stack_alpha(frames[0]), **metadata)
-        return
-    with atomic_write(path) as temporary:
-        _write_animation(temporary, frames, info.start + info.duration)
-
-
-def _read_metadata(path: Path) -> dict[str, Any]:
+def read_metadata(path: Path) -> dict[str, Any]:
     """Returns `exif` and `dpi` for Pillow's `save`, without the orientation and GPS tags."""
     if path.suffix.lower() == ".exr":
         return {}
@@ -488,30 +464,3 @@ def _read_metadata(path: Path) -> dict[str, Any]:
             with suppress(Exception):  # Pillow reads some values that it cannot write
                 metadata["exif"] = exif.tobytes()
         return metadata
-
-
-def _write_animation(path: Path, frames: list[Frame], end: Fraction) -> None:
-    """Writes a GIF, WebP or APNG whose last frame ends at `end` seconds.
-
-    Frames are dropped to keep at least 20 ms between them, because browsers slow down 10 ms frames.
-    """
-    images: list[Image.Image] = []
-    starts_ms: list[int] = []
-    for frame in frames:
-        start_ms = round(frame.time * 100) * 10  # GIF delays are multiples of 10 ms
-        if not starts_ms or start_ms >= starts_ms[-1] + 20:
-            images.append(_to_pillow(stack_alpha(frame), path.suffix.lower()))
-            starts_ms.append(start_ms)
-    durations_ms = [stop - start for start, stop in pairwise([*starts_ms, round(end * 1000)])]
-    options: dict[str, Any] = {"quality": 90, "kmax": 1}  # without kmax, WebP loses transparency
-    if path.suffix.lower() == ".gif":
-        options = {"disposal": 2}  # clear the canvas between frames
-        if {image.mode for image in images} == {"RGB", "RGBA"}:
-            options["optimize"] = False  # decoders need a transparent index in opaque frames too
-            for index, image in enumerate(images):
-                if image.mode == "RGB":
-                    images[index] = image.quantize(255)
-                    images[index].info["transparency"] = 255
-    images[0].save(
-        path, save_all=True, append_images=images[1:], duration=durations_ms, loop=0, **options
-    )

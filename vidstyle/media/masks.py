@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterator
-from fractions import Fraction
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 from PIL import Image
 
-from vidstyle.config.settings import RunSettings
 from vidstyle.errors import UsageError
 from vidstyle.media.images import check_aspect_ratio
-from vidstyle.media.source import input_kind, open_matching, open_source
+from vidstyle.media.source import Source, input_kind, open_source
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.types import Frame, Mask, MediaInfo, Size
+from vidstyle.types import Frame, Mask, Size
 
 logger = logging.getLogger(__name__)
 
@@ -26,6 +24,8 @@ _MAX_LABELS = 32
 Grey levels below this value can be class numbers, so a higher value takes more dark masks for
 label maps.
 """
+_MAX_SKIPPED_MASKS = 8
+"""Largest step through a mask video that is decoded, because seeking would take longer."""
 _MIN_MASK_WHITE = 0.9
 """Mask value in [0, 1] that some pixel must exceed, or `check_mask` warns of a missing white."""
 
@@ -101,35 +101,30 @@ def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
 class MaskSequence:
     """Reads masks from an image, a video or an image sequence, synchronised with the input.
 
-    If there are fewer masks than frames, the last mask is repeated.
+    `Source.match_frames` pairs the masks with the frames. If the masks end before the input does,
+    the last mask is repeated.
 
     Args:
         path: the mask input. White pixels are selected, or opaque pixels if there is transparency.
-        run: the settings whose start, end and frame rate apply to the masks as to the input.
-        info: the properties of the input that is stylized.
+        source: the input that is stylized.
 
     Raises:
         UsageError: the path does not exist or has an unsupported format.
         MediaError: the masks cannot be read.
     """
 
-    def __init__(self, path: Path, run: RunSettings, info: MediaInfo) -> None:
-        reference = info
-        if run.fps and info.kind == "video" and input_kind(path) == "frames":
-            # An image sequence has a mask for every input frame, including those run.fps drops.
-            reference = open_source(info.path, run.model_copy(update={"fps": None})).info
-        self._masks_per_frame = reference.rate / info.rate
-        selection = RunSettings(start=run.start, end=run.end, fps=run.fps)
-        self._source = open_matching(path, selection, reference)
+    def __init__(self, path: Path, source: Source) -> None:
+        self._source = open_source(path)
+        self._mask_indices = source.match_frames(self._source)
         self._has_labels = _is_label_map(path)
-        self._size = info.size
+        self._size = source.info.size
         num_masks = self._source.info.frames
-        if 1 < num_masks < reference.frames - 1:
+        uncovered = sum(index >= num_masks for index in self._mask_indices)
+        if num_masks > 1 and uncovered > 1:
             logger.warning(
-                "--mask: %s has only %d frames, but the input has %d; repeating the last mask",
+                "--mask: %s ends %d frames before the input; repeating the last mask",
                 path,
-                num_masks,
-                reference.frames,
+                uncovered,
             )
         self._frames = self._source.frames()
         self._cached_index = -1
@@ -137,13 +132,12 @@ class MaskSequence:
 
     def at(self, frame: Frame) -> Mask:
         """Returns the mask for a frame of the input, (H, W) in [0, 1], at the frame's size."""
-        tolerance = min(self._masks_per_frame, Fraction(1)) / 4  # same rounding as run.fps
-        last_index = self._source.info.frames - 1
-        mask_index = min(int(frame.index * self._masks_per_frame + tolerance), last_index)
+        mask_index = min(self._mask_indices[frame.index], self._source.info.frames - 1)
         if mask_index == self._cached_index:
             return self._cached_mask
-        if mask_index != self._cached_index + 1:
+        if not 0 < mask_index - self._cached_index <= _MAX_SKIPPED_MASKS:
             self._frames = self._source.frames(mask_index)
-        self._cached_mask = resize(_to_mask(next(self._frames), self._has_labels), self._size)
+        mask_frame = next(other for other in self._frames if other.index == mask_index)
+        self._cached_mask = resize(_to_mask(mask_frame, self._has_labels), self._size)
         self._cached_index = mask_index
         return self._cached_mask

@@ -86,27 +86,6 @@ def open_source(path: Path, run: RunSettings = _WHOLE_INPUT) -> Source:
     return Source(path, kind, run)
 
 
-def open_matching(path: Path, run: RunSettings, other: MediaInfo) -> Source:
-    """Opens an auxiliary input, such as a mask video, aligned with the frames of another input.
-
-    The auxiliary input is resampled to the other input's frame rate, unless the auxiliary input is
-    a video with the same frame count.
-
-    Args:
-        run: the range, frame rate and size to select of the auxiliary input.
-        other: the properties of the input to align with.
-
-    Raises:
-        UsageError: `path` does not exist, or the range contains no frame.
-        MediaError: the auxiliary input cannot be read.
-    """
-    if input_kind(path) == "video":
-        source = open_source(path, run)
-        if source.info.frames == other.frames:
-            return source
-    return open_source(path, run.model_copy(update={"fps": float(other.rate)}))
-
-
 def open_pair(source: Path, result: Path, run: RunSettings) -> tuple[Source, Source]:
     """Opens an input and its stylized result, so that their frames correspond.
 
@@ -118,7 +97,10 @@ def open_pair(source: Path, result: Path, run: RunSettings) -> tuple[Source, Sou
         MediaError: the input or the result cannot be read.
     """
     original = open_source(source, run)
-    return original, open_matching(result, RunSettings(), original.info)
+    stylized = open_source(result)
+    if stylized.info.kind != "video" or stylized.info.frames != original.info.frames:
+        stylized = open_source(result, RunSettings(fps=float(original.info.rate)))
+    return original, stylized
 
 
 class Source:
@@ -210,6 +192,24 @@ class Source:
             numbers: ascending, zero-based positions in the whole input, not in the selected range.
         """
         return map(self._fit, map(fill_transparent_pixels, self._reader.read(numbers)))
+
+    def match_frames(self, other: Source) -> list[int]:
+        """Returns, for each selected frame, the number of the frame of `other` that belongs to it.
+
+        Frames are matched by number if both whole inputs have equally many frames. Otherwise they
+        are matched by the time since the first frame, and an image sequence counts as having the
+        frame rate of this input. A number beyond the last frame means that `other` has ended.
+        """
+        times, other_times = self._reader.times, other._reader.times
+        if len(times) == len(other_times):
+            return self.numbers
+        rate = other._reader.rate
+        # A quarter of a frame tolerates the jitter of timestamps.
+        elapsed = [times[number] - times[0] for number in self.numbers]
+        if other.info.kind != "video":
+            return [int(seconds * self._reader.rate + 0.25) for seconds in elapsed]
+        start = other_times[0] + 1 / (4 * rate)
+        return [bisect_right(other_times, start + seconds) - 1 for seconds in elapsed]
 
     def input_names(self) -> list[str]:
         """Returns the file name of each frame of the whole input, whatever the range and rate."""

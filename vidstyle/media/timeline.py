@@ -50,12 +50,13 @@ def build_timeline(
     """
     start = _to_seconds(run.start, times) if run.start else times[0]
     end = _to_seconds(run.end, times) if run.end else times[-1]
-    entries = [
-        TimelineEntry(max(frame_start, start), min(frame_end, end), number)
-        for number, (frame_start, frame_end) in enumerate(pairwise(times))
-        # Include a held frame that starts before the range and extends into it.
-        if frame_start < end and (frame_start >= start or frame_end - start >= 1 / rate)
-    ]
+    entries = []
+    for number, (frame_start, frame_end) in enumerate(pairwise(times)):
+        # A frame belongs to the range in which it starts. Only a held frame is split between two.
+        is_held_at_start, is_held_at_end = (frame_end - time >= 1 / rate for time in (start, end))
+        if frame_start < end and (frame_start >= start or is_held_at_start):
+            stop = end if is_held_at_end else frame_end
+            entries.append(TimelineEntry(max(frame_start, start), stop, number))
     if run.fps is not None and entries:
         return _resample(entries, 1 / exact_rate(run.fps))
     return entries

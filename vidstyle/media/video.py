@@ -75,6 +75,9 @@ _PIX_FMTS: dict[str, tuple[str, ...]] = {
 The first format is for opaque frames. The second format, if alpha is supported, is for frames with
 alpha. Other encoders get yuv420p, or else the first format that the encoder lists.
 """
+_BYTES_PER_PIXEL = 2.5, 0.6, 0.05
+"""Rough size of a stylized frame, in bytes per pixel: in a lossless codec such as FFV1, in an
+intra-frame codec such as ProRes, and in an inter-frame codec such as H.264."""
 _MIN_CLOCK_HZ = 90_000
 """Lowest resolution of the output's timestamps, in ticks per second."""
 
@@ -87,6 +90,14 @@ def container_format(path: Path) -> str:
 def has_container(info: MediaInfo) -> bool:
     """Returns whether a source can have audio and other tracks, unlike images and animations."""
     return info.kind == "video" and info.path.suffix.lower() not in READABLE_SUFFIXES
+
+
+def estimate_video_bytes(output: Path, encode: EncodeSettings, info: MediaInfo) -> float:
+    """Returns the rough size of the stylized video of a source, judged by the kind of codec."""
+    codec = av.Codec(encode.codec or CONTAINERS[output.suffix.lower()][1], "w")
+    lossless, intra_frame, inter_frame = _BYTES_PER_PIXEL
+    lossy = intra_frame if codec.intra_only else inter_frame
+    return (lossy if codec.lossy else lossless) * info.width * info.height * info.frames
 
 
 def has_variable_rate(info: MediaInfo) -> bool:

@@ -27,10 +27,10 @@ from tqdm import tqdm
 
 from vidstyle.errors import UsageError
 from vidstyle.media.encode import final_path, join_chunks, output_kind
-from vidstyle.media.video import MIN_CHUNK_FRAMES
+from vidstyle.media.video import MIN_CHUNK_FRAMES, estimate_video_bytes
 from vidstyle.paths import flush_to_disk
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace, translate_write_errors
+from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace, read_file, translate_disk_errors
 from vidstyle.progress import timed
 from vidstyle.types import MediaInfo
 
@@ -114,7 +114,7 @@ class ChunkStore:
                 if self._are_frames_deleted(chunk):
                     raise UsageError(self._describe_conflict(record.settings))
                 outdated.append(chunk)
-        with translate_write_errors(self.workspace.chunk_directory):
+        with translate_disk_errors(self.workspace.chunk_directory):
             for chunk in outdated:
                 self._discard(chunk)
             for directory in self.workspace.chunk_directory.glob(f"{_STAGING_PREFIX}*"):
@@ -141,14 +141,14 @@ class ChunkStore:
         """
         directory = self.workspace.chunk_directory
         record_file = self.workspace.record_file(chunk)
-        with translate_write_errors(directory):
+        with translate_disk_errors(directory):
             directory.mkdir(exist_ok=True)
             with TemporaryDirectory(prefix=_STAGING_PREFIX, dir=directory) as staging:
                 files = write(Path(staging), record_file.stem)
                 digests = {file.name: _hash_file(file) for file in files}
                 record = ChunkRecord(self._job.chunk_settings, digests)
                 staged_record = Path(staging, record_file.name)
-                staged_record.write_text(record.to_json(), "utf-8")
+                staged_record.write_text(record.to_json(), "utf-8", newline="\n")
                 for file in [*files, staged_record]:
                     flush_to_disk(file)
                     file.replace(directory / file.name)
@@ -186,19 +186,23 @@ class ChunkStore:
         """
         files = [file for chunk in self.ranges for file in self._list_files(chunk)]
         if self._kind == "frames":
-            with translate_write_errors(self.workspace.chunk_directory):
+            with translate_disk_errors(self.workspace.chunk_directory):
                 self.workspace.move_marker.touch()
         join_chunks(self._job.output, files, times, self._info)
         if self._keep_frames:  # otherwise, the marker goes with the workspace
             self.workspace.move_marker.unlink(missing_ok=True)
 
     def check_disk_space(self) -> None:
-        """Logs a warning if the disk is unlikely to hold the frames that remain to be stylized."""
+        """Logs a warning if the disk is unlikely to hold the remaining frames and chunks."""
         info = self._info
         frame_count = info.frames - len(self.workspace.finished_frames())
-        if self._kind == "video" and not self._keep_frames:  # other outputs are as large as frames
-            frame_count = min(frame_count, CHUNK_FRAMES + MAX_BACKLOG_FRAMES)
-        required_bytes = 3 * info.bytes_per_channel * info.width * info.height * frame_count
+        required_bytes = 0.0
+        if self._kind == "video":  # other outputs are as large as their frames
+            video_bytes = estimate_video_bytes(self._job.output, self._job.settings.encode, info)
+            required_bytes = video_bytes * (1 + frame_count / info.frames)  # joining copies chunks
+            if not self._keep_frames:
+                frame_count = min(frame_count, CHUNK_FRAMES + MAX_BACKLOG_FRAMES)
+        required_bytes += 3 * info.bytes_per_channel * info.width * info.height * frame_count
         free_bytes = shutil.disk_usage(self.workspace.directory).free
         if required_bytes > free_bytes:
             logger.warning(
@@ -220,7 +224,7 @@ class ChunkStore:
     def _read_record(self, chunk: range) -> ChunkRecord | None:
         """Returns the record of an encoded chunk, or None if the record is damaged."""
         try:
-            text = self.workspace.record_file(chunk).read_text("utf-8")
+            text = read_file(self.workspace.record_file(chunk)).decode()
             fields = json.loads(text)
             record = ChunkRecord(fields["settings"], fields["digests"])
         except (ValueError, TypeError, KeyError):
@@ -244,8 +248,9 @@ class ChunkStore:
             file = location = self.workspace.chunk_directory / name
             if self._kind != "video" and not file.exists():  # `join` may have moved the image
                 location = final_path(self._job.output, name)
-            if not location.is_file() or _hash_file(location) != digest:
-                return file
+            with translate_disk_errors(location, "read"):
+                if not location.exists() or _hash_file(location) != digest:
+                    return file
         return None
 
     def _describe_conflict(self, earlier: dict[str, str]) -> str:

@@ -75,7 +75,7 @@ class JobInputs:
         A schedule keeps its position in the mask files, so each thread needs its own schedule.
         """
         info = self.source.info
-        masks = open_masks(self.job, info)
+        masks = open_masks(self.job, self.source)
         return StyleSchedule(self.job.settings, len(self._styles), masks, info.rate, info.start)
 
     @property

@@ -10,6 +10,7 @@ from functools import cached_property
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Self
+from zlib import crc32
 
 from vidstyle._version import __version__
 from vidstyle.config.settings import Settings, schedule_entries
@@ -144,6 +145,13 @@ class Job:
         check_keyframes(self.settings.style.keyframes, source)
         for mask in self.settings.mask.paths:
             check_mask(Path(mask), source.info.size, self.settings.mask.invert)
+        flow_count = 1 + sum(file.name.startswith("backward") for file in self.settings.flow.files)
+        count = source.info.frames
+        if flow_count not in (1, count) and source.numbers != [*range(count)]:
+            raise UsageError(
+                f"--flow: {self.settings.flow.estimator} has the flow of {flow_count} frames, but "
+                f"{count} are stylized; compute the flow of just those, numbered from 1"
+            )
         for point in self.settings.mask.select:
             height, width = open_source(self.source).info.size
             if point.x >= width or point.y >= height:
@@ -216,15 +224,19 @@ class Job:
             **values,
         }
 
-    @property
+    @cached_property
     def chunk_settings(self) -> dict[str, str]:
         """The settings of compositing and encoding, by flag. All chunks of an output share them."""
-        is_directory = output_kind(self.output) == "frames" and not is_sequence(self.output)
         output_format = self.output.name if is_sequence(self.output) else self.output.suffix.lower()
-        return {
-            "the output format": "directory" if is_directory else output_format,
-            **self.settings.output_values(),
-        }
+        settings = {"the output format": output_format, **self.settings.output_values()}
+        if output_kind(self.output) != "frames":
+            return settings
+        if not is_sequence(self.output):
+            settings["the output format"] = "directory"
+        if names := [file.name for file in existing_frames(self.source)]:  # they name the outputs
+            checksum = crc32(ascii(names).encode())
+            settings["the input frames"] = f"{names[0]} to {names[-1]}, name checksum {checksum:x}"
+        return settings
 
     def workspace(self) -> Workspace:
         """Returns the job's workspace, without creating or locking it."""

@@ -12,21 +12,21 @@ from pathlib import Path
 import numpy as np
 import torch
 
-from vidstyle.config.settings import RunSettings, Settings
+from vidstyle.config.settings import Settings
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError
 from vidstyle.media.images import read_image, write_image
 from vidstyle.media.masks import MaskSequence
 from vidstyle.media.sequences import frame_name
-from vidstyle.media.source import open_source
-from vidstyle.ops.resize import size_of
+from vidstyle.media.source import Source, open_source
+from vidstyle.ops.resize import resize, size_of
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.workspace import MASKS_DIRECTORY, translate_write_errors
+from vidstyle.pipeline.workspace import MASKS_DIRECTORY, translate_disk_errors
 from vidstyle.progress import Progress, timed
 from vidstyle.shots.cuts import split_shots
 from vidstyle.tracking.segment import Point, coarse_size, matte, refine_mask, segment
 from vidstyle.tracking.track import track
-from vidstyle.types import BoolMask, Frame, Mask, MaskReader, MediaInfo
+from vidstyle.types import BoolMask, Frame, Mask, MaskReader
 
 logger = logging.getLogger(__name__)
 
@@ -62,7 +62,7 @@ def track_masks(job: Job, progress: Progress) -> None:
     device = resolve_device(settings.run.device)
     names = settings.mask.paths or (" ".join(map(str, settings.mask.select)),)
     with timed("mask tracking"):
-        for number, select in enumerate(object_selectors(settings, source.info)):
+        for number, select in enumerate(object_selectors(settings, source)):
             name = names[number]
             masks = MaskDirectory(directory / str(number))
             if all(masks.file(index).exists() for index in range(source.info.frames)):
@@ -103,8 +103,8 @@ def track_masks(job: Job, progress: Progress) -> None:
                 )
 
 
-def open_masks(job: Job, info: MediaInfo) -> list[MaskReader]:
-    """Opens the masks of a job, for frames of the size and rate in `info`.
+def open_masks(job: Job, source: Source) -> list[MaskReader]:
+    """Opens the masks of a job, for the frames of `source`.
 
     Until `track_masks` has run, the objects to track are selected in each frame independently.
 
@@ -113,16 +113,15 @@ def open_masks(job: Job, info: MediaInfo) -> list[MaskReader]:
     """
     settings = job.settings
     if not settings.mask.tracks_objects:
-        return [MaskSequence(Path(path), settings.run, info).at for path in settings.mask.paths]
+        return [MaskSequence(Path(path), source).at for path in settings.mask.paths]
     directory = tracked_masks_path(job)
     if not directory.is_dir():
-        return [partial(_select_matte, select) for select in object_selectors(settings, info)]
-    # Tracked masks exist only for the selected frames, so no range applies.
-    paths = [directory / str(number) for number in range(settings.mask.count)]
-    return [MaskSequence(path, RunSettings(), info).at for path in paths]
+        return [partial(_select_matte, select) for select in object_selectors(settings, source)]
+    tracked = (MaskDirectory(directory / str(number)) for number in range(settings.mask.count))
+    return [masks.read_scaled for masks in tracked]
 
 
-def object_selectors(settings: Settings, info: MediaInfo) -> list[Callable[[Frame], BoolMask]]:
+def object_selectors(settings: Settings, source: Source) -> list[Callable[[Frame], BoolMask]]:
     """Returns one function per mask, which segments the object in the first frame of a shot.
 
     Each function returns a boolean mask of `coarse_size`. The points of `mask.select` refer to
@@ -136,14 +135,14 @@ def object_selectors(settings: Settings, info: MediaInfo) -> list[Callable[[Fram
     def from_points(frame: Frame) -> BoolMask:
         if frame.index:
             return np.zeros(coarse_size(size_of(frame.rgb)), np.bool_)
-        unscaled = open_source(info.path).info
+        unscaled = open_source(source.info.path).info
         points = [Point(p.x / unscaled.width, p.y / unscaled.height) for p in settings.mask.select]
         # One prompt per point, since a joint prompt fails for points on different objects.
         return np.logical_or.reduce([segment(frame.rgb, [point], device) for point in points])
 
     if settings.mask.select:
         return [from_points]
-    sequences = [MaskSequence(Path(path), settings.run, info) for path in settings.mask.paths]
+    sequences = [MaskSequence(Path(path), source) for path in settings.mask.paths]
     return [partial(from_mask, sequence) for sequence in sequences]
 
 
@@ -166,7 +165,6 @@ class MaskDirectory:
     """A directory with the alpha mattes of one tracked object, as one grey image per frame."""
 
     def __init__(self, path: Path) -> None:
-        path.mkdir(parents=True, exist_ok=True)
         self.path = path
         self.absent: set[int] = set()
         """Indices of the frames in which the object's mask was found to be empty."""
@@ -177,9 +175,11 @@ class MaskDirectory:
 
     def read(self, index: int) -> Mask | None:
         """Returns a frame's mask, (H, W) in [0, 1], or None if the mask has not been written."""
-        if not self.file(index).exists():
-            return None
-        return np.asarray(read_image(self.file(index))[..., 0] / np.float32(255), np.float32)
+        return _read_mask(self.file(index)) if self.file(index).exists() else None
+
+    def read_scaled(self, frame: Frame) -> Mask:
+        """Returns a frame's mask at the frame's size. Raises MediaError if the file is missing."""
+        return resize(_read_mask(self.file(frame.index)), size_of(frame.image))
 
     def write(self, frame: Frame, coarse_mask: BoolMask) -> None:
         """Upsamples a coarse mask to an alpha matte and saves it, unless the frame's file exists.
@@ -191,7 +191,7 @@ class MaskDirectory:
             self.absent.add(frame.index)
         file = self.file(frame.index)
         if not file.exists():
-            with translate_write_errors(self.path):
+            with translate_disk_errors(self.path):
                 write_mask(file, matte(frame.rgb, coarse_mask))
 
     def track(
@@ -227,6 +227,10 @@ class MaskDirectory:
         for frame, tracked in track(first, mask, missing, device):
             self.write(frame, tracked)
             yield frame.index
+
+
+def _read_mask(path: Path) -> Mask:
+    return np.asarray(read_image(path)[..., 0] / np.float32(255), np.float32)
 
 
 def write_mask(path: Path, mask: Mask) -> None:

@@ -11,6 +11,7 @@
 
 The numbers are frame indices. A frame is *finished* if the frame is in `frames/` or in a chunk.
 No other record of progress exists, so deleting a damaged file makes the job recompute the file.
+A file counts as damaged only if its bytes were read and are wrong. A failed read stops the job.
 
 The process that runs the job locks the directory. Ray workers do not: two workers that stylize the
 same segment write identical files.
@@ -20,18 +21,22 @@ from __future__ import annotations
 
 import json
 import logging
+import os
 import shutil
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from fnmatch import fnmatch
+from io import BytesIO
 from pathlib import Path
 from typing import Any, Self
 
 import cv2
 import numpy as np
 from filelock import FileLock, Timeout
+from PIL.PngImagePlugin import PngImageFile
 
 from vidstyle.errors import MediaError, UsageError, WorkspaceError
-from vidstyle.media.images import atomic_write, open_image, read_image, write_with_opencv
+from vidstyle.media.images import atomic_write, write_with_opencv
 from vidstyle.paths import flush_to_disk
 from vidstyle.types import ImageArray
 
@@ -98,7 +103,7 @@ class Workspace:
             WorkspaceError: the workspace is locked by another process, or cannot be written.
             UsageError: the workspace contains frames of a job with another fingerprint.
         """
-        with translate_write_errors(self.directory):
+        with translate_disk_errors(self.directory):
             self.directory.mkdir(parents=True, exist_ok=True)
             with self._lock:
                 self._prepare()
@@ -108,15 +113,26 @@ class Workspace:
     def __exit__(self, exception_type: type[BaseException] | None, *_: object) -> None:
         """Releases the lock. Removes the workspace if the job failed before saving anything."""
         if exception_type is not None:
-            has_masks = any(self.directory.glob(f"{MASKS_DIRECTORY}/*/*.png"))
-            if not (self._has_frames() or has_masks):
-                self.remove()
+            with suppress(WorkspaceError):  # the job's own error is reported, and nothing deleted
+                if not (self._has_frames() or self._list(MASKS_DIRECTORY, "*")):
+                    self.remove()
         self._lock.release()
+
+    def _list(self, subdirectory: str, pattern: str) -> list[str]:
+        """Returns the sorted stems of the files in a subdirectory whose names match a pattern.
+
+        Raises:
+            WorkspaceError: the subdirectory exists but cannot be read, which `glob` would hide.
+        """
+        path = self.directory / subdirectory
+        with translate_disk_errors(path, "read"), suppress(FileNotFoundError):
+            return sorted(Path(name).stem for name in os.listdir(path) if fnmatch(name, pattern))
+        return []
 
     def _has_frames(self) -> bool:
         """Returns whether any frame is saved or encoded, also by another version of vidstyle."""
         frames = self.directory.glob("*/[0-9]*.png")
-        return any(frames) or bool(self.encoded_chunks())
+        return bool(self.finished_frames()) or any(frames)
 
     def _prepare(self) -> None:
         """Checks that saved frames have this job's fingerprint, or else empties the workspace.
@@ -144,7 +160,7 @@ class Workspace:
     def clear(self) -> None:
         """Deletes the workspace of an earlier run. Raises WorkspaceError if it is locked."""
         if self.directory.exists():
-            with translate_write_errors(self.directory):
+            with translate_disk_errors(self.directory):
                 self._lock.acquire()
                 self.remove()
 
@@ -167,12 +183,11 @@ class Workspace:
 
     def saved_frames(self) -> set[int]:
         """Returns the indices of the frames that exist as files."""
-        return {int(file.stem) for file in self.directory.glob("frames/[0-9]*.png")}
+        return {*map(int, self._list("frames", "[0-9]*.png"))}
 
     def encoded_chunks(self) -> list[range]:
         """Returns the range of frame indices of each encoded chunk, in ascending order."""
-        records = sorted(self.chunk_directory.glob("[0-9]*-[0-9]*.json"))
-        bounds = (map(int, record.stem.split("-")) for record in records)
+        bounds = (map(int, stem.split("-")) for stem in self._list("chunks", "[0-9]*-[0-9]*.json"))
         return [range(first, last + 1) for first, last in bounds]
 
     def finished_frames(self) -> set[int]:
@@ -187,15 +202,24 @@ class Workspace:
             WorkspaceError: the disk is full or not writable.
         """
         path = self.frame_file(index)
-        with translate_write_errors(path):
+        with translate_disk_errors(path):
             _write_png(path, image)
 
     def read_frame(self, index: int) -> ImageArray:
-        """Reads a saved frame. Raises MediaError if its file is missing or damaged."""
+        """Reads a saved frame, (H, W, 3).
+
+        Raises:
+            MediaError: the frame's file is missing or damaged.
+            WorkspaceError: the file cannot be read.
+        """
         file = self.frame_file(index)
-        with open_image(file) as image:
-            image.verify()  # decoding alone ignores the checksums
-        return read_image(file)
+        data = read_file(file)
+        try:
+            PngImageFile(BytesIO(data)).verify()  # OpenCV would print its errors
+        except (OSError, SyntaxError, ValueError, IndexError):
+            raise MediaError(f"{file} is missing or damaged") from None
+        pixels = np.frombuffer(data, np.uint8)
+        return np.asarray(cv2.imdecode(pixels, cv2.IMREAD_COLOR_RGB | cv2.IMREAD_ANYDEPTH))
 
     # Checkpoints ------------------------------------------------------------------------------
 
@@ -205,7 +229,7 @@ class Workspace:
 
     def find_checkpoints(self, frames: range) -> list[int]:
         """Returns the frame indices in `frames` that have a checkpoint, in ascending order."""
-        indices = (int(file.stem) for file in self.directory.glob("checkpoints/[0-9]*.npz"))
+        indices = map(int, self._list("checkpoints", "[0-9]*.npz"))
         return sorted(index for index in indices if index in frames)
 
     def load_checkpoint(self, frames: range) -> tuple[int, dict[str, Any]]:
@@ -214,13 +238,16 @@ class Workspace:
         Returns:
             The index of the first frame after the checkpoint, and the checkpoint's arrays. Without
             a checkpoint, the start of `frames` and an empty dict.
+
+        Raises:
+            WorkspaceError: a checkpoint cannot be read.
         """
         for index in reversed(self.find_checkpoints(frames)):
             path = self.checkpoint_file(index)
+            data = read_file(path)
             try:
-                with path.open("rb") as file:
-                    return index + 1, dict(np.load(file))
-            except MemoryError:
+                return index + 1, dict(np.load(BytesIO(data)))
+            except (MemoryError, ImportError):  # NumPy imports its ZIP reader on first use
                 raise
             except Exception:  # damaged files raise errors of many kinds
                 logger.warning("%s is damaged; resuming from an earlier frame", path)
@@ -238,7 +265,7 @@ class Workspace:
         """
         path = self.checkpoint_file(index)
         chunk_start = index - index % CHUNK_FRAMES
-        with translate_write_errors(path):
+        with translate_disk_errors(path):
             with atomic_write(path) as temporary:
                 np.savez(temporary, **arrays)
             for earlier in self.find_checkpoints(range(max(segment_start, chunk_start), index)):
@@ -264,16 +291,27 @@ class Workspace:
         Raises:
             WorkspaceError: the disk is full or not writable.
         """
-        with translate_write_errors(self.directory):
+        with translate_disk_errors(self.directory):
             _write_json(self._split_file(shot_start), starts)
 
     def split_frames(self) -> set[int]:
         """Returns the frame indices at which any shot of the job is split into segments."""
-        shot_starts = (int(file.stem) for file in self.directory.glob("splits/[0-9]*.json"))
+        shot_starts = map(int, self._list("splits", "[0-9]*.json"))
         return {index for shot_start in shot_starts for index in self.load_split(shot_start)}
 
     def _split_file(self, shot_start: int) -> Path:
         return self.directory / "splits" / f"{shot_start:07}.json"
+
+
+def read_file(path: Path) -> bytes:
+    """Returns the bytes of a file of a workspace, or no bytes if the file does not exist.
+
+    Raises:
+        WorkspaceError: the file cannot be read, which says nothing about its contents.
+    """
+    with translate_disk_errors(path, "read"), suppress(FileNotFoundError):
+        return path.read_bytes()
+    return b""
 
 
 def _write_png(path: Path, image: ImageArray) -> None:
@@ -288,8 +326,8 @@ def _write_json(path: Path, value: object) -> None:
 
 
 @contextmanager
-def translate_write_errors(path: Path) -> Iterator[None]:
-    """Re-raises lock timeouts and write errors as WorkspaceError."""
+def translate_disk_errors(path: Path, action: str = "write to") -> Iterator[None]:
+    """Re-raises lock timeouts and disk errors as WorkspaceError: "cannot `action` `path`"."""
     try:
         yield
     except Timeout:
@@ -302,7 +340,7 @@ def translate_write_errors(path: Path) -> Iterator[None]:
             raise
         reason = getattr(cause, "strerror", cause)
         raise WorkspaceError(
-            f"cannot write to {path}: {reason}; "
+            f"cannot {action} {path}: {reason}; "
             "saved frames are kept, so fix the problem and run the same "
             "command again to resume, or start over on another disk with --workspace"
         ) from None
