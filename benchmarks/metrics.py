@@ -49,7 +49,7 @@ from vidstyle.config.settings import RunSettings
 from vidstyle.errors import MediaError, UsageError, VidstyleError
 from vidstyle.flow.estimators import read_flow_file
 from vidstyle.media.images import read_image
-from vidstyle.media.source import open_pair
+from vidstyle.media.source import open_source
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.warp import out_of_view_mask, resize_flow
@@ -334,7 +334,9 @@ def report(arguments: argparse.Namespace) -> str:
     """Measures the files that the command line names."""
     if bool(arguments.flow) != bool(arguments.occlusions):
         raise UsageError("--flow and --occlusions need each other; give both directories")
-    source, stylized = open_pair(arguments.source, arguments.stylized, RunSettings())
+    source, stylized = open_source(arguments.source), open_source(arguments.stylized)
+    if stylized.info.kind != "video" or stylized.info.frames != source.info.frames:
+        stylized = open_source(arguments.stylized, RunSettings(fps=float(source.info.rate)))
     count, total = stylized.info.frames, source.info.frames
     if count > total:
         raise UsageError(

@@ -47,7 +47,7 @@ def make_inputs(argv):
         names = re.findall(r"[^ ]+\.jpg", word) if ": " in word else [word]
         for name in names:
             path = Path(name)
-            is_output = previous in ("-o", "--compare", "--export-keyframes")
+            is_output = previous in ("-o", "--export-keyframes")
             if not is_output and not name.startswith("-") and not path.exists():
                 make_input(path, name, argv)
         previous = word

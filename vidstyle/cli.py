@@ -93,12 +93,6 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     add_boolean("-y", "--overwrite", help="replace the output if it exists")
     add_boolean("--preview", help="compare presets or styles on one frame")
     add(
-        "--compare",
-        metavar="FILE",
-        type=to_path,
-        help="also write the input and the output side by side to FILE",
-    )
-    add(
         "--export-keyframes",
         metavar="DIR",
         type=to_path,
@@ -299,8 +293,6 @@ def _dispatch(arguments: argparse.Namespace, progress: Progress) -> str:
         return _run_keyframe_export(arguments, settings)
     if arguments.output:
         return _run_stylization(arguments, settings, progress)
-    if arguments.compare and arguments.styles:  # the second path is an existing stylized output
-        return _run_comparison(arguments, settings, arguments.styles[0], progress)
     raise UsageError(
         "no output given; use -o, as in vidstyle clip.mp4 style.jpg -o out.mp4, or --preview"
     )
@@ -354,20 +346,9 @@ def _run_studio(argv: Sequence[str]) -> None:
 
 def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress: Progress) -> str:
     """Stylizes one input, or with `--batch` a directory of inputs, and returns a summary."""
-    from vidstyle.media.encode import check_no_overlap, check_output
-    from vidstyle.media.sequences import written_paths
     from vidstyle.pipeline.batch import stylize_batch
-    from vidstyle.pipeline.job import Job
     from vidstyle.pipeline.run import stylize
 
-    if arguments.compare:  # fail now rather than after hours of stylization
-        if arguments.batch:
-            raise UsageError("--compare: cannot be combined with --batch")
-        job = Job.create(arguments.source, arguments.styles, arguments.output, settings)
-        outputs = [*job.outputs, *filter(None, [arguments.loss_log])]
-        info = job.open_source().info
-        check_no_overlap(written_paths(arguments.compare, job.source), job.inputs + outputs)
-        check_output(arguments.compare, settings.encode, arguments.overwrite, info, "--compare")
     start_time = time.monotonic()
     run = stylize_batch if arguments.batch else partial(stylize, loss_log=arguments.loss_log)
     result = run(
@@ -384,28 +365,7 @@ def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress
     written = arguments.output
     if isinstance(result, list):  # a batch skips complete outputs
         written = f"{len(result)} output{'' if len(result) == 1 else 's'} to {written}"
-    summary = f"Wrote {written} in {format_duration(time.monotonic() - start_time)}."
-    if arguments.compare:
-        summary += " " + _run_comparison(arguments, settings, Path(arguments.output), progress)
-    return summary
-
-
-def _run_comparison(
-    arguments: argparse.Namespace, settings: Settings, stylized: Path, progress: Progress
-) -> str:
-    """Writes the input and the `stylized` output side by side, and returns a summary."""
-    from vidstyle.pipeline.compare import compare
-
-    compare(
-        arguments.source,
-        stylized,
-        arguments.compare,
-        settings,
-        arguments.overwrite,
-        progress,
-        arguments.styles,
-    )
-    return f"Wrote the comparison to {arguments.compare}."
+    return f"Wrote {written} in {format_duration(time.monotonic() - start_time)}."
 
 
 def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import numpy as np
@@ -10,14 +12,30 @@ import numpy.typing as npt
 
 from tests.clips import moving
 from vidstyle.config.settings import EncodeSettings, RunSettings
-from vidstyle.media.encode import check_output, write_frames
+from vidstyle.media.encode import check_output, join_chunks, write_chunk
 from vidstyle.media.source import open_source
-from vidstyle.types import Frame
+from vidstyle.types import Frame, MediaInfo
 
 
 def read(path: Path, **run: Any) -> list[Frame]:
     """Returns all frames of an input."""
     return list(open_source(path, RunSettings(**run)).frames())
+
+
+def write_frames(
+    path: Path, frames: Iterable[Frame], info: MediaInfo, encode: EncodeSettings
+) -> None:
+    """Writes frames to a video, an image or an image sequence, as a job of one chunk does."""
+    times = []
+
+    def record_times() -> Iterator[Frame]:
+        for frame in frames:
+            times.append(frame.time)
+            yield frame
+
+    with TemporaryDirectory() as directory:
+        files = write_chunk(Path(directory), path.stem, path, record_times(), info, encode)
+        join_chunks(path, files, times, info)
 
 
 def convert(

@@ -13,7 +13,7 @@ import numpy as np
 import pytest
 
 from tests.clips import make_clip, moving, quadrants, read_frames, read_times
-from tests.media.helpers import convert, matches_frame, mean_abs_error, read
+from tests.media.helpers import convert, matches_frame, mean_abs_error, read, write_frames
 from tests.scenes import procedural_image
 from vidstyle.config.settings import EncodeSettings, RunSettings
 from vidstyle.errors import MediaError, UsageError
@@ -22,7 +22,6 @@ from vidstyle.media.encode import (
     check_output,
     output_kind,
     output_path,
-    write_frames,
 )
 from vidstyle.media.images import flatten_alpha, read_style
 from vidstyle.media.source import open_source

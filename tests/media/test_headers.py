@@ -14,10 +14,10 @@ import pytest
 from PIL import Image, ImageCms, PngImagePlugin
 
 from tests.clips import make_clip, moving, read_frames, read_times
-from tests.media.helpers import convert
+from tests.media.helpers import convert, write_frames
 from vidstyle.config.settings import EncodeSettings, RunSettings
 from vidstyle.errors import UsageError
-from vidstyle.media.encode import check_output, write_frames
+from vidstyle.media.encode import check_output
 from vidstyle.media.source import open_source
 
 

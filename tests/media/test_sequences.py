@@ -11,10 +11,9 @@ import pytest
 from PIL import Image
 
 from tests.clips import make_clip, moving
-from tests.media.helpers import convert, matches_frame, read
+from tests.media.helpers import convert, matches_frame, read, write_frames
 from vidstyle.config.settings import EncodeSettings, RunSettings
 from vidstyle.errors import MediaError, UsageError
-from vidstyle.media.encode import write_frames
 from vidstyle.media.images import read_image, write_image
 from vidstyle.media.source import open_source
 from vidstyle.types import Frame

@@ -145,11 +145,6 @@ USAGE_ERRORS = {
     "clip.mp4 style.jpg -o a.mp4 --init clip.mp4": "--init: clip.mp4: not an image; choose content",
     "clip.mp4 style.jpg -o a.mp4 --workspace notes.txt": "--workspace: cannot write to notes.txt",
     "clip.mp4 notes.txt -o a.mp4": "notes.txt: a style must be an image",
-    "clip.mp4 style.jpg -o a.mp4 --compare style.jpg": "style.jpg is also an input",
-    "clip.mp4 style.jpg -o a.mp4 --compare black.png": "black.png already exists",
-    "clip.mp4 style.jpg -o a.mp4 --compare b.png": "b.png: this format holds only one frame",
-    "clip.mp4 style.jpg -o a.mp4 --compare a.mp4 -y": "a.mp4 is also an input of this job",
-    "clip.mp4 clips/one.mp4 --compare clip.mp4 -y": "clip.mp4 is also an input of this job",
     "clip.mp4 style.jpg -o a.mp4 --sise 32": "unknown flag --sise; did you mean --size?",
     "clip.mp4 style.jpg -o a.mp4 --invert-mask": "did you mean --mask-invert?",
     "studio clip.mpf": "clip.mpf: no such file; check the path",
@@ -211,12 +206,11 @@ def test_usage_errors_and_unreadable_files_are_reported_before_torch_is_imported
 
 
 @pytest.mark.slow
-def test_stylization_comparison_and_quiet_batch(files, capsys):
-    command = ["clip.mp4", "style.jpg", "-o", "stylized.mp4", "--compare", "both.mp4"]
+def test_stylization_and_quiet_batch(files, capsys):
+    command = ["clip.mp4", "style.jpg", "-o", "stylized.mp4"]
     assert cli.main([*command, *FEW_STEPS]) == 0
     assert capsys.readouterr().out.startswith("Wrote stylized.mp4 in ")
     assert len(read_frames(Path("stylized.mp4"))) == 2
-    assert len(read_frames(Path("both.mp4"))) == 2
     capsys.readouterr()
     assert cli.main(["clips", "style.jpg", "-o", "stylized", "--batch", "--quiet", *FEW_STEPS]) == 0
     assert capsys.readouterr() == ("", "")

@@ -53,9 +53,7 @@ def contents():
         "photo.png style.png --init mask.png -o mask.png",
         "photo.png --keyframes photo.preview.png -o photo.preview.png",
         "photo.png a.png.vidstyle/0/style.png -o a.png --fresh",
-        "photo.png style.png -o b.png --compare style.png",
         "photo.png style.png -o b.png --config custom.toml --loss-log custom.toml",
-        "shot/%03d.png link/%03d.png --compare shot",
         "photo.png style.png --mask photo.preview.png --preview",
         "shot/%03d.png --export-keyframes shot",
         "shot style.png --batch -o out",
@@ -66,9 +64,6 @@ def contents():
         "shot style.png --config toml/000.png --batch -o toml",
         "photo.png style.png --config toml/000.png --preview -o toml/000.png",
         "photo.png style.png --preset draft,toml/000.png --preview -o toml/000.png",
-        "photo.png take10.png --mask mask.png --compare mask.png",
-        "photo.png take10.png style.png --compare style.png",
-        "photo.png take10.png --preset toml/000.png --compare toml/000.png",
     ],
 )
 def test_input_is_never_overwritten(command, overwrite, capsys):
@@ -110,20 +105,12 @@ def test_output_cannot_replace_the_settings_file(function):
             function("shot", "style.png", "toml", overwrite=True, **options)
 
 
-def test_comparison_cannot_replace_an_input_of_a_batch(capsys):
-    make_clip(Path("shot/a.mkv"), 1)
-    argv = ["shot", "style.png", "--batch", "-o", "new", "--compare", "shot/a.mkv", "-y"]
-    assert cli.main(argv) == 2
-    assert "--compare: cannot be combined with --batch" in capsys.readouterr().err
-
-
 @pytest.mark.parametrize(
     ("source", "flag", "name"),
     [
         ("clip.mkv", "-o", "clip.mp4"),
         ("photo.png", "-o", "photo.png"),
         ("take1%d.png", "-o", "stylized.mp4"),
-        ("photo.png", "--compare", "style.png"),
     ],
 )
 def test_error_for_a_directory_with_files_offers_a_file_in_it(source, flag, name, capsys):

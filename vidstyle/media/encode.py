@@ -11,7 +11,7 @@ import errno
 import logging
 import os
 import shutil
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from fractions import Fraction
@@ -101,16 +101,13 @@ def output_kind(path: Path) -> MediaKind:
     )
 
 
-def check_output(
-    path: Path, encode: EncodeSettings, overwrite: bool, info: MediaInfo, flag: str = "-o"
-) -> None:
+def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: MediaInfo) -> None:
     """Checks that the frames of a source can be written to the output `path`.
 
     Logs a warning that names the parts of the source, such as audio, that the output will lack.
 
     Args:
         info: the properties of the source.
-        flag: the command-line flag that gave `path`, for the suggestion in an error message.
 
     Raises:
         UsageError: the output exists and `overwrite` is false, the output's directory is not
@@ -122,7 +119,7 @@ def check_output(
     if path.suffix.lower() == ".exr":
         import_openexr()
     if kind == "frames":
-        example = f"{flag} {_suggest_file(path, info)}" if path.is_dir() else ""
+        example = f"-o {_suggest_file(path, info)}" if path.is_dir() else ""
         check_sequence_output(path, overwrite, example)
         if has_variable_rate(info):
             logger.warning(
@@ -226,38 +223,6 @@ def _check_video(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
 
 
 # Writing --------------------------------------------------------------------------------------
-
-
-def write_frames(
-    path: Path, frames: Iterable[Frame], info: MediaInfo, encode: EncodeSettings
-) -> None:
-    """Writes frames to a video, an image or an image sequence, in a single chunk.
-
-    An existing output is replaced, unless iterating over `frames` raises an exception.
-
-    Args:
-        path: the output, which must have passed `check_output`.
-        frames: all frames of the output, at the size given in `info`.
-        info: the properties of the source.
-
-    Raises:
-        MediaError: the output cannot be written.
-    """
-    times = []
-
-    def record_times() -> Iterator[Frame]:
-        for frame in frames:
-            times.append(frame.time)
-            yield frame
-
-    parent = final_path(path, "frame").parent  # on the output's disk, so that files can be renamed
-    try:
-        parent.mkdir(parents=True, exist_ok=True)
-        with TemporaryDirectory(prefix=".vidstyle-", dir=parent) as directory:
-            files = write_chunk(Path(directory), path.stem, path, record_times(), info, encode)
-            join_chunks(path, files, times, info)
-    except OSError as error:
-        raise MediaError(f"cannot write to {path}: {error}") from error
 
 
 def write_chunk(

@@ -86,23 +86,6 @@ def open_source(path: Path, run: RunSettings = _WHOLE_INPUT) -> Source:
     return Source(path, kind, run)
 
 
-def open_pair(source: Path, result: Path, run: RunSettings) -> tuple[Source, Source]:
-    """Opens an input and its stylized result, so that their frames correspond.
-
-    Returns:
-        The range of `source` that `run` selects, and the whole `result`, aligned with that range.
-
-    Raises:
-        UsageError: a path does not exist, or the range contains no frame.
-        MediaError: the input or the result cannot be read.
-    """
-    original = open_source(source, run)
-    stylized = open_source(result)
-    if stylized.info.kind != "video" or stylized.info.frames != original.info.frames:
-        stylized = open_source(result, RunSettings(fps=float(original.info.rate)))
-    return original, stylized
-
-
 class Source:
     """The selected frames of a video, an animation, an image or an image sequence.
 

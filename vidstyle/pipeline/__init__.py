@@ -12,6 +12,6 @@ ranges of frames), which are finally joined. Read `run` first.
 - `encoder`, `chunks`: composite and encode the saved frames, then verify and join the chunks.
 - `batch`: runs one job per input in a directory.
 - `cluster`: stylizes segments in parallel with Ray.
-- `preview`, `compare`: write a contact sheet of presets or styles, and a side-by-side comparison.
+- `preview`: writes a contact sheet of presets or styles.
 - `loss_log`: writes the loss terms of each optimiser step.
 """
