@@ -15,11 +15,12 @@ Output:
 
 - `encode`: validation of output paths, and writing in chunks (runs of consecutive frames).
 - `video`: encoding of video chunks, and joining of the chunks without re-encoding.
+- `animation`: writing of animated GIF, WebP and PNG files.
 - `tracks`: copying of audio, subtitles and metadata from the source video to the output.
 
 Used for both:
 
-- `images`, `exr`: single image files, and writing of animations.
+- `images`, `exr`: single image files.
 - `sequences`: the file names of image sequences.
 - `color`: conversion between sRGB and YUV, wide gamut, HDR or linear light.
 - `diagnostics`: capture of the messages that FFmpeg and the image libraries print.

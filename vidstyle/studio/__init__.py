@@ -10,6 +10,7 @@ Read `state` first. This module starts the server.
 - `parameters`: the values of the controls, and their translation into jobs.
 - `selection`: the objects that the user has selected, and their tracked masks.
 - `tasks`: the background tasks, which preview one frame or stylize the whole input.
+- `estimate`: the run time of the whole input, estimated from the preview.
 """
 
 from __future__ import annotations
