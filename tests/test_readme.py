@@ -103,8 +103,6 @@ def check_outputs(argv):
     assert result.shape == expected.shape, argv
     assert np.abs(result - expected).mean() > MIN_CHANGE_LEVELS, argv
     assert result.std(axis=(1, 2)).min() > 0, argv
-    if arguments.loss_log:
-        assert len(Path(arguments.loss_log).read_text(encoding="utf-8").splitlines()) > 1
 
 
 @pytest.mark.parametrize("page", ["README.md", "docs/presets.md", "docs/recipes.md"])

@@ -112,13 +112,6 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
         type=int,
         help="stylize N shots or parts of shots in parallel, with Ray",
     )
-    loss_log_help = "write the loss terms of every optimiser step as CSV"
-    add(
-        "--loss-log",
-        metavar="FILE",
-        type=to_path,
-        help=loss_log_help if full_help else argparse.SUPPRESS,
-    )
     add_boolean("-q", "--quiet", help="print errors only")
     add_boolean(
         "-v", "--verbose", help="log the device, the model, the shots and the time of each stage"
@@ -283,9 +276,6 @@ def configure_runtime() -> None:
 @translate_memory_errors()
 def _dispatch(arguments: argparse.Namespace, progress: Progress) -> str:
     """Runs the action that the flags select, and returns a summary for the user."""
-    if arguments.loss_log and (arguments.batch or arguments.preview):
-        flag = "--batch" if arguments.batch else "--preview"
-        raise UsageError(f"--loss-log: cannot be combined with {flag}")
     if arguments.preview:
         return _run_preview(arguments, progress)
     settings = settings_of(arguments, arguments.preset)
@@ -350,7 +340,7 @@ def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress
     from vidstyle.pipeline.run import stylize
 
     start_time = time.monotonic()
-    run = stylize_batch if arguments.batch else partial(stylize, loss_log=arguments.loss_log)
+    run = stylize_batch if arguments.batch else stylize
     result = run(
         arguments.source,
         arguments.styles,

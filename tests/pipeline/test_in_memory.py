@@ -458,9 +458,8 @@ def test_every_path_argument_is_read_alike(path, tmp_path, monkeypatch):
     photo, style = path("~/photo.png"), path("~/style.png")
     keywords = FAST | {"preset": path("~/a.toml")}
     stylizer = Stylizer(style, **keywords)
-    output = stylize(photo, style, path("~/out/a.png"), loss_log=path("~/a.csv"), **keywords)
+    output = stylize(photo, style, path("~/out/a.png"), **keywords)
     np.testing.assert_array_equal(stylizer(photo), read_stack(output)[0])
-    assert Path("a.csv").exists()
     outputs = stylize_batch(path("~/out"), style, path("~/batch"), **keywords)
     assert outputs == [tmp_path / "batch/a.png"]
     with pytest.raises(UsageError, match="expected an iterable of frames"):

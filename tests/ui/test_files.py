@@ -53,7 +53,6 @@ def contents():
         "photo.png style.png --init mask.png -o mask.png",
         "photo.png --keyframes photo.preview.png -o photo.preview.png",
         "photo.png a.png.vidstyle/0/style.png -o a.png --fresh",
-        "photo.png style.png -o b.png --config custom.toml --loss-log custom.toml",
         "photo.png style.png --mask photo.preview.png --preview",
         "shot/%03d.png --export-keyframes shot",
         "shot style.png --batch -o out",
@@ -81,7 +80,6 @@ def test_input_is_never_overwritten(command, overwrite, capsys):
         "photo.png style.png --mask=~/mask.png -o mask.png",
         "photo.png style.png --weights ~/mask.png -o mask.png",
         "photo.png --style-schedule 0s:~/style.png -o style.png",
-        "photo.png style.png -o b.png --config ~/custom.toml --loss-log ~/custom.toml",
     ],
 )
 def test_tilde_is_the_home_directory(command, tmp_path, monkeypatch, capsys):
@@ -89,12 +87,6 @@ def test_tilde_is_the_home_directory(command, tmp_path, monkeypatch, capsys):
         monkeypatch.setenv(variable, str(tmp_path))
     assert cli.main(command.split()) == 2
     assert "is also an input" in capsys.readouterr().err
-
-
-def test_loss_log_cannot_replace_the_preset():
-    path = "custom.toml"
-    with pytest.raises(UsageError, match="is also an input"):
-        stylize("photo.png", "style.png", "b.png", preset=path, loss_log=path, overwrite=True)
 
 
 @pytest.mark.parametrize("function", [stylize, stylize_batch])

@@ -69,7 +69,6 @@ def test_scan_is_reduced_while_it_is_read(case, monkeypatch):
         "a.png a.png -o {} --preview",
         "a.png a.png -o o.png --mask {}",
         "a.png a.png -o o.png --init {}",
-        "a.png a.png -o o.png --loss-log {}",
         "a.png --export-keyframes {}",
         "{} a.png -o out --batch",
         "studio {}",

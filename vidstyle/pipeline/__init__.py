@@ -13,5 +13,4 @@ ranges of frames), which are finally joined. Read `run` first.
 - `batch`: runs one job per input in a directory.
 - `cluster`: stylizes segments in parallel with Ray.
 - `preview`: writes a contact sheet of presets or styles.
-- `loss_log`: writes the loss terms of each optimiser step.
 """

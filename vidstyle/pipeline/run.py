@@ -9,14 +9,12 @@ from typing import TYPE_CHECKING, Any
 
 from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings
-from vidstyle.errors import UsageError, WorkspaceError, translate_memory_errors
-from vidstyle.media.encode import check_no_overlap
-from vidstyle.paths import PathLike, to_path
+from vidstyle.errors import WorkspaceError, translate_memory_errors
+from vidstyle.paths import PathLike
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.job import Job, check_workers
-from vidstyle.pipeline.loss_log import LossLog
 from vidstyle.pipeline.workspace import Workspace
-from vidstyle.progress import Progress, Step, record_stage_times
+from vidstyle.progress import Progress, record_stage_times
 
 if TYPE_CHECKING:
     from vidstyle.pipeline.inputs import JobInputs
@@ -41,7 +39,6 @@ def stylize(
     keep_workspace: bool = False,
     progress: Progress | None = None,
     workers: int | None = None,
-    loss_log: PathLike | None = None,
     **keywords: Any,
 ) -> Path:
     """Stylizes a video, an image or an image sequence, and writes the result.
@@ -66,8 +63,6 @@ def stylize(
         progress: receives progress events and intermediate images.
         workers: the number of shots, or segments of long shots, to stylize in parallel. Requires
             Ray.
-        loss_log: a CSV file for the weighted loss terms of every optimiser step. A resumed job
-            appends to the file. Cannot be combined with `workers`.
         **keywords: settings, named like the flags: `style_scale=2` for `--style-scale 2`.
 
     Returns:
@@ -83,20 +78,7 @@ def stylize(
     job = Job.create(source, styles, output, resolve_settings(stylize, settings, preset, keywords))
     job.check(overwrite or (not fresh and Workspace(job.workspace_directory).move_marker.exists()))
     check_workers(workers)
-    log = None
-    if loss_log is not None:
-        if workers is not None:
-            raise UsageError("--loss-log: cannot be combined with --workers")
-        log_path = to_path(loss_log, "--loss-log")
-        check_no_overlap([*job.outputs, log_path], job.inputs)
-        log = LossLog(log_path, job, overwrite, resume=not fresh)
     progress = progress or Progress()
-
-    def on_step(step: Step) -> None:
-        if log is not None:
-            log.step(step)
-        progress.step(step)
-
     with record_stage_times(), closing(progress), ExitStack() as stack:
         progress.stage("starting")
         from vidstyle.device import default_torch_state
@@ -106,7 +88,7 @@ def stylize(
         stack.enter_context(default_torch_state())
         if not fresh:
             job = job.with_saved_model()
-        inputs = JobInputs(on_local_device(job) if workers else job, on_step)
+        inputs = JobInputs(on_local_device(job) if workers else job, progress.step)
         workspace = job.workspace()
         if fresh:
             workspace.clear()
@@ -117,8 +99,6 @@ def stylize(
         with workspace:
             chunks = ChunkStore(job, inputs.source.info, keep_workspace)
             chunks.prepare()
-            if log is not None:
-                log.start()
             _complete_chunks(inputs, chunks, progress)
             progress.stage("joining the chunks")
             chunks.join(inputs.source.times)
