@@ -45,8 +45,6 @@ class ChunkEncoder:
         self._current_chunk: range | None = None
         self._backlog_frames = 0
         self._is_cancelled = False
-        self._content_frames: Iterator[Frame] = iter(())
-        self._next_content_index: int | None = None
 
     def __enter__(self) -> Self:
         return self
@@ -154,16 +152,9 @@ class ChunkEncoder:
             return replace(frame, image=composite(stylized, frame, masks, settings))
 
         # The schedule is stateful, so the masks are read on this thread.
-        items = ((frame, self._schedule.composite_masks(frame)) for frame in self._decode(chunk))
+        frames = islice(self._inputs.source.frames(chunk.start), len(chunk))
+        items = ((frame, self._schedule.composite_masks(frame)) for frame in frames)
         return parallel_map(read_and_composite, items)
-
-    def _decode(self, chunk: range) -> Iterator[Frame]:
-        """Yields a chunk's content frames. Consecutive chunks share a decoder, to avoid seeking."""
-        if self._next_content_index != chunk.start:
-            self._content_frames = self._inputs.source.frames(chunk.start)
-        self._next_content_index = None
-        yield from islice(self._content_frames, len(chunk))
-        self._next_content_index = chunk.stop
 
     def _read_frame(self, index: int) -> ImageArray:
         try:
