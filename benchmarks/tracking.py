@@ -44,7 +44,7 @@ def make_reference(source: Source, settings: Settings, directory: Path) -> None:
     device = resolve_device(settings.run.device)
     model = load_model(device, REFERENCE_SIDE_PX)
     info = source.info
-    points = torch.tensor([[p.x / info.width, p.y / info.height] for p in settings.mask.select])
+    points = torch.tensor([[p.x / info.width, p.y / info.height] for p in settings.mask.points])
     prompt = {
         "point_coords": REFERENCE_SIDE_PX * points[None, None],
         "point_labels": torch.ones(1, 1, len(points), dtype=torch.int32),
@@ -54,7 +54,8 @@ def make_reference(source: Source, settings: Settings, directory: Path) -> None:
     session.obj_with_new_inputs = [0]
     directory.mkdir(parents=True, exist_ok=True)
     for frame in source.frames():
-        logits = model(session, frame=preprocess(model, frame.rgb)).pred_masks[0, 0].cpu().numpy()
+        image = preprocess(frame.rgb, (model.image_size,) * 2, model.device)
+        logits = model(session, frame=image).pred_masks[0, 0].cpu().numpy()
         mask = resize(logits, size_of(frame.rgb), "bilinear") > 0
         write_mask(directory / frame_name(frame.index), mask.astype(np.float32))
 

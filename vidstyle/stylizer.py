@@ -71,10 +71,13 @@ from vidstyle.temporal.composite import composite
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.driver import stylize_shot
 from vidstyle.temporal.style_schedule import StyleSchedule
+from vidstyle.tracking.named import track_named
+from vidstyle.tracking.segment import matte
 from vidstyle.types import (
     FloatArray,
     Frame,
     ImageArray,
+    Mask,
     MaskReader,
     Size,
     to_uint8,
@@ -90,7 +93,6 @@ _FILE_SETTINGS = (
     "--style-schedule",
     "--style-fade",
     "--keyframes",
-    "--select",
     "--mask-track",
     "--loop",
     "--codec",
@@ -143,6 +145,10 @@ class Stylizer:
         for info in flag_table():
             if info.flag in _FILE_SETTINGS and info.value_in(settings) != info.default:
                 raise UsageError(f"{info.flag}: applies only to files; use vidstyle.stylize")
+        if settings.mask.points:
+            raise UsageError(
+                "--select: pixels apply only to files; use a name, or vidstyle.stylize"
+            )
         if None in _cut_indices(settings):
             raise UsageError("--cuts: frames in memory have no times; use '48f'")
         for path in settings.mask.paths:
@@ -196,7 +202,7 @@ class Stylizer:
                 adapt to new content, and tells a flash from a lamp.
             mask: a mask that is 1 where the style applies, bool or in [0, 1]: (H, W) for all
                 frames, or (T, H, W) for each frame. A list has one mask per style, or one fewer,
-                in which case the last style fills the rest. Overrides the settings' mask files.
+                in which case the last style fills the rest. Overrides the settings' masks.
             keyframes: frame index → hand-painted image, which is propagated through its shot.
                 Transparent parts show the frame.
             on_step: a callback that receives a `vidstyle.progress.Step` after every optimiser
@@ -230,6 +236,7 @@ class Stylizer:
         """Yields each image stylized and composited, in the type and dtype of the input."""
         restorers: deque[Restorer] = deque()
         user_keyframes = {index: to_pixels(image)[0] for index, image in (keyframes or {}).items()}
+        frames: Iterator[Frame]
         frames, ahead = tee(self._read_frames(images, is_still, fps, restorers, user_keyframes))
         first = next(ahead, None)
         if first is None:
@@ -237,12 +244,17 @@ class Stylizer:
         stylizer = self.recolored(chain([first], ahead))
         del ahead  # or `tee` would keep every frame
         masks = self._open_masks(mask, size_of(first.image))
+        mattes: dict[int, Mask] = {}
+        if self._settings.mask.names and not masks:
+            frames = self._select_by_name(frames, mattes)
+            masks = [lambda frame: mattes[frame.index]]
         schedule = StyleSchedule(self._settings, len(self._styles), masks)
         context = stylizer.shot_context(schedule, user_keyframes, on_step)
         for shot in split_shots(frames):
             for result in stylize_shot(shot.frames, context):
                 frame = result.frame
                 coverage = schedule.composite_masks(frame)
+                mattes.pop(frame.index, None)
                 rgb = composite(result.image, frame, coverage, self._settings)
                 yield restorers.popleft()(stack_alpha(replace(frame, image=rgb)))
         if unused := [index for index in user_keyframes if not 0 <= index <= frame.index]:
@@ -417,6 +429,16 @@ class Stylizer:
                 section=sum(index >= (cut or 0) for cut in _cut_indices(self._settings)),
                 detect_cuts="none" not in self._settings.run.cuts,
             )
+
+    def _select_by_name(self, frames: Iterator[Frame], mattes: dict[int, Mask]) -> Iterator[Frame]:
+        """Yields each frame, once the matte of the selected classes is in `mattes` by index."""
+        names, is_found = self._settings.mask.names, False
+        for frame, mask in track_named(frames, names, self._device):
+            mattes[frame.index] = matte(frame.rgb, mask)
+            is_found = is_found or mask.any()
+            yield frame
+        if not is_found:
+            logger.warning("--select: found no %s", " or ".join(names))
 
     def _open_masks(self, mask: Masks, size: Size) -> list[MaskReader]:
         """Returns a reader for each given mask, or else for each mask file of the settings."""

@@ -109,6 +109,26 @@ def device_input() -> Any:
     )
 
 
+def selection_inputs() -> list[Any]:
+    """Returns the inputs that select objects by name. They come last, like the device."""
+    return [
+        io.String.Input(
+            "select",
+            INPUT_LABELS["--select"],
+            optional=True,
+            default="",
+            tooltip="Objects to stylize, instead of a mask: person, or dog, cat (classes of COCO).",
+        ),
+        io.Boolean.Input(
+            "invert",
+            INPUT_LABELS["--mask-invert"],
+            optional=True,
+            default=False,
+            tooltip="Stylize everything except the mask or the selected objects.",
+        ),
+    ]
+
+
 def start_node() -> ProgressCallback:
     """Frees GPU memory, and returns a callback that shows progress and a preview on the node.
 
@@ -158,7 +178,7 @@ class StylizeVideo(io.ComfyNode):
             node_id="VidstyleStylizeVideo",
             display_name="Stylize Video",
             category="vidstyle",
-            inputs=[video, *common_inputs(), device_input()],
+            inputs=[video, *common_inputs(), device_input(), *selection_inputs()],
             outputs=[io.Video.Output(display_name="stylized")],
             description="Transfers the style of an image to a video. The result is temporally "
             "consistent and keeps the audio.",
@@ -201,7 +221,7 @@ class StylizeImages(io.ComfyNode):
             node_id="VidstyleStylizeImages",
             display_name="Stylize Images",
             category="vidstyle",
-            inputs=[images, *common_inputs(), as_video, device_input(), fps],
+            inputs=[images, *common_inputs(), as_video, device_input(), fps, *selection_inputs()],
             outputs=[io.Image.Output(display_name="stylized")],
             description="Transfers the style of an image to a batch of images, either "
             "independently or as temporally consistent video frames.",

@@ -36,6 +36,8 @@ INPUT_LABELS = {
     "--preserve-color": "preserve colours",
     "--strength": "strength",
     "--mask": "mask",
+    "--select": "select",
+    "--mask-invert": "invert mask",
     "--device": "device",
     "--size": "output size",
     "--style-scale": "style scale",
@@ -184,6 +186,8 @@ def _parse_inputs(
     strength: float = 1,
     preserve_color: float = 0,
     size: int = 0,
+    select: str = "",
+    invert: bool = False,
 ) -> tuple[list[torch.Tensor], list[torch.Tensor], vidstyle.Settings]:
     """Returns the styles, (H, W, 3), the MASK of each style that has one, and the settings.
 
@@ -194,6 +198,8 @@ def _parse_inputs(
             frame, which is then tracked.
         weight, scale: factors applied to the preset's `style.weight` and `style.scale`.
         size: longest side of the output in pixels. 0 keeps the input size.
+        select: class names, separated by commas, whose objects form the mask.
+        invert: whether to stylize what lies outside the mask.
     """
     second_styles = [] if second_style is None else [*second_style]
     masks = []
@@ -202,11 +208,14 @@ def _parse_inputs(
             raise UsageError("second style: must be a single image when a mask is given")
         if not mask.any():
             raise UsageError("mask: the mask is entirely black; mark the region to stylize")
+        if select.strip():
+            raise UsageError("select: cannot be combined with a mask; use one of them")
         masks = [mask.clamp(0, 1)] * len(style)
     base = vidstyle.Settings.preset(preset)
     overrides: dict[str, dict[str, Any]] = {
         "style": {"weight": weight * base.style.weight, "scale": scale * base.style.scale},
         "color": {"strength": strength, "preserve": preserve_color},
+        "mask": {"select": [*filter(str.strip, select.split(","))], "invert": invert},
         "run": {"size": size or None},
     }
     return [*style, *second_styles], masks, vidstyle.Settings.preset(preset, overrides)

@@ -97,17 +97,9 @@ def test_output_cannot_replace_the_settings_file(function):
             function("shot", "style.png", "toml", overwrite=True, **options)
 
 
-@pytest.mark.parametrize(
-    ("source", "flag", "name"),
-    [
-        ("clip.mkv", "-o", "clip.mp4"),
-        ("photo.png", "-o", "photo.png"),
-        ("take1%d.png", "-o", "stylized.mp4"),
-    ],
-)
-def test_error_for_a_directory_with_files_offers_a_file_in_it(source, flag, name, capsys):
-    assert cli.main([source, "style.png", flag, "full"]) == 2
-    assert f"{flag} {Path('full', name)}" in capsys.readouterr().err
+def test_error_for_a_directory_with_files_offers_a_file_in_it(capsys):
+    assert cli.main(["clip.mkv", "style.png", "-o", "full"]) == 2
+    assert "such as a file in that directory" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("output", [".", "shot/new%03d.png", "shot/new"])

@@ -40,7 +40,7 @@ def _argparse_options(info: FlagInfo) -> dict[str, Any]:
     if info.key == "keyframes":  # one value per flag, so that a positional STYLE can follow
         return {"action": "append", "metavar": "PATH"}
     if info.key == "select":
-        return {"action": "append", "metavar": "X,Y"}
+        return {"action": "append", "metavar": "NAME|X,Y"}
     if info.key == "preserve":  # `expand_bare_flags` supplies a missing amount
         return {"metavar": "AMOUNT", "nargs": "?"}
     if info.key == "workspace":

@@ -28,6 +28,7 @@ from pydantic import (
 )
 from pydantic.types import PathType
 
+from vidstyle.config.classes import parse_class_name
 from vidstyle.config.loading import describe_error, preset_file, preset_values
 from vidstyle.errors import UsageError
 from vidstyle.paths import PathLike, expand_path, is_path, to_path
@@ -102,17 +103,15 @@ class Pixel:
     y: int
 
     @classmethod
-    def parse(cls, value: object) -> Self:
-        """Parses the coordinates X,Y from a string such as `320,180` or from a pair of integers.
+    def parse(cls, value: object) -> Self | str:
+        """Parses a value of `--select`: X,Y as a string or a pair of integers, or a class name.
 
         Raises:
-            ValueError: the value is not a pair of non-negative integers.
+            ValueError: the value is neither a pair of non-negative integers nor a known name.
         """
         text = ",".join(map(str, value)) if isinstance(value, tuple | list) else str(value)
         match = re.fullmatch(r"([0-9]{1,9}), *([0-9]{1,9})", text)
-        if match is None:
-            raise ValueError(f"{text!r} is not a position; use X,Y in pixels, such as 320,180")
-        return cls(int(match[1]), int(match[2]))
+        return cls(int(match[1]), int(match[2])) if match else parse_class_name(text)
 
     def __str__(self) -> str:
         return f"{self.x},{self.y}"
@@ -359,11 +358,12 @@ class MaskSettings(_Section):
         "mask image, video or directory that is white where a style applies; give one mask per "
         "STYLE, or one fewer to let the last style fill the rest",
     )
-    select: tuple[Annotated[Pixel, PlainValidator(Pixel.parse)], ...] = _setting(
+    select: tuple[Annotated[Pixel | str, PlainValidator(Pixel.parse)], ...] = _setting(
         (),
         "--select",
-        "stylize and track the object at this pixel, instead of using --mask. X,Y refers to the "
-        "frame at --start, at the input's size. Repeat the flag for more parts or objects",
+        "stylize and track objects, instead of using --mask: all of a class, such as person, dog "
+        "or car, or the one at the pixel X,Y of the frame at --start, at the input's size. Repeat "
+        "the flag for more",
     )
     invert: bool = _setting(
         False,
@@ -394,8 +394,18 @@ class MaskSettings(_Section):
 
     @property
     def count(self) -> int:
-        """The number of masks. All points of `select` together count as one mask."""
+        """The number of masks. All values of `select` together count as one mask."""
         return len(self.paths) + bool(self.select)
+
+    @property
+    def points(self) -> list[Pixel]:
+        """The values of `select` that are pixels."""
+        return [value for value in self.select if isinstance(value, Pixel)]
+
+    @property
+    def names(self) -> list[str]:
+        """The values of `select` that are class names."""
+        return [value for value in self.select if isinstance(value, str)]
 
     @property
     def tracks_objects(self) -> bool:

@@ -119,8 +119,7 @@ def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: Medi
     if path.suffix.lower() == ".exr":
         import_openexr()
     if kind == "frames":
-        example = f"-o {_suggest_file(path, info)}" if path.is_dir() else ""
-        check_sequence_output(path, overwrite, example)
+        check_sequence_output(path, overwrite)
         if has_variable_rate(info):
             logger.warning(
                 "%s: images cannot keep the variable frame rate of %s; to stay in sync, set --fps",
@@ -138,13 +137,6 @@ def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: Medi
         )
     if has_container(info):
         _warn_about_losses(path, info)
-
-
-def _suggest_file(directory: Path, info: MediaInfo) -> Path:
-    """Returns an output file in a directory, named after the source if possible."""
-    suffix = ".png" if info.kind == "image" else ".mp4"
-    file = directory / f"{info.path.absolute().stem}{suffix}"
-    return file.with_stem("stylized") if file.exists() or is_sequence(file) else file
 
 
 def _warn_about_losses(path: Path, info: MediaInfo) -> None:

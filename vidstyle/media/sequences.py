@@ -118,11 +118,8 @@ def _numbered_files(path: Path) -> dict[int, Path]:
 # Writing --------------------------------------------------------------------------------------
 
 
-def check_sequence_output(path: Path, overwrite: bool, example: str = "") -> None:
+def check_sequence_output(path: Path, overwrite: bool) -> None:
     """Checks that frames can be written to a directory or a numbered sequence.
-
-    Args:
-        example: an alternative output that the error message suggests, such as `-o out/clip.mp4`.
 
     Raises:
         UsageError: `path` is a file, or `path` already contains files and `overwrite` is false.
@@ -133,8 +130,8 @@ def check_sequence_output(path: Path, overwrite: bool, example: str = "") -> Non
     if not overwrite and (existing_frames(path) or any(path.glob("[!.]*"))):
         raise UsageError(
             f"{path} already contains files;"
-            " pass --overwrite to replace frames with the same names, or choose another name"
-            + (f", such as {example}" if example else "")
+            " pass --overwrite to replace frames with the same names, or choose another name,"
+            " such as a file in that directory"
         )
 
 

@@ -152,7 +152,7 @@ class Job:
                 f"--flow: {self.settings.flow.estimator} has the flow of {flow_count} frames, but "
                 f"{count} are stylized; compute the flow of just those, numbered from 1"
             )
-        for point in self.settings.mask.select:
+        for point in self.settings.mask.points:
             height, width = open_source(self.source).info.size
             if point.x >= width or point.y >= height:
                 raise UsageError(

@@ -24,7 +24,16 @@ from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.workspace import MASKS_DIRECTORY, translate_disk_errors
 from vidstyle.progress import Progress, timed
 from vidstyle.shots.cuts import split_shots
-from vidstyle.tracking.segment import Point, coarse_size, matte, refine_mask, segment
+from vidstyle.tracking.detect import detect
+from vidstyle.tracking.named import track_named
+from vidstyle.tracking.segment import (
+    Point,
+    coarse_size,
+    matte,
+    refine_mask,
+    segment,
+    to_coarse_mask,
+)
 from vidstyle.tracking.track import track
 from vidstyle.types import BoolMask, Frame, Mask, MaskReader
 
@@ -42,10 +51,10 @@ def tracked_masks_path(job: Job) -> Path:
 def track_masks(job: Job, progress: Progress) -> None:
     """Tracks the selected objects through a job's video, and saves one mask per object and frame.
 
-    The points of `mask.select` select an object in the first frame of the video, and the masks of
-    `mask.paths` in the first frame of each shot. Tracking writes to `tracked_masks_path`, and
-    continues from the masks that an interrupted job left there. The function does nothing if no
-    object is to be tracked.
+    The points of `mask.select` select an object in the first frame of the video, the masks of
+    `mask.paths` in the first frame of each shot, and class names anywhere. Tracking writes to
+    `tracked_masks_path`, and continues from the masks that an interrupted job left there. The
+    function does nothing if no object is to be tracked.
 
     Raises:
         UsageError: no object is selected in any shot.
@@ -65,6 +74,9 @@ def track_masks(job: Job, progress: Progress) -> None:
         for number, select in enumerate(object_selectors(settings, source)):
             name = names[number]
             masks = MaskDirectory(directory / str(number))
+            if settings.mask.names:
+                _track_by_name(settings.mask.names, source, select, masks, device, progress)
+                continue
             if all(masks.file(index).exists() for index in range(source.info.frames)):
                 continue
             if names.index(name) < number:  # several styles have the same mask
@@ -103,6 +115,39 @@ def track_masks(job: Job, progress: Progress) -> None:
                 )
 
 
+def _track_by_name(
+    names: list[str],
+    source: Source,
+    select_points: Callable[[Frame], BoolMask],
+    masks: MaskDirectory,
+    device: torch.device,
+    progress: Progress,
+) -> None:
+    """Saves the missing masks of all objects of some classes, and of any selected points.
+
+    Raises:
+        UsageError: no frame has such an object.
+    """
+    count = source.info.frames
+    saved_count = next((index for index in range(count) if not masks.file(index).exists()), count)
+    if saved_count < count:
+        progress.stage("tracking masks", saved_count / count)
+        first = next(source.frames(max(saved_count - 1, 0)))
+        saved = masks.read(first.index)
+        known = select_points(first) if saved is None else to_coarse_mask(saved - 0.5, saved.shape)
+        for frame, mask in track_named(source.frames(first.index), names, device, known):
+            masks.write(frame, mask)
+            progress.stage("tracking masks", frame.index / count)
+    if not any(_read_mask(masks.file(index)).any() for index in range(count)):
+        shutil.rmtree(masks.path.parent)
+        samples = source.frames_at({0, count // 2, count - 1})
+        seen = {name for frame in samples for name, _ in detect(frame.rgb, device)}
+        raise UsageError(
+            f"--select: {source.info.path} has no {' or '.join(names)}; "
+            f"found {', '.join(sorted(seen)) or 'nothing'}. Choose another name, or a pixel X,Y"
+        )
+
+
 def open_masks(job: Job, source: Source) -> list[MaskReader]:
     """Opens the masks of a job, for the frames of `source`.
 
@@ -116,7 +161,10 @@ def open_masks(job: Job, source: Source) -> list[MaskReader]:
         return [MaskSequence(Path(path), source).at for path in settings.mask.paths]
     directory = tracked_masks_path(job)
     if not directory.is_dir():
-        return [partial(_select_matte, select) for select in object_selectors(settings, source)]
+        return [
+            partial(_select_matte, settings, select)
+            for select in object_selectors(settings, source)
+        ]
     tracked = (MaskDirectory(directory / str(number)) for number in range(settings.mask.count))
     return [masks.read_scaled for masks in tracked]
 
@@ -133,10 +181,10 @@ def object_selectors(settings: Settings, source: Source) -> list[Callable[[Frame
         return refine_mask(frame.rgb, sequence.at(frame), device)
 
     def from_points(frame: Frame) -> BoolMask:
-        if frame.index:
+        if frame.index or not settings.mask.points:
             return np.zeros(coarse_size(size_of(frame.rgb)), np.bool_)
         unscaled = open_source(source.info.path).info
-        points = [Point(p.x / unscaled.width, p.y / unscaled.height) for p in settings.mask.select]
+        points = [Point(p.x / unscaled.width, p.y / unscaled.height) for p in settings.mask.points]
         # One prompt per point, since a joint prompt fails for points on different objects.
         return np.logical_or.reduce([segment(frame.rgb, [point], device) for point in points])
 
@@ -146,9 +194,13 @@ def object_selectors(settings: Settings, source: Source) -> list[Callable[[Frame
     return [partial(from_mask, sequence) for sequence in sequences]
 
 
-def _select_matte(select: Callable[[Frame], BoolMask], frame: Frame) -> Mask:
-    """Segments an object in one frame, without tracking, and returns the object's alpha matte."""
-    return matte(frame.rgb, select(frame))
+def _select_matte(settings: Settings, select: Callable[[Frame], BoolMask], frame: Frame) -> Mask:
+    """Segments the selected objects in one frame, without tracking, and returns an alpha matte."""
+    mask = select(frame)
+    if settings.mask.names:
+        device = resolve_device(settings.run.device)
+        _, mask = next(track_named([frame], settings.mask.names, device, mask))
+    return matte(frame.rgb, mask)
 
 
 def format_frames(numbers: Iterable[int]) -> str:

@@ -80,8 +80,8 @@ def preview(
         settings = job.settings
         preview_job = replace(job, settings=preview_settings(settings))
         inputs = JobInputs(preview_job, max_side=_MAX_THUMBNAIL_SIDE_PX)
-        # Tracked masks are defined on frame 0.
-        index = 0 if settings.run.start or settings.mask.tracks_objects else info.frames // 2
+        is_prompted = settings.mask.points or settings.mask.track  # prompts refer to frame 0
+        index = 0 if settings.run.start or is_prompted else info.frames // 2
         cache_key = str((job.styles, settings.frame_values()))
         if cache_key not in cache:  # presets that differ only in compositing share one result
             cache[cache_key] = inputs.stylize_frame(index)

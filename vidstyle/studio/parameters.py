@@ -56,6 +56,8 @@ class Parameters:
     """Treatment of the selected objects: "exclude" leaves the objects unstylized, "only" stylizes
     nothing else, and the path of an image gives the objects that style. None while the user is
     editing the selection."""
+    select_people: bool = False
+    """Whether all people are selected. Objects that the user has clicked take precedence."""
     device: str = "auto"
     """The device for stylization and tracking, as for `--device`."""
 
@@ -109,10 +111,11 @@ class Parameters:
         styles = [*self.styles]
         keyframes = [*self.user_keyframes.values()]
         sections["style"] = {"weight": self.weight, "scale": self.scale, "keyframes": keyframes}
-        if self.selection.objects:
+        if self.selection.objects or self.select_people:
             styles = styles or [*keyframes]  # each mask belongs to a style
             paths = [str(mask_path)] * len(styles)
-            sections["mask"] = {"paths": paths, "invert": self.mask_mode != "only"}
+            mask = {"paths": paths} if self.selection.objects else {"select": ["person"]}
+            sections["mask"] = {**mask, "invert": self.mask_mode != "only"}
             if self.mask_mode not in (None, "exclude", "only"):
                 styles.append(self.mask_mode)  # a style without a mask fills the remaining region
         settings = Settings.from_mapping(preset_values(self.preset), sections)

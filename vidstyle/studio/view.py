@@ -107,7 +107,7 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
             ("Stylize only it", "only"),
             *_style_choices(studio),
         ],
-        visible=has_selection,
+        visible=has_selection or parameters.select_people,
         label="Selected object: keep the original, stylize only it, or give it its own style",
     )
     with declare(gr.Row, "selection"):
@@ -118,6 +118,7 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
             value=_select_label(selection),
             visible=not is_selecting,
         )
+        control(gr.Checkbox, "select-people", label="Select all people", visible=not has_selection)
         declare(
             gr.Button,
             "add-object",

@@ -4,7 +4,9 @@ Read `segment` first.
 
 - `segment`: segments an object in one image, from points or a rough mask, and computes its matte.
 - `track`: propagates an object's mask through the frames of a shot.
-- `model`: downloads and loads SAM 2, and prepares its input.
+- `detect`: finds the boxes and classes of the objects in one image.
+- `named`: finds and tracks all objects of some classes through a video.
+- `model`: downloads and loads the models, and prepares their input.
 """
 
 from importlib.util import find_spec

@@ -1,10 +1,11 @@
-"""Downloads and loads SAM 2.1 (Ravi et al. 2024, arXiv 2408.00714), and prepares its input."""
+"""Loads SAM 2.1 (Ravi et al. 2024, arXiv 2408.00714), with helpers that the detector shares."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import torch
@@ -14,7 +15,7 @@ from vidstyle.nst.weights import IMAGENET_MEAN, IMAGENET_STD, describe_failure, 
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.tracking import check_installed
-from vidstyle.types import ImageUint8
+from vidstyle.types import ImageUint8, Size
 
 if TYPE_CHECKING:
     from transformers import Sam2VideoModel
@@ -40,43 +41,57 @@ def load_model(device: torch.device, side: int | None = None) -> Sam2VideoModel:
     return _load_model(device, side or INPUT_SIDE_PX)
 
 
-def preprocess(model: Sam2VideoModel, image: ImageUint8) -> torch.Tensor:
-    """Converts an image, (H, W, 3) uint8, to SAM 2's input, (1, 3, side, side).
+def preprocess(image: ImageUint8, size: Size, device: torch.device) -> torch.Tensor:
+    """Converts an image, (H, W, 3) uint8, to the input of SAM 2 or the detector, (1, 3, *size).
 
-    The image is stretched to a square, normalised with the ImageNet statistics, and moved to the
-    model's device.
+    The image is stretched to `size`, and normalised with the ImageNet statistics.
     """
-    square = to_tensor(resize(image, (model.image_size, model.image_size)))
-    return ((square - IMAGENET_MEAN[:, None, None]) / IMAGENET_STD[:, None, None]).to(model.device)
+    resized = to_tensor(resize(image, size))
+    return ((resized - IMAGENET_MEAN[:, None, None]) / IMAGENET_STD[:, None, None]).to(device)
 
 
 @cache
 def _load_model(device: torch.device, side: int) -> Sam2VideoModel:
+    with open_pretrained("SAM 2", "selects and tracks objects", REPOSITORY, REVISION) as directory:
+        from transformers import Sam2VideoConfig, Sam2VideoModel
+
+        config = Sam2VideoConfig.from_pretrained(directory)
+        config.image_size = config.prompt_encoder_config.image_size = side
+        config.vision_config.backbone_config.image_size = [side, side]
+        config.vision_config.backbone_feature_sizes = [[side // n] * 2 for n in (4, 8, 16)]
+        config.memory_attention_rope_feat_sizes = [side // 16] * 2
+        model = Sam2VideoModel.from_pretrained(directory, config=config)
+    return model.eval().requires_grad_(False).to(device)
+
+
+@contextmanager
+def open_pretrained(name: str, purpose: str, repository: str, revision: str) -> Iterator[Path]:
+    """Downloads a model on first use, and yields the directory from which the block loads it.
+
+    Args:
+        name, purpose: what error messages call the model, and what they say that the model does.
+
+    Raises:
+        UsageError: Transformers is not installed.
+        WeightsError: the download fails, or the block raises an exception.
+    """
     check_installed()
     try:
-        download_file(REPOSITORY, "config.json", REVISION)
-        directory = download_file(REPOSITORY, "model.safetensors", REVISION).parent
+        download_file(repository, "config.json", revision)
+        directory = download_file(repository, "model.safetensors", revision).parent
     except Exception as error:  # errors can come from several libraries
         raise WeightsError(
-            f"cannot download SAM 2 ({REPOSITORY}), which selects and tracks objects: "
+            f"cannot download {name} ({repository}), which {purpose}: "
             f"{describe_failure(error)}; fix that, or give a mask for every frame"
         ) from error
     try:
-        from transformers import Sam2VideoConfig, Sam2VideoModel  # the import takes seconds
-
         with _silence_transformers():
-            config = Sam2VideoConfig.from_pretrained(directory)
-            config.image_size = config.prompt_encoder_config.image_size = side
-            config.vision_config.backbone_config.image_size = [side, side]
-            config.vision_config.backbone_feature_sizes = [[side // n] * 2 for n in (4, 8, 16)]
-            config.memory_attention_rope_feat_sizes = [side // 16] * 2
-            model = Sam2VideoModel.from_pretrained(directory, config=config)
+            yield directory
     except Exception as error:  # errors can come from several libraries
         raise WeightsError(
-            f"cannot load SAM 2 ({describe_failure(error)}); run pip install -U transformers, "
+            f"cannot load {name} ({describe_failure(error)}); run pip install -U transformers, "
             f"or delete {directory.parents[1]} to download it again"
         ) from error
-    return model.eval().requires_grad_(False).to(device)
 
 
 @contextmanager

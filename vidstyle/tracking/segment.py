@@ -71,7 +71,20 @@ def segment(
     candidates = _predict(image, points, device, mask)
     # One point can mean a part or the whole. The model's own score often prefers a part.
     largest = max(candidates, key=lambda logits: (logits > 0).sum())
-    return to_coarse_mask(largest, size_of(image))
+    return to_coarse_mask(fill_speckles(largest), size_of(image))
+
+
+def segment_box(
+    image: ImageUint8, box: Sequence[float], device: torch.device, mask: Mask | None = None
+) -> BoolMask:
+    """Segments the object in a box. The other arguments, result and errors are as in `segment`.
+
+    Args:
+        box: (left, top, right, bottom), as fractions of the image's width and height.
+    """
+    left, top, right, bottom = box
+    corners = [Point(left, top, _BOX_TOP_LEFT), Point(right, bottom, _BOX_BOTTOM_RIGHT)]
+    return segment(image, corners, device, mask)
 
 
 def refine_mask(image: ImageUint8, rough_mask: Mask, device: torch.device) -> BoolMask:
@@ -100,11 +113,8 @@ def refine_mask(image: ImageUint8, rough_mask: Mask, device: torch.device) -> Bo
         region = labels == label
         if region.mean() >= _MIN_REFINED_FRACTION:
             left, top, box_width, box_height, _ = statistics[label]
-            box = [
-                Point(left / width, top / height, _BOX_TOP_LEFT),
-                Point((left + box_width) / width, (top + box_height) / height, _BOX_BOTTOM_RIGHT),
-            ]
-            refined = segment(image, box, device, region.astype(np.float32))
+            box = np.divide([left, top, left + box_width, top + box_height], [width, height] * 2)
+            refined = segment_box(image, box.tolist(), device, region.astype(np.float32))
             if iou(refined, region) >= _MIN_REFINED_IOU:
                 region = refined
         result |= region
@@ -119,6 +129,11 @@ def matte(image: ImageUint8, mask: BoolMask) -> Mask:
     """
     alpha = guided_filter(mask.astype(np.float32), image, _MATTE_RADIUS_PX, _MATTE_EPSILON)
     return alpha.clip(0, 1)
+
+
+def fill_speckles(logits: FloatArray) -> FloatArray:
+    """Closes the holes of one or two cells that SAM 2's logits, (h, w), have in large objects."""
+    return np.asarray(cv2.morphologyEx(logits, cv2.MORPH_CLOSE, np.ones((3, 3))), np.float32)
 
 
 def is_background(mask: BoolMask) -> bool:
@@ -177,4 +192,4 @@ def _embed(pixels: bytes, size: Size, device: torch.device) -> list[torch.Tensor
     """Returns SAM 2's feature maps of an RGB image, which is passed as bytes to be hashable."""
     model = load_model(device)
     image = np.frombuffer(pixels, np.uint8).reshape(*size, 3)
-    return model.get_image_embeddings(preprocess(model, image))
+    return model.get_image_embeddings(preprocess(image, (model.image_size,) * 2, device))
