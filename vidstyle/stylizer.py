@@ -146,9 +146,7 @@ class Stylizer:
             if info.flag in _FILE_SETTINGS and info.value_in(settings) != info.default:
                 raise UsageError(f"{info.flag}: applies only to files; use vidstyle.stylize")
         if settings.mask.points:
-            raise UsageError(
-                "--select: pixels apply only to files; use a name, or vidstyle.stylize"
-            )
+            raise UsageError("--select: X,Y applies only to files; use a name, or vidstyle.stylize")
         if None in _cut_indices(settings):
             raise UsageError("--cuts: frames in memory have no times; use '48f'")
         for path in settings.mask.paths:
@@ -193,7 +191,7 @@ class Stylizer:
     ) -> Generator[Any]:
         """Lazily yields the stylized frames of a video, which may have cuts.
 
-        `frames` are read ahead by a few keyframe intervals, on the calling thread.
+        `frames` are read ahead by a few seconds, on the calling thread.
         To stop early, close the generator.
 
         Args:

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from vidstyle.flow.occlusion import occlusion_mask, warp_confidence
+from vidstyle.flow.occlusion import is_camera_static, occlusion_mask, warp_confidence
 from vidstyle.ops.convert import to_tensor
 
 
@@ -34,3 +34,10 @@ def test_occlusion_mask_excludes_pixels_that_enter_the_view() -> None:
     mask = occlusion_mask(to_tensor(backward), to_tensor(-backward))[0, 0]
     assert mask[:, :-3].all()
     assert not mask[:, -3:].any()
+
+
+def test_pan_under_a_large_flat_sky_is_no_static_camera():
+    scene = np.full((96, 200, 3), 0.7, np.float32)
+    scene[76:] = np.random.default_rng(0).random((20, 200, 1))
+    assert is_camera_static(scene[:, :160], scene[:, :160])
+    assert not is_camera_static(scene[:, 30:190], scene[:, :160])

@@ -184,6 +184,23 @@ def test_more_light_is_shown_only_in_a_flash(fps, seconds, is_flash):
     assert brightness[-1] / brightness[0] == pytest.approx(1 if is_flash else 0.5, abs=0.07)
 
 
+@pytest.mark.parametrize("fps", RATES)
+@pytest.mark.parametrize("start", [0, 0.5, 0.9])
+def test_flash_at_the_start_of_a_shot_is_not_the_full_light(fps, start):
+    times = start - 0.002, start - 0.001, start + 0.15, start + 0.151, 2
+    frames, _ = film("clip.mp4", fps, times, (0.45, 1, 1, 0.45, 0.45))
+    assert follow_light(frames).brightness[-1] == pytest.approx(STYLE_MEAN, rel=0.1)
+
+
+@pytest.mark.slow
+def test_user_keyframe_in_dimmed_light_is_shown_as_painted_without_a_jump():
+    frames, _ = film("clip.mp4", 12, (0, 1.25, 1.5, 7), (1, 1, 0.4, 0.4))
+    painted = np.uint8(frames[78].image * 1.5)
+    video = stack_images(make_stylizer().video(frames, user_keyframes={78: painted}))
+    np.testing.assert_array_equal(video[78], painted)
+    assert np.abs(np.diff(video[24:].mean(axis=(1, 2, 3)))).max() < 4
+
+
 @pytest.mark.parametrize(("change", "max_fits"), [("dip", 1), ("fade-out", 1), ("lamp", 13)])
 def test_light_alone_causes_no_search_for_faces_and_few_fits(change, max_fits):
     course = follow_light(film("clip.mp4", 60, *plan_change(change, 2))[0])

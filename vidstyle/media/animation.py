@@ -33,7 +33,7 @@ def write_animation(path: Path, frames: Iterable[Frame], info: MediaInfo) -> Non
         if not ticks or tick >= ticks[-1] + _MIN_DELAY_TICKS:
             images.append(to_uint8(stack_alpha(frame)))
             ticks.append(tick)
-    ticks.append(max(round(info.duration / _TICK_SECONDS), ticks[-1] + 1))
+    ticks.append(max(round(info.duration / _TICK_SECONDS), ticks[-1] + _MIN_DELAY_TICKS))
     has_alpha = any(image.shape[2] == 4 for image in images)
     with atomic_write(path) as temporary:
         if path.suffix.lower() == ".gif":

@@ -8,7 +8,9 @@ from collections.abc import Iterable, Iterator
 from copy import copy
 from dataclasses import replace
 from fractions import Fraction
+from operator import sub
 from pathlib import Path
+from statistics import median_low
 from typing import Any
 
 import cv2
@@ -181,18 +183,17 @@ class Source:
 
         Frames are matched by number if both whole inputs have equally many frames. Otherwise they
         are matched by the time since the first frame, and an image sequence counts as having the
-        frame rate of this input. A number beyond the last frame means that `other` has ended.
+        usual frame rate of this input. A number past the end means that `other` has ended.
         """
         times, other_times = self._reader.times, other._reader.times
         if len(times) == len(other_times):
             return self.numbers
-        rate = other._reader.rate
-        # A quarter of a frame tolerates the jitter of timestamps.
-        elapsed = [times[number] - times[0] for number in self.numbers]
         if other.info.kind != "video":
-            return [int(seconds * self._reader.rate + 0.25) for seconds in elapsed]
-        start = other_times[0] + 1 / (4 * rate)
-        return [bisect_right(other_times, start + seconds) - 1 for seconds in elapsed]
+            duration = median_low(map(sub, times[1:], times))
+            other_times = [number * duration for number in range(len(other_times))]
+        # A quarter of a frame tolerates the jitter of timestamps.
+        offset = other_times[0] - times[0] + 1 / (4 * max(self._reader.rate, other.info.rate))
+        return [bisect_right(other_times, times[number] + offset) - 1 for number in self.numbers]
 
     def input_names(self) -> list[str]:
         """Returns the file name of each frame of the whole input, whatever the range and rate."""

@@ -21,6 +21,9 @@ _TIMESTAMP_TOLERANCE_SECONDS = Fraction(1, 1000)
 
 Many containers and phones round timestamps to milliseconds.
 """
+_MAX_NOMINAL_FPS = Fraction(24)
+"""Highest frame rate by which a held frame is told from an ordinary frame. The nominal rate of a
+video with a variable rate can be several times the real rate."""
 
 
 class TimelineEntry(NamedTuple):
@@ -50,10 +53,11 @@ def build_timeline(
     """
     start = _to_seconds(run.start, times) if run.start else times[0]
     end = _to_seconds(run.end, times) if run.end else times[-1]
+    min_rest = 1 / min(rate, _MAX_NOMINAL_FPS)
     entries = []
     for number, (frame_start, frame_end) in enumerate(pairwise(times)):
         # A frame belongs to the range in which it starts. Only a held frame is split between two.
-        is_held_at_start, is_held_at_end = (frame_end - time >= 1 / rate for time in (start, end))
+        is_held_at_start, is_held_at_end = (frame_end - time >= min_rest for time in (start, end))
         if frame_start < end and (frame_start >= start or is_held_at_start):
             stop = end if is_held_at_end else frame_end
             entries.append(TimelineEntry(max(frame_start, start), stop, number))

@@ -262,7 +262,7 @@ class ChunkStore:
         )
         return (
             f"{self.workspace.directory}: frames have been encoded with {differences}, and then "
-            "deleted; repeat the earlier settings to resume, or use --fresh to start over"
+            "deleted; repeat the earlier settings and names to resume, or use --fresh to start over"
         )
 
     def _discard(self, chunk: range) -> None:

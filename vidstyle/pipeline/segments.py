@@ -205,7 +205,7 @@ def _end_keyframe(inputs: JobInputs, segment: Segment, workspace: Workspace) -> 
         following = next(other for other in segments if other.frames.start == index)
         return next(_stylize(inputs, following, workspace, _decode(inputs, following.frames))).image
 
-    frames = _decode(inputs, range(index, segment.shot.stop))
+    frames = _decode(inputs, range(index, segment.shot.stop if index else 1))
     return EndKeyframe(next(frames), read_or_stylize, frames)
 
 

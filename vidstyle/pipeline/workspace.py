@@ -59,12 +59,10 @@ def read_manifest(directory: Path) -> dict[str, Any]:
     """Returns the contents of a workspace's `job.json`, or an empty dict if the file is missing.
 
     Raises:
-        WorkspaceError: the file is not valid JSON.
+        WorkspaceError: the file cannot be read, or is not valid JSON.
     """
     try:
-        return json.loads((directory / "job.json").read_bytes())
-    except (FileNotFoundError, NotADirectoryError):
-        return {}
+        return json.loads(read_file(directory / "job.json") or b"{}")
     except ValueError:
         raise WorkspaceError(f"{directory}: job.json is damaged; delete the directory") from None
 
@@ -309,7 +307,7 @@ def read_file(path: Path) -> bytes:
     Raises:
         WorkspaceError: the file cannot be read, which says nothing about its contents.
     """
-    with translate_disk_errors(path, "read"), suppress(FileNotFoundError):
+    with translate_disk_errors(path, "read"), suppress(FileNotFoundError, NotADirectoryError):
         return path.read_bytes()
     return b""
 

@@ -31,6 +31,9 @@ reference frame. With a lower value, a plain title card could become the referen
 _MIN_FADED_IN_CONTRAST = 0.95
 """Lowest contrast of the first reference frame after a fade or a title card, as a fraction of the
 highest contrast at the shot's start."""
+_MIN_FLASH_CONTRAST = 1.3
+"""Contrast from which a frame is a flash, and no reference frame, as a multiple of the highest
+contrast that outlasts a flash at the shot's start."""
 _START_SECONDS = 1, 3
 """Time at the start of a shot in which the first reference frame is chosen: usually, and if the
 contrast is still rising. A longer fade-in reaches full brightness early."""
@@ -81,6 +84,8 @@ class ShotState(NamedTuple):
     """Presentation time of the latest frame, in seconds."""
     is_painted: bool = False
     """Whether the shot has had a user keyframe: a frame that the user painted by hand."""
+    painted_brightness: float = 1.0
+    """The dimming in (0, 1] of the latest user keyframe, which the painting already shows."""
 
     def follow(
         self, outlook: Outlook, settings: Settings, measure_faces: FaceMeasurer
@@ -144,8 +149,7 @@ def analyze_shot(
         contrasts = [measure_contrast(frame.rgb) for frame in candidates]
         if contrasts[-1] <= _MIN_CONTRAST_RISE * contrasts[len(contrasts) // 2]:
             break
-    is_fading = leader or contrasts[0] < _MIN_REFERENCE_CONTRAST * max(contrasts)
-    is_clear = np.array(contrasts) >= _MIN_FADED_IN_CONTRAST * max(contrasts)
+    reference_index = _choose_reference(candidates, np.array(contrasts), leader is not None)
     height, width = size_of(candidates[0].rgb)
     area = slice(0, height), slice(0, width)
     if find_bars:
@@ -155,7 +159,7 @@ def analyze_shot(
             area = area if do_bars_move(candidates) else inside
     candidates += islice(frames, NOISE_GAP_FRAMES)
     images = [frame.rgb[area] for frame in candidates]
-    reference = images[is_clear.argmax() if is_fading else 0]
+    reference = images[reference_index]
     small = resize(reference, fit_size(size_of(reference), max_side)) / np.float32(255)
     levels = Levels.measure(leader.rgb[area] if leader else reference)
     face = measure_faces(small)
@@ -169,6 +173,16 @@ def analyze_shot(
         float((leader or candidates[0]).time),
     )
     return state, chain(iter(candidates), frames)  # `iter` frees the list once it has been used
+
+
+def _choose_reference(frames: list[Frame], contrasts: np.ndarray, follows_black: bool) -> int:
+    """Returns the index of the first reference frame among the frames at the start of a shot."""
+    elapsed = np.array([frame.time - frames[0].time for frame in frames])
+    flash_frames = sum(elapsed <= FLASH_SECONDS) * (elapsed[-1] >= min(_START_SECONDS))
+    ratios = contrasts / (np.sort(contrasts)[::-1][flash_frames] + 1e-6)
+    is_fading = follows_black or ratios[0] < _MIN_REFERENCE_CONTRAST
+    is_clear = ratios >= _MIN_FADED_IN_CONTRAST * is_fading
+    return int(np.argmax(is_clear & (ratios < _MIN_FLASH_CONTRAST)))
 
 
 def look_ahead(

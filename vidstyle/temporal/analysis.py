@@ -93,7 +93,7 @@ class FrameAnalysis(NamedTuple):
     @property
     def dimming(self) -> float:
         """The factor in (0, 1] that darkens the stylized frame: the light, up to full light."""
-        return min(self.brightness, 1)
+        return min(self.brightness / self.shot.painted_brightness, 1)
 
     @property
     def size(self) -> Size:
@@ -141,12 +141,12 @@ def describe_frames(
         if shot.reference.image is not earlier.reference.image:
             colors = context.fit_colors(shot.reference.image, shot.faces.fitted)
         brightness = opacity = 1.0
+        if context.settings.method.keep_black and not frame.is_still:
+            brightness, opacity = shot.light.brightness, shot.light.opacity
         user_keyframe = context.user_keyframes.get(frame.index)
         if user_keyframe is not None:
-            user_keyframe = user_keyframe[area]
-            shot = shot._replace(is_painted=True)
-        elif context.settings.method.keep_black and not frame.is_still:
-            brightness, opacity = shot.light.brightness, shot.light.opacity
+            user_keyframe, opacity = user_keyframe[area], 1.0
+            shot = shot._replace(is_painted=True, painted_brightness=min(brightness, 1))
         blend = blend.transform(lambda masks: resize(crop(masks, area), size, "bilinear"))
         with_face = colors.with_face(shot.faces.tone)
         content = _describe(frame.rgb[area], shot.image, brightness, blend, with_face, shot.noise)

@@ -14,6 +14,8 @@ from functools import lru_cache, partial
 from itertools import chain, islice, takewhile
 from typing import NamedTuple
 
+import numpy as np
+
 from vidstyle.concurrency import map_ahead
 from vidstyle.config.settings import FLOW_ESTIMATORS
 from vidstyle.errors import UsageError
@@ -218,6 +220,12 @@ def _stylize_intervals(
             if content is not None:
                 members[:] = mark_static_camera(members, content)
             last = members[-1]
+            # Frames that blend into a user keyframe take on the dimming that the painting shows.
+            earlier = (members[0] if content else last).shot.painted_brightness
+            ramp = np.linspace(earlier, last.shot.painted_brightness, len(members) + 1)
+            for index, frame in enumerate(members[:-1]):
+                ramped = frame.shot._replace(painted_brightness=float(ramp[index + 1]))
+                members[index] = frame._replace(shot=ramped)
             content = last.content
             count = len(members)
             if end is not None and last.source is end.frame:

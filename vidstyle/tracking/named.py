@@ -74,6 +74,8 @@ def _add_new_objects(
     earlier.reverse()
     backwards = track(frame, new, (earlier_frame for earlier_frame, _ in earlier), device)
     for (_, earlier_mask), (_, tracked) in zip(earlier, backwards, strict=True):
+        if _is_covered(tracked, earlier_mask):  # the object had not appeared, or was not yet lost
+            break
         earlier_mask |= tracked
 
 
