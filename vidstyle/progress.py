@@ -67,7 +67,7 @@ class Progress:
 
         Read the file during the call: the file is deleted once its chunk has been encoded, unless
         `keep_workspace` is set. With `workers`, a worker may have deleted the file already.
-        Frames arrive out of order with `workers`, and when a damaged frame is recomputed.
+        Frames arrive out of order with `workers`.
         """
 
     def stage(self, name: str, fraction: float = 0.0) -> None:

@@ -307,10 +307,12 @@ def test_damaged_frame_costs_at_most_a_chunk(keep_workspace, inputs, expected, t
     workspace = interrupt(inputs, output, 3 * CHUNK - 1, keep_workspace=keep_workspace)
     saved = workspace.finished_frames()
     flip_bit(workspace.frame_file(2 * CHUNK + 1))
+    with pytest.raises(WorkspaceError, match="damaged files were deleted; run the same command"):
+        stylize(*inputs, output, SETTINGS)
     progress = Recorder()
     assert stylize(*inputs, output, SETTINGS, progress=progress).read_bytes() == expected
     assert caplog.messages == [
-        f"{workspace.frame_file(2 * CHUNK + 1)} is damaged; recomputing the frame"
+        f"{workspace.frame_file(2 * CHUNK + 1)} is damaged; the frame has to be recomputed"
     ]
     assert saved.intersection(progress.frames) == {2 * CHUNK + 1}
     assert min(progress.steps) > 2 * CHUNK - 4
@@ -334,7 +336,7 @@ def test_damaged_chunk_is_named_and_recomputed(damage, inputs, expected, tmp_pat
     output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=progress)
     assert output.read_bytes() == expected
     (message,) = caplog.messages
-    assert message.startswith(f"{file} is damaged; recomputing frames 8-15")
+    assert message.startswith(f"{file} is damaged; frames 8-15 have to be recomputed")
     assert not set(progress.steps) & set(range(2 * CHUNK + 1, 4 * CHUNK))
 
 
@@ -380,19 +382,10 @@ def test_chunk_that_is_damaged_during_the_run_is_not_joined(inputs, expected, tm
             if index == LENGTH - 1:
                 flip_bit(file.parents[1] / "chunks" / "0000000-0000007.mp4")
 
-    output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=Damage())
-    assert output.read_bytes() == expected
-
-
-def test_run_ends_if_frames_keep_getting_damaged(tmp_path):
-    class Damage(Recorder):
-        def frame(self, index, file):
-            if index == 1:
-                flip_bit(file)
-
-    clip = make_clip(tmp_path / "in.mp4", 3)
-    with pytest.raises(WorkspaceError, match="files keep getting damaged"):
-        stylize(clip, [], tmp_path / "out.mp4", NO_STYLE, progress=Damage())
+    with pytest.raises(WorkspaceError, match="damaged files were deleted"):
+        stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=Damage())
+    assert not (tmp_path / "out.mp4").exists()
+    assert stylize(*inputs, tmp_path / "out.mp4", SETTINGS).read_bytes() == expected
 
 
 @pytest.mark.usefixtures("short_chunks")

@@ -165,13 +165,13 @@ class ChunkStore:
             if not self._has_all_frames(chunk):
                 first, last = (self._info.number + index for index in (chunk[0], chunk[-1]))
                 logger.warning(
-                    "%s is damaged; recomputing frames %d-%d, possibly from the start of the shot",
+                    "%s is damaged; frames %d-%d have to be recomputed",
                     damaged,
                     first,
                     last,
                 )
             elif damaged.exists():  # a missing file was moved into an earlier output by `join`
-                logger.warning("%s is damaged; encoding its frames again", damaged)
+                logger.warning("%s is damaged; its frames have to be encoded again", damaged)
             self._discard(chunk)
 
     @timed("joining")

@@ -168,5 +168,5 @@ class ChunkEncoder:
                 self.workspace.read_frame(index)
             except MediaError:
                 file = self.workspace.frame_file(index)
-                logger.warning("%s is damaged; recomputing the frame", file)
+                logger.warning("%s is damaged; the frame has to be recomputed", file)
                 file.unlink(missing_ok=True)

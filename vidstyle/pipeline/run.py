@@ -19,10 +19,6 @@ from vidstyle.progress import Progress, record_stage_times
 if TYPE_CHECKING:
     from vidstyle.pipeline.inputs import JobInputs
 
-_MAX_PASSES = 3
-"""Largest number of passes in which a run stylizes and encodes the missing frames. Passes after the
-first repair damaged files. The limit keeps a failing disk from making the run endless."""
-
 # torch takes seconds to load, so modules that need torch are imported after validation.
 
 
@@ -108,10 +104,10 @@ def stylize(
 
 
 def _complete_chunks(inputs: JobInputs, chunks: ChunkStore, progress: Progress) -> None:
-    """Stylizes and encodes on this machine until all chunks of a job exist and are intact.
+    """Stylizes and encodes on this machine the chunks that a job lacks, and verifies all.
 
     Raises:
-        WorkspaceError: the workspace cannot be written, or its files are damaged again and again.
+        WorkspaceError: the workspace cannot be written, or a file in the workspace is damaged.
     """
     from vidstyle.pipeline.encoder import ChunkEncoder
     from vidstyle.pipeline.masks import track_masks
@@ -123,17 +119,15 @@ def _complete_chunks(inputs: JobInputs, chunks: ChunkStore, progress: Progress) 
     frame_count = inputs.source.info.frames
     with ChunkEncoder(inputs, chunks) as encoder:
         encoder.encode_ready_chunks(progress)  # an interrupted run may have left ready chunks
-        for _ in range(_MAX_PASSES):
-            finished_count = len(chunks.workspace.finished_frames())
-            if finished_count < frame_count:
-                chunks.check_disk_space()
-                progress.start(inputs.job.source, frame_count, finished_count)
-                stylize_shots(inputs, encoder, progress.frame)
+        finished_count = len(chunks.workspace.finished_frames())
+        if finished_count < frame_count:
+            chunks.check_disk_space()
+            progress.start(inputs.job.source, frame_count, finished_count)
+            stylize_shots(inputs, encoder, progress.frame)
             encoder.encode_ready_chunks(progress)
-            chunks.discard_damaged()
-            if not chunks.open_chunks():
-                return
-    raise WorkspaceError(
-        f"{chunks.workspace.directory}: files keep getting damaged; "
-        "check the disk and run the same command again, or choose another disk with --workspace"
-    )
+    chunks.discard_damaged()
+    if chunks.open_chunks():
+        raise WorkspaceError(
+            f"{chunks.workspace.directory}: damaged files were deleted; "
+            "run the same command again to recompute them"
+        )

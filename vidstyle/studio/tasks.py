@@ -112,7 +112,6 @@ class VideoJob(Task):
         job = self.parameters.job
         self._inputs = JobInputs(job, None, PREVIEW_SIDE_PX)
         self._frames = self._inputs.source.frames()
-        self._shown_index = -1
         digest = hashlib.sha256(repr(job.fingerprint).encode()).hexdigest()
         output = stylize(
             job.source,
@@ -129,8 +128,5 @@ class VideoJob(Task):
     def frame(self, index: int, file: Path) -> None:
         """Reports a saved frame, and shows the frame on the page, composited at preview size."""
         super().frame(index, file)
-        if index <= self._shown_index:  # the job is recomputing a damaged frame
-            self._frames = self._inputs.source.frames(index)
-        self._shown_index = index
         frame = next(frame for frame in self._frames if frame.index == index)
         self.show(frame, read_image(file))
