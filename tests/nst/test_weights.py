@@ -19,7 +19,6 @@ from vidstyle.errors import UsageError, WeightsError
 from vidstyle.nst import weights
 from vidstyle.nst.weights import load_vgg, weights_file
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.workspace import read_manifest
 
 MEDIA = Path(__file__).parents[2] / "sample_media"
 IMAGENET = (0.485, 0.456, 0.406), (0.229, 0.224, 0.225)
@@ -139,7 +138,7 @@ def test_default_does_not_fall_back(download_errors):
 
 
 @pytest.mark.slow
-def test_job_resumes_on_the_fallback_once_vgg19_downloads(vgg19_file, tmp_path, monkeypatch):
+def test_job_on_the_fallback_is_not_resumed_with_vgg19(vgg19_file, tmp_path, monkeypatch):
     files = {"vgg16": weights_file(), "vgg19": vgg19_file}
     monkeypatch.setattr(weights, "_download", files.get)
     paths = make_video(tmp_path / "in.mkv"), make_style(tmp_path / "style.png"), tmp_path / "out"
@@ -151,11 +150,12 @@ def test_job_resumes_on_the_fallback_once_vgg19_downloads(vgg19_file, tmp_path, 
         with pytest.raises(Interrupted):
             stylize(*paths, settings, progress=progress, **options)
         ((_, saved_frames),) = progress.started
-        return saved_frames > 0, read_manifest(tmp_path / "out.vidstyle")["model"]
+        return saved_frames > 0
 
-    assert run_until_next_frame("vgg16") == (False, "vgg16")
-    assert run_until_next_frame("vgg19") == (True, "vgg16")
-    assert run_until_next_frame("vgg19", fresh=True) == (False, "vgg19")
+    assert not run_until_next_frame("vgg16")
+    with pytest.raises(UsageError, match="stylized with a different --model"):
+        run_until_next_frame("vgg19")
+    assert run_until_next_frame("vgg19", model="vgg16")
 
 
 @pytest.mark.parametrize(

@@ -368,14 +368,6 @@ def test_missing_frame_of_a_kept_workspace_is_recomputed(inputs, expected, tmp_p
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("short_chunks")
-def test_keeping_the_workspace_too_late_is_reported(inputs, tmp_path, caplog):
-    interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK)
-    interrupt(inputs, tmp_path / "out.mp4", 1, keep_workspace=True)
-    assert "an earlier run without this flag has deleted frames" in caplog.text
-
-
-@pytest.mark.slow
 def test_chunk_that_is_damaged_during_the_run_is_not_joined(inputs, expected, tmp_path):
     class Damage(Recorder):
         def frame(self, index, file):

@@ -70,7 +70,6 @@ def stylize_batch(
     if fresh:
         for job in pending:
             job.workspace().clear()
-    pending = [job.with_saved_model() for job in pending]
 
     ready: Generator[tuple[Job, Exception | None], None, None] = ((job, None) for job in pending)
     if workers is not None and pending:

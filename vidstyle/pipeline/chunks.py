@@ -121,13 +121,6 @@ class ChunkStore:
                 shutil.rmtree(directory)
             self.discard_damaged()
             self._delete_frames(self.workspace.encoded_chunks())  # a killed run leaves frames
-        if self._keep_frames and any(
-            map(self._are_frames_deleted, self.workspace.encoded_chunks())
-        ):
-            logger.warning(
-                "--keep-workspace: an earlier run without this flag has deleted frames, "
-                "so the strength and the codec cannot be changed later; to keep all, add --fresh"
-            )
 
     def store(self, chunk: range, write: Callable[[Path, str], list[Path]]) -> None:
         """Writes, flushes and records a chunk, and only then deletes the chunk's saved frames.

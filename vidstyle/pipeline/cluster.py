@@ -26,6 +26,7 @@ import torch
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.media.source import Source
+from vidstyle.nst.weights import resolve_model
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.encoder import ChunkEncoder
 from vidstyle.pipeline.inputs import JobInputs
@@ -83,6 +84,9 @@ class _Submission:
         self._ray = ray
         self._resources = resources
         threads = max(int(resources["CPU"]), 1)
+        run = job.settings.run
+        if not run.weights:  # another machine may be able to download another model
+            job = job.with_run(model=resolve_model(run.model))
         self._order = _WorkOrder(job, uuid4(), keep_workspace, os.getcwd(), threads)
         try:
             info = job.check_inputs()
@@ -295,7 +299,7 @@ def _run_task(order: _WorkOrder, work: Segment | range) -> list[str]:
     os.environ["OMP_NUM_THREADS"] = str(order.threads)  # for `thread_count`
     torch.set_num_threads(order.threads)
     cv2.setNumThreads(order.threads)
-    job = order.job.with_saved_model()  # this machine may be able to download another model
+    job = order.job
     inputs = _cached_inputs(on_local_device(job), order.submission_id)
     chunks = ChunkStore(job, inputs.source.info, order.keep_workspace)
     with _collect_warnings() as records, ChunkEncoder(inputs, chunks) as encoder:

@@ -28,7 +28,7 @@ from vidstyle.media.sequences import existing_frames, frame_files, is_sequence, 
 from vidstyle.media.source import Source, check_init_image, input_kind, open_source
 from vidstyle.paths import PathLike, is_path, to_path
 from vidstyle.pipeline.user_keyframes import check_keyframes, find_keyframe_files
-from vidstyle.pipeline.workspace import Workspace, read_manifest
+from vidstyle.pipeline.workspace import Workspace
 from vidstyle.tracking import check_installed
 from vidstyle.types import MediaInfo
 
@@ -240,23 +240,7 @@ class Job:
 
     def workspace(self) -> Workspace:
         """Returns the job's workspace, without creating or locking it."""
-        from vidstyle.nst.weights import resolve_model  # loads torch
-
-        run = self.settings.run
-        model = None if run.weights else resolve_model(run.model)
-        return Workspace(self.workspace_directory, self.fingerprint, model)
-
-    def with_saved_model(self) -> Self:
-        """Returns a copy of the job that uses the network recorded in the job's workspace.
-
-        A job that fell back to VGG-16 thus resumes with VGG-16. The job is unchanged unless
-        `run.model` is "prefer-vgg19" and `run.weights` is unset.
-        """
-        run = self.settings.run
-        if run.model != "prefer-vgg19" or run.weights:
-            return self
-        model = read_manifest(self.workspace_directory).get("model") or run.model
-        return self.with_run(model=model)
+        return Workspace(self.workspace_directory, self.fingerprint)
 
     def with_run(self, **changes: object) -> Self:
         """Returns a copy of the job with changed fields in `settings.run`, without validation."""

@@ -82,8 +82,6 @@ def stylize(
         from vidstyle.pipeline.inputs import JobInputs
 
         stack.enter_context(default_torch_state())
-        if not fresh:
-            job = job.with_saved_model()
         inputs = JobInputs(on_local_device(job) if workers else job, progress.step)
         workspace = job.workspace()
         if fresh:

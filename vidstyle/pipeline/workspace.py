@@ -1,7 +1,7 @@
 """The temporary files of a job, from which an interrupted job resumes bit-identically.
 
     OUTPUT.vidstyle/
-      job.json                      the job's network and fingerprint (`Job.fingerprint`)
+      job.json                      the job's fingerprint (`Job.fingerprint`)
       frames/0000512.png            a stylized frame, before compositing
       checkpoints/0000504.npz       the state after a keyframe
       chunks/0000250-0000499.mp4    a chunk: these frames, composited and encoded
@@ -74,24 +74,17 @@ class Workspace:
         directory: the path of the workspace, from `Job.workspace_directory`.
         fingerprint: the file hashes and settings that determine the frames, from `Job.fingerprint`.
             The fingerprint is needed only to use the workspace as a context manager.
-        model: the name of the job's network, for `Job.with_saved_model`.
 
     Attributes:
         move_marker: a file that exists while finished frames are being moved into an output
             directory. A resumed job may then continue to write there without `--overwrite`.
     """
 
-    def __init__(
-        self,
-        directory: Path,
-        fingerprint: Mapping[str, str] | None = None,
-        model: str | None = None,
-    ) -> None:
+    def __init__(self, directory: Path, fingerprint: Mapping[str, str] | None = None) -> None:
         self.directory = directory
         self.chunk_directory = directory / "chunks"
         self.move_marker = self.chunk_directory / "moving"
         self._fingerprint = fingerprint or {}
-        self._model = model
         self._lock = FileLock(self.directory / "lock", timeout=0)
 
     def __enter__(self) -> Self:
@@ -112,7 +105,7 @@ class Workspace:
         """Releases the lock. Removes the workspace if the job failed before saving anything."""
         if exception_type is not None:
             with suppress(WorkspaceError):  # the job's own error is reported, and nothing deleted
-                if not (self._has_frames() or self._list(MASKS_DIRECTORY, "*")):
+                if not (self.finished_frames() or self._list(MASKS_DIRECTORY, "*")):
                     self.remove()
         self._lock.release()
 
@@ -127,19 +120,13 @@ class Workspace:
             return sorted(Path(name).stem for name in os.listdir(path) if fnmatch(name, pattern))
         return []
 
-    def _has_frames(self) -> bool:
-        """Returns whether any frame is saved or encoded, also by another version of vidstyle."""
-        frames = self.directory.glob("*/[0-9]*.png")
-        return bool(self.finished_frames()) or any(frames)
-
     def _prepare(self) -> None:
         """Checks that saved frames have this job's fingerprint, or else empties the workspace.
 
         Only a workspace without frames is emptied. Tracked masks are kept if the manifest matches.
         """
-        manifest = {"model": self._model, **self._fingerprint}
         saved = read_manifest(self.directory)
-        if saved and self._has_frames():
+        if saved and self.finished_frames():
             changed = [
                 name for name, value in self._fingerprint.items() if saved.get(name) != value
             ]
@@ -151,9 +138,9 @@ class Workspace:
                 )
             return
         for subdirectory in self.directory.glob("*/"):  # remains of an interrupted deletion
-            if subdirectory.name != MASKS_DIRECTORY or saved != manifest:
+            if subdirectory.name != MASKS_DIRECTORY or saved != self._fingerprint:
                 shutil.rmtree(subdirectory)
-        _write_json(self.directory / "job.json", manifest)
+        _write_json(self.directory / "job.json", self._fingerprint)
 
     def clear(self) -> None:
         """Deletes the workspace of an earlier run. Raises WorkspaceError if it is locked."""

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import hashlib
-import time
 from concurrent.futures import CancelledError
+from itertools import chain
 from pathlib import Path
 
 from PIL import Image
 
-from vidstyle.console import ProgressBar, format_duration
+from vidstyle.console import ProgressBar
 from vidstyle.media.images import read_image
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.run import stylize
@@ -51,23 +51,11 @@ class Task(ProgressBar):
         self.images = Image.fromarray(frame.rgb), Image.fromarray(to_uint8(image))
 
     def track(self, until: int | None = None) -> None:
-        """Tracks the selected objects up to frame `until`, or through all frames by default.
-
-        The status shows the estimated time that is left to track all frames.
-        """
+        """Tracks the selected objects up to frame `until`, or through all frames by default."""
         selection = self.parameters.selection
-        if not selection.objects:
-            return
-        start_time = time.monotonic()
-        resumed = selection.tracked_fraction
-        self.stage("tracking the selection", resumed)
-        for _ in selection.track(until):
-            fraction = selection.tracked_fraction
-            name = "tracking the selection"
-            if fraction > resumed:
-                total_seconds = (time.monotonic() - start_time) / (fraction - resumed)
-                name += f", about {format_duration(total_seconds * (1 - fraction))} left"
-            self.stage(name, fraction)
+        if selection.objects:
+            for _ in chain([None], selection.track(until)):  # reports before the first frame too
+                self.stage("tracking the selection", selection.tracked_fraction)
 
 
 class FramePreview(Task):
