@@ -30,8 +30,8 @@ if platform.machine() in ("x86_64", "AMD64"):
 
 
 def pytest_itemcollected(item: pytest.Function) -> None:
-    """Marks the tests that need SAM 2 as slow, since `make test` does not install it."""
-    if "sam" in item.fixturenames:
+    """Marks the tests that need Transformers as slow, since `make test` does not install it."""
+    if {"sam", "detector"} & {*item.fixturenames}:
         item.add_marker(pytest.mark.slow)
 
 
@@ -97,6 +97,18 @@ def sam(offline_hub: tuple[str, bool]) -> Iterator[None]:
             configure_hub(hub_patch, *offline_hub)
             model.load_model(resolve_device("auto"))
         yield
+
+
+@pytest.fixture
+def detector(offline_hub: tuple[str, bool]) -> None:
+    """Loads the object detector (0.2 GB) through the user's cache and connection."""
+    pytest.importorskip("transformers")
+    from vidstyle.device import resolve_device
+    from vidstyle.tracking.detect import _load_detector
+
+    with pytest.MonkeyPatch.context() as hub_patch:
+        configure_hub(hub_patch, *offline_hub)
+        _load_detector(resolve_device("auto"))
 
 
 @pytest.fixture(scope="session")

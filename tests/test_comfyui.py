@@ -1,6 +1,7 @@
 """Tests of `integrations/comfyui` that do not need ComfyUI."""
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import av
 import pytest
@@ -69,6 +70,16 @@ def test_images_are_stylized_only_inside_mask(options, as_video, sam):
     column_differences = (output - images).abs().mean(dim=(0, 1, 3))
     assert column_differences[:30].min() > 0.001
     assert column_differences[40:].max() < 0.001
+
+
+def test_names_and_frame_rate_reach_the_stylizer(options, monkeypatch):
+    stylizer = Mock(**{"return_value.video.return_value": [torch.zeros(3, 4, 4)]})
+    monkeypatch.setattr("vidstyle.Stylizer", stylizer)
+    inputs = {"select": "people, dog", "invert": True, "fps": 60}
+    stylize_images(torch.zeros(1, 4, 4, 3), ignore_progress, **inputs, **options)
+    mask = stylizer.call_args.args[1].mask
+    assert (mask.names, mask.invert) == (["person", "dog"], True)
+    assert stylizer.return_value.video.call_args.kwargs["fps"] == 60
 
 
 @pytest.mark.slow

@@ -10,7 +10,7 @@ import cv2
 import numpy as np
 import pytest
 
-from tests.clips import make_clip, moving
+from tests.clips import make_clip, moving, read_frames
 from tests.pipeline.helpers import read_stack
 from vidstyle import cli
 from vidstyle.media.source import open_source
@@ -68,6 +68,8 @@ def make_input(path, name, argv):
     elif name.endswith("/"):
         write_rgb(path / "0.png", moving(0))
         write_rgb(path / "1.png", moving(1))
+    elif path.suffix == ".mp4" and "dog" in argv:
+        make_clip(path, [read_frames(ROOT / "sample_media" / "clip.mp4")[0]])
     elif path.suffix == ".mp4" and "--select" in argv:  # needs an object at 60,40
         make_clip(path, [cv2.circle(moving(i), (56, 38), 8, (255, 0, 0), -1) for i in range(3)])
     elif path.suffix in (".mp4", ".mkv", ".mov"):
@@ -106,7 +108,7 @@ def check_outputs(argv):
 
 
 @pytest.mark.parametrize("page", ["README.md", "docs/presets.md", "docs/recipes.md"])
-def test_every_command_on_a_page_runs(page, tmp_path, monkeypatch, sam):
+def test_every_command_on_a_page_runs(page, tmp_path, monkeypatch, sam, detector):
     for number, argv in enumerate(documented_commands(page)):
         (tmp_path / f"{number}").mkdir()
         monkeypatch.chdir(tmp_path / f"{number}")

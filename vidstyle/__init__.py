@@ -11,8 +11,8 @@ To read the code, start with `stylizer`. Modules and packages, from the highest 
 - `cli`, `studio`: the command and the browser UI.
 - `pipeline`: resumable jobs on files, `stylize` and `stylize_batch`.
 - `stylizer`: `Stylizer`, which stylizes images and frames in memory.
-- `temporal`: temporally consistent stylization of one shot.
-- `shots`, `tracking`: cut detection and measurements of a shot; object masks.
+- `temporal`, `tracking`: temporally consistent stylization of one shot; object masks.
+- `shots`: cut detection and measurements of a shot.
 - `nst`: neural style transfer of one image: the network, the losses and the optimisers.
 - `flow`: optical flow and occlusion masks.
 - `media`: reading and writing of videos and images.

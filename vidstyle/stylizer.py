@@ -234,7 +234,6 @@ class Stylizer:
         """Yields each image stylized and composited, in the type and dtype of the input."""
         restorers: deque[Restorer] = deque()
         user_keyframes = {index: to_pixels(image)[0] for index, image in (keyframes or {}).items()}
-        frames: Iterator[Frame]
         frames, ahead = tee(self._read_frames(images, is_still, fps, restorers, user_keyframes))
         first = next(ahead, None)
         if first is None:
@@ -433,7 +432,7 @@ class Stylizer:
         names, is_found = self._settings.mask.names, False
         for frame, mask in track_named(frames, names, self._device):
             mattes[frame.index] = matte(frame.rgb, mask)
-            is_found = is_found or mask.any()
+            is_found |= bool(mask.any())
             yield frame
         if not is_found:
             logger.warning("--select: found no %s", " or ".join(names))

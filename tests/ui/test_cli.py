@@ -158,7 +158,7 @@ USAGE_ERRORS = {
     "clip.mp4 style.jpg -o a.mp4 --mask black.png": "black.png is entirely black or transparent",
     "clip.mp4 style.jpg -o a.mp4 --mask empty.png": "empty.png is entirely black or transparent",
     "clip.mp4 style.jpg -o a.mp4 --mask square.png": "different aspect ratio (50×50) from the",
-    "clip.mp4 style.jpg -o a.mp4 --select dog": "--select: 'dog' is not a position; use X,Y",
+    "clip.mp4 style.jpg -o a.mp4 --select dgo": "unknown object 'dgo'; the nearest names are dog,",
     "clip.mp4 --select 9,900 style.jpg -o a.mp4": "--select: 9,900 is outside clip.mp4 (",
     "clip.mp4 style.jpg -o a.mp4 --select 1,1 --mask black.png": "--select: cannot be combined",
     "clip.mp4 style.jpg -o a.mp4 --mask-track": "--mask-track: no mask to track",

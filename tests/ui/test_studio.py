@@ -302,7 +302,7 @@ def test_excluded_object_is_tracked_in_both_directions(selecting):
         assert elsewhere > 3 * on_disc
 
 
-def test_tracking_bar_only_advances_and_gives_the_remaining_time(studio, tmp_path, sam):
+def test_tracking_bar_only_advances(studio, tmp_path, sam):
     studio.open(str(make_clip(tmp_path / "disc.mp4", [SCENE.frame(t) for t in range(3)])))
     shut_down(studio)
     selection = studio.parameters.selection.with_stroke(1, [disc_center(1)], "auto")
@@ -310,10 +310,15 @@ def test_tracking_bar_only_advances_and_gives_the_remaining_time(studio, tmp_pat
     statuses = []
     job.stage = lambda *status: statuses.append(status)
     job.track()
-    names, fractions = zip(*statuses, strict=True)
+    _, fractions = zip(*statuses, strict=True)
     assert list(fractions) == sorted(fractions)
     assert set(fractions) == {1 / 3, 2 / 3, 1}
-    assert names[1].endswith(" s left")
+
+
+def test_all_people_are_selected_by_name(studio):
+    shut_down(studio)
+    mask = replace(studio.parameters, select_people=True).job.settings.mask
+    assert (mask.names, mask.invert, mask.paths) == (["person"], True, ())
 
 
 def test_absent_object_can_be_selected_again(studio, tmp_path, sam):

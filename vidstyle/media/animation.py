@@ -69,7 +69,7 @@ def _write_gif(path: Path, images: list[ImageUint8], ticks: list[int], has_alpha
     graph.configure()
     for image, tick in zip(images, ticks, strict=False):
         rgba = Image.fromarray(image).convert("RGBA")
-        if has_alpha and rgba.getextrema()[3] == (255, 255):
+        if has_alpha and image[..., 3:].all():
             rgba.putpixel((0, 0), 0)  # or the encoder would not clear the canvas after this frame
         frame = av.VideoFrame.from_bytes(rgba.tobytes(), width, height)
         frame.pts = tick

@@ -299,9 +299,8 @@ def _run_task(order: _WorkOrder, work: Segment | range) -> list[str]:
     os.environ["OMP_NUM_THREADS"] = str(order.threads)  # for `thread_count`
     torch.set_num_threads(order.threads)
     cv2.setNumThreads(order.threads)
-    job = order.job
-    inputs = _cached_inputs(on_local_device(job), order.submission_id)
-    chunks = ChunkStore(job, inputs.source.info, order.keep_workspace)
+    inputs = _cached_inputs(on_local_device(order.job), order.submission_id)
+    chunks = ChunkStore(order.job, inputs.source.info, order.keep_workspace)
     with _collect_warnings() as records, ChunkEncoder(inputs, chunks) as encoder:
         if isinstance(work, Segment):
             stylize_segment(inputs, work, encoder, Progress().frame)

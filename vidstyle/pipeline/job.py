@@ -229,11 +229,8 @@ class Job:
         """The settings of compositing and encoding, by flag. All chunks of an output share them."""
         output_format = self.output.name if is_sequence(self.output) else self.output.suffix.lower()
         settings = {"the output format": output_format, **self.settings.output_values()}
-        if output_kind(self.output) != "frames":
-            return settings
-        if not is_sequence(self.output):
-            settings["the output format"] = "directory"
-        if names := [file.name for file in existing_frames(self.source)]:  # they name the outputs
+        names = [file.name for file in existing_frames(self.source)]
+        if names and output_kind(self.output) == "frames":  # the outputs are named after the inputs
             checksum = crc32(ascii(names).encode())
             settings["the input frames"] = f"{names[0]} to {names[-1]}, name checksum {checksum:x}"
         return settings

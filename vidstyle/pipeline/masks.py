@@ -58,7 +58,7 @@ def track_masks(job: Job, progress: Progress) -> None:
 
     Raises:
         UsageError: no object is selected in any shot.
-        WeightsError: SAM 2 cannot be loaded.
+        WeightsError: SAM 2 or the detector cannot be loaded.
         WorkspaceError: a mask cannot be written.
     """
     settings = job.settings
@@ -66,10 +66,10 @@ def track_masks(job: Job, progress: Progress) -> None:
     if not settings.mask.tracks_objects:
         return
     # Ignore `run.size`, so that SAM 2 sees the source's detail even if the output is small.
-    unscaled = job.with_run(size=None).open_source()
-    source = unscaled.downscale(MAX_MASK_SIDE_PX)
+    source = job.with_run(size=None).open_source().downscale(MAX_MASK_SIDE_PX)
     device = resolve_device(settings.run.device)
     names = settings.mask.paths or (" ".join(map(str, settings.mask.select)),)
+    flag = "--select" if settings.mask.select else "--mask-track"
     with timed("mask tracking"):
         for number, select in enumerate(object_selectors(settings, source)):
             name = names[number]
@@ -92,7 +92,6 @@ def track_masks(job: Job, progress: Progress) -> None:
             if len(masks.absent) == source.info.frames:
                 shutil.rmtree(masks.path)  # or the next run would accept the empty masks
                 problem = "is on no object" if settings.mask.select else "is black"
-                flag = "--select" if settings.mask.select else "--mask"
                 raise UsageError(
                     f"{flag}: {name} {problem} in its first frame; mark the object to track"
                 )
@@ -109,7 +108,7 @@ def track_masks(job: Job, progress: Progress) -> None:
                 logger.warning(
                     "%s: the object of %s is absent from %s; if it is visible there, "
                     "select it again in the studio, or start at that frame (--start)",
-                    "--select" if settings.mask.select else "--mask-track",
+                    flag,
                     name,
                     format_frames(source.info.number + index for index in masks.absent),
                 )
@@ -157,14 +156,18 @@ def open_masks(job: Job, source: Source) -> list[MaskReader]:
         MediaError: a mask cannot be read.
     """
     settings = job.settings
+
+    def select_matte(select: Callable[[Frame], BoolMask], frame: Frame) -> Mask:
+        mask = select(frame)
+        if names := settings.mask.names:
+            _, mask = next(track_named([frame], names, resolve_device(settings.run.device), mask))
+        return matte(frame.rgb, mask)
+
     if not settings.mask.tracks_objects:
         return [MaskSequence(Path(path), source).at for path in settings.mask.paths]
     directory = tracked_masks_path(job)
     if not directory.is_dir():
-        return [
-            partial(_select_matte, settings, select)
-            for select in object_selectors(settings, source)
-        ]
+        return [partial(select_matte, select) for select in object_selectors(settings, source)]
     tracked = (MaskDirectory(directory / str(number)) for number in range(settings.mask.count))
     return [masks.read_scaled for masks in tracked]
 
@@ -192,15 +195,6 @@ def object_selectors(settings: Settings, source: Source) -> list[Callable[[Frame
         return [from_points]
     sequences = [MaskSequence(Path(path), source) for path in settings.mask.paths]
     return [partial(from_mask, sequence) for sequence in sequences]
-
-
-def _select_matte(settings: Settings, select: Callable[[Frame], BoolMask], frame: Frame) -> Mask:
-    """Segments the selected objects in one frame, without tracking, and returns an alpha matte."""
-    mask = select(frame)
-    if settings.mask.names:
-        device = resolve_device(settings.run.device)
-        _, mask = next(track_named([frame], settings.mask.names, device, mask))
-    return matte(frame.rgb, mask)
 
 
 def format_frames(numbers: Iterable[int]) -> str:

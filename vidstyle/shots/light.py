@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import islice
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import cv2
 import numpy as np
@@ -208,7 +208,7 @@ def _measure_light_ratio(frame: FloatArray, other: FloatArray) -> float:
     first, second = (cv2.convertScaleAbs(grey, alpha=100 / grey.mean()) for grey in (after, before))
     estimator = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_ULTRAFAST)
     estimator.setFinestScale(0)
-    flow = estimator.calc(first, second, np.zeros((*size, 2), np.float32))
+    flow: Any = estimator.calc(first, second, np.zeros((*size, 2), np.float32))
     before = sample(before, flow)
     is_lit = (after > _MIN_LIT_FRACTION * after.max()) & (before > _MIN_LIT_FRACTION * before.max())
     is_usable = is_lit & ~out_of_view_mask(flow)

@@ -12,7 +12,6 @@ from typing import Any
 from gradio.utils import get_upload_folder
 from PIL import Image
 
-from vidstyle.config.settings import RunSettings
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import frame_name
@@ -48,7 +47,7 @@ class Studio:
 
     def __init__(self, styles: Sequence[Path], device: str = "auto") -> None:
         self.available_styles = [*map(str, styles)]
-        placeholder = open_source(styles[-1], RunSettings())  # styles[0] may be a huge scan
+        placeholder = open_source(styles[-1])  # styles[0] may be a huge scan
         selection = Selection(placeholder)
         selected = self.available_styles[:1]
         self.parameters = Parameters(placeholder, selection, {}, selected, device=device)
@@ -82,7 +81,7 @@ class Studio:
         Raises:
             VidstyleError: the file cannot be read.
         """
-        source = open_source(Path(path), RunSettings())
+        source = open_source(Path(path))
         self.previews = {}
         self._show_preview(
             replace(

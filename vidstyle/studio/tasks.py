@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 from concurrent.futures import CancelledError
-from itertools import chain
 from pathlib import Path
 
 from PIL import Image
@@ -53,9 +52,11 @@ class Task(ProgressBar):
     def track(self, until: int | None = None) -> None:
         """Tracks the selected objects up to frame `until`, or through all frames by default."""
         selection = self.parameters.selection
-        if selection.objects:
-            for _ in chain([None], selection.track(until)):  # reports before the first frame too
-                self.stage("tracking the selection", selection.tracked_fraction)
+        if not selection.objects:
+            return
+        self.stage("tracking the selection", selection.tracked_fraction)
+        for _ in selection.track(until):
+            self.stage("tracking the selection", selection.tracked_fraction)
 
 
 class FramePreview(Task):

@@ -193,8 +193,9 @@ def _stylize_intervals(
     Args:
         shot: the measurements of the shot before the first of `frames`.
     """
-    # Only the forward-backward check of `temporal.ruder` needs an estimated forward flow.
-    exact_forward = context.settings.temporal.keyframe_interval == 1
+    interval = context.settings.temporal.keyframe_interval
+    # `temporal.ruder` needs an estimated forward flow, and no special case for a static camera.
+    is_ruder = interval == 1
     _, content, state = checkpoint or (None, None, None)
     if end is not None:
         # The end frame is recognised by identity below. Copy it, since a loop also starts with it.
@@ -203,21 +204,21 @@ def _stylize_intervals(
     outlooks = look_ahead(frames, shot.active_area, end and end.frame)
     analyses = map_ahead(
         partial(describe_frames, shot=shot, previous=content, context=context),
-        partial(add_flow, context.estimate_flow, exact_forward),
+        partial(add_flow, context.estimate_flow, is_ruder),
         ((outlook, context.blend_at(outlook.frame)) for outlook in outlooks),
-        context.settings.temporal.keyframe_interval,
+        interval,
     )
     intervals = split_into_intervals(
         analyses,
         checkpoint is None,
-        context.settings.temporal.keyframe_interval,
+        interval,
         _lookahead(context),
         has_given_end=end is not None,
     )
     get_stylizer = lru_cache(maxsize=1)(context.create_stylizer)
     with closing(analyses):
         for members in intervals:
-            if content is not None:
+            if content and not is_ruder:
                 members[:] = mark_static_camera(members, content)
             last = members[-1]
             # Frames that blend into a user keyframe take on the dimming that the painting shows.

@@ -55,12 +55,11 @@ def advance_keyframe(
         warping has degraded the strokes, and where the style has changed.
     """
     flow = _accumulate_flows(frame.backward_flow for frame in frames)[-1]
-    is_static = frames[-1].is_camera_static
     warped, confidence, flow, _ = warp_reference(
-        frames[-1], keyframe.stylization, flow, is_static, keyframe.validity, is_lasting=True
+        frames[-1], keyframe.stylization, flow, keyframe.validity, is_lasting=True
     )
     magnification = sample(keyframe.log_magnification, flow) + log_magnification(flow)
-    if not is_static:
+    if not frames[-1].is_camera_static:
         magnification += _RESAMPLING_LOG_MAGNIFICATION
     missing_style = missing_style_weight(frames[-1].content.descriptor, warped.descriptor)
     confidence *= np.abs(magnification) <= _MAX_LOG_MAGNIFICATION
@@ -84,7 +83,6 @@ def warp_keyframes(
     to_end = _accumulate_flows(
         [0 * to_start[0], *(analysis.forward_flow for analysis in frames[:0:-1])]
     )
-    is_static = frames[-1].is_camera_static
     for index, frame in enumerate(frames):
         end_weight = total_weight * ((index + 1) / len(frames))
         references = []
@@ -93,9 +91,7 @@ def warp_keyframes(
             (end, to_end[-1 - index], end_weight),
         ):
             if keyframe and weight:
-                reference = warp_reference(
-                    frame, keyframe.stylization, flow, is_static, keyframe.validity
-                )
+                reference = warp_reference(frame, keyframe.stylization, flow, keyframe.validity)
                 references.append(reference._replace(weight=weight))
         yield frame, references
 

@@ -95,7 +95,7 @@ def stylize_frame(
     # Warp the previous frame, and blend it with the keyframes by warp confidence.
     references = [*keyframes]
     if previous is not None:
-        reference = warp_reference(frame, previous, frame.backward_flow, frame.is_camera_static)
+        reference = warp_reference(frame, previous, frame.backward_flow)
         references.append(reference._replace(weight=optimizer.settings.temporal.weight))
     warped, confidence = blend_references(references)
 

@@ -44,7 +44,6 @@ def warp_reference(
     frame: FrameAnalysis,
     stylization: Stylization,
     flow: Flow,
-    is_camera_static: bool = False,
     validity: Mask | None = None,
     is_lasting: bool = False,
 ) -> Reference:
@@ -63,8 +62,8 @@ def warp_reference(
     """
     descriptors = frame.content.descriptor, stylization.descriptor
     noise = frame.content.noise.margin
-    if is_camera_static or validity is not None:
-        flow, confidence = select_flow(*descriptors, flow, is_camera_static, noise)
+    if frame.is_camera_static or validity is not None:
+        flow, confidence = select_flow(*descriptors, flow, frame.is_camera_static, noise)
     else:  # over a single frame, the flow drags the background's strokes only slightly
         confidence = warp_confidence(*descriptors, flow, noise)
     descriptor = sample(stylization.descriptor, flow, cv2.INTER_CUBIC)

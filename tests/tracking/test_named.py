@@ -1,0 +1,237 @@
+"""Tests of `--select NAME`.
+
+Most tests replace the models: each class of objects is a colour, and the tracker follows the
+colours in its prompt for as long as they stay visible.
+"""
+
+import gc
+from fractions import Fraction
+from itertools import islice
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+from PIL import Image
+
+from benchmarks.styles import SAMPLES
+from tests.clips import make_clip, read_frames
+from tests.pipeline.helpers import fast_settings, make_style, read_stack, write_png
+from tests.temporal.test_stylizer import random_blocks
+from vidstyle import (
+    BatchError,
+    Settings,
+    Stylizer,
+    UsageError,
+    WeightsError,
+    cli,
+    stylize,
+    stylize_batch,
+)
+from vidstyle.config.classes import CLASS_NAMES
+from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.masks import track_masks, tracked_masks_path
+from vidstyle.progress import Progress
+from vidstyle.tracking import detect, named
+from vidstyle.tracking.segment import fill_speckles, iou
+from vidstyle.types import Frame
+
+CPU = torch.device("cpu")
+COLORS = {"ann": (255, 0, 0), "bob": (0, 255, 0), "lorry": (0, 0, 255)}
+CLASSES = {"ann": "person", "bob": "person", "lorry": "truck"}
+
+
+def find(image, *objects):
+    return np.any([(image == COLORS[name]).all(axis=2) for name in objects], axis=0)
+
+
+def draw(*objects, scene=0):
+    image = random_blocks(scene, (64, 96), 4) // 2 + 20
+    for name in objects:
+        left = 8 + 28 * [*COLORS].index(name)
+        image[24:32, left : left + 8] = COLORS[name]
+    return image
+
+
+@pytest.fixture
+def searches(monkeypatch):
+    """Replaces the models, and returns a list that gets an entry for each search."""
+    calls = []
+
+    def detect_colors(image, _):
+        calls.append(None)
+        return [(CLASSES[name], name) for name in COLORS if find(image, name).any()]
+
+    def track_colors(first, mask, frames, _):
+        objects = [name for name in COLORS if (find(first.rgb, name) & mask).any()]
+        for frame in frames:
+            objects = [name for name in objects if find(frame.rgb, name).any()]
+            yield frame, np.zeros_like(mask) | find(frame.rgb, *objects)
+
+    monkeypatch.setattr(named, "detect", detect_colors)
+    monkeypatch.setattr("vidstyle.pipeline.masks.detect", detect_colors)
+    monkeypatch.setattr("vidstyle.pipeline.job.check_installed", lambda: None)
+    monkeypatch.setattr(named, "segment_box", lambda image, name, _: find(image, name))
+    monkeypatch.setattr(named, "track", track_colors)
+    return calls
+
+
+def to_frames(images, fps):
+    return (Frame(index, Fraction(index, fps), image) for index, image in enumerate(images))
+
+
+def write_video(path, images, fps=4):
+    return make_clip(path, images, rate=fps, codec="ffv1", pix_fmt="bgr0")
+
+
+def edit_film(fps):
+    """Bob enters, hides and returns. A shot without people follows, and then a shot with Bob."""
+    times = np.arange(round(4.6 * fps)) / fps
+    has_bob = ((times > 0.3) & (times < 1.4)) | (times > 4.2) | ((times > 1.7) & (times < 3.2))
+    first = [draw("ann", "lorry", *["bob"] * int(is_visible)) for is_visible in has_bob]
+    return first + [draw("lorry", scene=1)] * fps + [draw("bob", scene=2)] * 3
+
+
+@pytest.mark.parametrize(
+    ("text", "name"),
+    [
+        ("people", "person"),
+        ("Dogs", "dog"),
+        ("buses", "bus"),
+        ("horses", "horse"),
+        ("knives", "knife"),
+        ("skis", "skis"),
+        ("wine glasses", "wine glass"),
+    ],
+)
+def test_plurals_name_their_class(text, name):
+    assert Settings.from_mapping({"mask": {"select": [text]}}).mask.names == [name]
+
+
+@pytest.mark.parametrize("fps", [4, 12, 60])
+def test_everyone_is_covered_in_every_frame_of_every_shot(fps, searches):
+    images = edit_film(fps)
+    results = [*named.track_named(to_frames(images, fps), ["person"], CPU)]
+    assert [frame.index for frame, _ in results] == [*range(len(images))]
+    for frame, mask in results:
+        np.testing.assert_array_equal(mask, find(frame.rgb, "ann", "bob"), f"frame {frame.index}")
+    assert len(searches) <= 12  # once per second, and at both ends of each shot
+
+
+def test_mask_does_not_change_when_its_object_is_found_again(searches, monkeypatch):
+    def segment_roughly(image, name, _):
+        return np.roll(find(image, name), len(searches) > 1, axis=1)
+
+    monkeypatch.setattr(named, "segment_box", segment_roughly)
+    for frame, mask in named.track_named(to_frames([draw("ann")] * 12, 4), ["person"], CPU):
+        np.testing.assert_array_equal(mask, find(frame.rgb, "ann"))
+
+
+def test_memory_does_not_grow_with_the_shot(searches):
+    results = named.track_named(to_frames([draw("ann")] * 400, 4), ["person"], CPU)
+    counts = []
+    for _ in islice(results, 40, None, 320):
+        counts.append(sum(type(item) is Frame for item in gc.get_objects()))
+    assert counts[1] <= counts[0]
+
+
+def test_killed_job_keeps_its_masks(searches, tmp_path, caplog):
+    class Interrupt(Progress):
+        def stage(self, name, fraction=0.0):
+            if fraction > 0.4:
+                raise KeyboardInterrupt
+
+    images = edit_film(4)
+    settings = fast_settings(mask={"select": ["people"]})
+    job = Job(write_video(tmp_path / "in.mkv", images), (), tmp_path / "out.mp4", settings)
+    with pytest.raises(KeyboardInterrupt), job.workspace():
+        track_masks(job, Interrupt())
+    saved = {file: file.stat().st_mtime_ns for file in tracked_masks_path(job).glob("0/*")}
+    with job.workspace():
+        track_masks(job, Progress())
+    assert len(saved) > 8
+    assert all(file.stat().st_mtime_ns == time for file, time in saved.items())
+    masks = read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
+    np.testing.assert_array_equal(masks, [find(image, "ann", "bob") for image in images])
+    assert not caplog.messages
+    searches.clear()
+    track_masks(job, Progress())
+    assert not searches
+
+
+def test_input_without_the_object_fails_before_stylization(searches, tmp_path, monkeypatch):
+    monkeypatch.setattr("vidstyle.pipeline.segments.stylize_shots", None)
+    video, style = write_video(tmp_path / "in.mkv", edit_film(4)), make_style(tmp_path / "s.png")
+    with pytest.raises(UsageError, match=r"in\.mkv has no car or bus; found person, truck\."):
+        stylize(video, style, tmp_path / "out.mp4", fast_settings(), select=["cars", "bus"])
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["in.mkv", "s.png"]
+
+
+@pytest.mark.slow
+def test_batch_selects_in_every_kind_of_input_and_fails_only_one(searches, tmp_path, caplog):
+    (tmp_path / "in" / "frames").mkdir(parents=True)
+    image = draw("ann", "lorry")
+    for name, pixels in {"a": image, "b": draw("lorry"), "frames/0": image}.items():
+        write_png(tmp_path / "in" / f"{name}.png", pixels)
+    write_video(tmp_path / "in" / "c.mkv", [image] * 2)
+    options = {"select": "person", "mask_invert": True, "codec": "ffv1"}
+    style = make_style(tmp_path / "style.png")
+    with pytest.raises(BatchError, match="1 of 4 failed"):
+        stylize_batch(tmp_path / "in", style, tmp_path / "out", fast_settings(), **options)
+    assert "b.png has no person; found truck" in caplog.text
+    for name in "a.png", "c.mkv", "frames":
+        change = np.abs(read_stack(tmp_path / "out" / name)[-1] - image).mean(axis=2)
+        assert change[find(image, "ann")].mean() < 3 < change[~find(image, "ann")].mean()
+
+
+@pytest.mark.slow
+def test_stylizer_selects_like_the_command(searches, tmp_path, caplog):
+    images, style = edit_film(4)[-10:], make_style(tmp_path / "style.png")
+    video = write_video(tmp_path / "in.mkv", images)
+    expected = read_stack(stylize(video, style, tmp_path / "out", fast_settings(), select="person"))
+    stylizer = Stylizer(style, fast_settings(), select="person")
+    for image, *results in zip(images, stylizer.video(images, fps=4), expected, strict=True):
+        for result in results:  # the strokes can differ, since a job saves its masks in 8 bits
+            is_changed = np.abs(result.astype(int) - image).max(axis=2) > 3
+            assert iou(is_changed, find(image, "ann", "bob")) > 0.8
+    assert not caplog.messages
+    np.testing.assert_array_equal(stylizer(draw("lorry")), draw("lorry"))
+    assert caplog.messages == ["--select: found no person"]
+
+
+def test_speckles_are_filled_and_gaps_between_limbs_are_kept():
+    logits = np.full((20, 20), 3, np.float32)
+    logits[4:6, 4:6] = logits[10:, 8:12] = -2
+    assert (fill_speckles(logits)[:10] > 0).all()
+    assert (fill_speckles(logits)[10:, 8:12] < 0).all()
+
+
+def test_detector_knows_every_name(detector):
+    assert len(CLASS_NAMES) == 80
+    assert {*CLASS_NAMES} <= {*detect._load_detector(CPU).config.id2label.values()}
+
+
+def test_real_person_is_found_after_a_shot_without_people(sam, detector):
+    dog = read_frames(SAMPLES / "clip.mp4")[0][::2, 140:500:2]
+    person = np.asarray(Image.open(SAMPLES / "face.jpg").resize((180, 180)))
+    frames = to_frames([dog, dog, person, person], 24)
+    masks = [mask for _, mask in named.track_named(frames, ["person"], CPU)]
+    assert not np.any(masks[:2])
+    assert 0.2 < masks[2].mean() < 0.8
+    assert iou(masks[2], masks[3]) > 0.9
+
+
+def test_preview_shows_the_selection(sam, detector, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    image = np.asarray(Image.open(SAMPLES / "face.jpg").resize((256, 256)))
+    write_png(Path("in.png"), image)
+    options = "--preview --preset draft --first-iterations 1 --select person --mask-invert"
+    assert cli.main(["in.png", str(SAMPLES / "style.jpg"), *options.split()]) == 0
+    tile = read_stack(Path("in.preview.png"))[0, 24:280, 584:840]
+    assert 0.2 < (tile == image).all(axis=2).mean() < 0.8
+
+
+@pytest.mark.slow  # needs the extra `dev`
+def test_failed_download_of_the_detector_is_reported_in_one_line():
+    with pytest.raises(WeightsError, match=r"^cannot download DETR .* offline mode is enabled"):
+        detect._load_detector.__wrapped__(CPU)
