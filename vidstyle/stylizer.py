@@ -53,6 +53,7 @@ from vidstyle.media.source import (
     fill_transparent_pixels,
     scale_size,
 )
+from vidstyle.media.timeline import exact_rate
 from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.faces import locate_faces
 from vidstyle.nst.image_stylizer import ImageStylizer
@@ -419,7 +420,7 @@ class Stylizer:
                 keyframes[index] = overlay_keyframe(keyframes[index], to_uint8(scaled[..., :3]))
             yield Frame(
                 index,
-                index / Fraction(float(fps)).limit_denominator(),
+                index / exact_rate(float(fps)),
                 np.ascontiguousarray(scaled[..., :3]),
                 alpha=scaled[..., 3] if scaled.shape[2] == 4 else None,
                 is_still=is_still,

@@ -160,7 +160,9 @@ def stylize_images(
     """Like `stylize`, from IMAGE to IMAGE in memory. Without `as_video`, images are independent."""
     styles, masks, settings = _parse_inputs(**inputs)
     styles = [_to_rgb(style) for style in styles]
-    stylizer = vidstyle.Stylizer(styles, settings, device=device, temporal_weight=float(as_video))
+    cuts = [] if as_video else [f"{index}f" for index in range(1, len(images))]  # for `select`
+    keywords = {"device": device, "temporal_weight": float(as_video), "cuts": cuts}
+    stylizer = vidstyle.Stylizer(styles, settings, **keywords)
     if as_video and masks and len(masks[0]) == 1:
         tracked = []
         with translate_memory_errors(), default_torch_state():
@@ -202,6 +204,8 @@ def _parse_inputs(
         invert: whether to stylize what lies outside the mask.
     """
     second_styles = [] if second_style is None else [*second_style]
+    if select.strip() and len(style) > 1:
+        raise UsageError("select: needs a single style image, not a batch")
     masks = []
     if mask is not None and not _is_placeholder_mask(mask):
         if len(second_styles) > 1:

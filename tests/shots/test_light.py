@@ -192,6 +192,19 @@ def test_flash_at_the_start_of_a_shot_is_not_the_full_light(fps, start):
     assert follow_light(frames).brightness[-1] == pytest.approx(STYLE_MEAN, rel=0.1)
 
 
+@pytest.mark.parametrize("fade_seconds", [0.01, 0.3])
+def test_short_picture_before_black_is_no_flash(fade_seconds):
+    frames, _ = film("clip.mp4", 24, (0, 0.1, 0.1 + fade_seconds, 2), (1, 1, 0, 0))
+    assert follow_light(frames).brightness[0] == pytest.approx(STYLE_MEAN, rel=0.1)
+
+
+@pytest.mark.slow
+def test_dip_after_a_dimmed_user_keyframe_is_shown():
+    frames, _ = film("clip.mp4", 12, (0, 0.5, 1, 1.5, 2, 3, 3.5), (1, 1, 0.4, 0.4, 1, 1, 0.5))
+    video = stack_images(make_stylizer().video(frames, user_keyframes={15: frames[15].image}))
+    assert video[-1].mean() / video[30].mean() == pytest.approx(0.5, abs=0.1)
+
+
 @pytest.mark.slow
 def test_user_keyframe_in_dimmed_light_is_shown_as_painted_without_a_jump():
     frames, _ = film("clip.mp4", 12, (0, 1.25, 1.5, 7), (1, 1, 0.4, 0.4))

@@ -29,6 +29,7 @@ from vidstyle import (
     stylize_batch,
 )
 from vidstyle.config.classes import CLASS_NAMES
+from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import track_masks, tracked_masks_path
 from vidstyle.progress import Progress
@@ -116,6 +117,24 @@ def test_everyone_is_covered_in_every_frame_of_every_shot(fps, searches):
     for frame, mask in results:
         np.testing.assert_array_equal(mask, find(frame.rgb, "ann", "bob"), f"frame {frame.index}")
     assert len(searches) <= 12  # once per second, and at both ends of each shot
+
+
+def test_small_newcomer_is_tracked_back_further_than_a_large_lost_object(searches):
+    images = [draw(*["bob"] * (index > 1), "ann") for index in range(9)]
+    for image in images:
+        image[36:, :60] = COLORS["ann"]
+    images[6] = draw("bob")
+    for frame, mask in named.track_named(to_frames(images, 8), ["person"], CPU):
+        assert mask[find(frame.rgb, "bob")].all()
+
+
+def test_preview_searches_its_frame_once(searches, tmp_path):
+    settings = fast_settings(mask={"select": ["person"]})
+    image = write_png(tmp_path / "in.png", draw("ann"))
+    inputs = JobInputs(Job(image, (image,), tmp_path / "out.png", settings))
+    for frame in 2 * [*inputs.source.frames()]:
+        inputs.composite_frame(frame.rgb, frame, settings)
+    assert len(searches) == 1
 
 
 def test_mask_does_not_change_when_its_object_is_found_again(searches, monkeypatch):

@@ -112,7 +112,7 @@ def test_stale_frames_are_named(output, caplog):
     convert(Path("clip.mkv"), Path(output))
     assert not caplog.text
     convert(Path("clip.mkv"), Path(output), overwrite=True, end="2f")
-    assert "4: frame_000002.png to frame_000005.png" in caplog.text
+    assert "(4, from frame_000002.png on)" in caplog.text
 
 
 @pytest.mark.slow

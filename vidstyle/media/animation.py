@@ -23,6 +23,9 @@ _MIN_DELAY_TICKS = 2
 def write_animation(path: Path, frames: Iterable[Frame], info: MediaInfo) -> None:
     """Writes a looping GIF, WebP or APNG. Above 50 frames per second, frames are dropped.
 
+    Args:
+        info: the properties of the source, with `has_alpha` set if any frame has alpha.
+
     Raises:
         MediaError: the file cannot be written.
     """
@@ -34,10 +37,9 @@ def write_animation(path: Path, frames: Iterable[Frame], info: MediaInfo) -> Non
             images.append(to_uint8(stack_alpha(frame)))
             ticks.append(tick)
     ticks.append(max(round(info.duration / _TICK_SECONDS), ticks[-1] + _MIN_DELAY_TICKS))
-    has_alpha = any(image.shape[2] == 4 for image in images)
     with atomic_write(path) as temporary:
         if path.suffix.lower() == ".gif":
-            _write_gif(temporary, images, ticks, has_alpha)
+            _write_gif(temporary, images, ticks, info.has_alpha)
             return
         first, *others = map(Image.fromarray, images)
         first.save(
@@ -47,7 +49,7 @@ def write_animation(path: Path, frames: Iterable[Frame], info: MediaInfo) -> Non
             duration=[10 * (stop - start) for start, stop in pairwise(ticks)],
             loop=0,
             quality=90,
-            kmax=int(has_alpha),  # WebP loses transparency unless every frame is a keyframe
+            kmax=int(info.has_alpha),  # WebP loses transparency unless every frame is a keyframe
         )
 
 

@@ -159,10 +159,10 @@ def warn_about_stale_frames(path: Path, written: Iterable[Path]) -> None:
     """Logs a warning if a directory or a numbered sequence has images that are not in `written`."""
     if stale := sorted(set(existing_frames(path)).difference(written)):
         logger.warning(
-            "%s also contains images that are not from this job (%d: %s); move or delete them",
+            "%s also has images that are not from this job (%d, from %s on); move or delete them",
             path,
             len(stale),
-            stale[0].name if len(stale) == 1 else f"{stale[0].name} to {stale[-1].name}",
+            stale[0].name,
         )
 
 

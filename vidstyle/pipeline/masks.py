@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import shutil
 from collections.abc import Callable, Iterable, Iterator
-from functools import partial
+from functools import cache, partial
 from itertools import chain, groupby
 from pathlib import Path
 
@@ -78,9 +78,6 @@ def track_masks(job: Job, progress: Progress) -> None:
                 _track_by_name(settings.mask.names, source, select, masks, device, progress)
                 continue
             if all(masks.file(index).exists() for index in range(source.info.frames)):
-                continue
-            if names.index(name) < number:  # several styles have the same mask
-                shutil.copytree(directory / str(names.index(name)), masks.path, dirs_exist_ok=True)
                 continue
             progress.stage("tracking masks")
             shot_starts = []
@@ -157,7 +154,9 @@ def open_masks(job: Job, source: Source) -> list[MaskReader]:
     """
     settings = job.settings
 
-    def select_matte(select: Callable[[Frame], BoolMask], frame: Frame) -> Mask:
+    @cache  # a preview composites its frame after every optimiser step
+    def select_matte(select: Callable[[Frame], BoolMask], index: int) -> Mask:
+        frame = next(source.frames(index))
         mask = select(frame)
         if names := settings.mask.names:
             _, mask = next(track_named([frame], names, resolve_device(settings.run.device), mask))
@@ -167,9 +166,12 @@ def open_masks(job: Job, source: Source) -> list[MaskReader]:
         return [MaskSequence(Path(path), source).at for path in settings.mask.paths]
     directory = tracked_masks_path(job)
     if not directory.is_dir():
-        return [partial(select_matte, select) for select in object_selectors(settings, source)]
-    tracked = (MaskDirectory(directory / str(number)) for number in range(settings.mask.count))
-    return [masks.read_scaled for masks in tracked]
+        return [
+            lambda frame, select=select: select_matte(select, frame.index)  # type: ignore[misc]
+            for select in object_selectors(settings, source)
+        ]
+    numbers = range(settings.mask.count)
+    return [MaskDirectory(directory / str(number)).read_scaled for number in numbers]
 
 
 def object_selectors(settings: Settings, source: Source) -> list[Callable[[Frame], BoolMask]]:

@@ -85,7 +85,8 @@ class ShotState(NamedTuple):
     is_painted: bool = False
     """Whether the shot has had a user keyframe: a frame that the user painted by hand."""
     painted_brightness: float = 1.0
-    """The dimming in (0, 1] of the latest user keyframe, which the painting already shows."""
+    """The dimming in (0, 1] of the latest user keyframe, which the painting already shows. The
+    value rises with the light, so that later dips are shown again."""
 
     def follow(
         self, outlook: Outlook, settings: Settings, measure_faces: FaceMeasurer
@@ -178,7 +179,9 @@ def analyze_shot(
 def _choose_reference(frames: list[Frame], contrasts: np.ndarray, follows_black: bool) -> int:
     """Returns the index of the first reference frame among the frames at the start of a shot."""
     elapsed = np.array([frame.time - frames[0].time for frame in frames])
-    flash_frames = sum(elapsed <= FLASH_SECONDS) * (elapsed[-1] >= min(_START_SECONDS))
+    # A picture is no flash if the shot ends, or has turned black, within a second.
+    goes_on = elapsed[-1] >= 1 and Levels.measure(frames[-1].rgb).opacity
+    flash_frames = sum(elapsed <= FLASH_SECONDS) if goes_on else 0
     ratios = contrasts / (np.sort(contrasts)[::-1][flash_frames] + 1e-6)
     is_fading = follows_black or ratios[0] < _MIN_REFERENCE_CONTRAST
     is_clear = ratios >= _MIN_FADED_IN_CONTRAST * is_fading

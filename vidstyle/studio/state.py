@@ -101,7 +101,7 @@ class Studio:
         """Updates fields of `Parameters`, and refreshes the preview."""
         parameters = replace(self.parameters, **fields)
         styles = parameters.styles
-        if not parameters.blend_styles:
+        if parameters.select_people or not parameters.blend_styles:  # names make only one mask
             styles = styles[-1:]  # Gradio lists the styles in the order of selection
         if not styles and not parameters.user_keyframes:
             styles = self.parameters.styles or self.available_styles[:1]

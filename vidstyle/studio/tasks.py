@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from concurrent.futures import CancelledError
+from dataclasses import replace
 from pathlib import Path
 
 from PIL import Image
@@ -99,13 +100,15 @@ class VideoJob(Task):
         """Runs the job, resuming an earlier run that had the same inputs and frame settings."""
         self.track()
         job = self.parameters.job
-        self._inputs = JobInputs(job, None, PREVIEW_SIDE_PX)
-        self._frames = self._inputs.source.frames()
         digest = hashlib.sha256(repr(job.fingerprint).encode()).hexdigest()
+        path = job.source.parent / digest[:12] / job.output
+        # With the real path, the page shows the masks that the job tracks in its workspace.
+        self._inputs = JobInputs(replace(job, output=path), None, PREVIEW_SIDE_PX)
+        self._frames = self._inputs.source.frames()
         output = stylize(
             job.source,
             job.styles,
-            job.source.parent / digest[:12] / job.output,
+            path,
             job.settings,
             overwrite=True,
             keep_workspace=True,

@@ -144,9 +144,12 @@ def describe_frames(
         if context.settings.method.keep_black and not frame.is_still:
             brightness, opacity = shot.light.brightness, shot.light.opacity
         user_keyframe = context.user_keyframes.get(frame.index)
+        painted_brightness = min(brightness, 1)
         if user_keyframe is not None:
             user_keyframe, opacity = user_keyframe[area], 1.0
-            shot = shot._replace(is_painted=True, painted_brightness=min(brightness, 1))
+            shot = shot._replace(is_painted=True, painted_brightness=painted_brightness)
+        elif painted_brightness > shot.painted_brightness:
+            shot = shot._replace(painted_brightness=painted_brightness)
         blend = blend.transform(lambda masks: resize(crop(masks, area), size, "bilinear"))
         with_face = colors.with_face(shot.faces.tone)
         content = _describe(frame.rgb[area], shot.image, brightness, blend, with_face, shot.noise)
@@ -236,7 +239,6 @@ def add_flow(
     return analysis._replace(backward_flow=backward, forward_flow=forward)
 
 
-@timed("optical flow")
 def mark_static_camera(frames: list[FrameAnalysis], start: FrameContent) -> list[FrameAnalysis]:
     """Returns the frames of a keyframe interval with `is_camera_static` filled in.
 

@@ -24,7 +24,13 @@ from vidstyle.ops.resize import size_of
 from vidstyle.shots.light import MAX_LOOKAHEAD_FRAMES, Levels
 from vidstyle.shots.state import ShotState, analyze_shot, look_ahead
 from vidstyle.temporal import loop, ruder
-from vidstyle.temporal.analysis import FrameContent, add_flow, describe_frames, mark_static_camera
+from vidstyle.temporal.analysis import (
+    FrameAnalysis,
+    FrameContent,
+    add_flow,
+    describe_frames,
+    mark_static_camera,
+)
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval, split_into_intervals
@@ -216,29 +222,35 @@ def _stylize_intervals(
         has_given_end=end is not None,
     )
     get_stylizer = lru_cache(maxsize=1)(context.create_stylizer)
+    optimizer = FrameOptimizer(context.settings, get_stylizer, context.on_step)
     with closing(analyses):
         for members in intervals:
             if content and not is_ruder:
                 members[:] = mark_static_camera(members, content)
             last = members[-1]
-            # Frames that blend into a user keyframe take on the dimming that the painting shows.
-            earlier = (members[0] if content else last).shot.painted_brightness
-            ramp = np.linspace(earlier, last.shot.painted_brightness, len(members) + 1)
-            for index, frame in enumerate(members[:-1]):
-                ramped = frame.shot._replace(painted_brightness=float(ramp[index + 1]))
-                members[index] = frame._replace(shot=ramped)
+            if last.given_keyframe is not None:
+                _adopt_painting(members, (members[0] if content else last).shot.painted_brightness)
             content = last.content
             count = len(members)
             if end is not None and last.source is end.frame:
                 members[-1] = last._replace(given_keyframe=end.read_image()[shot.active_area])
                 count -= 1
-            is_painted = last.shot.is_painted
-            optimizer = FrameOptimizer(context.settings, get_stylizer, context.on_step, is_painted)
             for result in islice(_render_interval(Interval(members), state, optimizer), count):
                 if result.checkpoint is not None:
                     state = result.checkpoint.state
                 yield result
             members.clear()  # frees this interval's frames before more frames are read
+
+
+def _adopt_painting(frames: list[FrameAnalysis], earlier_brightness: float) -> None:
+    """Marks the frames that blend into a user keyframe as painted, in place.
+
+    The frames gradually take on the dimming that the painting shows, as they take on its strokes.
+    """
+    ramp = np.linspace(earlier_brightness, frames[-1].shot.painted_brightness, len(frames) + 1)
+    for index, frame in enumerate(frames):
+        shot = frame.shot._replace(is_painted=True, painted_brightness=float(ramp[index + 1]))
+        frames[index] = frame._replace(shot=shot)
 
 
 def _render_interval(

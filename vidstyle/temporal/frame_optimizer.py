@@ -34,9 +34,6 @@ class FrameOptimizer:
     """Returns the image optimiser that works with a frame's colour transfer."""
     on_step: StepCallback | None
     """Callback that receives the progress of the optimisation, or None."""
-    is_painted: bool
-    """Whether the shot has had a user keyframe. New pixels between keyframes then take their
-    colours from the stylized pixels around them, so that they match the painting."""
 
     def stylize(self, frame: FrameAnalysis) -> Stylization:
         """Stylizes a frame from scratch, like a still image, without using any other frame.
@@ -92,7 +89,8 @@ class FrameOptimizer:
         if schedule.coarse:
             image = stylizer.stylize_warm_start(*arguments)
         else:
-            image = stylizer.stylize_new_pixels(*arguments, inpaint=self.is_painted)
+            # New pixels take their colours from the pixels around them, to match a painting.
+            image = stylizer.stylize_new_pixels(*arguments, inpaint=frame.shot.is_painted)
         return self._to_stylization(image, frame, warped.image.dtype)
 
     def _remove_fade(self, frame: FrameAnalysis, size: Size) -> torch.Tensor:

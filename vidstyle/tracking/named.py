@@ -67,18 +67,20 @@ def _add_new_objects(
     *earlier, (frame, mask) = pending
     boxes = [box for name, box in detect(frame.rgb, device) if name in names]
     objects = [segment_box(frame.rgb, box, device) for box in boxes]
-    new = np.any([found for found in objects if not _is_covered(found, mask)], axis=0)
-    if not new.any():
+    new_objects = [found for found in objects if (found & ~mask).sum() > _tolerate_pixels(found)]
+    if not new_objects:
         return
+    new = np.any(new_objects, axis=0)
+    tolerance = min(map(_tolerate_pixels, new_objects))
     mask |= new
     earlier.reverse()
     backwards = track(frame, new, (earlier_frame for earlier_frame, _ in earlier), device)
     for (_, earlier_mask), (_, tracked) in zip(earlier, backwards, strict=True):
-        if _is_covered(tracked, earlier_mask):  # the object had not appeared, or was not yet lost
+        if (tracked & ~earlier_mask).sum() <= tolerance:  # no object had appeared or been lost yet
             break
         earlier_mask |= tracked
 
 
-def _is_covered(found: BoolMask, mask: BoolMask) -> bool:
-    """Returns whether a mask contains most of an object. An empty object is always covered."""
-    return bool((found & ~mask).sum() <= _MAX_UNCOVERED_FRACTION * found.sum())
+def _tolerate_pixels(found: BoolMask) -> float:
+    """Returns how many pixels of an object may lie outside a mask that covers the object."""
+    return _MAX_UNCOVERED_FRACTION * found.sum()
