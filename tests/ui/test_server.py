@@ -15,7 +15,7 @@ from PIL import Image
 
 from tests.clips import make_clip, moving, read_frames
 from vidstyle import cli
-from vidstyle.media.images import read_image, write_image
+from vidstyle.media.images import write_image
 from vidstyle.pipeline.workspace import Workspace
 
 COMMAND = ["clip.mp4", "style.png", "--style-weight", "0", "--quiet"]
@@ -37,15 +37,15 @@ def test_opencv_needs_no_display_libraries():
 def test_sigterm_stops_a_job_that_then_resumes(monkeypatch, capsys):
     signals = iter([signal.SIGTERM])
 
-    def terminate(file):
+    def terminate(self, index, read_frame=Workspace.read_frame):
         for number in signals:  # only once, since a second signal would end this process
             signal.raise_signal(number)
-        return read_image(file)  # another thread may deliver its frame before the signal arrives
+        return read_frame(self, index)  # another thread may finish before the signal arrives
 
     previous = signal.signal(signal.SIGTERM, signal.SIG_IGN)  # as for process 1
     try:
         with monkeypatch.context() as patch:
-            patch.setattr("vidstyle.pipeline.workspace.read_image", terminate)
+            patch.setattr(Workspace, "read_frame", terminate)
             assert cli.main([*COMMAND, "-o", "a.mp4"]) == 143
         assert signal.getsignal(signal.SIGTERM) == signal.SIG_IGN
     finally:

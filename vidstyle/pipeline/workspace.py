@@ -61,8 +61,9 @@ def read_manifest(directory: Path) -> dict[str, Any]:
     Raises:
         WorkspaceError: the file cannot be read, or is not valid JSON.
     """
+    file = directory / "job.json"
     try:
-        return json.loads(read_file(directory / "job.json") or b"{}")
+        return json.loads(read_file(file)) if file.exists() else {}
     except ValueError:
         raise WorkspaceError(f"{directory}: job.json is damaged; delete the directory") from None
 
@@ -294,7 +295,7 @@ def read_file(path: Path) -> bytes:
     Raises:
         WorkspaceError: the file cannot be read, which says nothing about its contents.
     """
-    with translate_disk_errors(path, "read"), suppress(FileNotFoundError, NotADirectoryError):
+    with translate_disk_errors(path, "read"), suppress(FileNotFoundError):
         return path.read_bytes()
     return b""
 
