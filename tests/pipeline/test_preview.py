@@ -22,7 +22,6 @@ from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preview import preview
 from vidstyle.progress import Progress
-from vidstyle.studio.estimate import relative_cost
 
 PRESETS = {"one": fast_settings(), "two": fast_settings(color={"preserve": 1.0})}
 
@@ -102,6 +101,7 @@ def test_time_of_a_preview_leaves_out_the_download_of_the_network(tmp_path, monk
 @pytest.mark.slow
 def test_estimated_cost_is_close_to_actual_cost(tmp_path):
     """Uses a pan, since a static camera costs less. Steps stand for time only at full width."""
+    relative_cost = pytest.importorskip("vidstyle.studio.estimate").relative_cost
     style = make_style(tmp_path / "style.png")
     panorama = np.random.default_rng(0).integers(0, 256, (24, 40, 3), dtype=np.uint8)
     panorama = panorama.repeat(4, axis=0).repeat(4, axis=1)

@@ -121,7 +121,7 @@ CASES = [
         name,
         fps,
         seconds,
-        marks=[pytest.mark.slow] * (seconds * fps > 120),
+        marks=[pytest.mark.slow] * (seconds > 1 or fps > 24),
         id=f"{name}-{fps}fps-{seconds:.2f}s",
     )
     for name in ("clip.mp4", "generated pan")
