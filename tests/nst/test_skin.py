@@ -28,7 +28,7 @@ SIDE = 128
 FACE = np.s_[44:70, 52:78]
 MAX_SHIFT = 15
 """In CIE L*."""
-MAX_CHROMA_SHIFT = 12
+MAX_CHROMA_SHIFT = 10
 """Distance in the plane of CIE a* and b*."""
 
 
@@ -76,8 +76,9 @@ def test_color_transfer_keeps_every_tone(style, tone):
     portrait = make_portrait(tone)
     result = transfer_colors(style, portrait)
     assert_tone_is_kept(portrait, result)
-    chroma_shift = measure_lab(result[FACE])[1:] - measure_lab(portrait[FACE])[1:]
-    assert np.linalg.norm(chroma_shift) < MAX_CHROMA_SHIFT
+    before, after = (measure_lab(image[FACE])[1:] for image in (portrait, result))  # a* and b*
+    allowed = np.linspace(0.9, 1.4)[:, None] * before  # a style may saturate skin, in its own hue
+    assert np.linalg.norm(allowed - after, axis=1).min() < MAX_CHROMA_SHIFT
 
 
 @pytest.mark.slow

@@ -307,8 +307,6 @@ def test_damaged_frame_costs_at_most_a_chunk(keep_workspace, inputs, expected, t
     workspace = interrupt(inputs, output, 3 * CHUNK - 1, keep_workspace=keep_workspace)
     saved = workspace.finished_frames()
     flip_bit(workspace.frame_file(2 * CHUNK + 1))
-    with pytest.raises(WorkspaceError, match="damaged files were deleted; run the same command"):
-        stylize(*inputs, output, SETTINGS)
     progress = Recorder()
     assert stylize(*inputs, output, SETTINGS, progress=progress).read_bytes() == expected
     assert caplog.messages == [
@@ -378,6 +376,21 @@ def test_chunk_that_is_damaged_during_the_run_is_not_joined(inputs, expected, tm
         stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=Damage())
     assert not (tmp_path / "out.mp4").exists()
     assert stylize(*inputs, tmp_path / "out.mp4", SETTINGS).read_bytes() == expected
+
+
+def test_frame_that_is_damaged_during_the_run_is_recomputed_by_the_next(tmp_path, caplog):
+    class Damage(Recorder):
+        def frame(self, index, file):
+            if index == 1:
+                flip_bit(file)
+
+    arguments = make_clip(tmp_path / "in.mp4", 3), [], tmp_path / "out.mp4", NO_STYLE
+    with pytest.raises(WorkspaceError, match="damaged files were deleted; run the same command"):
+        stylize(*arguments, progress=Damage())
+    assert "0000001.png is damaged" in caplog.text
+    progress = Recorder()
+    stylize(*arguments, progress=progress)
+    assert progress.frames == [1]
 
 
 @pytest.mark.usefixtures("short_chunks")
