@@ -163,8 +163,16 @@ def stylize_slowly(style, images):
 
 
 @pytest.mark.slow
-def test_face_stays_warm_when_the_white_balance_turns_cooler():
-    portrait = 0.85 * make_portrait(MONK_TONES[5])
+@pytest.mark.parametrize(
+    "tone",
+    [
+        pytest.param(MONK_TONES[4], marks=pytest.mark.xfail(reason="turns grey", strict=True)),
+        MONK_TONES[5],
+        MONK_TONES[7],
+    ],
+)
+def test_face_stays_warm_when_the_white_balance_turns_cooler(tone):
+    portrait = 0.85 * make_portrait(tone)
     shifts = np.interp(range(24), (1, 5), (0, 1))
     images = [np.uint8(portrait * (1 + shift * np.array([-0.12, 0, 0.18]))) for shift in shifts]
     red, _, blue = stylize_slowly("starry-night", images)[-1][FACE].mean(axis=(0, 1))

@@ -179,7 +179,7 @@ def analyze_shot(
 def _choose_reference(frames: list[Frame], contrasts: np.ndarray, follows_black: bool) -> int:
     """Returns the index of the first reference frame among the frames at the start of a shot."""
     elapsed = np.array([frame.time - frames[0].time for frame in frames])
-    # A picture is no flash if the shot ends, or has turned black, within a second.
+    # No frame is a flash if the shot ends, or has turned black, within a second.
     goes_on = elapsed[-1] >= 1 and Levels.measure(frames[-1].rgb).opacity
     flash_frames = sum(elapsed <= FLASH_SECONDS) if goes_on else 0
     ratios = contrasts / (np.sort(contrasts)[::-1][flash_frames] + 1e-6)
