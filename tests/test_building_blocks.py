@@ -103,6 +103,8 @@ def test_half_precision_keeps_positions_and_their_count(dtype):
     warped = vidstyle.warp(stripes, stripes.new_zeros(1, 2, 1, 3000))
     torch.testing.assert_close(warped, stripes, atol=0.01, rtol=0)
     assert vidstyle.gram(stripes.new_ones(1, 1, 256, 256)).item() == pytest.approx(1)
+    strong = stripes.new_full((1, 512, 2, 2), 20)
+    assert vidstyle.content_loss(0 * strong, strong).item() == pytest.approx(1)
 
 
 def test_warp_refuses_the_layout_of_grid_sample():

@@ -2,18 +2,14 @@
 
 import threading
 from contextlib import closing
-from functools import partial
 from itertools import count
 
 import pytest
 
 from vidstyle import concurrency
-from vidstyle.concurrency import TaskQueue, parallel_map, prefetch, thread_count
+from vidstyle.concurrency import TaskQueue, parallel_map, thread_count
 
 THREADS = 3
-BOTH = pytest.mark.parametrize(
-    "in_background", [partial(parallel_map, abs), prefetch], ids=["parallel_map", "prefetch"]
-)
 
 
 @pytest.fixture(autouse=True)
@@ -43,23 +39,21 @@ def test_error_in_a_task_is_raised_after_the_earlier_results():
         next(results)
 
 
-@BOTH
-def test_error_in_the_producer_reaches_the_consumer(in_background):
+def test_error_in_the_producer_reaches_the_consumer():
     with pytest.raises(ZeroDivisionError):
-        list(in_background(6 // item for item in (3, 2, 0, 1)))
+        list(parallel_map(abs, (6 // item for item in (3, 2, 0, 1))))
 
 
-@BOTH
-def test_consumer_can_stop_an_endless_producer(in_background):
+def test_consumer_can_stop_an_endless_producer():
     items = count()
-    with closing(in_background(items)) as results:
+    with closing(parallel_map(abs, items)) as results:
         assert (next(results), next(results)) == (0, 1)
     assert next(items) <= 2 + THREADS  # the read-ahead is bounded
 
 
 def test_leaving_a_queue_cancels_tasks_that_have_not_started():
     is_cancelled = threading.Event()
-    with TaskQueue(1) as tasks:
+    with closing(TaskQueue(1)) as tasks:
         tasks.submit(is_cancelled.wait, 60)
         waiting = tasks.submit(int)
         waiting.add_done_callback(lambda _: is_cancelled.set())

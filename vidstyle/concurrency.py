@@ -9,9 +9,10 @@ import os
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing
 from contextvars import copy_context
 from itertools import repeat
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Generic, TypeVar
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
@@ -31,18 +32,12 @@ def thread_count() -> int:
 class TaskQueue(Generic[Result]):
     """Runs tasks in threads and returns their results in the order of submission.
 
-    As a context manager, the queue closes itself at the end of the `with` block.
+    Close the queue after use, for example with `contextlib.closing`.
     """
 
     def __init__(self, threads: int) -> None:
         self._executor = ThreadPoolExecutor(threads)
         self._futures: deque[Future[Result]] = deque()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
 
     def close(self) -> None:
         """Cancels the tasks that have not started, and waits for the running tasks."""
@@ -71,12 +66,7 @@ def parallel_map(function: Callable[[Item], Result], items: Iterable[Item]) -> G
 
     At most one item per thread is read ahead, which bounds memory.
     """
-    threads = thread_count()
-    with TaskQueue[Result](threads) as tasks:
-        for item in items:
-            tasks.submit(function, item)
-            yield from tasks.results(max_pending=threads)
-        yield from tasks.results()
+    return map_ahead(iter, function, items, thread_count())
 
 
 def map_ahead(
@@ -96,7 +86,7 @@ def map_ahead(
     """
     inbox: deque[Item] = deque()
     scanned = scan(inbox.popleft() for _ in repeat(None))
-    with TaskQueue[Result](thread_count()) as pool, TaskQueue[Any](1) as scanner:
+    with closing(TaskQueue[Result](thread_count())) as pool, closing(TaskQueue[Any](1)) as scanner:
         for index, item in enumerate(items):
             inbox.append(item)
             pool.submit(lambda value: function(value.result()), scanner.submit(next, scanned))
@@ -104,13 +94,3 @@ def map_ahead(
                 next(scanner.results())
                 yield next(pool.results())
         yield from pool.results()
-
-
-def prefetch(items: Iterable[Item]) -> Generator[Item]:
-    """Yields the items, while a background thread produces the next item. No item may be None."""
-    iterator = iter(items)
-    with TaskQueue[Item | None](1) as tasks:
-        tasks.submit(next, iterator, None)
-        while (item := next(tasks.results())) is not None:
-            tasks.submit(next, iterator, None)
-            yield item

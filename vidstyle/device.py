@@ -41,6 +41,16 @@ def resolve_device(name: str) -> torch.device:
         ) from error
 
 
+def has_native_bfloat16(device: torch.device) -> bool:
+    """Returns whether the device is a CPU with AVX-512 instructions for bfloat16.
+
+    Other CPUs emulate bfloat16, which is slower than float32. No GPU has been tested with it.
+    """
+    # The variable `ATEN_CPU_CAPABILITY` can turn AVX-512 off.
+    uses_avx512 = device.type == "cpu" and torch.backends.cpu.get_cpu_capability() == "AVX512"
+    return uses_avx512 and torch.cpu._is_avx512_bf16_supported()
+
+
 @contextmanager
 def default_torch_state() -> Iterator[None]:
     """Enables gradients, disables autocast, and makes new tensors float32 on the CPU.

@@ -1,7 +1,8 @@
-"""Converts the path arguments of the command and the Python API, and flushes files to disk."""
+"""Converts the path arguments of the command and the Python API, and hashes and flushes files."""
 
 from __future__ import annotations
 
+import hashlib
 import os
 from contextlib import suppress
 from pathlib import Path
@@ -44,6 +45,12 @@ def to_path(name: PathLike, keyword: str | None = None) -> Path:
     raise UsageError(
         f"stylize takes paths, got {given}; for images in memory, use vidstyle.Stylizer"
     )
+
+
+def hash_file(path: Path) -> str:
+    """Returns the SHA-256 digest of a file's content, in hexadecimal digits."""
+    with path.open("rb") as stream:
+        return hashlib.file_digest(stream, "sha256").hexdigest()
 
 
 def flush_to_disk(path: Path) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -99,16 +99,6 @@ def sub_progress(
     return report
 
 
-def split_progress(callback: ProgressCallback, costs: Sequence[int]) -> Iterator[ProgressCallback]:
-    """Yields one progress callback per part of a task, which forwards to the task's `callback`.
-
-    Each part covers a span of [0, 1] in proportion to the part's entry in `costs`.
-    """
-    total = max(sum(costs), 1)
-    for index, cost in enumerate(costs):
-        yield sub_progress(callback, sum(costs[:index]) / total, cost / total)
-
-
 _stage_seconds: ContextVar[dict[str, float]] = ContextVar("stage_seconds")
 """Stage name → accumulated wall time in seconds. Set only inside `record_stage_times`."""
 
@@ -131,9 +121,8 @@ def timed(stage: str) -> Iterator[None]:
     """Adds the wall time of a block or function to a stage of `record_stage_times`."""
     start = time.perf_counter()
     yield
-    seconds = _stage_seconds.get(None)
-    if seconds is not None:
-        seconds[stage] += time.perf_counter() - start
+    seconds = _stage_seconds.get(defaultdict(float))
+    seconds[stage] += time.perf_counter() - start
 
 
 def timed_iterator(stage: str, items: Iterable[Item]) -> Iterator[Item]:

@@ -367,8 +367,6 @@ class Stylizer:
     @cached_property
     def _cpu_network(self) -> VGG:
         """The network for `_measure_faces`, which runs in a thread that must not use a GPU."""
-        if self._device.type == "cpu":
-            return self._style_bank.network
         return load_vgg(self._settings.run.weights, "cpu", self._settings.run.model)
 
     def _measure_faces(self, frame: FloatArray) -> FaceTone:

@@ -23,6 +23,19 @@ def test_gram_matches_numpy():
     np.testing.assert_allclose(gram(features)[0], flat @ flat.T / flat.shape[1], rtol=1e-12)
 
 
+@pytest.mark.parametrize("layout", [torch.contiguous_format, torch.channels_last])
+def test_gram_of_the_optimiser_has_the_value_and_gradient_of_gram_in_the_same_layout(layout):
+    """In another layout, the gradient would slow down the backward pass of the network."""
+    features = random_activations().float().contiguous(memory_format=layout).requires_grad_()
+    mask = random_activations(channels=1, seed=1).float()
+    upstream = random_activations(1, 6, 6, seed=2)[0].float()  # not symmetric
+    exact, fast = gram(features, mask), STYLE_LOSSES["gram"].statistic(features, mask)
+    torch.testing.assert_close(fast, exact)
+    (gradient,) = torch.autograd.grad(fast, features, upstream)
+    torch.testing.assert_close(gradient, torch.autograd.grad(exact, features, upstream)[0])
+    assert gradient.is_contiguous(memory_format=layout)
+
+
 @pytest.mark.parametrize("name", STYLE_LOSSES)
 def test_style_loss_respects_mask_and_decreases_along_gradient(name):
     loss = STYLE_LOSSES[name]

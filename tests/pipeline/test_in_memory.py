@@ -174,6 +174,7 @@ APPLIED = {
     "iterations": 3,
     "first_iterations": 8,
     "network_width": "pruned",
+    "bfloat16": False,
     "init": Path("other.png"),
     "tv_weight": 9,
     "preserve_color": 1,
@@ -216,8 +217,9 @@ PREREQUISITES = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("info", flag_table(), ids=lambda info: info.keyword)
-def test_every_setting_is_applied_or_refused(info, loaded_models):
+def test_every_setting_is_applied_or_refused(info, loaded_models, monkeypatch):
     name = info.keyword
+    monkeypatch.setattr("vidstyle.nst.style_bank.has_native_bfloat16", lambda _: name == "bfloat16")
     if name in REFUSED:
         with pytest.raises(UsageError) as error:
             Stylizer(STYLE, **{name: REFUSED[name]})

@@ -495,6 +495,12 @@ class OptimizeSettings(_Section):
         "weaker strokes), or auto (pruned for previews and for the larger scales of keyframes "
         "after a shot's first frame)",
     )
+    bfloat16: bool = _setting(
+        True,
+        "--bfloat16",
+        "run VGG in bfloat16 if the CPU has instructions for it (AVX-512 BF16), which is faster "
+        "and changes the position of single strokes; other CPUs and GPUs always use float32",
+    )
     init: PathText = _setting(
         "content",
         "--init",

@@ -29,7 +29,7 @@ from vidstyle.ops.contours import smooth_along_contours
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import low_pass, resize, size_of
 from vidstyle.ops.tiling import crop, update_tiles
-from vidstyle.progress import ProgressCallback, ignore_progress, split_progress, sub_progress, timed
+from vidstyle.progress import ProgressCallback, ignore_progress, sub_progress, timed
 from vidstyle.types import Region, Size
 
 _COARSE_TIME_FRACTION = 0.6
@@ -299,4 +299,6 @@ def _share_progress(
 ) -> Iterator[tuple[Level, ProgressCallback]]:
     """Pairs each level with a progress callback, whose range grows with pixels times steps."""
     costs = [math.prod(level.size) * level.steps for level in levels]
-    return zip(levels, split_progress(progress, costs), strict=True)
+    total = max(sum(costs), 1)
+    for index, level in enumerate(levels):
+        yield level, sub_progress(progress, sum(costs[:index]) / total, costs[index] / total)

@@ -20,7 +20,7 @@ from torch.nn import functional
 from vidstyle.nst.vgg import Features
 from vidstyle.ops.filters import luminance_detail
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.ops.sinkhorn import row_argmax
+from vidstyle.ops.sinkhorn import find_best_matches
 
 _EDGE_DETAIL_PX = 5
 """Side, in pixels, of the box filter that extracts the luminance detail for `edge_loss`."""
@@ -49,12 +49,16 @@ def relative_error(
 ) -> torch.Tensor:
     """Returns the weighted mean squared error relative to the target's energy, as a scalar.
 
-    `value` and `target` are (N, ...). Each sample's error is divided by `energy`, or else by the
-    mean square of the sample's target. The result is the mean over the batch.
+    `value` and `target` are (N, C, ...). Each sample's error is divided by `energy`, or else by the
+    mean square of the sample's target. The result is the mean over the batch. `weight` must be the
+    same for all channels, which are axis 1.
     """
     axes = tuple(range(1, value.ndim))
     scale = target.square().mean(axes) if energy is None else energy
-    return ((weight * (value - target).square()).mean(axes) / scale.clamp_min(_EPSILON)).mean()
+    sum_dtype = torch.promote_types(value.dtype, torch.float32)  # float16 would overflow
+    # Unlike a mean, a sum over the channels gives a gradient in the memory layout of `value`.
+    errors = (value - target).square().sum(1, keepdim=True, dtype=sum_dtype) / value.shape[1]
+    return ((weight * errors).mean(axes) / scale.clamp_min(_EPSILON)).mean()
 
 
 def content_loss(
@@ -100,6 +104,19 @@ def gram(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.T
     return (flat * _position_weights(activations, mask)) @ flat.mT
 
 
+def _gram_for_steps(activations: torch.Tensor, mask: torch.Tensor | None) -> torch.Tensor:
+    """Returns `gram` of one image as float32, with one matrix product in the backward pass.
+
+    The product is computed in the activations' dtype, which may be bfloat16. Unlike `gram`, the
+    result has only a first derivative, and none for the mask.
+    """
+    flat = activations.squeeze(0).flatten(1)  # in 2-D, the gradient keeps the activations' layout
+    weighted = flat.detach() * _position_weights(activations, mask)[0]
+    product = (flat @ weighted.T).float()
+    # Both factors of F Fᵀ contribute to the gradient. The transpose stands in for the second one.
+    return (product + product.T - product.detach())[None]
+
+
 def gram_loss(matrices: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
     """Style loss of one layer, `mean((G − A)²) / mean(A²)`, averaged over the batch.
 
@@ -142,11 +159,9 @@ def nearest_neighbors(activations: torch.Tensor, style: torch.Tensor) -> torch.T
     """
     candidates = style.flatten(2)[0]
     directions = functional.normalize(candidates, dim=0)
-    indices = []
-    for positions in torch.split(activations.flatten(2)[0], _SEARCH_BATCH_SIZE, dim=1):
-        similarity = positions.T @ directions  # a position's norm does not affect the argmax
-        indices.append(row_argmax(similarity))
-    return candidates[:, torch.cat(indices)].view_as(activations)
+    positions = activations.flatten(2)[0].T  # a position's norm does not affect its best match
+    indices = find_best_matches(positions, directions, _SEARCH_BATCH_SIZE)
+    return candidates[:, indices].view_as(activations)
 
 
 def edge_loss(image: torch.Tensor, content: torch.Tensor) -> torch.Tensor:
@@ -228,9 +243,9 @@ class StyleLoss:
 
 
 STYLE_LOSSES = {
-    "nearest": StyleLoss(gram, gram_loss, matches_neighbors=True),
-    "gram": StyleLoss(gram, gram_loss),
-    "gatys": StyleLoss(gram, gram_loss, weights_by_energy=True),
+    "nearest": StyleLoss(_gram_for_steps, gram_loss, matches_neighbors=True),
+    "gram": StyleLoss(_gram_for_steps, gram_loss),
+    "gatys": StyleLoss(_gram_for_steps, gram_loss, weights_by_energy=True),
     "histogram": StyleLoss(sorted_activations, relative_error),
 }
 """The style loss for each value of `--style-loss`."""

@@ -161,8 +161,9 @@ def _build_preconditioner(image: torch.Tensor, blur_sigma: float) -> Preconditio
     taps = (-distances.square() / 2).softmax(dim=0).repeat(3, 1, 1, 1)
 
     def blur(values: torch.Tensor) -> torch.Tensor:
+        values = values.contiguous(memory_format=torch.channels_last)  # three times as fast
         values = functional.conv2d(values, taps, padding=(0, radius), groups=3)
-        return functional.conv2d(values, taps.view(3, 1, -1, 1), padding=(radius, 0), groups=3)
+        return functional.conv2d(values, taps.mT, padding=(radius, 0), groups=3).contiguous()
 
     scale = blur(torch.ones_like(image)).rsqrt()  # makes up for the zero padding at the border
     return lambda step: scale * blur(scale * step) + _UNBLURRED_STEP_WEIGHT * step

@@ -44,7 +44,7 @@ def prune(network: VGG, images: Sequence[torch.Tensor], last_layer: str) -> VGG:
         weight = weight[kept]
         if convolutions:
             weight = torch.einsum("oiyx,ik->okyx", weight, matrix)
-        convolutions[name] = weight.contiguous(), bias[kept]
+        convolutions[name] = weight, bias[kept]
         if name == last_layer:
             break
         pruned = FrozenConvolution(*convolutions[name])

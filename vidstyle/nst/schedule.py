@@ -51,7 +51,7 @@ class LossWeights(NamedTuple):
 class PatchSearch(NamedTuple):
     """How thoroughly patch replacement searches. The cost grows with `candidates · overlap²`."""
 
-    candidates: int = 8192
+    candidates: int = 4096
     """Number of style patches to choose from."""
     overlap: int = 3
     """Number of patches that cover a pixel, along each axis."""
@@ -128,10 +128,6 @@ _FINE_WEIGHTS = LossWeights(
     style=5, nearest=2, temporal=1000, total_variation=2.5, structure=400, edge=10_000
 )
 """Loss weights of the fine levels. The structure and edge terms stand in for a content loss."""
-_KEYFRAME_COARSE_WEIGHTS = _COARSE_WEIGHTS
-"""Loss weights of the coarse levels of a keyframe after the first."""
-_KEYFRAME_FINE_WEIGHTS = _FINE_WEIGHTS
-"""Loss weights of the fine levels of a keyframe after the first."""
 _NEW_PIXEL_WEIGHTS = LossWeights(content=1, style=5, temporal=30, total_variation=2.5)
 """Loss weights for new pixels: the disoccluded or changed pixels of a frame between keyframes. A
 stronger temporal loss would use up the few steps that these pixels get."""
@@ -204,7 +200,6 @@ class _Budget(NamedTuple):
     fine_steps: int
     """Optimiser steps per fine level."""
     coarse_weights: LossWeights = _COARSE_WEIGHTS
-    fine_weights: LossWeights = _FINE_WEIGHTS
     max_optimized_scale: float = MAX_OPTIMIZED_SCALE
     """Largest fine level that gets optimiser steps, as a multiple of the working size."""
     max_unpruned_scale: float = math.inf
@@ -223,17 +218,12 @@ def plan_image(settings: Settings, size: Size) -> Schedule:
     return _plan(settings, size, budget)
 
 
-def plan_keyframe(settings: Settings, size: Size) -> Schedule:
-    """Returns the schedule for the disoccluded or changed regions of a keyframe after the first."""
-    return _plan_regions(settings, size, _KEYFRAME_COARSE_WEIGHTS, _KEYFRAME_FINE_WEIGHTS)
-
-
-def _plan_regions(
-    settings: Settings, size: Size, coarse: LossWeights, fine: LossWeights
+def plan_keyframe(
+    settings: Settings, size: Size, coarse_weights: LossWeights = _COARSE_WEIGHTS
 ) -> Schedule:
-    """Returns a schedule for the changed regions of a later frame, with the given loss weights."""
+    """Returns the schedule for the disoccluded or changed regions of a keyframe after the first."""
     steps = settings.optimize.iterations
-    budget = _Budget(steps, steps, steps, coarse, fine)
+    budget = _Budget(steps, steps, steps, coarse_weights)
     if settings.method.coarse_to_fine:
         budget = budget._replace(
             working_steps=max(steps // _WORKING_STEP_DIVISOR, 1),
@@ -267,7 +257,7 @@ def plan_new_pixels(settings: Settings, size: Size) -> Schedule:
     """
     if not settings.method.refine:
         weights = _COARSE_WEIGHTS._replace(temporal=_NEW_PIXEL_WEIGHTS.temporal)
-        return _plan_regions(settings, size, weights, _NEW_PIXEL_WEIGHTS)
+        return plan_keyframe(settings, size, weights)
     size = fit_size(size, round(_MAX_NEW_PIXEL_SCALE * settings.run.working_size), MIN_SIDE_PX)
     layers = _select_shallow_layers(settings)[:_NEW_PIXEL_LAYERS]
     level = Level(
@@ -338,7 +328,7 @@ def _plan_fine(settings: Settings, size: Size, budget: _Budget) -> Level:
     return Level(
         size,
         0 if has_only_patches else budget.fine_steps,
-        budget.fine_weights.scale(settings),
+        _FINE_WEIGHTS.scale(settings),
         is_pruned=scale > budget.max_unpruned_scale,
         style_layers=_select_shallow_layers(settings),
         stroke_blend=_PRUNED_STROKES if settings.optimize.network_width == "pruned" else None,

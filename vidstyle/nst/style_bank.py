@@ -10,6 +10,7 @@ import numpy as np
 import torch
 
 from vidstyle.config.settings import Settings
+from vidstyle.device import has_native_bfloat16
 from vidstyle.errors import UsageError
 from vidstyle.nst.faces import read_template
 from vidstyle.nst.losses import STYLE_LOSSES
@@ -84,6 +85,10 @@ class StyleBank:
 
     Args:
         images: the style images, each (1, 3, H, W) in [0, 1], of any size, on the CPU.
+        network: the full network, in float32.
+
+    Attributes:
+        network: the full network, in bfloat16 if the settings and the CPU allow that.
 
     Raises:
         UsageError: the network lacks a layer that the settings name.
@@ -91,7 +96,9 @@ class StyleBank:
 
     def __init__(self, images: Sequence[torch.Tensor], settings: Settings, network: VGG) -> None:
         self.images = images
-        self.network = network
+        self._float32_network = network
+        self._uses_bfloat16 = settings.optimize.bfloat16 and has_native_bfloat16(network.device)
+        self.network = network.in_bfloat16 if self._uses_bfloat16 else network
         layers = {
             "--style-layers": settings.style.layers,
             "--content-layers": settings.content.layers,
@@ -112,7 +119,8 @@ class StyleBank:
         small = [
             resize(image, fit_size(size_of(image), _CALIBRATION_SIDE_PX, 32)) for image in images
         ]
-        return prune(self.network, small, self._last_layer)
+        pruned = prune(self._float32_network, small, self._last_layer)
+        return pruned.in_bfloat16 if self._uses_bfloat16 else pruned
 
     def scaled(self, size: Size) -> list[ScaledStyle]:
         """Returns each style, scaled for stylizing an image of `size`, (height, width).
@@ -135,7 +143,7 @@ class StyleBank:
         `network` is the bank's `network` or its `pruned_network`. The result is cached.
         """
         key = network, size, layers
-        positions = _SAMPLED_POSITIONS // (1 if network is self.network else 4)
+        positions = _SAMPLED_POSITIONS // (4 if network.is_pruned else 1)
         features = self._features.get(key)
         if features is None:
             features = self._features[key] = [

@@ -123,7 +123,7 @@ def build_nearest_term(tile: Tile) -> Loss | None:
         errors = []
         for name in matched_layers or [max(layers)]:
             if name not in targets:
-                targets[name] = _blend_neighbors(tile, name, features[name].detach())
+                targets[name] = _blend_neighbors(tile, name, features[name].detach().float())
             coverage, target = targets[name]
             errors.append(relative_error(coverage * features[name], target))
         return sum_losses(errors)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from copy import deepcopy
+from functools import cached_property
 
 import torch
 from torch.nn import functional
@@ -53,6 +55,11 @@ class VGG(torch.nn.Module):
         """The device of the weights."""
         return self.convolutions["relu1_1"].weight.device
 
+    @cached_property
+    def in_bfloat16(self) -> VGG:
+        """A copy of the network that computes in bfloat16, which is faster on some CPUs."""
+        return deepcopy(self).to(torch.bfloat16, memory_format=torch.channels_last)  # type: ignore[call-overload, no-any-return, unused-ignore]
+
     def forward(self, image: torch.Tensor, layers: Collection[str]) -> Features:
         """Returns the activations, (N, C, h, w), of each of the `layers`.
 
@@ -60,21 +67,23 @@ class VGG(torch.nn.Module):
             image: (N, 3, H, W) RGB in [0, 1], not normalised, with sides of at least 16 pixels.
             layers: names such as "relu4_2": block 4, convolution 2.
 
+        Returns:
+            Activations in the dtype of the image, or of the network if the image needs a gradient.
+
         Raises:
             UsageError: the network lacks one of the layers.
         """
         if not self.convolutions.keys() >= set(layers):
             raise UsageError(f"layers must be among {[*self.convolutions]}, but are {layers!r}")
-        x = image.contiguous()
-        if self.device.type == "cuda":  # on MPS, this layout breaks the backward pass of pooling
-            x = x.contiguous(memory_format=torch.channels_last)
+        x = image.to(self.convolutions["relu1_1"].weight.dtype).contiguous()
         features: Features = {}
         for name, convolution in self.convolutions.items():
             if len(features) == len(layers):
                 break
             x = convolution(pool_before(name, x)).relu_()
             if name in layers:
-                features[name] = x
+                # In an optimiser step, bfloat16 activations speed up the losses too.
+                features[name] = x if x.requires_grad else x.to(image.dtype)
         return features
 
     def measure_energies(self, image: torch.Tensor, layers: Collection[str]) -> Features:

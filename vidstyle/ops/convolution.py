@@ -18,7 +18,7 @@ transforming the weights takes more time than the algorithm saves."""
 class FrozenConvolution(torch.nn.Module):
     """A 3 × 3 convolution layer with replicate padding, whose weights get no gradient.
 
-    On the CPU, layers with many channels use Winograd's algorithm if NNPACK is available.
+    On the CPU, float32 layers with many channels use Winograd's algorithm if NNPACK is available.
 
     Args:
         weight: the kernels, (C_out, C_in, 3, 3).
@@ -33,10 +33,9 @@ class FrozenConvolution(torch.nn.Module):
         super().__init__()
         transposed = None
         is_wide = weight.shape[1] >= _WINOGRAD_MIN_CHANNELS
-        is_cpu = weight.device.type == "cpu"
-        if is_cpu and len(weight) < _WINOGRAD_MIN_CHANNELS:  # twice as fast in this layout
+        if weight.is_cpu and len(weight) < _WINOGRAD_MIN_CHANNELS:  # twice as fast in this layout
             weight = weight.contiguous(memory_format=torch.channels_last)
-        elif is_cpu and is_wide and _has_winograd():
+        elif weight.is_cpu and is_wide and _has_winograd():
             transposed = weight.flip(2, 3).transpose(0, 1).contiguous()
         for name, value in {"weight": weight, "bias": bias, "_transposed": transposed}.items():
             self.register_buffer(name, value, persistent=False)
@@ -44,7 +43,7 @@ class FrozenConvolution(torch.nn.Module):
     def forward(self, image: torch.Tensor) -> torch.Tensor:
         """Convolves an image, (N, C_in, H, W), and returns (N, C_out, H, W)."""
         padded = functional.pad(image, (1, 1, 1, 1), mode="replicate")
-        is_supported = image.device.type == "cpu" and image.dtype == torch.float32
+        is_supported = image.is_cpu and image.dtype == torch.float32
         is_small = image.shape[2] * image.shape[3] < _WINOGRAD_MIN_PIXELS
         if self._transposed is None or is_small or not is_supported:
             return functional.conv2d(padded, self.weight, self.bias)
@@ -77,4 +76,4 @@ def _has_winograd() -> bool:
     if not hasattr(torch, "_nnpack_spatial_convolution"):  # private, so any release may drop it
         return False
     has_avx2 = torch.backends.cpu.get_cpu_capability() in ("AVX2", "AVX512")
-    return has_avx2 and bool(torch.backends.nnpack.is_available())  # type: ignore[no-untyped-call, unused-ignore]
+    return has_avx2 and torch.backends.nnpack.is_available()  # type: ignore[no-untyped-call, no-any-return, unused-ignore]

@@ -55,8 +55,7 @@ class SinkhornTransport:
         offsets = self._offsets + _HARD_ASSIGNMENT_POTENTIAL_WEIGHT * self._potential
         # Homogeneous coordinates spare `addmm`'s copy of the offsets into every row.
         targets = torch.cat([self._targets.T, offsets[None]])
-        batches = torch.split(functional.pad(points, (0, 1), value=1.0), _BATCH_SIZE)
-        return torch.cat([row_argmax(batch @ targets) for batch in batches])
+        return find_best_matches(functional.pad(points, (0, 1), value=1.0), targets, _BATCH_SIZE)
 
 
 def _softmax(scores: torch.Tensor) -> torch.Tensor:
@@ -68,8 +67,19 @@ def _softmax(scores: torch.Tensor) -> torch.Tensor:
     return scores.clamp_(min=-50).softmax(dim=1)
 
 
-def row_argmax(scores: torch.Tensor) -> torch.Tensor:
+def find_best_matches(points: torch.Tensor, targets: torch.Tensor, batch_size: int) -> torch.Tensor:
+    """Returns the index, (N,), of the target that has the largest dot product with each point.
+
+    Args:
+        points: the points as rows, (N, D).
+        targets: the targets as columns, (D, M).
+        batch_size: the number of points whose dot products are held in memory at once.
+    """
+    return torch.cat([_row_argmax(batch @ targets) for batch in torch.split(points, batch_size)])
+
+
+def _row_argmax(scores: torch.Tensor) -> torch.Tensor:
     """Returns the column index of the maximum, (N,), in each row of a matrix, (N, M)."""
-    if scores.device.type == "cpu":  # NumPy's argmax is vectorised, and several times faster
+    if scores.is_cpu:  # NumPy's argmax is vectorised, and several times faster
         return torch.from_numpy(scores.numpy().argmax(axis=1))
     return scores.argmax(dim=1)

@@ -10,7 +10,6 @@ compositing and encoding, and with the SHA-256 digest of each of the chunk's fil
 
 from __future__ import annotations
 
-import hashlib
 import json
 import logging
 import shutil
@@ -28,7 +27,7 @@ from tqdm import tqdm
 from vidstyle.errors import UsageError
 from vidstyle.media.encode import final_path, join_chunks, output_kind
 from vidstyle.media.video import MIN_CHUNK_FRAMES, estimate_video_bytes
-from vidstyle.paths import flush_to_disk
+from vidstyle.paths import flush_to_disk, hash_file
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace, read_file, translate_disk_errors
 from vidstyle.progress import timed
@@ -138,7 +137,7 @@ class ChunkStore:
             directory.mkdir(exist_ok=True)
             with TemporaryDirectory(prefix=_STAGING_PREFIX, dir=directory) as staging:
                 files = write(Path(staging), record_file.stem)
-                digests = {file.name: _hash_file(file) for file in files}
+                digests = {file.name: hash_file(file) for file in files}
                 record = ChunkRecord(self._job.chunk_settings, digests)
                 staged_record = Path(staging, record_file.name)
                 staged_record.write_text(record.to_json(), "utf-8", newline="\n")
@@ -242,7 +241,7 @@ class ChunkStore:
             if self._kind != "video" and not file.exists():  # `join` may have moved the image
                 location = final_path(self._job.output, name)
             with translate_disk_errors(location, "read"):
-                if not location.exists() or _hash_file(location) != digest:
+                if not location.exists() or hash_file(location) != digest:
                     return file
         return None
 
@@ -282,8 +281,3 @@ class ChunkStore:
             needed.update(checkpoints[max(first - 1, 0) : stop])
         for index in set(checkpoints) - needed:
             self.workspace.checkpoint_file(index).unlink(missing_ok=True)
-
-
-def _hash_file(file: Path) -> str:
-    with file.open("rb") as stream:
-        return hashlib.file_digest(stream, "sha256").hexdigest()

@@ -26,7 +26,7 @@ from vidstyle.media.images import read_image_size, shorten_name
 from vidstyle.media.masks import check_mask
 from vidstyle.media.sequences import existing_frames, frame_files, is_sequence, written_paths
 from vidstyle.media.source import Source, check_init_image, input_kind, open_source
-from vidstyle.paths import PathLike, is_path, to_path
+from vidstyle.paths import PathLike, hash_file, is_path, to_path
 from vidstyle.pipeline.user_keyframes import check_keyframes, find_keyframe_files
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.tracking import check_installed
@@ -261,6 +261,5 @@ def _hash_files(paths: Iterable[PathLike]) -> str:
     for path in paths:
         digest.update(b"/")  # separates the frames of one mask from those of the next
         for file in frame_files(Path(path)).values():
-            with file.open("rb") as stream:
-                digest.update(hashlib.file_digest(stream, "sha256").digest())
+            digest.update(hash_file(file).encode())
     return digest.hexdigest()

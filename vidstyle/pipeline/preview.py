@@ -11,7 +11,6 @@ from pathlib import Path
 import numpy as np
 from PIL import Image, ImageDraw
 
-from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_file, check_no_overlap, output_kind
@@ -104,7 +103,7 @@ def preview_settings(settings: Settings) -> Settings:
         return settings
     steps = min(settings.optimize.first_iterations, MAX_PREVIEW_STEPS)
     changes = {"network_width": "pruned", "first_iterations": steps}
-    return resolve_settings(preview_settings, settings, None, changes)
+    return settings.override({"optimize": changes})
 
 
 def _draw_contact_sheet(cells: Sequence[tuple[ImageArray, str]]) -> ImageArray:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Generator, Iterable, Sequence
 from itertools import accumulate
 
 import cv2
 import numpy as np
 
+from vidstyle.concurrency import map_ahead
 from vidstyle.flow.occlusion import (
     disocclusion_mask,
     missing_style_weight,
@@ -69,10 +70,11 @@ def advance_keyframe(
 
 def warp_keyframes(
     frames: Sequence[FrameAnalysis], start: Keyframe | None, end: Keyframe, total_weight: float
-) -> Iterator[tuple[FrameAnalysis, list[Reference]]]:
+) -> Generator[tuple[FrameAnalysis, list[Reference]]]:
     """Yields each frame of an interval with the keyframes on both sides warped to that frame.
 
-    The blend weight moves linearly from `start` to `end`. The last frame gets only `end`.
+    The blend weight moves linearly from `start` to `end`. The last frame gets only `end`. A
+    background thread warps one frame ahead, until the generator is exhausted or closed.
 
     Args:
         frames: the changed frames after `start`, up to and including the frame of `end`.
@@ -83,7 +85,9 @@ def warp_keyframes(
     to_end = _accumulate_flows(
         [0 * to_start[0], *(analysis.forward_flow for analysis in frames[:0:-1])]
     )
-    for index, frame in enumerate(frames):
+
+    def warp_to_frame(index: int) -> tuple[FrameAnalysis, list[Reference]]:
+        frame = frames[index]
         end_weight = total_weight * ((index + 1) / len(frames))
         references = []
         for keyframe, flow, weight in (
@@ -93,7 +97,9 @@ def warp_keyframes(
             if keyframe and weight:
                 reference = warp_reference(frame, keyframe.stylization, flow, keyframe.validity)
                 references.append(reference._replace(weight=weight))
-        yield frame, references
+        return frame, references
+
+    return map_ahead(iter, warp_to_frame, range(len(frames)), count=1)
 
 
 def find_untracked_pixels(frames: Sequence[FrameAnalysis]) -> Mask:

@@ -32,7 +32,6 @@ from itertools import islice
 
 import numpy as np
 
-from vidstyle.concurrency import prefetch
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import UpdateMasks
 from vidstyle.nst.schedule import plan_keyframe, plan_new_pixels
@@ -73,9 +72,8 @@ def stylize_interval(
     """
     start, previous = state.keyframe, state.previous
     end = stylize_keyframe(interval, start, optimizer)
-    references = warp_keyframes(interval.changed, start, end, _KEYFRAME_WEIGHT)
-    with closing(prefetch(references)) as prefetched:  # warps the keyframes one frame ahead
-        for frame, keyframes in prefetched:
+    with closing(warp_keyframes(interval.changed, start, end, _KEYFRAME_WEIGHT)) as references:
+        for frame, keyframes in references:
             previous = stylize_frame(frame, previous, keyframes, optimizer)
             yield LoopState(previous, end)
 
@@ -153,8 +151,8 @@ def approach_keyframe(
     start = Keyframe.without_history(previous) if previous else None
     end = Keyframe.without_history(optimizer.stylize(interval.frames[-1]))
     weight = _GIVEN_KEYFRAME_DOMINANCE * optimizer.settings.temporal.weight
-    references = warp_keyframes(interval.changed, start, end, weight)
-    for frame, keyframes in islice(references, len(interval.changed) - 1):
-        previous = stylize_frame(frame, previous, keyframes, optimizer)
-        yield LoopState(previous, end)
+    with closing(warp_keyframes(interval.changed, start, end, weight)) as references:
+        for frame, keyframes in islice(references, len(interval.changed) - 1):
+            previous = stylize_frame(frame, previous, keyframes, optimizer)
+            yield LoopState(previous, end)
     yield LoopState(end.stylization, end)

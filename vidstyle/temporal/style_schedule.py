@@ -97,7 +97,7 @@ class StyleSchedule:
         """Returns the seconds from a schedule position to a frame; negative before the position."""
         if start.frames is not None:
             return float((frame.index - start.frames) / self._rate)
-        elapsed = frame.time - self._start - (start.seconds or 0)
+        elapsed = frame.time - self._start - start.seconds
         return round(float(elapsed), 6)
 
 
