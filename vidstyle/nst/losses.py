@@ -38,7 +38,7 @@ _EPSILON = 1e-12
 
 def sum_losses(losses: Iterable[torch.Tensor]) -> torch.Tensor:
     """Sums scalar tensors."""
-    return torch.stack([*losses]).sum(dim=0)
+    return torch.stack([*losses]).sum()
 
 
 def relative_error(
@@ -206,11 +206,8 @@ def total_variation(image: torch.Tensor) -> torch.Tensor:
         >>> vidstyle.total_variation(torch.zeros(2, 3, 4, 4))
         tensor(0.0400)
     """
-    total = torch.zeros((), device=image.device)
-    for axis in (2, 3):
-        distance = image.diff(dim=axis).square().sum(dim=1)
-        total = total + (distance + _TV_EPSILON**2).sqrt().mean()
-    return total
+    distances = (image.diff(dim=axis).square().sum(dim=1) for axis in (2, 3))
+    return sum_losses((distance + _TV_EPSILON**2).sqrt().mean() for distance in distances)
 
 
 @dataclass(frozen=True, slots=True)
