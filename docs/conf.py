@@ -56,6 +56,7 @@ docs/reference
 docs/how-it-works
 docs/performance
 docs/limitations
+docs/alternatives
 ```
 ```{toctree}
 :hidden:

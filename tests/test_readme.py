@@ -55,7 +55,9 @@ def make_inputs(argv):
 
 def make_input(path, name, argv):
     path.parent.mkdir(parents=True, exist_ok=True)
-    if (ROOT / path).is_file():
+    if path.suffix == ".mp4" and "dog" in argv:  # one frame, since tracking is slow
+        make_clip(path, [read_frames(ROOT / "sample_media" / "clip.mp4")[0]])
+    elif (ROOT / path).is_file():
         shutil.copy(ROOT / path, path)
     elif "%" in name:
         for number in range(1001, 1004):
@@ -68,8 +70,6 @@ def make_input(path, name, argv):
     elif name.endswith("/"):
         write_rgb(path / "0.png", moving(0))
         write_rgb(path / "1.png", moving(1))
-    elif path.suffix == ".mp4" and "dog" in argv:
-        make_clip(path, [read_frames(ROOT / "sample_media" / "clip.mp4")[0]])
     elif path.suffix == ".mp4" and "--select" in argv:  # needs an object at 60,40
         make_clip(path, [cv2.circle(moving(i), (56, 38), 8, (255, 0, 0), -1) for i in range(3)])
     elif path.suffix in (".mp4", ".mkv", ".mov"):
