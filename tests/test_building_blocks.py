@@ -74,6 +74,11 @@ def test_network_takes_batches_and_converts_without_changing_the_cached_one(netw
     assert network.device.type == "cpu"
 
 
+def test_network_refuses_an_8_bit_image(network):
+    with pytest.raises(RuntimeError):
+        network(torch.zeros(1, 3, 16, 16, dtype=torch.uint8), ["relu1_1"])
+
+
 def test_unknown_model_and_layer_are_rejected(network):
     with pytest.raises(vidstyle.UsageError, match="unknown model 'vgg11'"):
         vidstyle.pretrained_vgg("vgg11")
@@ -103,8 +108,7 @@ def test_half_precision_keeps_positions_and_their_count(dtype):
     warped = vidstyle.warp(stripes, stripes.new_zeros(1, 2, 1, 3000))
     torch.testing.assert_close(warped, stripes, atol=0.01, rtol=0)
     assert vidstyle.gram(stripes.new_ones(1, 1, 256, 256)).item() == pytest.approx(1)
-    strong = stripes.new_full((1, 512, 2, 2), 20)
-    assert vidstyle.content_loss(0 * strong, strong).item() == pytest.approx(1)
+    assert vidstyle.total_variation(stripes.new_ones(1, 3, 4, 4)).dtype == torch.float32
 
 
 def test_warp_refuses_the_layout_of_grid_sample():

@@ -48,7 +48,8 @@ def has_native_bfloat16(device: torch.device) -> bool:
     """
     # The variable `ATEN_CPU_CAPABILITY` can turn AVX-512 off.
     uses_avx512 = device.type == "cpu" and torch.backends.cpu.get_cpu_capability() == "AVX512"
-    return uses_avx512 and torch.cpu._is_avx512_bf16_supported()
+    # The query is private, so any release may drop it. `bool()` is False.
+    return uses_avx512 and getattr(torch.cpu, "_is_avx512_bf16_supported", bool)()
 
 
 @contextmanager

@@ -19,6 +19,7 @@ from vidstyle import Settings, stylize
 from vidstyle.device import has_native_bfloat16
 from vidstyle.nst.losses import STYLE_LOSSES
 from vidstyle.nst.style_bank import StyleBank
+from vidstyle.nst.vgg import copy_to_bfloat16
 
 
 def pretend_cpu(monkeypatch, has_bfloat16):
@@ -79,7 +80,7 @@ def test_gradient_is_nearly_the_one_of_float32(name, content, pool_px, network):
         (gradient,) = torch.autograd.grad(value, image)
         return torch.nn.functional.avg_pool2d(gradient, pool_px).flatten()
 
-    exact, rounded = compute_gradient(network), compute_gradient(network.in_bfloat16)
+    exact, rounded = compute_gradient(network), compute_gradient(copy_to_bfloat16(network))
     assert 0.98 < torch.cosine_similarity(exact, rounded, dim=0) < 1
     assert float(rounded.norm() / exact.norm()) == pytest.approx(1, abs=0.03)
 

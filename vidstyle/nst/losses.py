@@ -49,16 +49,12 @@ def relative_error(
 ) -> torch.Tensor:
     """Returns the weighted mean squared error relative to the target's energy, as a scalar.
 
-    `value` and `target` are (N, C, ...). Each sample's error is divided by `energy`, or else by the
-    mean square of the sample's target. The result is the mean over the batch. `weight` must be the
-    same for all channels, which are axis 1.
+    `value` and `target` are (N, ...). Each sample's error is divided by `energy`, or else by the
+    mean square of the sample's target. The result is the mean over the batch.
     """
     axes = tuple(range(1, value.ndim))
     scale = target.square().mean(axes) if energy is None else energy
-    sum_dtype = torch.promote_types(value.dtype, torch.float32)  # float16 would overflow
-    # Unlike a mean, a sum over the channels gives a gradient in the memory layout of `value`.
-    errors = (value - target).square().sum(1, keepdim=True, dtype=sum_dtype) / value.shape[1]
-    return ((weight * errors).mean(axes) / scale.clamp_min(_EPSILON)).mean()
+    return ((weight * (value - target).square()).mean(axes) / scale.clamp_min(_EPSILON)).mean()
 
 
 def content_loss(
@@ -206,8 +202,11 @@ def total_variation(image: torch.Tensor) -> torch.Tensor:
         >>> vidstyle.total_variation(torch.zeros(2, 3, 4, 4))
         tensor(0.0400)
     """
-    distances = (image.diff(dim=axis).square().sum(dim=1) for axis in (2, 3))
-    return sum_losses((distance + _TV_EPSILON**2).sqrt().mean() for distance in distances)
+    total = torch.zeros((), device=image.device)
+    for axis in (2, 3):
+        distance = image.diff(dim=axis).square().sum(dim=1)
+        total = total + (distance + _TV_EPSILON**2).sqrt().mean()
+    return total
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from vidstyle.nst.faces import read_template
 from vidstyle.nst.losses import STYLE_LOSSES
 from vidstyle.nst.prune import prune
 from vidstyle.nst.strokes import StrokeSampler
-from vidstyle.nst.vgg import VGG, Features
+from vidstyle.nst.vgg import VGG, Features, copy_to_bfloat16
 from vidstyle.ops.color import Gamut
 from vidstyle.ops.contours import contour_angles
 from vidstyle.ops.convert import to_array
@@ -98,7 +98,7 @@ class StyleBank:
         self.images = images
         self._float32_network = network
         self._uses_bfloat16 = settings.optimize.bfloat16 and has_native_bfloat16(network.device)
-        self.network = network.in_bfloat16 if self._uses_bfloat16 else network
+        self.network = copy_to_bfloat16(network) if self._uses_bfloat16 else network
         layers = {
             "--style-layers": settings.style.layers,
             "--content-layers": settings.content.layers,
@@ -120,7 +120,7 @@ class StyleBank:
             resize(image, fit_size(size_of(image), _CALIBRATION_SIDE_PX, 32)) for image in images
         ]
         pruned = prune(self._float32_network, small, self._last_layer)
-        return pruned.in_bfloat16 if self._uses_bfloat16 else pruned
+        return copy_to_bfloat16(pruned) if self._uses_bfloat16 else pruned
 
     def scaled(self, size: Size) -> list[ScaledStyle]:
         """Returns each style, scaled for stylizing an image of `size`, (height, width).

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from copy import deepcopy
-from functools import cached_property
+from functools import lru_cache
 
 import torch
 from torch.nn import functional
@@ -20,6 +20,8 @@ Convolutions = dict[str, tuple[torch.Tensor, torch.Tensor]]
 
 _AVERAGE_POOLING_GAIN = 2.0
 """Factor on average pooling: the next layers were trained on maxima, about twice as large."""
+_MAX_CACHED_COPIES = 4
+"""Number of networks whose bfloat16 copy is kept. Each job adds a pruned network."""
 
 
 class VGG(torch.nn.Module):
@@ -55,11 +57,6 @@ class VGG(torch.nn.Module):
         """The device of the weights."""
         return self.convolutions["relu1_1"].weight.device
 
-    @cached_property
-    def in_bfloat16(self) -> VGG:
-        """A copy of the network that computes in bfloat16, which is faster on some CPUs."""
-        return deepcopy(self).to(torch.bfloat16, memory_format=torch.channels_last)  # type: ignore[call-overload, no-any-return, unused-ignore]
-
     def forward(self, image: torch.Tensor, layers: Collection[str]) -> Features:
         """Returns the activations, (N, C, h, w), of each of the `layers`.
 
@@ -68,14 +65,17 @@ class VGG(torch.nn.Module):
             layers: names such as "relu4_2": block 4, convolution 2.
 
         Returns:
-            Activations in the dtype of the image, or of the network if the image needs a gradient.
+            Activations in the dtype of the image. A network in bfloat16 converts the image, and
+            returns bfloat16 if the image needs a gradient.
 
         Raises:
             UsageError: the network lacks one of the layers.
         """
         if not self.convolutions.keys() >= set(layers):
             raise UsageError(f"layers must be among {[*self.convolutions]}, but are {layers!r}")
-        x = image.to(self.convolutions["relu1_1"].weight.dtype).contiguous()
+        x = image.contiguous()  # on MPS, channels-last breaks the backward pass of pooling
+        if self.convolutions["relu1_1"].weight.dtype == torch.bfloat16:
+            x = x.bfloat16()
         features: Features = {}
         for name, convolution in self.convolutions.items():
             if len(features) == len(layers):
@@ -93,6 +93,12 @@ class VGG(torch.nn.Module):
         """
         features = self(image.to(self.device), layers)
         return {name: values.square().mean() for name, values in features.items()}
+
+
+@lru_cache(maxsize=_MAX_CACHED_COPIES)
+def copy_to_bfloat16(network: VGG) -> VGG:
+    """Returns a cached copy of a network that computes in bfloat16; see `has_native_bfloat16`."""
+    return deepcopy(network).to(torch.bfloat16, memory_format=torch.channels_last)  # type: ignore[call-overload, no-any-return, unused-ignore]
 
 
 def pool_before(layer: str, values: torch.Tensor) -> torch.Tensor:
