@@ -44,11 +44,11 @@ def resolve_device(name: str) -> torch.device:
 def has_native_bfloat16(device: torch.device) -> bool:
     """Returns whether the device is a CPU with AVX-512 instructions for bfloat16.
 
-    Other CPUs emulate bfloat16, which is slower than float32. No GPU has been tested with it.
+    Other CPUs emulate bfloat16, which is slower than float32. bfloat16 is untested on GPUs.
     """
     # The variable `ATEN_CPU_CAPABILITY` can turn AVX-512 off.
     uses_avx512 = device.type == "cpu" and torch.backends.cpu.get_cpu_capability() == "AVX512"
-    # The query is private, so any release may drop it. `bool()` is False.
+    # Any release of torch may drop this private function. The fallback, `bool()`, is False.
     return uses_avx512 and getattr(torch.cpu, "_is_avx512_bf16_supported", bool)()
 
 

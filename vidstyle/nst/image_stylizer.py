@@ -209,15 +209,15 @@ class ImageStylizer:
         `image` is the initial image, at the size of the last coarse level.
         """
         small = inputs.resize(size_of(image))
-        share = _COARSE_TIME_FRACTION if schedule.fine else 1.0
-        for level, report in _share_progress(schedule.coarse, sub_progress(progress, 0, share)):
+        fraction = _COARSE_TIME_FRACTION if schedule.fine else 1.0
+        for level, report in _split_progress(schedule.coarse, sub_progress(progress, 0, fraction)):
             image = self._run_coarse_level(level, image, small.resize(level.size), report)
         image = image.clamp(0, 1)
         if schedule.fine:  # large strokes distort faces
             undistorted = torch.lerp(small.warped, small.content, small.reinitialize_mask)
             image = torch.lerp(image, undistorted, small.foreground)
-        progress = sub_progress(progress, share, 1 - share)
-        for level, report in _share_progress(schedule.fine, progress):
+        progress = sub_progress(progress, fraction, 1 - fraction)
+        for level, report in _split_progress(schedule.fine, progress):
             image = self._run_fine_level(level, image, inputs.resize(level.size), report)
         image = resize(image, schedule.size).clamp(0, 1)
         image = self._smooth_contours(image, inputs, small.people * small.reinitialize_mask)
@@ -294,7 +294,7 @@ class ImageStylizer:
         return resize(image, size)
 
 
-def _share_progress(
+def _split_progress(
     levels: list[Level], progress: ProgressCallback
 ) -> Iterator[tuple[Level, ProgressCallback]]:
     """Pairs each level with a progress callback, whose range grows with pixels times steps."""

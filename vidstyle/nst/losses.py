@@ -103,13 +103,13 @@ def gram(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.T
 def _gram_for_steps(activations: torch.Tensor, mask: torch.Tensor | None) -> torch.Tensor:
     """Returns `gram` of one image as float32, with one matrix product in the backward pass.
 
-    The product is computed in the activations' dtype, which may be bfloat16. Unlike `gram`, the
-    result has only a first derivative, and none for the mask.
+    The product is computed in the activations' dtype, which may be bfloat16. Only the first
+    derivative with respect to the activations is correct; use `gram` for any other derivative.
     """
     flat = activations.squeeze(0).flatten(1)  # in 2-D, the gradient keeps the activations' layout
     weighted = flat.detach() * _position_weights(activations, mask)[0]
     product = (flat @ weighted.T).float()
-    # Both factors of F Fᵀ contribute to the gradient. The transpose stands in for the second one.
+    # The second factor of F Fᵀ is detached, so the transpose supplies that factor's gradient.
     return (product + product.T - product.detach())[None]
 
 

@@ -161,7 +161,8 @@ def _build_preconditioner(image: torch.Tensor, blur_sigma: float) -> Preconditio
     taps = (-distances.square() / 2).softmax(dim=0).repeat(3, 1, 1, 1)
 
     def blur(values: torch.Tensor) -> torch.Tensor:
-        values = values.contiguous(memory_format=torch.channels_last)  # three times as fast
+        # On a CPU, a depthwise convolution is three times as fast in the channels-last layout.
+        values = values.contiguous(memory_format=torch.channels_last)
         values = functional.conv2d(values, taps, padding=(0, radius), groups=3)
         return functional.conv2d(values, taps.mT, padding=(radius, 0), groups=3).contiguous()
 

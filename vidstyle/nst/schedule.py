@@ -49,7 +49,7 @@ class LossWeights(NamedTuple):
 
 
 class PatchSearch(NamedTuple):
-    """How thoroughly patch replacement searches. The cost grows with `candidates · overlap²`."""
+    """The extent of a patch search. The cost grows with `candidates · overlap²`."""
 
     candidates: int = 4096
     """Number of style patches to choose from."""
@@ -60,7 +60,7 @@ class PatchSearch(NamedTuple):
 
 
 class PatchBlend(NamedTuple):
-    """How strongly style patches are blended into an image, and how much subjects are spared."""
+    """The weight with which style patches are blended into an image, lowered on subjects."""
 
     amount: float
     """Weight of the patches on the background, from 0 for no effect to 1 for the full effect."""
@@ -221,7 +221,14 @@ def plan_image(settings: Settings, size: Size) -> Schedule:
 def plan_keyframe(
     settings: Settings, size: Size, coarse_weights: LossWeights = _COARSE_WEIGHTS
 ) -> Schedule:
-    """Returns the schedule for the disoccluded or changed regions of a keyframe after the first."""
+    """Returns the schedule for the disoccluded or changed regions of a keyframe after the first.
+
+    With refinement disabled, the frames between keyframes use this schedule too.
+
+    Args:
+        size: (height, width) of the result, in pixels.
+        coarse_weights: the loss weights of the coarse levels, before the user's settings apply.
+    """
     steps = settings.optimize.iterations
     budget = _Budget(steps, steps, steps, coarse_weights)
     if settings.method.coarse_to_fine:
