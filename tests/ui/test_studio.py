@@ -27,7 +27,7 @@ from vidstyle.errors import VidstyleError
 from vidstyle.studio import bundled_styles, delete_expired_uploads, parameters
 from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
 from vidstyle.studio.state import Studio
-from vidstyle.studio.tasks import VideoJob
+from vidstyle.studio.tasks import FramePreview, VideoJob
 from vidstyle.studio.view import draw_selection, render
 
 pytestmark = pytest.mark.slow
@@ -280,6 +280,23 @@ def test_selection_applies_if_a_user_keyframe_is_the_only_style(selecting, tmp_p
     on_disc, elsewhere = mean_differences(*preview_arrays(selecting), 1)
     assert on_disc > 5
     assert elsewhere < 1
+
+
+def test_status_says_rendering_until_a_preview_without_steps_is_shown(
+    selecting, tmp_path, monkeypatch
+):
+    stages = {}
+    show = FramePreview.show
+
+    def record_stage(preview, *images):
+        stages.setdefault(preview, preview.status[0])
+        show(preview, *images)
+
+    monkeypatch.setattr(FramePreview, "show", record_stage)
+    cv2.imwrite(str(tmp_path / "frame_000001.png"), 255 - SCENE.frame(1))
+    selecting.add_keyframes([str(tmp_path / "frame_000001.png")])
+    wait_until(lambda: selecting.preview in stages)
+    assert stages[selecting.preview] == "rendering preview"
 
 
 def test_selected_object_gets_its_own_style(selecting, tmp_path):

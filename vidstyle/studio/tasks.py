@@ -71,6 +71,7 @@ class FramePreview(Task):
         if self.result is None:
             parameters = self.parameters
             self.track(until=parameters.frame)
+            self.stage("rendering preview")  # a user keyframe or a black frame reports no steps
             self._inputs = JobInputs(parameters.preview_job, self.step, PREVIEW_SIDE_PX)
             self.result = self._inputs.stylize_frame(parameters.frame)
             self.composite()
