@@ -76,4 +76,4 @@ def _has_winograd() -> bool:
     if not hasattr(torch, "_nnpack_spatial_convolution"):  # private, so any release may drop it
         return False
     has_avx2 = torch.backends.cpu.get_cpu_capability() in ("AVX2", "AVX512")
-    return has_avx2 and torch.backends.nnpack.is_available()  # type: ignore[no-untyped-call, no-any-return, unused-ignore]
+    return has_avx2 and bool(torch.backends.nnpack.is_available())  # type: ignore[no-untyped-call, unused-ignore]

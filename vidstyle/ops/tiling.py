@@ -89,9 +89,9 @@ def update_tiles(
     result = image.clone()
     tiles = split_into_tiles(mask, max_pixels, is_rounded)
     for index, tile in enumerate(tiles):
-        share = sub_progress(progress, index / len(tiles), 1 / len(tiles), len(tiles) == 1)
+        report = sub_progress(progress, index / len(tiles), 1 / len(tiles), len(tiles) == 1)
         pixels = crop(result, tile)
-        pixels.lerp_(update(tile, pixels, share), feather_weights(tile, size_of(image)))
+        pixels.lerp_(update(tile, pixels, report), feather_weights(tile, size_of(image)))
     return result
 
 
