@@ -61,6 +61,12 @@ def test_bfloat16_needs_both_the_cpu_and_the_setting(is_native, is_allowed, netw
     assert {buffer.dtype for buffer in network.buffers()} == {torch.float32}
 
 
+def test_jobs_share_the_bfloat16_network(network, monkeypatch):
+    pretend_cpu(monkeypatch, True)
+    first, second = (StyleBank([STYLE], fast_settings(), network) for _ in range(2))
+    assert first.network is second.network
+
+
 @pytest.mark.parametrize("preset", ["gatys", "ruder", "reconstruction", "texture"])
 def test_presets_of_the_papers_stay_in_float32(preset):
     assert not Settings.preset(preset).optimize.bfloat16

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from copy import deepcopy
+from functools import lru_cache
 
 import torch
 from torch.nn import functional
@@ -19,6 +20,8 @@ Convolutions = dict[str, tuple[torch.Tensor, torch.Tensor]]
 
 _AVERAGE_POOLING_GAIN = 2.0
 """Factor on average pooling: the next layers were trained on maxima, about twice as large."""
+_MAX_CACHED_COPIES = 4
+"""Number of networks whose bfloat16 copy is kept. Each job adds a pruned network."""
 
 
 class VGG(torch.nn.Module):
@@ -92,8 +95,9 @@ class VGG(torch.nn.Module):
         return {name: values.square().mean() for name, values in features.items()}
 
 
+@lru_cache(maxsize=_MAX_CACHED_COPIES)  # the studio keeps the network of every preview
 def copy_to_bfloat16(network: VGG) -> VGG:
-    """Returns a copy of a network that computes in bfloat16; see `has_native_bfloat16`."""
+    """Returns a cached copy of a network that computes in bfloat16; see `has_native_bfloat16`."""
     return deepcopy(network).to(torch.bfloat16, memory_format=torch.channels_last)  # type: ignore[call-overload, no-any-return, unused-ignore]
 
 
