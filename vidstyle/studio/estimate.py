@@ -21,10 +21,10 @@ preview's time. Check a change with `python -m benchmarks.estimate`."""
 def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) -> float:
     """Estimates the run time of a full job as a multiple of the run time of its preview.
 
-    The estimate assumes a single shot with moderate motion. The cost of optimisation follows the
-    first frame's largest level that gets optimiser steps, and the other costs follow the output
-    size. Both costs grow with the side length rather than the area, since much of the work has a
-    fixed resolution.
+    The estimate assumes a single shot with moderate motion, and keyframes as in the studio's
+    presets. The cost of optimisation follows the first frame's largest level that gets optimiser
+    steps, and the other costs follow the output size. Both costs grow with the side length rather
+    than the area, since much of the work has a fixed resolution.
 
     Args:
         stylized: the previewed frame, at preview size.
@@ -39,10 +39,4 @@ def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) 
     scale = max(optimized_sides) / preview_side
     if preview_settings(settings) != settings:
         scale *= _PRUNING_SPEEDUP * max(settings.optimize.first_iterations / MAX_PREVIEW_STEPS, 1)
-    frames = video_cost(info.frames)
-    if not settings.temporal.weight:
-        frames = info.frames
-    elif settings.temporal.keyframe_interval == 1:
-        relative_steps = settings.optimize.iterations / settings.optimize.first_iterations
-        frames = 1 + relative_steps * (info.frames - 1)
-    return scale * frames + handling_cost
+    return scale * video_cost(info.frames) + handling_cost
