@@ -9,7 +9,7 @@ import time
 import urllib.error
 import urllib.request
 from concurrent.futures import Future
-from contextlib import nullcontext
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 
 import cv2
@@ -24,6 +24,7 @@ from vidstyle import cli
 from vidstyle.config.loading import preset_values
 from vidstyle.config.settings import Settings
 from vidstyle.errors import VidstyleError
+from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.studio import bundled_styles, delete_expired_uploads, parameters
 from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
 from vidstyle.studio.state import Studio
@@ -385,13 +386,78 @@ def test_displayed_command_reproduces_job(studio, fields):
     assert list(map(str, arguments.styles)) == studio.parameters.styles
 
 
-def test_stopped_job_resumes(studio):
+@contextmanager
+def pause_worker(owner, name, condition=lambda *_: True):
+    """Holds the worker thread, until the block ends, after a call that meets a condition.
+
+    Yields a function that waits until the worker is held.
+    """
+    is_held, is_released = threading.Event(), threading.Event()
+    method = getattr(owner, name)
+
+    def call_and_wait(*arguments):
+        try:
+            return method(*arguments)
+        finally:
+            if threading.current_thread() is not threading.main_thread() and condition(*arguments):
+                is_held.set()
+                is_released.wait()
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(owner, name, call_and_wait)
+        try:
+            yield lambda: wait_until(is_held.is_set)
+        finally:
+            is_released.set()
+
+
+def test_strength_applies_if_changed_while_the_preview_is_composited(studio):
+    wait_for_preview(studio)
+    with pause_worker(JobInputs, "composite_frame", lambda *_: studio.preview.result) as wait:
+        studio.update(frame=1)
+        wait()
+        studio.update(strength=0.0)
+    wait_for_preview(studio)
+    np.testing.assert_array_equal(*preview_arrays(studio))
+
+
+def test_double_click_starts_one_job(studio):
+    with pause_worker(VideoJob, "frame"):
+        studio.start()
+        first = studio.future
+        studio.start()
+    assert studio.future is first
+
+
+def test_stop_right_after_start_hides_the_cancellation_of_the_preview(studio):
+    wait_for_preview(studio)
+    with pause_worker(FramePreview, "run") as wait_for_cancellation:
+        with pause_worker(FramePreview, "step") as wait_for_step:
+            studio.update(frame=1)
+            wait_for_step()
+            studio.start()
+        wait_for_cancellation()
+        studio.stop()
+    studio.future.result()
+    assert studio.video_job.error.startswith("Stopped")
+
+
+def test_stop_after_the_end_keeps_the_job_complete(studio):
     studio.start()
-    wait_until(lambda: completed_frames(studio))
-    status = properties_of(studio, "status")["value"]
+    wait_for_job(studio)
+    studio.stop()
+    assert studio.video_job.error == ""
+    assert not properties_of(studio, "start")["visible"]
+
+
+def test_stopped_job_resumes(studio):
+    with pause_worker(VideoJob, "frame") as wait_for_frame:
+        studio.start()
+        wait_for_frame()
+        status = properties_of(studio, "status")["value"]
+        studio.stop()
     assert "<progress" in status
     assert "preview" not in status
-    studio.stop()
     assert properties_of(studio, "start")["value"] == "Resume"
     first = completed_frames(studio)[0]
     modified_ns = first.stat().st_mtime_ns

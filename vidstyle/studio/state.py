@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import CancelledError, ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -187,12 +187,16 @@ class Studio:
         self.update(frame=list(self.parameters.user_keyframes)[position])
 
     def start(self) -> None:
-        """Starts or resumes stylizing the input."""
+        """Starts or resumes stylizing the input, unless the job is running already."""
+        if self.is_running:
+            return
         self.update(mask_mode=self.parameters.mask_mode or "exclude")
         self._submit(self.video_job)
 
     def stop(self) -> None:
         """Cancels the stylization of the input. Completed frames stay in the job's workspace."""
+        if not self.is_running:  # the page shows the Stop button until the next poll
+            return
         self._show_preview(self.parameters)
         self.video_job.error = "Stopped. Completed frames are kept."
 
@@ -229,6 +233,8 @@ class Studio:
             with translate_memory_errors():
                 task.run()
             self.result = self.video_job.output or self.result
+        except CancelledError:
+            pass  # the task may have been submitted again, which resets `is_cancelled`
         except Exception as error:
             if not task.is_cancelled:  # errors of cancelled tasks are irrelevant
                 self.video_job.error = format_error(error)

@@ -74,7 +74,7 @@ class FramePreview(Task):
             self.stage("rendering preview")  # a user keyframe or a black frame reports no steps
             self._inputs = JobInputs(parameters.preview_job, self.step, PREVIEW_SIDE_PX)
             self.result = self._inputs.stylize_frame(parameters.frame)
-            self.composite()
+        self.composite()  # an earlier run may have overwritten `images` with older parameters
         self.track()
 
     def composite(self) -> None:
