@@ -71,8 +71,11 @@ def expected(inputs, short_chunks):
 
 def interrupt(inputs, output, frame_count, settings=SETTINGS, **options):
     """Runs a job until it has saved `frame_count` frames, and returns its workspace."""
-    with pytest.raises(Interrupted):
-        stylize(*inputs, output, settings, progress=Recorder(frame_count), **options)
+    with pytest.MonkeyPatch.context() as patch:
+        # Otherwise, one slow write would let the job run to its end before the interruption.
+        patch.setattr("vidstyle.pipeline.saving._MAX_PENDING_FRAMES", 0)
+        with pytest.raises(Interrupted):
+            stylize(*inputs, output, settings, progress=Recorder(frame_count), **options)
     return Workspace(output.with_name(f"{output.name}.vidstyle"))
 
 
