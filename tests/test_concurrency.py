@@ -1,6 +1,7 @@
 """Tests for the bounded background work in `concurrency`."""
 
 import threading
+import time
 from contextlib import closing
 from itertools import count
 
@@ -53,8 +54,10 @@ def test_consumer_can_stop_an_endless_producer():
 
 def test_leaving_a_queue_cancels_tasks_that_have_not_started():
     is_cancelled = threading.Event()
-    with closing(TaskQueue(1)) as tasks:
-        tasks.submit(is_cancelled.wait, 60)
+    with TaskQueue(1) as tasks:
+        running = tasks.submit(is_cancelled.wait, 60)
+        while not running.running():
+            time.sleep(0.001)
         waiting = tasks.submit(int)
         waiting.add_done_callback(lambda _: is_cancelled.set())
     assert waiting.cancelled()

@@ -9,10 +9,9 @@ import os
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import closing
 from contextvars import copy_context
 from itertools import repeat
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Self, TypeVar
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
@@ -32,12 +31,18 @@ def thread_count() -> int:
 class TaskQueue(Generic[Result]):
     """Runs tasks in threads and returns their results in the order of submission.
 
-    Close the queue after use, for example with `contextlib.closing`.
+    As a context manager, the queue closes itself at the end of the `with` block.
     """
 
     def __init__(self, threads: int) -> None:
         self._executor = ThreadPoolExecutor(threads)
         self._futures: deque[Future[Result]] = deque()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
 
     def close(self) -> None:
         """Cancels the tasks that have not started, and waits for the running tasks."""
@@ -86,7 +91,7 @@ def map_ahead(
     """
     inbox: deque[Item] = deque()
     scanned = scan(inbox.popleft() for _ in repeat(None))
-    with closing(TaskQueue[Result](thread_count())) as pool, closing(TaskQueue[Any](1)) as scanner:
+    with TaskQueue[Result](thread_count()) as pool, TaskQueue[Any](1) as scanner:
         for index, item in enumerate(items):
             inbox.append(item)
             pool.submit(lambda value: function(value.result()), scanner.submit(next, scanned))

@@ -121,8 +121,9 @@ def timed(stage: str) -> Iterator[None]:
     """Adds the wall time of a block or function to a stage of `record_stage_times`."""
     start = time.perf_counter()
     yield
-    seconds = _stage_seconds.get(defaultdict(float))
-    seconds[stage] += time.perf_counter() - start
+    seconds = _stage_seconds.get(None)
+    if seconds is not None:
+        seconds[stage] += time.perf_counter() - start
 
 
 def timed_iterator(stage: str, items: Iterable[Item]) -> Iterator[Item]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future, wait
-from contextlib import closing
 from pathlib import Path
 
 from vidstyle.concurrency import TaskQueue, thread_count
@@ -64,7 +63,7 @@ def save_frames(
 
     finished = workspace.finished_frames()
     last: Future[int] | None = None
-    with closing(TaskQueue[int](thread_count())) as tasks:
+    with TaskQueue[int](thread_count()) as tasks:
         try:
             for result in frames:
                 max_pending = 0 if last is None else _MAX_PENDING_FRAMES
