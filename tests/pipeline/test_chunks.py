@@ -305,9 +305,12 @@ def test_kept_frames_are_encoded_again_with_other_settings(inputs, expected, tmp
 
 @pytest.mark.slow
 @pytest.mark.parametrize("keep_workspace", [False, True])
-def test_damaged_frame_costs_at_most_a_chunk(keep_workspace, inputs, expected, tmp_path, caplog):
+@pytest.mark.parametrize("frame_count", [3 * CHUNK - 1, 3 * CHUNK])
+def test_damaged_frame_costs_at_most_a_chunk(
+    frame_count, keep_workspace, inputs, expected, tmp_path, caplog
+):
     output = tmp_path / "out.mp4"
-    workspace = interrupt(inputs, output, 3 * CHUNK - 1, keep_workspace=keep_workspace)
+    workspace = interrupt(inputs, output, frame_count, keep_workspace=keep_workspace)
     saved = workspace.finished_frames()
     flip_bit(workspace.frame_file(2 * CHUNK + 1))
     progress = Recorder()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import CancelledError
 from dataclasses import replace
 from functools import cached_property, partial
@@ -18,7 +18,7 @@ from vidstyle.errors import MediaError
 from vidstyle.media.encode import write_chunk
 from vidstyle.pipeline.chunks import MAX_BACKLOG_FRAMES, ChunkStore
 from vidstyle.pipeline.inputs import JobInputs
-from vidstyle.progress import Progress, timed
+from vidstyle.progress import Progress, ignore_progress, timed
 from vidstyle.temporal.composite import composite, shows_content
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame, ImageArray
@@ -84,7 +84,7 @@ class ChunkEncoder:
         for chunk in self._chunks.ranges:
             self.encode(chunk, lambda index: progress.stage("encoding", index / frame_count))
 
-    def encode(self, chunk: range, on_frame: Callable[[int], object] | None = None) -> None:
+    def encode(self, chunk: range, on_frame: Callable[[int], object] = ignore_progress) -> None:
         """Encodes a chunk on the calling thread, if the chunk is not encoded and has all frames.
 
         Damaged frames are deleted with a warning. The chunk then stays unencoded until the job has
@@ -103,7 +103,21 @@ class ChunkEncoder:
                 self._chunks.store(chunk, partial(self._write, chunk, on_frame))
         except _UnreadableFrameError:
             if not self._chunks.is_encoded(chunk):
-                self._delete_damaged_frames(chunk)
+                self.delete_damaged_frames(chunk)
+
+    def delete_damaged_frames(self, indices: Iterable[int]) -> None:
+        """Reads the saved frames with these indices, and deletes each damaged frame with a warning.
+
+        Raises:
+            WorkspaceError: a frame's file cannot be read.
+        """
+        for index in indices:
+            try:
+                self.workspace.read_frame(index)
+            except MediaError:
+                file = self.workspace.frame_file(index)
+                logger.warning("%s is damaged; the frame has to be recomputed", file)
+                file.unlink(missing_ok=True)
 
     def _submit_current_chunk(self) -> None:
         """Waits for the background thread, then hands it the chunk of the last saved frame."""
@@ -119,7 +133,7 @@ class ChunkEncoder:
             pass
 
     def _write(
-        self, chunk: range, on_frame: Callable[[int], object] | None, directory: Path, stem: str
+        self, chunk: range, on_frame: Callable[[int], object], directory: Path, stem: str
     ) -> list[Path]:
         """Composites and encodes a chunk into `directory`, and returns the files written."""
 
@@ -127,8 +141,7 @@ class ChunkEncoder:
             for frame in self._composite_frames(chunk):
                 if self._is_cancelled:
                     raise CancelledError
-                if on_frame is not None:
-                    on_frame(frame.index)
+                on_frame(frame.index)
                 yield frame
 
         job, info = self._inputs.job, self._inputs.output_info
@@ -161,12 +174,3 @@ class ChunkEncoder:
             return self.workspace.read_frame(index)
         except MediaError:
             raise _UnreadableFrameError from None
-
-    def _delete_damaged_frames(self, chunk: range) -> None:
-        for index in chunk:
-            try:
-                self.workspace.read_frame(index)
-            except MediaError:
-                file = self.workspace.frame_file(index)
-                logger.warning("%s is damaged; the frame has to be recomputed", file)
-                file.unlink(missing_ok=True)

@@ -115,9 +115,13 @@ def _complete_chunks(inputs: JobInputs, chunks: ChunkStore, progress: Progress) 
         return
     track_masks(inputs.job, progress)
     frame_count = inputs.source.info.frames
+    workspace = chunks.workspace
     with ChunkEncoder(inputs, chunks) as encoder:
         encoder.encode_ready_chunks(progress)  # an interrupted run may have left ready chunks
-        finished_count = len(chunks.workspace.finished_frames())
+        # In a partly saved chunk, the encoder would find damage too late for this run to repair.
+        unencoded = workspace.saved_frames().difference(*workspace.encoded_chunks())
+        encoder.delete_damaged_frames(unencoded)
+        finished_count = len(workspace.finished_frames())
         if finished_count < frame_count:
             chunks.check_disk_space()
             progress.start(inputs.job.source, frame_count, finished_count)
@@ -126,6 +130,6 @@ def _complete_chunks(inputs: JobInputs, chunks: ChunkStore, progress: Progress) 
     chunks.discard_damaged()
     if chunks.open_chunks():
         raise WorkspaceError(
-            f"{chunks.workspace.directory}: damaged files were deleted; "
+            f"{workspace.directory}: damaged files were deleted; "
             "run the same command again to recompute them"
         )
