@@ -498,8 +498,8 @@ class OptimizeSettings(_Section):
     bfloat16: bool = _setting(
         True,
         "--bfloat16",
-        "run VGG in bfloat16 if the CPU has instructions for it (AVX-512 BF16), for speed. "
-        "Single strokes then lie elsewhere; other CPUs and GPUs always use float32",
+        "run VGG in bfloat16 for speed, if the CPU supports AVX-512 BF16. Individual strokes "
+        "then differ from the float32 result; other CPUs and all GPUs use float32",
     )
     init: PathText = _setting(
         "content",

@@ -296,7 +296,7 @@ def _retime_packets(
 def _read_packets(
     chunks: Sequence[Path], stream: VideoStream
 ) -> Iterator[tuple[int, av.Packet[Any]]]:
-    """Yields (frame index, packet) in decoding order, opening the chunks one at a time.
+    """Yields (frame index, packet) in decoding order, opening each chunk in turn.
 
     Raises:
         MediaError: a chunk cannot be read, or its codec headers differ from those of `stream`.

@@ -97,7 +97,7 @@ class VGG(torch.nn.Module):
 
 @lru_cache(maxsize=_MAX_CACHED_COPIES)  # the studio keeps the network of every preview
 def copy_to_bfloat16(network: VGG) -> VGG:
-    """Returns a cached copy of a network that computes in bfloat16; see `has_native_bfloat16`."""
+    """Returns a bfloat16 copy of a network. The copy is cached, so callers must not modify it."""
     return deepcopy(network).to(torch.bfloat16, memory_format=torch.channels_last)  # type: ignore[call-overload, no-any-return, unused-ignore]
 
 
