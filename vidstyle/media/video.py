@@ -299,7 +299,7 @@ def _read_packets(
     """Yields (frame index, packet) in decoding order, opening each chunk in turn.
 
     Raises:
-        MediaError: a chunk cannot be read, or its codec headers differ from those of `stream`.
+        MediaError: a chunk cannot be read, or the chunk and `stream` have different codec headers.
     """
     headers = stream.codec_context.extradata
     first_index = 0
