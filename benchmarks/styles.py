@@ -19,6 +19,7 @@ import numpy as np
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style, write_image
 from vidstyle.ops.resize import fit_size, resize
+from vidstyle.shots.scan import scan_shot
 from vidstyle.stylizer import Stylizer
 from vidstyle.temporal.driver import stylize_shot
 from vidstyle.temporal.style_schedule import StyleSchedule
@@ -59,7 +60,8 @@ def stylize_with_caption(image: np.ndarray, style_path: Path, settings: Settings
     style = read_style(style_path)
     start = time.monotonic()
     context = Stylizer(style, settings).shot_context(StyleSchedule(settings, 1), {}, None)
-    (stylized,) = stylize_shot(iter([Frame(0, Fraction(0), image)]), context)
+    frames = [Frame(0, Fraction(0), image)]
+    (stylized,) = stylize_shot(frames, scan_shot(frames, settings), context)
     seconds = time.monotonic() - start
     ratios = contrast_over_style(stylized.image, style)
     summary = " ".join(f"{ratio:.2f}" for ratio in ratios)

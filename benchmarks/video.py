@@ -22,6 +22,7 @@ from vidstyle.config.settings import RunSettings, Settings
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.source import open_source
 from vidstyle.ops.resize import fit_size, resize
+from vidstyle.shots.scan import scan_shot
 from vidstyle.stylizer import Stylizer
 from vidstyle.temporal.driver import stylize_shot
 from vidstyle.temporal.style_schedule import StyleSchedule
@@ -119,7 +120,7 @@ def render_strip(
         frames.append(Frame(index, Fraction(index, 24), small))
     settings = Settings.preset(arguments.preset)
     context = Stylizer(style, settings).shot_context(StyleSchedule(settings, 1), {}, None)
-    first, *later = stylize_shot(iter(frames), context)
+    first, *later = stylize_shot(frames, scan_shot(frames, settings), context)
     stylized = [first, *later]
 
     keyframes = {result.frame.index for result in stylized if result.checkpoint}

@@ -9,8 +9,9 @@ import numpy as np
 from vidstyle.nst.objective import Objective
 from vidstyle.nst.schedule import plan_new_pixels
 from vidstyle.nst.vgg import block_of
+from vidstyle.shots.scan import scan_shot
 from vidstyle.stylizer import Stylizer
-from vidstyle.temporal.driver import stylize_shot
+from vidstyle.temporal.driver import EndKeyframe, stylize_shot
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.style_schedule import StyleSchedule
 
@@ -25,10 +26,19 @@ class Engine:
         self._context = stylizer.shot_context(StyleSchedule(settings, len(styles)), {}, on_step)
 
     def video(self, frames, checkpoint=None, schedule=None, end=None, shot_frames=None, **fields):
-        """Yields the `StylizedFrame`s of one shot. `fields` replace those of the `ShotContext`."""
+        """Yields the `StylizedFrame`s of one shot. `fields` replace those of the `ShotContext`.
+
+        `shot_frames` are all frames of the shot, if `frames` are only a part. `end` is the end
+        keyframe's input frame and the function that reads its stylized image.
+        """
+        frames = [*frames]
         fields["blend_at"] = schedule and schedule.at
         context = replace(self._context, **{key: value for key, value in fields.items() if value})
-        return stylize_shot(iter(frames), context, checkpoint, end, shot_frames)
+        scan = scan_shot(shot_frames or frames, context.settings)
+        if end is not None:
+            end_scan = scan if end[0].index in scan.frames else scan_shot(end[:1], context.settings)
+            end = EndKeyframe(*end, end_scan)
+        return stylize_shot(frames, scan, context, checkpoint, end, shot_frames)
 
 
 def find_renewed_pixels(results):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import math
+import pickle
 from collections import deque
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
@@ -18,7 +19,8 @@ from functools import cached_property
 from itertools import chain, tee
 from numbers import Real
 from pathlib import Path
-from typing import Any, Self, TypeVar, overload
+from tempfile import SpooledTemporaryFile, gettempdir
+from typing import IO, Any, Self, TypeVar, overload
 
 import numpy as np
 import numpy.typing as npt
@@ -28,7 +30,7 @@ from PIL import Image
 from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings, flag_table
 from vidstyle.device import default_torch_state, resolve_device
-from vidstyle.errors import UsageError, translate_memory_errors
+from vidstyle.errors import UsageError, WorkspaceError, translate_memory_errors
 from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator
 from vidstyle.media.arrays import (
     ImageLike,
@@ -68,6 +70,7 @@ from vidstyle.paths import PathLike, is_path
 from vidstyle.progress import StepCallback
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.light import measure_contrast
+from vidstyle.shots.scan import scan_shot
 from vidstyle.temporal.composite import composite
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.driver import stylize_shot
@@ -112,6 +115,8 @@ _MAX_FLAT_STYLE_STD = 2
 _MAX_BLANK_STD = 10
 """Largest standard deviation of a blank frame, in 8-bit levels. `--recolor-style` skips blank
 frames, which are too flat to take colours from."""
+_MAX_UNSPOOLED_BYTES = 2**26
+"""Size, in bytes, up to which the frames of a shot wait for stylization in memory, not on disk."""
 
 
 class Stylizer:
@@ -192,8 +197,10 @@ class Stylizer:
     ) -> Generator[Any]:
         """Lazily yields the stylized frames of a video, which may have cuts.
 
-        `frames` are read ahead by a few seconds, on the calling thread.
-        To stop early, close the generator.
+        A whole shot is read, on the calling thread, before the shot's first result is yielded. The
+        frames wait uncompressed in a temporary file (see `tempfile.gettempdir`), so memory use does
+        not grow with the shot. Split an endless stream into several calls. To stop early, close the
+        generator.
 
         Args:
             frames: images of one size and bit depth, such as a tensor (T, C, H, W).
@@ -211,6 +218,7 @@ class Stylizer:
             UsageError: a frame has the wrong type, shape or range, or differs from the first frame
                 in size or bit depth, or `fps` is not a positive number.
             MediaError: a file cannot be read.
+            WorkspaceError: the temporary directory has no room for a shot.
             WeightsError: the model cannot be loaded.
             OutOfMemoryError: the GPU or the main memory is full.
         """
@@ -249,12 +257,14 @@ class Stylizer:
         schedule = StyleSchedule(self._settings, len(self._styles), masks)
         context = stylizer.shot_context(schedule, user_keyframes, on_step)
         for shot in split_shots(frames):
-            for result in stylize_shot(shot.frames, context):
-                frame = result.frame
-                coverage = schedule.composite_masks(frame)
-                mattes.pop(frame.index, None)
-                rgb = composite(result.image, frame, coverage, self._settings)
-                yield restorers.popleft()(stack_alpha(replace(frame, image=rgb)))
+            with SpooledTemporaryFile(_MAX_UNSPOOLED_BYTES) as spool:
+                scan = scan_shot(_write_spool(spool, shot.frames, mattes), self._settings)
+                for result in stylize_shot(_read_spool(spool, scan.frames, mattes), scan, context):
+                    frame = result.frame
+                    coverage = schedule.composite_masks(frame)
+                    mattes.pop(frame.index, None)
+                    rgb = composite(result.image, frame, coverage, self._settings)
+                    yield restorers.popleft()(stack_alpha(replace(frame, image=rgb)))
         if unused := [index for index in user_keyframes if not 0 <= index <= frame.index]:
             logger.warning("keyframes %s are outside the video, and were not used", unused)
 
@@ -449,6 +459,34 @@ class Stylizer:
 def _cut_indices(settings: Settings) -> list[int | None]:
     """Returns the frame index of each cut in `--cuts`, or None for a cut given in seconds."""
     return [cut.frames for cut in settings.run.cuts if cut != "none"]
+
+
+def _write_spool(
+    file: IO[bytes], frames: Iterable[Frame], mattes: dict[int, Mask]
+) -> Iterator[Frame]:
+    """Yields each frame after writing it to a file, to which the frame's matte is moved too.
+
+    Raises:
+        WorkspaceError: the file cannot be written.
+    """
+    for frame in frames:
+        try:
+            pickle.dump((frame, mattes.pop(frame.index, None)), file)
+            file.flush()
+        except OSError as error:
+            raise WorkspaceError(
+                f"cannot keep the frames of a shot in {gettempdir()}: {error.strerror}; "
+                "set TMPDIR to a directory with more room, or use vidstyle.stylize"
+            ) from None
+        yield frame
+
+
+def _read_spool(file: IO[bytes], indices: range, mattes: dict[int, Mask]) -> Iterator[Frame]:
+    """Yields the frames that `_write_spool` has written, and puts their mattes back."""
+    file.seek(0)
+    for index in indices:
+        frame, mattes[index] = pickle.load(file)
+        yield frame
 
 
 def _isolate(results: Generator[Any]) -> Generator[Any]:

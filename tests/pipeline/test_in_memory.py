@@ -1,8 +1,10 @@
 """Tests for the public `Stylizer`, and for keywords that are named like the flags."""
 
+import errno
 import itertools
 import pickle
 import runpy
+import tracemalloc
 from concurrent.futures import wait
 from contextlib import contextmanager
 from pathlib import Path
@@ -15,7 +17,16 @@ from PIL import Image
 import vidstyle
 from tests.pipeline.helpers import read_stack
 from tests.scenes import procedural_image
-from vidstyle import BatchError, Settings, Stylizer, UsageError, cli, stylize, stylize_batch
+from vidstyle import (
+    BatchError,
+    Settings,
+    Stylizer,
+    UsageError,
+    WorkspaceError,
+    cli,
+    stylize,
+    stylize_batch,
+)
 from vidstyle.concurrency import TaskQueue
 from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import flag_table
@@ -115,6 +126,31 @@ def test_keyframe_in_memory_matches_keyframe_file():
     results = Stylizer(STYLE, **FAST).video(FRAMES, keyframes={1: overlay}, on_step=steps.append)
     np.testing.assert_array_equal(list(results), read_stack(output))
     assert 3 in {step.frame for step in steps}  # the second shot has no user keyframe
+
+
+@pytest.mark.slow
+def test_frames_of_a_long_shot_do_not_stay_in_memory(monkeypatch):
+    monkeypatch.setattr("vidstyle.stylizer._MAX_UNSPOOLED_BYTES", 1)
+    image = np.tile(PHOTO, (8, 8, 1))
+
+    def measure_peak(count):
+        tracemalloc.start()
+        for _ in Stylizer(STYLE, style_weight=0).video(itertools.repeat(image, count)):
+            pass
+        peak = tracemalloc.get_traced_memory()[1]
+        tracemalloc.stop()
+        return peak
+
+    assert measure_peak(300) - measure_peak(100) < 10 * image.nbytes
+
+
+def test_full_temporary_directory_is_reported(monkeypatch):
+    def fail(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr("tempfile.SpooledTemporaryFile.write", fail)
+    with pytest.raises(WorkspaceError, match="No space left on device; set TMPDIR"):
+        next(Stylizer(STYLE, style_weight=0).video(FRAMES))
 
 
 def test_video_is_lazy():

@@ -1,5 +1,7 @@
 """Tests of split shots and of loops, which both blend into a frame that is stylized elsewhere."""
 
+from unittest.mock import patch
+
 import cv2
 import numpy as np
 import pytest
@@ -11,6 +13,7 @@ from tests.pipeline.helpers import (
     fast_settings,
     make_style,
     make_take,
+    make_video,
     read_files,
     read_stack,
     write_png,
@@ -24,6 +27,7 @@ from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.run import stylize
 from vidstyle.pipeline.segments import split_evenly, stylize_segment
+from vidstyle.shots.scan import scan_shot
 
 LENGTH = 48
 SEAM = 24
@@ -59,7 +63,7 @@ def split_output(take, style, tmp_path_factory):
 def plan(job, workers):
     source = JobInputs(job).source
     with job.workspace() as workspace:
-        return [*plan_segments(job, source, workspace, source.info.frames / workers)]
+        return [*plan_segments(job, source, workspace, source.info.frames / workers, Recorder())]
 
 
 def run_segments(job, segments, stop_after=None):
@@ -123,6 +127,23 @@ def test_split_survives_resuming_with_other_workers_or_none(split_output, take, 
     assert resumed.frames == list(range(1, LENGTH))
     assert 0 not in resumed.steps
     assert read_files(job.output) == read_files(split_output)
+
+
+def test_scans_are_saved_and_a_damaged_scan_is_repeated(style, tmp_path, caplog):
+    job = Job.create(make_video(tmp_path / "video.mkv"), style, tmp_path / "out", make_settings())
+    whole = stylize(job.source, style, tmp_path / "whole", job.settings)
+    with pytest.raises(Interrupted):
+        run(job, stop_after=1)
+    scans = job.workspace_directory / "scans"
+    assert [file.name for file in scans.iterdir()] == ["0000000.npz"]  # shot by shot
+    with patch("vidstyle.pipeline.segments.scan_shot", wraps=scan_shot) as scan:
+        assert plan(job, workers=1) == plan(job, workers=1)
+        assert scan.call_count == 1
+        (scans / "0000003.npz").write_bytes(b"damaged")
+        run(job)
+        assert scan.call_count == 2
+    assert "0000003.npz is damaged; scanning the shot again" in caplog.text
+    assert read_files(job.output) == read_files(whole)
 
 
 def test_workers_split_the_rest_of_a_sequential_job(style, tmp_path):

@@ -11,7 +11,9 @@ from vidstyle.config.settings import Settings
 from vidstyle.nst.skin import FaceTone
 from vidstyle.ops.convert import to_tensor
 from vidstyle.shots.cuts import split_shots
-from vidstyle.shots.state import analyze_shot, look_ahead
+from vidstyle.shots.scan import scan_shot
+from vidstyle.shots.scene import extract_scenes
+from vidstyle.shots.state import analyze_shot
 
 PHOTO = procedural_image(32, 48)
 
@@ -30,17 +32,19 @@ def test_colors_follow_a_walk_into_daylight_and_resume():
     assert means[-1] == pytest.approx(stylize_still(stylizer, PHOTO).mean(), abs=20)
     assert np.abs(np.diff(means)).max() < 20
     index = next(index for index in range(76, 109) if results[index].checkpoint)
-    resumed = stylizer.video(frames[index + 1 :], results[index].checkpoint)
+    resumed = stylizer.video(frames[index + 1 :], results[index].checkpoint, shot_frames=frames)
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[index + 1 :]))
 
 
 @pytest.mark.parametrize("length", [50, 100, 240])
 def test_fade_leaves_the_reference_unchanged(length):
     frames = dissolve(PHOTO, 0 * PHOTO, np.linspace(0, 1, length))
-    shot, _ = analyze_shot(iter(frames), 48, False, lambda _: FaceTone())
+    scan = scan_shot(frames, Settings())
+    scenes = extract_scenes(frames, scan, {})
+    shot, scenes = analyze_shot(scenes, scan.reference, 48, lambda _: FaceTone())
     image = shot.reference.image
-    for outlook in look_ahead(frames, shot.active_area):
-        shot = shot.follow(outlook, Settings(), lambda _: FaceTone())
+    for scene in scenes:
+        shot = shot.follow(scene, Settings(), lambda _: FaceTone())
     assert shot.reference.image is image
 
 

@@ -14,12 +14,11 @@ from tests.clips import make_clip, read_frames
 from tests.pipeline.helpers import fast_settings
 from tests.scenes import Scene, procedural_image
 from vidstyle import Stylizer
-from vidstyle.config.settings import RunSettings
+from vidstyle.config.settings import RunSettings, Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
-from vidstyle.nst.skin import FaceTone
 from vidstyle.shots.cuts import split_shots
-from vidstyle.shots.state import analyze_shot
+from vidstyle.shots.scan import scan_shot
 from vidstyle.types import Frame
 
 MEDIA = Path(__file__).parents[2] / "sample_media"
@@ -184,7 +183,7 @@ def test_zoom_on_black_is_one_uncropped_shot(margins: range, times: int) -> None
     ]
     images = repeat_frames(zoom, times)
     assert cuts(images) == []
-    shot, _ = analyze_shot(to_frames(images), 32, True, lambda _: FaceTone())
+    shot = scan_shot(to_frames(images), Settings())
     assert shot.active_area == (slice(0, 180), slice(0, 320))
 
 

@@ -34,7 +34,7 @@ pytestmark = pytest.mark.slow
 
 STYLE = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), (64, 80))
 MAX_STEP_LEVELS = 8
-FINAL_GAINS = {"dims": 0.4, "switched off": 0.35}
+FINAL_GAINS = {"dims": 0.4, "switched off": 0.35, "tinted": (1, 0.7, 0.4)}
 """The light that is left at the end of a generated shot. The result keeps this dimming."""
 
 
@@ -51,7 +51,7 @@ def transfer_colors(engine, monkeypatch):
         for frame in interval.frames:
             colors = frame.colors.with_face(frame.shot.faces.tone)
             image = colors.apply(to_tensor(frame.content.image), frame.blend, False)
-            yield StylizedFrame(frame.source, frame.restore(to_array(image)))
+            yield StylizedFrame(frame.source.original, frame.source.restore(to_array(image)))
 
     def run(images):
         shots = split_shots(to_frames(images))

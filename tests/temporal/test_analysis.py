@@ -11,7 +11,9 @@ from tests.engine import Engine
 from tests.scenes import procedural_image
 from vidstyle.config.settings import Settings
 from vidstyle.flow.estimators import create_flow_estimator
-from vidstyle.shots.state import analyze_shot, look_ahead
+from vidstyle.shots.scan import scan_shot
+from vidstyle.shots.scene import extract_scenes
+from vidstyle.shots.state import analyze_shot
 from vidstyle.temporal.analysis import add_flow, describe_frames
 from vidstyle.types import Frame
 
@@ -24,10 +26,11 @@ def test_flash_is_not_mistaken_for_motion() -> None:
     """
     frames = [Frame(t, Fraction(t, 24), image) for t, image in enumerate(islice(lamps(), 5))]
     context = Engine([procedural_image(40, 40)], Settings())._context
-    shot, _ = analyze_shot(iter(frames[:1]), max(frames[0].rgb.shape), False, context.measure_faces)
-    outlooks = look_ahead(frames, shot.active_area)
-    pairs = [(outlook, context.blend_at(outlook.frame)) for outlook in outlooks]
-    described = describe_frames(pairs, shot, None, context)
+    scan = scan_shot(frames, context.settings)
+    scenes = [*extract_scenes(frames, scan, {})]
+    shot, _ = analyze_shot(iter(scenes[:1]), 0, max(frames[0].rgb.shape), context.measure_faces)
+    pairs = [(scenes[t : t + 3], context.blend_at(frame)) for t, frame in enumerate(frames)]
+    described = describe_frames(pairs, shot, None, scan.active_area, context)
     for pair in described:
         analysis = add_flow(create_flow_estimator("farneback"), False, pair)
         assert analysis.has_changed

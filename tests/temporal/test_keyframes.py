@@ -23,7 +23,6 @@ from tests.temporal.test_stylizer import (
     stylize_loop,
     to_frames,
 )
-from vidstyle.temporal.driver import EndKeyframe
 from vidstyle.temporal.intervals import END_BLEND_FRAMES
 from vidstyle.types import Frame
 
@@ -69,7 +68,7 @@ def stylize_towards_end(images: list[Any], interval: int = 24, **arguments: Any)
     *frames, last = to_frames(images)
     target = 255 - last.image // 2
     stylizer = make_stylizer(temporal={"keyframe_interval": interval})
-    results = list(stylizer.video(frames, end=EndKeyframe(last, lambda: target), **arguments))
+    results = list(stylizer.video(frames, end=(last, lambda: target), **arguments))
     assert [result.frame.index for result in results] == list(range(len(frames)))
     distances = np.abs(stack_images(results) - target).mean(axis=(1, 2, 3))
     is_lit = np.array([frame.image.any() for frame in frames])
@@ -121,7 +120,7 @@ def test_user_keyframe_blends_into_the_end_keyframe(index: int) -> None:
 @pytest.mark.slow
 def test_black_end_keyframe_is_ignored() -> None:
     *frames, last = to_frames([*swaying(4), BLACK])
-    results = make_stylizer().video(frames, end=EndKeyframe(last, lambda: BLACK))
+    results = make_stylizer().video(frames, end=(last, lambda: BLACK))
     expected = make_stylizer().video(frames)
     np.testing.assert_array_equal(stack_images(results), stack_images(expected))
 

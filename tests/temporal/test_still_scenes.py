@@ -91,7 +91,7 @@ def test_still_scene_resumes_exactly(images):
     stylizer = make_stylizer(temporal={"keyframe_interval": 8})
     results = list(stylizer.video(frames))
     arrays = {name: np.array(one) for name, one in to_arrays(results[8].checkpoint).items()}
-    resumed = stylizer.video(frames[9:], from_arrays(Checkpoint, arrays))
+    resumed = stylizer.video(frames[9:], from_arrays(Checkpoint, arrays), shot_frames=frames)
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[9:]))
 
 

@@ -18,7 +18,7 @@ from vidstyle.errors import UsageError
 from vidstyle.flow.occlusion import select_flow
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.progress import Step
-from vidstyle.temporal.driver import EndKeyframe, StylizedFrame
+from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import Frame, ImageArray
 
 SIZE = 64, 96
@@ -97,7 +97,7 @@ def test_stylization_follows_camera_and_resumes_from_checkpoint() -> None:
     assert shifted_error < 0.7 * static_error
     keyframe = next(result for result in results[1:] if result.checkpoint is not None)
     after = keyframe.frame.index + 1
-    resumed = list(stylizer.video(frames[after:], keyframe.checkpoint))
+    resumed = list(stylizer.video(frames[after:], keyframe.checkpoint, shot_frames=frames))
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results)[after:])
 
 
@@ -268,7 +268,7 @@ def test_static_video_follows_style_schedule() -> None:
 
 def stylize_loop(stylizer: Engine, frames: list[Frame], **options: Any) -> list[StylizedFrame]:
     """Stylizes a shot that blends into its first frame, as a job with `temporal.loop` does."""
-    end = EndKeyframe(frames[0], lambda: first.image)
+    end = frames[0], lambda: first.image
     results = stylizer.video(frames, end=end, **options)
     first: StylizedFrame = next(results)
     return [first, *results]

@@ -1,4 +1,4 @@
-"""Converts a checkpoint, a tree of named tuples, to and from the arrays of an .npz file."""
+"""Converts a checkpoint or a scan, a tree of named tuples, to and from the arrays of a file."""
 
 from __future__ import annotations
 

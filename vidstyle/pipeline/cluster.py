@@ -34,10 +34,9 @@ from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import track_masks
 from vidstyle.pipeline.segments import (
     Segment,
-    decode_shots,
     find_gaps,
-    frame_range,
     load_segments,
+    scan_shots,
     split_evenly,
     stylize_segment,
 )
@@ -95,8 +94,8 @@ class _Submission:
         except Exception as error:  # a corrupt input must not stop the other jobs
             self.frame_count, self.error = 0, error
 
-    def start(self, frames_per_worker: float) -> None:
-        """Locks the workspace, and submits each segment as soon as the end of its shot is found."""
+    def start(self, frames_per_worker: float, progress: Progress) -> None:
+        """Locks the workspace, and submits each segment as soon as its shot is scanned."""
         if self.error is not None:
             return
         try:
@@ -110,7 +109,8 @@ class _Submission:
                 if find_gaps(workspace, range(self.frame_count)):
                     self._chunks.check_disk_space()
                     source = self.job.open_source()
-                    for segment in plan_segments(self.job, source, workspace, frames_per_worker):
+                    plan = plan_segments(self.job, source, workspace, frames_per_worker, progress)
+                    for segment in plan:
                         if find_gaps(workspace, segment.frames):
                             self._submit(segment)
                 self.lock.push(lock.pop_all())
@@ -203,7 +203,7 @@ def stylize_on_ray(
             if number % _MAX_LOCKED_JOBS == 0:
                 for upcoming in submissions[number : number + _MAX_LOCKED_JOBS]:
                     locks.enter_context(upcoming.lock)
-                    upcoming.start(frames_per_worker)
+                    upcoming.start(frames_per_worker, progress)
             submission.finish(progress)
             yield submission.job, submission.error
 
@@ -261,7 +261,7 @@ def _fits(resources: Resources, node: Resources) -> bool:
 
 
 def plan_segments(
-    job: Job, source: Source, workspace: Workspace, frames_per_worker: float
+    job: Job, source: Source, workspace: Workspace, frames_per_worker: float, progress: Progress
 ) -> Iterator[Segment]:
     """Yields the segments of all shots, after splitting long shots for parallel stylization.
 
@@ -276,8 +276,8 @@ def plan_segments(
     """
     keyframes = read_keyframes(job.settings.style.keyframes, source)
     finished = workspace.finished_frames()
-    for shot in decode_shots(source):
-        frames = frame_range(shot)
+    for shot in scan_shots(job, source, workspace, progress):
+        frames = shot.frames
         # A user keyframe determines the rest of its shot, which other segments would not see.
         if not (workspace.load_split(shot.first) or any(index in frames for index in keyframes)):
             last_finished = max(finished.intersection(frames), default=frames.start - 1)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import ExitStack, closing
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -109,7 +110,7 @@ def _complete_chunks(inputs: JobInputs, chunks: ChunkStore, progress: Progress) 
     """
     from vidstyle.pipeline.encoder import ChunkEncoder
     from vidstyle.pipeline.masks import track_masks
-    from vidstyle.pipeline.segments import stylize_shots
+    from vidstyle.pipeline.segments import scan_shots, stylize_shots
 
     if not chunks.open_chunks():
         return
@@ -124,8 +125,10 @@ def _complete_chunks(inputs: JobInputs, chunks: ChunkStore, progress: Progress) 
         finished_count = len(workspace.finished_frames())
         if finished_count < frame_count:
             chunks.check_disk_space()
+            scans = scan_shots(inputs.job, inputs.source, workspace, progress)
+            first_scan = next(scans)  # a long scan must not enter the estimate of the time left
             progress.start(inputs.job.source, frame_count, finished_count)
-            stylize_shots(inputs, encoder, progress.frame)
+            stylize_shots(inputs, chain([first_scan], scans), encoder, progress.frame)
             encoder.encode_ready_chunks(progress)
     chunks.discard_damaged()
     if chunks.open_chunks():

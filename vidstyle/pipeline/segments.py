@@ -8,26 +8,28 @@ frame of the next segment. A frame is *unfinished* if it is neither saved nor en
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
-from itertools import chain, islice, pairwise
+from itertools import dropwhile, islice, pairwise
 from pathlib import Path
 from typing import NamedTuple
 
 from vidstyle.config.settings import TemporalSettings
 from vidstyle.errors import MediaError
 from vidstyle.media.source import Source
-from vidstyle.pipeline.checkpoints import from_arrays
+from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.pipeline.encoder import ChunkEncoder
 from vidstyle.pipeline.inputs import JobInputs
+from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.saving import FrameCallback, save_frames
 from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
-from vidstyle.progress import timed_iterator
+from vidstyle.progress import Progress, timed_iterator
 from vidstyle.shots.cuts import split_shots
+from vidstyle.shots.scan import ShotScan, scan_shot
 from vidstyle.temporal.driver import Checkpoint, EndKeyframe, StylizedFrame, stylize_shot
 from vidstyle.temporal.intervals import END_BLEND_FRAMES
-from vidstyle.types import Frame, ImageArray, Shot
+from vidstyle.types import Frame, ImageArray
 
 logger = logging.getLogger(__name__)
 
@@ -45,40 +47,87 @@ class Segment(NamedTuple):
     """Frame indices of the segment."""
 
 
-def stylize_shots(inputs: JobInputs, encoder: ChunkEncoder, on_frame: FrameCallback) -> None:
+def scan_shots(
+    job: Job, source: Source, workspace: Workspace, progress: Progress, start: int = 0
+) -> Iterator[ShotScan]:
+    """Lazily yields the scan of each shot: read from the workspace, or else made and saved there.
+
+    Args:
+        start: the index of the frame at which the first shot to yield begins.
+
+    Raises:
+        WorkspaceError: a scan cannot be read or saved.
+    """
+    info = source.info
+
+    def report(frames: Iterable[Frame]) -> Iterator[Frame]:
+        for frame in frames:
+            progress.stage(f"scanning {info.path.name}", frame.index / info.frames)
+            yield frame
+
+    # Cuts depend on the frames before them, so a missing scan needs the video from its start.
+    shots = split_shots(report(source.frames()))
+    while start < info.frames:
+        scan = from_arrays(ShotScan, workspace.load_scan(start))
+        if scan is None:
+            shot = next(shot for shot in shots if shot.first == start)
+            number = info.number + start
+            logger.info("%s: shot %d starts at frame %d", info.path.name, shot.index + 1, number)
+            scan = scan_shot(shot.frames, job.settings)
+            workspace.save_scan(start, to_arrays(scan))
+        yield scan
+        start = scan.frames.stop
+
+
+def stylize_shots(
+    inputs: JobInputs, scans: Iterable[ShotScan], encoder: ChunkEncoder, on_frame: FrameCallback
+) -> None:
     """Stylizes the unfinished frames of a whole video, and hands them to the encoder.
 
     A shot that an earlier run has split keeps its segments.
     """
-    workspace = encoder.workspace
-    for shot in decode_shots(inputs.source):
-        rest = range(shot.first, inputs.source.info.frames)
-        gaps = find_gaps(workspace, rest)
-        if not gaps:
-            return
-        has_end_keyframe = inputs.job.settings.temporal.loop or workspace.load_split(shot.first)
-        if has_end_keyframe or gaps[0].stop < rest.stop:
-            # These cases need to know where the shot ends, which costs a second decoding pass.
-            for segment in load_segments(workspace, frame_range(shot)):
-                stylize_segment(inputs, segment, encoder, on_frame)
-        elif frames := _skip_to(shot.frames, gaps[0].start):
-            _fill_gap(inputs, Segment(rest, rest), gaps[0], frames, encoder, on_frame)
+    decoded = _decode(inputs, range(inputs.source.info.frames))
+    for scan in scans:
+        for segment in load_segments(encoder.workspace, scan.frames):
+            stylize_segment(inputs, segment, encoder, on_frame, decoded)
 
 
 def stylize_segment(
-    inputs: JobInputs, segment: Segment, encoder: ChunkEncoder, on_frame: FrameCallback
+    inputs: JobInputs,
+    segment: Segment,
+    encoder: ChunkEncoder,
+    on_frame: FrameCallback,
+    decoded: Iterator[Frame] | None = None,
 ) -> None:
-    """Stylizes the unfinished frames of a segment, and hands them to the encoder.
+    """Stylizes and saves the unfinished frames of a segment, and hands them to the encoder.
 
-    Segments can be stylized in any order. `on_frame` receives the index and file of each saved
-    frame, in order, on the calling thread.
+    Segments can be stylized in any order. Each range of unfinished frames starts from the last
+    checkpoint before the range.
+
+    Args:
+        on_frame: a function that receives the index and file of each saved frame, in order, on the
+            calling thread.
+        decoded: the video's frames from some point before the segment. Reading on spares a seek,
+            which in an MPEG stream means decoding from the start.
 
     Raises:
         WorkspaceError: a frame or a chunk cannot be saved.
     """
-    for gap in find_gaps(encoder.workspace, segment.frames):
-        frames = _decode(inputs, range(gap.start, segment.frames.stop))
-        _fill_gap(inputs, segment, gap, frames, encoder, on_frame)
+
+    def report(index: int, file: Path) -> None:
+        on_frame(index, file)
+        encoder.advance(index)
+
+    workspace, first = encoder.workspace, segment.frames.start
+    for gap in find_gaps(workspace, segment.frames):
+        start, arrays = workspace.load_checkpoint(range(first, gap.start))
+        if decoded is not None and gap == segment.frames:
+            frames: Iterator[Frame]
+            frames = islice(dropwhile(lambda frame: frame.index < first, decoded), len(gap))
+        else:
+            frames = _decode(inputs, range(start, segment.frames.stop))
+        results = _stylize(inputs, segment, workspace, frames, from_arrays(Checkpoint, arrays))
+        save_frames(islice(results, gap.stop - start), workspace, first, report)
 
 
 def find_gaps(workspace: Workspace, frames: range) -> list[range]:
@@ -91,57 +140,6 @@ def find_gaps(workspace: Workspace, frames: range) -> list[range]:
         is_near = gaps and index - gaps[-1].stop < CHUNK_FRAMES
         gaps.append(range(gaps.pop().start if is_near else index, index + 1))
     return gaps
-
-
-def _skip_to(frames: Iterator[Frame], index: int) -> Iterator[Frame] | None:
-    """Returns the frames from `index` on, or None if `frames` end before that index."""
-    for frame in frames:
-        if frame.index == index:
-            return chain([frame], frames)
-    return None
-
-
-def _fill_gap(
-    inputs: JobInputs,
-    segment: Segment,
-    gap: range,
-    frames: Iterator[Frame],
-    encoder: ChunkEncoder,
-    on_frame: FrameCallback,
-) -> None:
-    """Stylizes and saves a range of unfinished frames, from the last checkpoint before the range.
-
-    Args:
-        frames: the content frames from the start of the gap to the end of the segment.
-    """
-
-    def report(index: int, file: Path) -> None:
-        on_frame(index, file)
-        encoder.advance(index)
-
-    workspace = encoder.workspace
-    start, arrays = workspace.load_checkpoint(range(segment.frames.start, gap.start))
-    frames = chain(_decode(inputs, range(start, gap.start)), frames)
-    results = _stylize(inputs, segment, workspace, frames, from_arrays(Checkpoint, arrays))
-    save_frames(islice(results, gap.stop - start), workspace, segment.frames.start, report)
-
-
-def decode_shots(source: Source) -> Iterator[Shot]:
-    """Yields and logs the shots of a source. Decoding and shot detection are timed as one stage."""
-    info = source.info
-    for shot in timed_iterator("decoding", split_shots(source.frames())):
-        logger.info(
-            "%s: shot %d starts at frame %d",
-            info.path.name,
-            shot.index + 1,
-            info.number + shot.first,
-        )
-        yield replace(shot, frames=timed_iterator("decoding", shot.frames))
-
-
-def frame_range(shot: Shot) -> range:
-    """Consumes the frames of a shot, and returns their indices."""
-    return range(shot.first, shot.first + sum(1 for _ in shot.frames))
 
 
 def split_evenly(frames: range, count: int, temporal: TemporalSettings) -> list[int]:
@@ -174,8 +172,14 @@ def _stylize(
 ) -> Iterator[StylizedFrame]:
     """Lazily stylizes frames of a segment, with the colour transfer of the segment's whole shot."""
     shot_frames = None if segment.frames == segment.shot else _decode(inputs, segment.shot)
+    scan = _read_scan(inputs, workspace, segment.shot.start)
     end = _end_keyframe(inputs, segment, workspace)
-    return stylize_shot(frames, inputs.context, checkpoint, end, shot_frames)
+    return stylize_shot(frames, scan, inputs.context, checkpoint, end, shot_frames)
+
+
+def _read_scan(inputs: JobInputs, workspace: Workspace, shot_start: int) -> ShotScan:
+    """Returns the saved scan of a shot, and scans the shot again if the file is damaged."""
+    return next(scan_shots(inputs.job, inputs.source, workspace, Progress(), shot_start))
 
 
 def _decode(inputs: JobInputs, indices: range) -> Iterator[Frame]:
@@ -189,24 +193,21 @@ def _end_keyframe(inputs: JobInputs, segment: Segment, workspace: Workspace) -> 
     loop. Its stylized image is read from the workspace, or computed if it is not saved yet.
     """
     if segment.frames.stop < segment.shot.stop:
-        index = segment.frames.stop
+        shot_start, index = segment.shot.start, segment.frames.stop
     elif _closes_loop(inputs, segment.shot):
-        index = 0
+        shot_start = index = 0
     else:
         return None
+    scan = _read_scan(inputs, workspace, shot_start)
 
     def read_or_stylize() -> ImageArray:
         with suppress(MediaError):  # not saved yet
             return workspace.read_frame(index)
-        shot = segment.shot
-        if index not in shot:
-            shot = frame_range(next(split_shots(inputs.source.frames())))
-        segments = load_segments(workspace, shot)
+        segments = load_segments(workspace, scan.frames)
         following = next(other for other in segments if other.frames.start == index)
         return next(_stylize(inputs, following, workspace, _decode(inputs, following.frames))).image
 
-    frames = _decode(inputs, range(index, segment.shot.stop if index else 1))
-    return EndKeyframe(next(frames), read_or_stylize, frames)
+    return EndKeyframe(next(inputs.source.frames(index)), read_or_stylize, scan)
 
 
 def _closes_loop(inputs: JobInputs, shot: range) -> bool:

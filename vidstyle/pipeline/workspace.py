@@ -2,6 +2,7 @@
 
     OUTPUT.vidstyle/
       job.json                      the job's fingerprint (`Job.fingerprint`)
+      scans/0000400.npz             the bars and the light of the shot that starts at this frame
       frames/0000512.png            a stylized frame, before compositing
       checkpoints/0000504.npz       the state after a keyframe
       chunks/0000250-0000499.mp4    a chunk: these frames, composited and encoded
@@ -229,15 +230,10 @@ class Workspace:
             WorkspaceError: a checkpoint cannot be read.
         """
         for index in reversed(self.find_checkpoints(frames)):
-            path = self.checkpoint_file(index)
-            data = read_file(path)
-            try:
-                return index + 1, dict(np.load(BytesIO(data)))
-            except (MemoryError, ImportError):  # NumPy imports its ZIP reader on first use
-                raise
-            except Exception:  # damaged files raise errors of many kinds
-                logger.warning("%s is damaged; resuming from an earlier frame", path)
-                path.unlink(missing_ok=True)
+            if arrays := _read_arrays(
+                self.checkpoint_file(index), "resuming from an earlier frame"
+            ):
+                return index + 1, arrays
         return frames.start, {}
 
     def save_checkpoint(self, index: int, arrays: Mapping[str, Any], segment_start: int) -> None:
@@ -251,13 +247,29 @@ class Workspace:
         """
         path = self.checkpoint_file(index)
         chunk_start = index - index % CHUNK_FRAMES
+        _write_arrays(path, arrays)
         with translate_disk_errors(path):
-            with atomic_write(path) as temporary:
-                np.savez(temporary, **arrays)
             for earlier in self.find_checkpoints(range(max(segment_start, chunk_start), index)):
                 self.checkpoint_file(earlier).unlink(missing_ok=True)
 
-    # Segments ---------------------------------------------------------------------------------
+    # Shots and segments -----------------------------------------------------------------------
+
+    def load_scan(self, shot_start: int) -> dict[str, Any]:
+        """Returns the arrays of a shot's scan, or an empty dict if the scan is missing or damaged.
+
+        Raises:
+            WorkspaceError: the scan cannot be read.
+        """
+        file = self._scan_file(shot_start)
+        return _read_arrays(file, "scanning the shot again") if file.exists() else {}
+
+    def save_scan(self, shot_start: int, arrays: Mapping[str, Any]) -> None:
+        """Saves the arrays of a shot's scan, for `load_scan`.
+
+        Raises:
+            WorkspaceError: the disk is full or not writable.
+        """
+        _write_arrays(self._scan_file(shot_start), arrays)
 
     def load_split(self, shot_start: int) -> list[int]:
         """Returns the frame indices at which a shot is split into segments, if there are any.
@@ -285,6 +297,9 @@ class Workspace:
         shot_starts = map(int, self._list("splits", "[0-9]*.json"))
         return {index for shot_start in shot_starts for index in self.load_split(shot_start)}
 
+    def _scan_file(self, shot_start: int) -> Path:
+        return self.directory / "scans" / f"{shot_start:07}.npz"
+
     def _split_file(self, shot_start: int) -> Path:
         return self.directory / "splits" / f"{shot_start:07}.json"
 
@@ -298,6 +313,24 @@ def read_file(path: Path) -> bytes:
     with translate_disk_errors(path, "read"), suppress(FileNotFoundError):
         return path.read_bytes()
     return b""
+
+
+def _read_arrays(path: Path, remedy: str) -> dict[str, Any]:
+    """Reads an .npz file. A damaged file is deleted with a warning, and gives an empty dict."""
+    data = read_file(path)
+    try:
+        return dict(np.load(BytesIO(data)))
+    except (MemoryError, ImportError):  # NumPy imports its ZIP reader on first use
+        raise
+    except Exception:  # damaged files raise errors of many kinds
+        logger.warning("%s is damaged; %s", path, remedy)
+        path.unlink(missing_ok=True)
+        return {}
+
+
+def _write_arrays(path: Path, arrays: Mapping[str, Any]) -> None:
+    with translate_disk_errors(path), atomic_write(path) as temporary:
+        np.savez(temporary, **arrays)
 
 
 def _write_png(path: Path, image: ImageArray) -> None:

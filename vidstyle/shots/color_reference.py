@@ -1,7 +1,5 @@
 """Lets the colour transfer follow new content within a shot, such as the end of a pan or a wipe.
 
-All frames here have the light divided out, so a change of the light alone starts no adaptation.
-
 A background model separates lasting changes from passing objects: a pixel enters the model only
 after the pixel has differed from the model for a while. Once the colours of the model have left the
 colours of the reference frame, the reference frame turns into the current frame.
@@ -59,12 +57,8 @@ class ColorReference(NamedTuple):
 
     @property
     def is_adapting(self) -> bool:
-        """Whether the reference frame is turning into the current frame."""
+        """Whether the scene has changed, and the reference frame still follows the new colours."""
         return self.remaining_seconds > 0
-
-    def brighten(self, factor: float) -> ColorReference:
-        """Returns the colour reference as it looks in `factor` times as much light."""
-        return self._replace(image=factor * self.image, background=factor * self.background)
 
     def follow(self, frame: FloatArray, seconds: float) -> ColorReference:
         """Returns the colour reference, updated with the next frame.

@@ -20,7 +20,7 @@ in an unchanged scene. A person who turns away thus stays protected."""
 
 
 class ShotFaces(NamedTuple):
-    """The skin tone of a shot's faces up to the latest frame, with the light divided out."""
+    """The skin tone of a shot's faces up to the latest frame."""
 
     tone: FaceTone
     """The tone that is protected in the latest frame."""
@@ -38,7 +38,7 @@ class ShotFaces(NamedTuple):
         """Returns the faces of the next frame, which is searched once per second.
 
         Args:
-            scene: the next frame with the light divided out, (h, w, 3) in [0, 1].
+            scene: the next frame, (h, w, 3) in [0, 1].
             seconds: the time since the latest frame.
             is_new_scene: whether the scene has just changed. The frame is then searched at once,
                 and a face that is not found loses its protection.
@@ -49,11 +49,3 @@ class ShotFaces(NamedTuple):
             if is_new_scene or found.confidence >= _MIN_CONFIDENCE_RATIO * measured.confidence:
                 measured = found
         return ShotFaces(self.tone.approach(measured, seconds), measured, self.fitted, waited)
-
-    def brighten(self, factor: float) -> ShotFaces:
-        """Returns the faces as they look in `factor` times as much light."""
-        tone, measured = (
-            face._replace(level=factor * face.level, color=factor * face.color)
-            for face in (self.tone, self.measured)
-        )
-        return self._replace(tone=tone, measured=measured)

@@ -1,254 +1,125 @@
-"""Measures the light on a scene, so that fades, dips and lamps pass through the stylization.
+"""Estimates the light on a whole shot: fades, dips, lamps, flashes and coloured light.
 
-A frame is the product of a light and a scene. Only the scene is stylized, and only the scene makes
-the colour transfer adapt. The stylized scene is multiplied by the light afterwards.
+A frame is the product of a light and a scene. The light is one gain per frame and colour channel,
+as a multiple of the shot's full light. `measure_frames` reduces each frame to a few numbers, and
+`estimate_light` turns the numbers of the whole shot into the gains.
 
-The light is measured from frame to frame on the same surfaces, so a dark object is no dimming. Full
-light is the light of the shot's reference frame. The style has no brighter colours to offer, so
-more light than that, for longer than a flash, becomes the new full light.
-
-The style gives a black background a colour, which must not flash when a subject leaves or a title
-changes. The result therefore follows the light at once only if the input's background does, or in
-a fade to or from black. Otherwise the result follows slowly.
+The light is followed from frame to frame on the same surfaces, so a dark object is no dimming. An
+*episode* is a run of frames away from full light. An episode counts as a whole or not at all, so
+ordinary footage has a light of exactly 1.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from itertools import islice
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Iterator
+from itertools import pairwise
+from typing import Any
 
 import cv2
 import numpy as np
+import numpy.typing as npt
 
 from vidstyle.flow.estimators import DIS_MIN_SIDE_PX
+from vidstyle.ops.filters import gaussian_blur
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.warp import out_of_view_mask, sample
 from vidstyle.shots.bars import MAX_BLACK_LEVEL
-from vidstyle.shots.cuts import MAX_DUPLICATES
 from vidstyle.types import FloatArray, ImageUint8
 
-MAX_LOOKAHEAD_FRAMES = 64
-"""Most frames that are held in memory to find the end of a fade, or the next user keyframe."""
-FLASH_SECONDS = 0.25
-"""Longest flash. More than full light that lasts longer becomes the new full light."""
-_THUMBNAIL_SIDE_PX = 128
-"""Longer side, in pixels, of the thumbnails on which a change of the light is measured."""
-_MIN_LIT_FRACTION = 0.1
-"""Fraction of a thumbnail's highest value up to which a pixel is too dark to show the light."""
-_MAX_SURFACE_CHANGE = 0.04
-"""Largest change of a pixel in [0, 1], apart from the change of the light, at which the pixel still
-shows the same surface."""
-_MIN_MATCHING_FRACTION = 0.4
-"""Fraction of the lit pixels that must show the same surfaces for the light to be measured. Real
-footage stays above 0.5 even in fast motion."""
-_OPACITY_LEVELS = 22, 30
-"""Two values of `Levels.highlight`, in 8-bit levels. Up to the first value, a frame is black and
-stays unstylized. From the second value on, a frame is fully stylized."""
+_CELLS = 3, 3
+"""Rows and columns of the grid of cells in which a change of the light is measured separately."""
+
+FrameStatistics = npt.NDArray[np.void]
+"""Structured array, (T,), with one record of `_FIELDS` for each frame of a shot."""
+_FIELDS = [
+    ("step", float, 3),  # log gain of the same surfaces since the previous frame, per channel
+    ("cell_steps", float, _CELLS),  # the same log gain per cell, over all channels
+    ("mean", float, 3),
+    ("contrast", float),
+    ("background", float),  # the median
+    ("highlight", float),  # see `_measure_highlight`
+]
+"""The fields of `FrameStatistics`. All fields but the steps are in 8-bit levels."""
+
+_MIN_MEASURED_HIGHLIGHT = 8
+"""Level of a frame's brightest parts, in 8-bit levels, down to which the light is followed. The
+level lies well below black, or the end of a fade would split into runs, each in its full light."""
 _HIGHLIGHT_EXPONENT = 5
-"""Power of a pixel's level by which the pixel is weighted in `Levels.highlight`. With a lower
-power, a starry sky would count as black."""
-_MIN_BRIGHTNESS = 0.05
-"""Lowest `Light.gain` that is undone before stylization. Undoing a lower gain would amplify
-rounding errors."""
-_DIMMING_GAINS = 0.92, 0.98
-"""Two values of `Light.gain`. Below the first value, a frame counts as dimmed, and above the second
-value as fully lit. Ordinary motion changes the gain by one or two per cent."""
-_BACKGROUND_GAINS = 0.7, 0.9
-"""Two ratios of the background's level to its level in full light. Below the first ratio, the
-result may turn black at once. Above the second ratio, the background confirms no darkening."""
-_RISE_PER_BACKGROUND_RISE = 3
-"""Largest rise of the gain or the opacity in one frame, per relative rise of the background."""
-_UNCONFIRMED_SECONDS = 1.0
-"""Time from black to full light, or back, if neither the background nor a fade sets the pace."""
-_MAX_FULL_LIGHT = 1.01
-"""Largest `Light.intensity` that counts as full light, within the error of the measurement."""
-_MAX_FADED_FRACTION = 0.8
-"""Fraction of its earlier value below which the light must be for a fade to end in black."""
-_MIN_FADE_STEP = 0.005
-"""Relative change of the contrast below which a frame counts as a repetition, not as a fade
-step."""
-_MAX_FADE_STEP = 0.6
-"""Largest change of contrast in one step of a fade, as a fraction of the whole fade's change. The
-limit rejects a title that changes in a single step."""
+"""Power of a pixel's level by which the pixel is weighted in a frame's highlight level. With a
+lower power, a starry sky would count as black."""
+_THUMBNAIL_SIDE_PX = 96
+"""Longer side, in pixels, of the thumbnails on which the light is measured."""
+_MIN_LIT_FRACTION = 0.3
+"""Fraction of a thumbnail's mean up to which a pixel is too dark to show the light."""
+_MAX_SURFACE_CHANGE_LEVELS = 10
+"""Largest change of a pixel apart from the change of the light, in 8-bit levels of the darker
+frame, at which the pixel still shows the same surface."""
+_MIN_MATCHING_FRACTION = 0.4
+"""Fraction of the lit pixels, or of a cell, that must show the same surfaces for the light to be
+measured there. Real footage stays above 0.5 even in fast motion."""
+_LOG_OFFSET_FRACTION = 0.01
+"""Offset that keeps logarithms steady in an unlit colour channel, as a fraction of the frame's
+mean."""
+_FULL_LIGHT_QUANTILE = 0.9
+"""Quantile of the light over a shot that counts as full light, unless more light outlasts a
+flash."""
+_MAX_FLASH_SECONDS = 1.0
+"""Longest flash, in seconds. A flash may exceed the shot's full light."""
+_MAX_SCENE_LOG_CHANGE = 0.15
+"""Log change of a frame's mean, apart from the light, beyond which the frame shows new content."""
+_MIN_EPISODE_LOG_DISTANCE = 0.03
+"""Log distance from full light at which an episode begins and ends."""
+_EPISODE_LOG_DEPTHS = 0.3, 0.45
+"""Log distances from full light that an episode must reach to begin to count, and to count fully.
+`Stylization.render` shows smaller changes."""
+_EPISODE_COVERAGES = 0.25, 0.5
+"""Fractions of an episode's change that the least changed cell must show for the episode to begin
+to count, and to count fully. A shadow or a lens's dark corners leave some cell unchanged."""
+_TREND_RADIUS_FRAMES = 5
+"""Radius, in frames, of the blur that separates the trend of the light from noise."""
+_MAX_BACKGROUND_NOISE_LEVELS = 3
+"""Largest change of a frame's median, in 8-bit levels, at which the background is unchanged."""
+_MAX_FADED_LIGHT = 0.4
+"""Light on the last visible frame below which a shot fades to black, or from black."""
+_MIN_FADE_FRAMES = 3
+"""Fewest frames of a fade on a black background. A title can change its colour in fewer frames."""
 
 
-class Levels(NamedTuple):
-    """Brightness statistics of a frame, in 8-bit levels, computed from the histogram alone."""
+def measure_frames(images: Iterable[ImageUint8]) -> FrameStatistics:
+    """Reduces the consecutive frames of a shot, each (H, W, 3), to the input of `estimate_light`.
 
-    highlight: float
-    """Level of the frame's brightest parts, whatever their area (a Lehmer mean)."""
-    background: float
-    """Median level plus `MAX_BLACK_LEVEL`. The offset keeps noise on black from changing ratios."""
-    mean: float
-    """Mean of the levels."""
-    contrast: float
-    """Standard deviation of the levels."""
-
-    @classmethod
-    def measure(cls, image: ImageUint8) -> Levels:
-        """Measures the highlights, background, mean and contrast of (H, W, 3), in 8-bit levels.
-
-        The level of a pixel is the pixel's largest channel.
-        """
-        red, green, blue = cv2.split(image)
-        values = cv2.max(cv2.max(red, green), blue)
-        counts = cv2.calcHist([values], [0], None, [256], [0, 256]).ravel()
-        levels = np.arange(256.0)
-        highlight = np.average(levels, weights=counts * (levels + 1) ** _HIGHLIGHT_EXPONENT)
-        background = np.interp(values.size / 2, counts.cumsum(), levels) + MAX_BLACK_LEVEL
-        mean = np.average(levels, weights=counts)
-        contrast = np.sqrt(np.average((levels - mean) ** 2, weights=counts))
-        return cls(*map(float, (highlight, background, mean, contrast)))
-
-    @property
-    def opacity(self) -> float:
-        """Opacity of the stylized frame over the input, in [0, 1], judged by this frame alone.
-
-        The opacity is 0 for a black frame. `Light.opacity` also considers the earlier frames.
-        """
-        return float(np.interp(self.highlight, _OPACITY_LEVELS, (0, 1)))
-
-
-class Light(NamedTuple):
-    """The light on a shot's latest frame, and the effect of that light on the stylized frame."""
-
-    levels: Levels
-    """The brightness statistics of the latest frame."""
-    lit_background: float
-    """`Levels.background` of the latest frame that was fully lit."""
-    opacity: float
-    """Opacity of the stylized frame over the input frame, in [0, 1]. It is 0 for a black frame."""
-    intensity: float = 1.0
-    """The measured light, as a multiple of the light on the shot's reference frame."""
-    gain: float = 1.0
-    """The part of `intensity` that the result follows. The gain leaves out flashes, and lags behind
-    a change that a black background does not show."""
-    fade_frames: int = 0
-    """Number of frames left in the current fade, including the latest frame, or 0 outside fades."""
-    unfaded_intensity: float = 1.0
-    """The `intensity` on the latest frame that was neither black nor part of a fade."""
-
-    @property
-    def brightness(self) -> float:
-        """The positive factor that is divided out of the frame before stylization."""
-        gains = _MIN_BRIGHTNESS, *_DIMMING_GAINS
-        return max(self.gain, float(np.interp(self.gain, gains, (*gains[:2], 1))))
-
-    def measure_intensity(
-        self, levels: Levels, frame: FloatArray, previous: FloatArray, reference: FloatArray
-    ) -> float:
-        """Returns the `intensity` of the light on the next frame.
-
-        Args:
-            levels: the brightness statistics of the next frame.
-            frame, previous, reference: the next frame, the latest frame and the shot's reference
-                frame, each (h, w, 3) in [0, 1].
-        """
-        if not levels.opacity:  # a black frame shows no surface to measure
-            return self.intensity
-        if not self.opacity:
-            intensity = _measure_light_ratio(frame, reference)
-        else:
-            intensity = self.intensity * _measure_light_ratio(frame, previous)
-        # The light lies between 1 and each of these ratios. Automatic exposure changes surfaces,
-        # but no mean. A colour cast spares a channel. A fade to white lowers the contrast.
-        mean_ratios = np.divide(cv2.mean(frame)[:3], np.add(cv2.mean(reference)[:3], 1e-6))
-        contrast_ratio = measure_contrast(frame) / (measure_contrast(reference) + 1e-6)
-        for ratio in *mean_ratios, contrast_ratio**2:  # the square leaves room for moving content
-            intensity = np.clip(intensity, min(ratio, 1), max(ratio, 1))
-        return float(intensity)
-
-    def follow(
-        self, levels: Levels, intensity: float, persistence: float, fade_frames: int, seconds: float
-    ) -> Light:
-        """Returns the light on the next frame.
-
-        Args:
-            levels: the brightness statistics of the next frame.
-            intensity: the result of `measure_intensity` for the next frame.
-            persistence: the fraction of the next frame's mean that outlasts a flash, in [0, 1].
-            fade_frames: the length of the fade that begins with the next frame, or 0; see
-                `count_fade_frames`.
-            seconds: the time from the latest frame to the next frame.
-        """
-        fade_frames = max(fade_frames, self.fade_frames - 1)
-        is_lit = intensity * levels.opacity >= min(_DIMMING_GAINS)
-        lit_background = levels.background if is_lit else self.lit_background
-        floor = np.interp(levels.background / lit_background, _BACKGROUND_GAINS, (0, 1))
-        background_rise = max(_relative_change(self.levels.background, levels.background), 0)
-        slow_step = seconds / _UNCONFIRMED_SECONDS
-        max_rise = _RISE_PER_BACKGROUND_RISE * background_rise + slow_step
-
-        dimming = min(intensity, 1)
-        if self.opacity and not fade_frames:  # after a black frame, a jump cannot be seen
-            dimming = np.clip(dimming, min(floor, self.gain - slow_step), self.gain + max_rise)
-        opacity = levels.opacity
-        is_steady = self.opacity == opacity == 1 and not fade_frames
-        unfaded = intensity if is_steady else self.unfaded_intensity
-        # A subject that leaves a black stage lowers the contrast like a fade, but not the light.
-        is_faded = min(intensity, self.intensity) < _MAX_FADED_FRACTION * unfaded
-        if not (fade_frames and is_faded):
-            opacity = float(np.clip(opacity, min(floor, self.opacity), self.opacity + max_rise))
-
-        excess = intensity / _MAX_FULL_LIGHT
-        lasting_excess = np.clip(self.gain, persistence * excess, excess)
-        gain = float(dimming * max(lasting_excess, 1))
-        return Light(levels, lit_background, opacity, intensity, gain, fade_frames, unfaded)
-
-
-def _measure_light_ratio(frame: FloatArray, other: FloatArray) -> float:
-    """Returns the factor by which the same surfaces are brighter in `frame` than in `other`.
-
-    Both frames are (h, w, 3) in [0, 1]. Without enough common lit surfaces, the factor is 1.
+    Only the thumbnail of the previous frame is kept in memory. There must be at least one frame.
     """
-    size = fit_size(size_of(frame), _THUMBNAIL_SIDE_PX, DIS_MIN_SIDE_PX)
-    after, before = (resize(rgb, size, "area").max(axis=2) + 1e-6 for rgb in (frame, other))
-    # The flow assumes constant brightness, so both thumbnails get the same mean.
-    first, second = (cv2.convertScaleAbs(grey, alpha=100 / grey.mean()) for grey in (after, before))
-    estimator = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_ULTRAFAST)
-    estimator.setFinestScale(0)
-    flow: Any = estimator.calc(first, second, np.zeros((*size, 2), np.float32))
-    before = sample(before, flow)
-    is_lit = (after > _MIN_LIT_FRACTION * after.max()) & (before > _MIN_LIT_FRACTION * before.max())
-    is_usable = is_lit & ~out_of_view_mask(flow)
-    if not is_usable.any():
-        return 1.0
-    after, before = after[is_usable], before[is_usable]
-    # The median alone would miss slow fades, in which a codec updates only a few blocks per frame.
-    median = np.quantile(after / before, 0.5, method="nearest")
-    is_inlier = np.abs(after - median * before) < _MAX_SURFACE_CHANGE
-    if is_inlier.mean() < _MIN_MATCHING_FRACTION:
-        return 1.0
-    return float(after[is_inlier].sum() / before[is_inlier].sum())
+    return np.fromiter(_measure_each_frame(images), _FIELDS)
 
 
-def count_fade_frames(upcoming: Iterable[Levels]) -> int:
-    """Returns the number of frames in the fade that begins with the first `upcoming` frame, or 0.
+def estimate_light(statistics: FrameStatistics, fps: float) -> FloatArray:
+    """Returns the light on each frame of a shot, (T, 3), as a multiple of the shot's full light.
 
-    In a fade, the contrast falls steadily to black, or rises steadily from black. `upcoming` holds
-    the statistics of consecutive frames, and is read only for as long as the contrast keeps
-    changing, up to `MAX_LOOKAHEAD_FRAMES`.
+    The light exceeds 1 in a flash. Black frames have a light of 0, except on a black stage that the
+    subject has left: the style gives the stage a colour, which must not flash.
+
+    Args:
+        statistics: the result of `measure_frames` for the whole shot.
+        fps: the frame rate, in frames per second, which tells a flash from a lamp.
     """
-    run: list[Levels] = []
-    length = 0
-    for index, levels in enumerate(islice(upcoming, MAX_LOOKAHEAD_FRAMES)):
-        step = _relative_change(run[-1].contrast, levels.contrast) if run else 1
-        if abs(step) < _MIN_FADE_STEP:
-            if index - length >= MAX_DUPLICATES:
-                break
-        elif len(run) > 1 and step * (run[1].contrast - run[0].contrast) < 0:
-            break
-        else:
-            run.append(levels)
-            length = index + 1
-    run.sort(key=lambda levels: levels.contrast)
-    steps = np.diff([levels.contrast for levels in run])
-    if len(steps) < 2 or steps.max() > _MAX_FADE_STEP * steps.sum():
-        return 0
-    # The fade's black frame may lie one step outside the shot.
-    reaches_black = 2 * run[0].highlight - run[1].highlight <= MAX_BLACK_LEVEL
-    return length if reaches_black else 0
+    highlights, backgrounds = statistics["highlight"], statistics["background"]
+    is_visible = highlights > MAX_BLACK_LEVEL
+    light = np.zeros((len(statistics), 3), np.float32)
+    for run in _find_runs(highlights > _MIN_MEASURED_HIGHLIGHT):
+        if is_visible[run].any():
+            light[run] = np.exp(_estimate_log_light(statistics[run], fps))
+
+    for run in _find_runs(~is_visible):
+        light[run] = 0
+        neighbors = [index for index in (run.start - 1, run.stop) if 0 <= index < len(light)]
+        is_unfaded = light[neighbors].max(axis=1) > _MAX_FADED_LIGHT
+        is_alike = backgrounds[neighbors] - backgrounds[run].mean() <= _MAX_BACKGROUND_NOISE_LEVELS
+        if neighbors and all(is_unfaded & is_alike):
+            # A black leader stays black, and is lit during the second before the subject enters.
+            seconds_left = np.arange(run.stop, 0, -1)[:, None] / fps
+            light[run] = 1 if run.start else (1 - seconds_left).clip(0)
+    return light
 
 
 def measure_contrast(image: np.ndarray) -> float:
@@ -256,6 +127,136 @@ def measure_contrast(image: np.ndarray) -> float:
     return float(cv2.meanStdDev(image)[1].mean())
 
 
-def _relative_change(before: float, after: float) -> float:
-    """Returns the change between two values, relative to the larger value, in [-1, 1]."""
-    return (after - before) / max(before, after, 1e-6)
+def _measure_each_frame(images: Iterable[ImageUint8]) -> Iterator[tuple[Any, ...]]:
+    """Yields the record of `FrameStatistics` for each frame, (H, W, 3)."""
+    previous = None
+    for image in images:
+        size = fit_size(size_of(image), _THUMBNAIL_SIDE_PX, DIS_MIN_SIDE_PX)
+        size = size if previous is None else size_of(previous)
+        # In 8 bits, the thumbnail of a starry sky would be black.
+        thumbnail = gaussian_blur(resize(image.astype(np.float32), size, "area"), 1)
+        thumbnail += _LOG_OFFSET_FRACTION * thumbnail.mean() + 1e-6
+        steps = (0, 0) if previous is None else _measure_step(thumbnail, previous)
+        mean, contrast = cv2.mean(thumbnail)[:3], measure_contrast(thumbnail)
+        yield *steps, mean, contrast, np.median(thumbnail), _measure_highlight(image)
+        previous = thumbnail
+
+
+def _measure_highlight(image: ImageUint8) -> float:
+    """Returns the level of the brightest parts of (H, W, 3), whatever their area: a Lehmer mean."""
+    counts = cv2.calcHist([image.reshape(len(image), -1)], [0], None, [256], [0, 256]).ravel()
+    levels = np.arange(256.0)
+    return float(np.average(levels, weights=counts * (levels + 1) ** _HIGHLIGHT_EXPONENT))
+
+
+def _measure_step(thumbnail: FloatArray, previous: FloatArray) -> tuple[Any, Any]:
+    """Returns the log gain of the same surfaces from one thumbnail, (h, w, 3), to the next.
+
+    Returns:
+        The log gain per channel, (3,), and per cell, `_CELLS`. Both are 0 if the thumbnails have
+        too few surfaces in common. A cell with too few gets the log gain of the whole thumbnail.
+    """
+    # The flow assumes constant brightness, so all channels of both thumbnails get the same mean.
+    greys = (
+        cv2.convertScaleAbs(cv2.transform(rgb, 100 / 3 / np.array([cv2.mean(rgb)[:3]])))
+        for rgb in (thumbnail, previous)
+    )
+    estimator = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_ULTRAFAST)
+    estimator.setFinestScale(0)
+    half_flow = estimator.calc(*greys, None) / 2  # type: ignore[call-overload]
+    # Warping only one thumbnail would blur that thumbnail alone, which looks like a gain.
+    after, before = sample(thumbnail, -half_flow), sample(previous, half_flow)
+    is_lit = ~(out_of_view_mask(half_flow) | out_of_view_mask(-half_flow))
+    for values in map(_max_channel, (after, before)):
+        is_lit &= values > _MIN_LIT_FRACTION * values.mean()
+    if not is_lit.any():
+        return 0, 0
+
+    # The median alone would miss slow fades, in which a codec updates only a few blocks per frame.
+    gain = np.median((after / before)[is_lit], axis=0)
+    change = _max_channel(np.abs(after - gain * before) / np.maximum(gain, 1))
+    is_same = (is_lit & (change < _MAX_SURFACE_CHANGE_LEVELS)).astype(np.float32)
+    if is_same.sum() < _MIN_MATCHING_FRACTION * is_lit.sum():
+        return 0, 0
+    after, before = (resize(rgb * is_same[..., None], _CELLS, "area") for rgb in (after, before))
+    step = np.log(after.sum(axis=(0, 1)) / before.sum(axis=(0, 1)))
+    is_measured = resize(is_same, _CELLS, "area") > _MIN_MATCHING_FRACTION
+    cell_steps = np.full(_CELLS, step.mean())
+    cell_steps[is_measured] = np.log(after[is_measured] / before[is_measured]).mean(axis=1)
+    return step, cell_steps
+
+
+def _max_channel(image: FloatArray) -> FloatArray:
+    """Returns each pixel's largest channel, (h, w), much faster than `image.max(axis=2)`."""
+    return np.maximum.reduce(cv2.split(image))
+
+
+def _estimate_log_light(statistics: FrameStatistics, fps: float) -> FloatArray:
+    """Returns the logarithm of the light, (T, 3), on consecutive frames, not all of them black."""
+    log_light = _integrate_steps(statistics)
+    window = np.ones((2 * round(_MAX_FLASH_SECONDS * fps / 2) + 1, 1))
+    visible = log_light[statistics["highlight"] > MAX_BLACK_LEVEL]
+    lasting = cv2.erode(visible, window).max(axis=0)
+    full = np.maximum(lasting, np.quantile(visible, _FULL_LIGHT_QUANTILE, axis=0))
+    # A fade can begin or end with the shot, so that its full light is seen only briefly.
+    ends = np.maximum(full, visible[[0, -1]].max(axis=0))
+    is_flash = (ends - full).max() > min(_EPISODE_LOG_DEPTHS)
+    log_light -= full if is_flash else ends
+
+    weights = np.zeros((len(log_light), 1), np.float32)
+    for episode in _find_runs(np.abs(log_light).max(axis=1) > _MIN_EPISODE_LOG_DISTANCE):
+        span = slice(max(episode.start - 1, 0), episode.stop + 1)
+        weights[episode] = _rate_episode(statistics[span], log_light[span])
+    return weights * log_light
+
+
+def _rate_episode(statistics: FrameStatistics, log_light: FloatArray) -> float:
+    """Returns how much an episode counts as a change of the light, in [0, 1].
+
+    Args:
+        statistics, log_light: the episode's frames, with one more frame on each side if there is
+            such a frame. `log_light` is (T, 3), relative to full light.
+    """
+    grey = log_light.mean(axis=1)
+    # A fade to white raises the mean, but lowers the contrast.
+    moves_contrast = np.dot(grey - grey.mean(), statistics["contrast"]) > 0
+    # A black background shows no light, so only a gradual change to or from black counts there.
+    moves_background = np.ptp(statistics["background"]) > _MAX_BACKGROUND_NOISE_LEVELS
+    is_faded = np.exp(log_light[[0, -1]].max(axis=1).min()) < _MAX_FADED_LIGHT
+    is_fade = is_faded and len(np.unique(grey.round(1))) >= _MIN_FADE_FRAMES
+    if not (moves_contrast and (moves_background or is_fade)):
+        return 0.0
+    steps = statistics["step"][1:].mean(axis=1)
+    # Errors of a single step are alike in all cells, so the cells are compared with the trend.
+    trend = np.convolve(steps, np.hanning(2 * _TREND_RADIUS_FRAMES + 1))
+    trend = trend[_TREND_RADIUS_FRAMES:-_TREND_RADIUS_FRAMES]
+    cell_shares = np.tensordot(trend, statistics["cell_steps"][1:], 1) / np.dot(trend, steps)
+    coverage = np.interp(cell_shares.min(), _EPISODE_COVERAGES, (0, 1))
+    return float(coverage * np.interp(np.abs(log_light).max(), _EPISODE_LOG_DEPTHS, (0, 1)))
+
+
+def _integrate_steps(statistics: FrameStatistics) -> FloatArray:
+    """Adds up the steps of the log light, outwards from a bright frame, and returns (T, 3).
+
+    The light never moves further than the frame's mean does. The limit stops the drift of the sum,
+    and leaves out automatic exposure, which changes the surfaces but not the mean.
+    """
+    surfaces, means = statistics["step"].cumsum(axis=0), np.log(statistics["mean"])
+    start = np.argsort(surfaces.sum(axis=1))[round(_FULL_LIGHT_QUANTILE * (len(surfaces) - 1))]
+    log_light = np.zeros_like(surfaces)
+    for indices in range(start, len(surfaces)), range(start, -1, -1):
+        scene_mean = means[start]
+        for last, index in pairwise(indices):
+            limit = means[index] - scene_mean
+            unlimited = log_light[last] + surfaces[index] - surfaces[last]
+            log_light[index] = unlimited.clip(np.minimum(limit, 0), np.maximum(limit, 0))
+            unexplained = limit - log_light[index]
+            tolerated = unexplained.clip(-_MAX_SCENE_LOG_CHANGE, _MAX_SCENE_LOG_CHANGE)
+            scene_mean = scene_mean + unexplained - tolerated
+    return log_light
+
+
+def _find_runs(flags: npt.NDArray[np.bool_]) -> list[slice]:
+    """Returns a slice for each run of true values in `flags`, (T,)."""
+    edges = np.flatnonzero(np.diff(flags, prepend=False, append=False))
+    return [slice(start, stop) for start, stop in edges.reshape(-1, 2)]

@@ -68,9 +68,10 @@ class Noise(NamedTuple):
 
     @property
     def margin(self) -> float:
-        """The extra tolerance that noise requires when colours in [0, 1] are compared.
+        """Colour difference in [0, 1] that sensor noise can cause between two aligned frames.
 
-        The margin applies at the working resolution, and is 0 for ordinary footage.
+        Comparisons at the working resolution add this margin to their fixed tolerances. Those
+        tolerances already cover the noise of ordinary footage, whose margin is therefore 0.
         """
         return _PEAK_TO_MEAN_RATIO * max(self.coarse - _CLEAN_NOISE_LEVELS, 0) / 255
 

@@ -10,7 +10,7 @@ The methods:
 
 The steps of the methods:
 
-- `analysis`: measures each frame's content, fade and optical flow.
+- `analysis`: measures each frame's content and optical flow.
 - `intervals`: chooses the keyframes.
 - `keyframes`: warps keyframes across several frames.
 - `warm_start`: warps and blends stylized frames into the initial image of a frame.

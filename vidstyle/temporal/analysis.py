@@ -1,14 +1,12 @@
-"""Per-frame analysis before stylization: content descriptor, fade and optical flow."""
+"""Per-frame analysis before stylization: content descriptor and optical flow."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from fractions import Fraction
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-import cv2
 import numpy as np
-import numpy.typing as npt
 
 from vidstyle.flow.estimators import FlowEstimator, farneback
 from vidstyle.flow.occlusion import has_content_changed, is_camera_static
@@ -21,10 +19,11 @@ from vidstyle.ops.tiling import crop
 from vidstyle.ops.warp import invert_flow, sample
 from vidstyle.progress import timed
 from vidstyle.shots.noise import Noise
-from vidstyle.shots.state import Outlook, ShotState
+from vidstyle.shots.scene import SceneFrame
+from vidstyle.shots.state import ShotState
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
-from vidstyle.types import FloatArray, Flow, Frame, ImageArray, ImageUint8, Size
+from vidstyle.types import FloatArray, Flow, Frame, ImageArray, ImageUint8, Region, Size
 
 _SKIN_CONTRAST = 0.4
 """Value of skin in the skin channel of the content descriptor, whose colours are in [0, 1]. A
@@ -43,28 +42,28 @@ class FrameContent(NamedTuple):
     """
 
     image: FloatArray
-    """The frame at the working resolution and at full brightness, (h, w, 3) in [0, 1]. The flow is
-    estimated on this image, since colour transfer can hide edges and amplify noise."""
+    """The frame at the working resolution, (h, w, 3) in [0, 1]. The flow is estimated on this
+    image, since colour transfer can hide edges and amplify noise."""
     descriptor: FloatArray
     """The content descriptor by which frames are compared, (h, w, C): the colour-transferred RGB
     image, a skin channel and, with masks or several styles, the weight of each style."""
     detail: Detail
-    """The frame's high-pass filtered luma at the output size, (H, W), at full brightness and scaled
-    by the contrast gain of the colour transfer."""
+    """The frame's high-pass filtered luma at the output size, (H, W), scaled by the contrast gain
+    of the colour transfer."""
     noise: Noise
     """The sensor noise of the shot, scaled to the contrast of `descriptor` and `detail`."""
 
 
 class FrameAnalysis(NamedTuple):
-    """An input frame with all that is measured before stylization: content, fade and optical flow.
+    """A frame with all that is measured before stylization: content and optical flow.
 
-    All arrays except `source` cover only the active area, between the letterbox bars.
+    All arrays cover only the active area, the part of the frame between the letterbox bars.
     """
 
-    source: Frame
-    """The decoded input frame, with its letterbox bars and its fade."""
+    source: SceneFrame
+    """The scene in the input frame."""
     shot: ShotState
-    """The measurements of the shot after this frame, including the active area."""
+    """The measurements of the shot after this frame."""
     colors: ShotColors
     """The colour transfer, fitted to the shot's current reference frame. The transfer is shared by
     many frames, so pass the frame's skin tone to `ShotColors.with_face`."""
@@ -75,11 +74,6 @@ class FrameAnalysis(NamedTuple):
     None for a frame that has to be stylized."""
     content: FrameContent
     """The frame's unstylized content, for flow estimation and for comparisons between frames."""
-    brightness: float
-    """The light, as a positive factor that is divided out of the frame before stylization. The
-    factor is below 1 in a fade or in dimmed light."""
-    opacity: float
-    """Opacity of the stylized image over the input frame, in [0, 1]. It is 0 for a black frame."""
     has_changed: bool
     """Whether the frame has new content. A repeated or black frame has none, and shares the
     previous frame's `content`."""
@@ -91,70 +85,48 @@ class FrameAnalysis(NamedTuple):
     """Whether the camera stands still throughout the frame's keyframe interval."""
 
     @property
-    def dimming(self) -> float:
-        """The factor in (0, 1] that darkens the stylized frame: the light, up to full light."""
-        return min(self.brightness / self.shot.painted_brightness, 1)
-
-    @property
     def size(self) -> Size:
         """The output size of the frame without its letterbox bars, (H, W) in pixels."""
         return size_of(self.content.detail)
 
-    def restore(self, stylized: npt.NDArray[Any]) -> ImageArray:
-        """Returns the output frame: a stylized image with the input's fade, bars and bit depth.
-
-        Args:
-            stylized: the stylized active area at full brightness, (H, W, 3) in [0, 255].
-        """
-        image = self.source.image.copy()
-        active = image[self.shot.active_area]
-        gain = self.opacity * self.dimming * np.iinfo(image.dtype).max / 255
-        depth = cv2.CV_8U if image.dtype == np.uint8 else cv2.CV_16U
-        active[:] = cv2.addWeighted(stylized, gain, active, 1 - self.opacity, 0, dtype=depth)
-        return image
-
 
 def describe_frames(
-    frames: Iterable[tuple[Outlook, StyleBlend]],
+    frames: Iterable[tuple[list[SceneFrame], StyleBlend]],
     shot: ShotState,
     previous: FrameContent | None,
+    area: Region,
     context: ShotContext,
 ) -> Iterator[tuple[FrameAnalysis, FrameContent | None]]:
     """Analyses consecutive frames of a shot, except for the optical flow, which `add_flow` adds.
 
     Args:
-        frames: each frame's `Outlook`, from `look_ahead`, with the frame's style weights and masks.
+        frames: for each frame, a list of that frame and the next `NOISE_GAP_FRAMES` frames, and
+            the frame's style weights and masks.
         shot: the measurements of the shot before the first of `frames`.
         previous: the content of the frame before `frames`. None at the start of a shot.
+        area: the shot's active area, to which the style masks are cropped.
 
     Yields:
         Each frame's analysis, with zero flow, and the content of the preceding frame, if any.
     """
-    area = shot.active_area
     size = size_of(shot.reference.image)
     zero_flow = np.zeros((*size, 2), np.float32)
     colors = context.fit_colors(shot.reference.image, shot.faces.fitted)
-    for outlook, blend in frames:
-        frame, earlier = outlook.frame, shot
-        noise = shot.noise.follow(frame.index, outlook.images, size)
-        shot = shot.follow(outlook, context.settings, context.measure_faces)._replace(noise=noise)
+    for window, blend in frames:
+        frame, earlier = window[0], shot
+        noise = shot.noise.follow(frame.index, [later.rgb for later in window], size)
+        shot = shot.follow(frame, context.settings, context.measure_faces)._replace(noise=noise)
         if shot.reference.image is not earlier.reference.image:
             colors = context.fit_colors(shot.reference.image, shot.faces.fitted)
-        brightness = opacity = 1.0
-        if context.settings.method.keep_black and not frame.is_still:
-            brightness, opacity = shot.light.brightness, shot.light.opacity
         user_keyframe = context.user_keyframes.get(frame.index)
-        painted_brightness = min(brightness, 1)
         if user_keyframe is not None:
-            user_keyframe, opacity = user_keyframe[area], 1.0
-            shot = shot._replace(is_painted=True, painted_brightness=painted_brightness)
-        elif painted_brightness > shot.painted_brightness:
-            shot = shot._replace(painted_brightness=painted_brightness)
+            user_keyframe = frame.extract_keyframe(user_keyframe)
+            shot = shot._replace(is_painted=True)
         blend = blend.transform(lambda masks: resize(crop(masks, area), size, "bilinear"))
         with_face = colors.with_face(shot.faces.tone)
-        content = _describe(frame.rgb[area], shot.image, brightness, blend, with_face, shot.noise)
+        content = _describe(frame.rgb, shot.image, blend, with_face, shot.noise)
         may_repeat = user_keyframe is None
-        if previous and may_repeat and not (opacity and _differ(content, previous)):
+        if previous and may_repeat and (frame.is_black or not _differ(content, previous)):
             # Later frames are compared with the last changed frame, so slow motion adds up.
             content = previous
         analysis = FrameAnalysis(
@@ -164,8 +136,6 @@ def describe_frames(
             blend,
             user_keyframe,
             content,
-            brightness,
-            opacity,
             content is not previous,
             zero_flow,
             zero_flow,
@@ -176,27 +146,21 @@ def describe_frames(
 
 @timed("colour transfer")
 def _describe(
-    large: ImageUint8,
-    small: FloatArray,
-    brightness: float,
-    blend: StyleBlend,
-    colors: ShotColors,
-    noise: Noise,
+    large: ImageUint8, image: FloatArray, blend: StyleBlend, colors: ShotColors, noise: Noise
 ) -> FrameContent:
-    """Computes the content descriptor and the detail of a frame, at full brightness.
+    """Computes the content descriptor and the detail of a frame.
 
     Args:
-        large: the frame's active area at the output size, (H, W, 3).
-        small: the frame's active area at the working resolution, (h, w, 3) in [0, 1].
+        large: the frame at the output size, (H, W, 3).
+        image: the frame at the working resolution, (h, w, 3) in [0, 1].
     """
-    image = (small / brightness).clip(0, 1)
     tensor = to_tensor(image)
     transferred = colors.apply(tensor, blend, use_palette=False)
     channels = [transferred, _SKIN_CONTRAST * colors.detect_skin(tensor)]
     if blend.masks is not None or len(blend.weights) > 1:
         channels.append(blend.weight_maps(tensor).transpose(0, 1))
     descriptor = np.dstack([to_array(group, np.float32) for group in channels])
-    gain = colors.contrast_gain / brightness
+    gain = colors.contrast_gain
     detail = extract_detail(large, gain, size_of(image))
     return FrameContent(image, descriptor, detail, noise.amplify(gain))
 

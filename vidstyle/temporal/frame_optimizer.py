@@ -44,9 +44,9 @@ class FrameOptimizer:
         has_keyframes = self.settings.temporal.keyframe_interval > 1
         dtype = np.uint8 if has_keyframes and frame.source.image.dtype == np.uint8 else np.float32
         if frame.given_keyframe is not None:
-            image = to_tensor(frame.given_keyframe) / frame.dimming
+            image = to_tensor(frame.given_keyframe)
         else:
-            content = self._remove_fade(frame, frame.size)
+            content = to_tensor(frame.source.image)
             stylizer = self.get_stylizer(frame.colors).with_face(frame.shot.faces.tone)
             image = stylizer.stylize(content, frame.blend, partial(self._report, frame))
         return self._to_stylization(image, frame, dtype)
@@ -81,7 +81,7 @@ class FrameOptimizer:
         arguments = (
             schedule,
             initial,
-            self._remove_fade(frame, schedule.size),
+            to_tensor(resize(frame.source.image, schedule.size)),
             UpdateMasks(*(to_tensor(mask) for mask in masks)),
             frame.blend,
             sub_progress(partial(self._report, frame), 0, 1, pass_image=False),
@@ -92,11 +92,6 @@ class FrameOptimizer:
             # New pixels take their colours from the pixels around them, to match a painting.
             image = stylizer.stylize_new_pixels(*arguments, inpaint=frame.shot.is_painted)
         return self._to_stylization(image, frame, warped.image.dtype)
-
-    def _remove_fade(self, frame: FrameAnalysis, size: Size) -> torch.Tensor:
-        """Returns the active area of a frame at full brightness, (1, 3, *size) in [0, 1]."""
-        image = resize(frame.source.image[frame.shot.active_area], size)
-        return (to_tensor(image) / frame.brightness).clamp(0, 1)
 
     def _to_stylization(
         self, image: torch.Tensor, frame: FrameAnalysis, dtype: npt.DTypeLike
@@ -131,5 +126,5 @@ class FrameOptimizer:
 
 
 def _render_preview(frame: FrameAnalysis, image: torch.Tensor) -> ImageArray:
-    """Converts an image under optimisation to an 8-bit output frame, with bars and fade."""
-    return to_uint8(frame.restore(resize(to_array(image), frame.size)))
+    """Converts an image under optimisation to an 8-bit output frame, with bars and light."""
+    return to_uint8(frame.source.restore(resize(to_array(image), frame.size)))

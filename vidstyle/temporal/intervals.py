@@ -6,8 +6,6 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple
 
-import numpy as np
-
 from vidstyle.temporal.analysis import FrameAnalysis
 
 END_BLEND_FRAMES = 12
@@ -31,12 +29,12 @@ class Interval(NamedTuple):
         if self.frames[-1].given_keyframe is None:
             return [frame for frame in self.frames if frame.has_changed]
         # Repeated frames must blend towards the given keyframe too, or a static shot would jump.
-        return [frame for frame in self.frames if frame.opacity]
+        return [frame for frame in self.frames if not frame.source.is_black]
 
 
 def split_into_intervals(
     analyses: Iterator[FrameAnalysis],
-    is_first: bool,
+    first_keyframe: int | None,
     max_length: int,
     lookahead: int,
     has_given_end: bool,
@@ -44,11 +42,11 @@ def split_into_intervals(
     """Groups the frames of a shot into keyframe intervals, and yields each interval's frames.
 
     The last frame of an interval is its keyframe. An interval ends at the next user keyframe within
-    `lookahead` frames, or else after `max_length` frames. Without a user keyframe, the first
-    interval of a shot ends at the earliest frame with the least fade, usually the very first frame.
+    `lookahead` frames, or else after `max_length` frames.
 
     Args:
-        is_first: whether `analyses` start the shot, so that no keyframe precedes them.
+        first_keyframe: the `Frame.index` up to which the first interval should reach, usually the
+            index of the very first frame. None if a keyframe precedes `analyses`.
         max_length: the regular number of frames per interval. An interval that ends in a user
             keyframe or an `EndKeyframe` can be longer.
         lookahead: the number of frames to search for a user keyframe; at least `max_length`.
@@ -61,16 +59,16 @@ def split_into_intervals(
         is_user_keyframe = [frame.given_keyframe is not None for frame in pending[:lookahead]]
         if any(is_user_keyframe):
             length = 1 + is_user_keyframe.index(True)
-        elif is_first:  # a fade-in takes its strokes from the frame at which the fade ends
-            gains = [frame.opacity * frame.dimming for frame in pending[:max_length]]
-            length = 1 + int(np.argmax(gains))
+        elif first_keyframe is not None:
+            length = sum(frame.source.index <= first_keyframe for frame in pending[:max_length])
+            length = max(length, 1)
         else:
             length = min(max_length, len(pending))
         last_free = len(pending) - END_BLEND_FRAMES
-        if has_given_end and is_first:
+        if has_given_end and first_keyframe is not None:
             length = min(length, len(pending) - 1)
         elif has_given_end and length > last_free and not any(is_user_keyframe):
             length = last_free if last_free > 0 else len(pending)
         yield pending[:length]
-        is_first = False
+        first_keyframe = None
         pending = pending[length:]

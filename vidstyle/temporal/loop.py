@@ -17,7 +17,7 @@ usually `--keyframe-interval` frames. For each interval (`stylize_interval`):
 
 `--temporal-weight` scales both the temporal loss and the previous frame's weight in the blend.
 
-`temporal.driver` calls this module for each interval. The driver removes letterbox bars, fades,
+`temporal.driver` calls this module for each interval. The driver removes letterbox bars, the light,
 black frames and repeated frames beforehand, and puts them back afterwards. The step counts and loss
 weights are in `nst.schedule`, and the method without keyframes is in `temporal.ruder`.
 
@@ -138,7 +138,7 @@ def approach_keyframe(
     """Stylizes an interval whose last frame is independent of the earlier frames.
 
     The last frame is either a given keyframe (hand-painted, or the start of a loop or of the next
-    segment), or the shot's first frame at full brightness, which is stylized like a still image.
+    segment), or the shot's first clear frame, which is stylized like a still image.
     That keyframe is shown unblended. The frames before it blend towards it, by `stylize_frame`.
 
     Args:

@@ -53,8 +53,8 @@ class Stylization(NamedTuple):
     """
 
     image: npt.NDArray[Any]
-    """The stylized image without the frame's fade, (H, W, 3) RGB in [0, 255]. The dtype is uint8,
-    or float32 for more precision."""
+    """The stylized scene, (H, W, 3) RGB in [0, 255]. The dtype is uint8, or float32 for more
+    precision."""
     detail: npt.NDArray[Any]
     """High-pass filtered luma of the content that the image depicts, (H, W). The values are encoded
     as in `Detail`, but have the image's dtype."""
@@ -112,7 +112,7 @@ class Stylization(NamedTuple):
         return self._replace(image=self.render(content))
 
     def render(self, content: FrameContent) -> npt.NDArray[Any]:
-        """Returns the image to show for a frame, (H, W, 3) in [0, 255], still without the fade.
+        """Returns the stylized scene to show for a frame, (H, W, 3) in [0, 255].
 
         The strokes get back the contrast that warping has removed. Then the colour difference
         between the frame and the depicted content is added, and outdated detail is replaced.
