@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -26,15 +26,10 @@ def write_frames(
     path: Path, frames: Iterable[Frame], info: MediaInfo, encode: EncodeSettings
 ) -> None:
     """Writes frames to a video, an image or an image sequence, as a job of one chunk does."""
-    times = []
-
-    def record_times() -> Iterator[Frame]:
-        for frame in frames:
-            times.append(frame.time)
-            yield frame
-
+    frames = [*frames]
+    times = [frame.time for frame in frames]
     with TemporaryDirectory() as directory:
-        files = write_chunk(Path(directory), path.stem, path, record_times(), info, encode)
+        files = write_chunk(Path(directory), path.stem, path, frames.copy, times, info, encode)
         join_chunks(path, files, times, info)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 import subprocess
 from fractions import Fraction
+from functools import partial
 from itertools import accumulate, islice
 from pathlib import Path
 from typing import Any
@@ -56,7 +57,15 @@ def convert_in_chunks(source: Path, output: Path, *settings: dict[str, Any]) -> 
         directory = output.with_name(f"chunk{number}")
         directory.mkdir()
         encode = EncodeSettings(**settings[number % len(settings)])
-        files += write_chunk(directory, "a", output, islice(frames, length), opened.info, encode)
+        files += write_chunk(
+            directory,
+            "a",
+            output,
+            partial(islice, frames, length),
+            opened.times,
+            opened.info,
+            encode,
+        )
     join_chunks(output, files, opened.times, opened.info)
     return output
 

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Iterator
 from fractions import Fraction
 from pathlib import Path
 from typing import Any
 
 import av
+import cv2
 import numpy as np
 import pytest
 
@@ -17,6 +19,7 @@ from tests.media.helpers import convert, matches_frame, mean_abs_error, read, wr
 from tests.scenes import procedural_image
 from vidstyle.config.settings import EncodeSettings, RunSettings
 from vidstyle.errors import MediaError, UsageError
+from vidstyle.media.animation import write_animation
 from vidstyle.media.encode import (
     check_no_overlap,
     check_output,
@@ -205,6 +208,50 @@ def test_animation_keeps_still_pixels_and_stores_them_once(tmp_path: Path, suffi
     assert np.abs(decoded[-1, 6:8, 6:8] - (250, 220, 30)).max() < 25
     assert np.abs(decoded - images).mean() < 5
     assert path.stat().st_size < 4 * write(tmp_path / f"b{suffix}", images[:1]).stat().st_size
+
+
+def film_motion(kind: str) -> list[np.ndarray]:
+    """Returns a slow fade to black, a slow pan or a still scene."""
+    image = procedural_image(72, 160)
+    if kind == "fade":
+        return [np.uint8(gain * image) for gain in np.linspace(1, 0, 72)]
+    if kind == "pan":
+        shifts = (np.array([[1, 0, -0.1 * number], [0, 1, 0]]) for number in range(48))
+        return [cv2.warpAffine(image, shift, (127, 71)) for shift in shifts]
+    return paint_still_scene()
+
+
+@pytest.mark.parametrize("kind", ["fade", "pan", "still"])
+@pytest.mark.parametrize("suffix", [".gif", ".webp", ".apng"])
+def test_every_frame_of_an_animation_is_right(tmp_path: Path, suffix: str, kind: str) -> None:
+    images = film_motion(kind)
+    decoded = read(write(tmp_path / f"a{suffix}", images))
+    for frame, image in zip(decoded, images, strict=True):
+        errors = np.abs(frame.rgb.astype(int) - image).mean(axis=2)
+        assert (errors > 20).mean() <= 0.02
+        assert frame.alpha is None
+    if kind == "fade":
+        assert decoded[-1].rgb.max() <= 8
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="reads the resident size from /proc")
+@pytest.mark.parametrize("suffix", [".gif", ".webp", ".apng"])
+def test_memory_does_not_grow_with_an_animation(tmp_path: Path, suffix: str) -> None:
+    image = np.zeros((480, 640, 3), np.uint8)
+    info = MediaInfo(tmp_path, "frames", 640, 480, Fraction(25), 100, Fraction(4))
+    sizes = []
+
+    def read_frames() -> Iterator[Frame]:
+        for index in range(100):
+            pages = Path("/proc/self/statm").read_text().split()[1]
+            sizes.append(int(pages) * os.sysconf("SC_PAGE_SIZE"))
+            yield Frame(index, Fraction(index, 25), image + index)
+
+    write_animation(
+        tmp_path / f"a{suffix}", read_frames, [Fraction(index, 25) for index in range(100)], info
+    )
+    assert max(sizes) - sizes[10] < 20 * image.nbytes
 
 
 @pytest.mark.parametrize("suffix", [".gif", ".webp", ".apng"])

@@ -1,14 +1,17 @@
-"""Writes animated GIF, WebP and PNG files, which store only what changes from frame to frame."""
+"""Writes animated GIF, WebP and PNG files frame by frame, with FFmpeg's encoders."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import struct
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from fractions import Fraction
-from itertools import pairwise
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
 import av
+import numpy as np
 from av.filter import Graph
 from PIL import Image
 
@@ -17,62 +20,112 @@ from vidstyle.types import Frame, MediaInfo, to_uint8
 
 _TICK_SECONDS = Fraction(1, 100)
 """Unit of the delays between the frames of a GIF, which the other formats share here."""
-_TRANSPARENT_INDEX = 255
-"""The entry that FFmpeg reserves in a palette for transparent pixels."""
 _MIN_DELAY_TICKS = 2
 """Shortest delay between two frames. Browsers slow down frames that are shorter."""
+_FORMATS = {
+    ".gif": ("gif", "pal8", "pal8"),
+    ".webp": ("libwebp", "yuv420p", "bgra"),
+    ".apng": ("apng", "rgb24", "rgba"),
+}
+"""Suffix → FFmpeg's encoder, and the encoder's pixel formats without and with transparency."""
+_WEBP_HEADER_BYTES = 12
+"""Length of the RIFF header that precedes the chunks of a WebP file."""
+_WEBP_FLAGS_OFFSET = 15
+"""Position of the flags in the payload of an ANMF chunk, which holds one frame of a WebP file."""
+_WEBP_NO_BLENDING = b"\x02"
+"""Flags of an ANMF chunk whose frame replaces the frame before, transparent pixels included."""
 
 
-def write_animation(path: Path, frames: Iterable[Frame], info: MediaInfo) -> None:
+def write_animation(
+    path: Path,
+    read_frames: Callable[[], Iterable[Frame]],
+    times: Sequence[Fraction],
+    info: MediaInfo,
+) -> None:
     """Writes a looping GIF, WebP or APNG. Above 50 frames per second, frames are dropped.
 
+    Memory use does not grow with the number of frames.
+
     Args:
+        read_frames: a function that returns all frames. A GIF calls the function twice, since the
+            palette comes first.
+        times: the presentation time of each frame, in seconds.
         info: the properties of the source, with `has_alpha` set if any frame has alpha.
 
     Raises:
         MediaError: the file cannot be written.
     """
-    images = []
-    ticks: list[int] = []
-    for frame in frames:
-        tick = round((frame.time - info.start) / _TICK_SECONDS)
-        if not ticks or tick >= ticks[-1] + _MIN_DELAY_TICKS:
-            images.append(Image.fromarray(to_uint8(stack_alpha(frame))))
-            ticks.append(tick)
-    ticks.append(max(round(info.duration / _TICK_SECONDS), ticks[-1] + _MIN_DELAY_TICKS))
-    # With transparency, no frame may build on the frame before, which would show through.
-    options: dict[str, Any] = {"quality": 90, "kmax": int(info.has_alpha)}
-    if path.suffix.lower() == ".gif":
-        images = _quantize(images)
-        options = {"transparency": _TRANSPARENT_INDEX, "disposal": 2 if info.has_alpha else 1}
-        options["optimize"] = not info.has_alpha
-    durations_ms = [10 * (stop - start) for start, stop in pairwise(ticks)]
+    ticks: dict[int, int] = {}  # by the position of each frame that is shown
+    last_tick = -_MIN_DELAY_TICKS
+    for position, time in enumerate(times):
+        tick = round((time - info.start) / _TICK_SECONDS)
+        if tick >= last_tick + _MIN_DELAY_TICKS:
+            ticks[position] = last_tick = tick
+    last_delay = max(round(info.duration / _TICK_SECONDS) - last_tick, _MIN_DELAY_TICKS)
+    codec, *pix_fmts = _FORMATS[path.suffix.lower()]
+
+    def read_video_frames() -> Iterator[av.VideoFrame]:
+        for position, frame in enumerate(read_frames()):
+            if position in ticks:
+                pixels: Any = np.array(
+                    Image.fromarray(to_uint8(stack_alpha(frame))).convert("RGBA")
+                )
+                if codec == "gif" and info.has_alpha and pixels[..., 3].min() >= 128:
+                    pixels[0, 0, 3] = 0  # FFmpeg would let an opaque frame show through the next
+                video_frame = av.VideoFrame.from_ndarray(pixels, "rgba")
+                video_frame.pts, video_frame.time_base = ticks[position], _TICK_SECONDS
+                yield video_frame
+
+    # Only what is exactly unchanged may be left out: tolerated changes would add up in a fade.
+    options = {"quality": "90", "cr_threshold": "1", "cr_size": "8", "pred": "paeth"}
+    if info.has_alpha:  # the frame before would show through
+        options |= {"cr_threshold": "0", "gifflags": "0"}
+    muxer_options = {"loop": "0"}
+    if codec == "apng":
+        muxer_options = {"plays": "0", "final_delay": str(last_delay * _TICK_SECONDS)}
+    frames = _quantize(read_video_frames, info) if codec == "gif" else read_video_frames()
     with atomic_write(path) as temporary:
-        first, *others = images
-        first.save(
-            temporary, save_all=True, append_images=others, duration=durations_ms, loop=0, **options
-        )
+        with av.open(f"file:{temporary}", "w", container_options=muxer_options) as container:
+            stream: Any = container.add_stream(codec, options=options, time_base=_TICK_SECONDS)
+            stream.height, stream.width = info.size
+            stream.pix_fmt = pix_fmts[info.has_alpha]
+            for frame in chain(frames, [None]):  # None flushes
+                for packet in stream.encode(frame):
+                    packet.duration = last_delay  # the timestamps give all other delays
+                    container.mux(packet)
+        if codec == "libwebp" and info.has_alpha:
+            _disable_webp_blending(temporary)
 
 
-def _quantize(images: list[Image.Image]) -> list[Image.Image]:
-    """Maps frames to one palette, without dithering, so that still pixels stay still."""
+def _quantize(
+    read_frames: Callable[[], Iterable[av.VideoFrame]], info: MediaInfo
+) -> Iterator[av.VideoFrame]:
+    """Maps RGBA frames to one palette, without dithering, so that still pixels stay still."""
     graph = Graph()
-    width, height = images[0].size
-    source = graph.add_buffer(None, width, height, av.VideoFormat("rgba"), None, _TICK_SECONDS)
-    split, generator = graph.add("split"), graph.add("palettegen")
-    mapper = graph.add("paletteuse", "dither=none")
-    graph.link_nodes(source, split, mapper, graph.add("buffersink"))
-    split.link_to(generator, output_idx=1)
+    geometry = None, info.width, info.height, av.VideoFormat("rgba"), None, _TICK_SECONDS
+    samples, source = graph.add_buffer(*geometry), graph.add_buffer(*geometry)
+    generator, mapper = graph.add("palettegen"), graph.add("paletteuse", "dither=none")
+    samples.link_to(generator)
     generator.link_to(mapper, input_idx=1)
-    graph.configure()
-    for index, image in enumerate(images):
-        frame = av.VideoFrame.from_bytes(image.convert("RGBA").tobytes(), width, height)
-        frame.pts = index
-        graph.push(frame)
-    graph.push(None)
-    quantized = []
-    for _ in images:
-        indices, argb_palette = graph.vpull().to_ndarray()
-        quantized.append(Image.fromarray(indices))
-        quantized[-1].putpalette(argb_palette[:, 1:].tobytes())
-    return quantized
+    graph.link_nodes(source, mapper, graph.add("buffersink")).configure()
+    for frame in read_frames():
+        samples.push(frame)
+        with suppress(av.BlockingIOError):  # pulling makes the filter consume the frame
+            graph.vpull()
+    samples.push(None)
+    for frame in read_frames():
+        source.push(frame)
+        yield graph.vpull()
+
+
+def _disable_webp_blending(path: Path) -> None:
+    """Makes each frame of an animated WebP replace the frame before, which FFmpeg cannot do."""
+    with path.open("r+b") as file:
+        file.seek(_WEBP_HEADER_BYTES)
+        while header := file.read(8):
+            name, size = struct.unpack("<4sI", header)
+            payload = file.tell()
+            if name == b"ANMF":
+                file.seek(payload + _WEBP_FLAGS_OFFSET)
+                file.write(_WEBP_NO_BLENDING)
+            file.seek(payload + size)

@@ -11,7 +11,7 @@ import errno
 import logging
 import os
 import shutil
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from fractions import Fraction
@@ -221,7 +221,8 @@ def write_chunk(
     directory: Path,
     stem: str,
     output: Path,
-    frames: Iterable[Frame],
+    read_frames: Callable[[], Iterable[Frame]],
+    times: Sequence[Fraction],
     info: MediaInfo,
     encode: EncodeSettings,
 ) -> list[Path]:
@@ -233,7 +234,9 @@ def write_chunk(
         directory: an empty directory, which receives the files.
         stem: the name of the chunk's file without a suffix. Not used for an image sequence, whose
             frames get their final names.
-        frames: the frames of the chunk, at the size given in `info`.
+        read_frames: a function that returns the chunk's frames, at the size given in `info`. Only
+            a GIF calls the function twice.
+        times: the presentation time of each frame of the whole source, in seconds.
         info: the properties of the whole source.
 
     Returns:
@@ -245,16 +248,16 @@ def write_chunk(
     kind = output_kind(output)
     file = directory / f"{stem}{output.suffix}"
     if kind == "frames":
-        write_sequence_chunk(directory, output, frames, info)
+        write_sequence_chunk(directory, output, read_frames(), info)
     elif kind == "image" and info.frames > 1:
-        write_animation(file, frames, info)
+        write_animation(file, read_frames, times, info)
     elif kind == "image":
-        (frame,) = frames
+        (frame,) = read_frames()
         metadata = read_metadata(info.path) if info.kind == "image" else {}
         write_image(file, stack_alpha(frame), **metadata)
     else:
         with atomic_write(file) as temporary:
-            encode_video_chunk(temporary, output, frames, info, encode)
+            encode_video_chunk(temporary, output, read_frames(), info, encode)
     return sorted(directory.iterdir())
 
 

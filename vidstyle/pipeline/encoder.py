@@ -145,7 +145,10 @@ class ChunkEncoder:
                 yield frame
 
         job, info = self._inputs.job, self._inputs.output_info
-        return write_chunk(directory, stem, job.output, report_frames(), info, job.settings.encode)
+        times = self._inputs.source.times
+        return write_chunk(
+            directory, stem, job.output, report_frames, times, info, job.settings.encode
+        )
 
     @cached_property
     def _schedule(self) -> StyleSchedule:
