@@ -42,19 +42,42 @@ def create_job(source, **sections):
 @pytest.mark.parametrize("kind", ["video", "directory"])
 @pytest.mark.parametrize("timing", TIMINGS)
 def test_mask_stays_on_its_object(timing, kind, run, tmp_path, caplog):
-    """The masks have 30 frames per second: right by the clock, or one for each frame."""
+    """A directory has one mask for each frame. A video may instead be right by the clock."""
     masks = tmp_path / "masks.mkv"
     if kind == "video":
         make_clip(masks, [*map(draw_bar, range(COUNT))], rate=30, **LOSSLESS)
     else:
         masks.mkdir()
-        for number in range(COUNT):
-            write_png(masks / f"{number}.png", draw_bar(number))
+        for index, number in enumerate(TIMINGS[timing]):
+            write_png(masks / f"{index}.png", draw_bar(number))
     inputs = JobInputs(create_job(record(tmp_path, timing), mask={"paths": [str(masks)]}, run=run))
     for frame in inputs.source.frames():
         mask = inputs.schedule.at(frame).masks[0, 0].numpy()
         np.testing.assert_array_equal(mask > 0.5, frame.rgb[..., 1] > 127)
     assert not caplog.messages
+
+
+@pytest.mark.parametrize(
+    ("run", "masked", "spare"),
+    [
+        ({}, np.s_[:], 1),
+        ({"start": "7f"}, np.s_[:], 1),
+        ({"end": "30f"}, np.s_[:30], 0),
+        ({"end": "30f"}, np.s_[:31], 1),
+        ({"start": "7f", "end": "30f"}, np.s_[7:30], 0),
+    ],
+    ids=str,
+)
+@pytest.mark.parametrize("timing", TIMINGS)
+def test_directory_of_masks_is_paired_by_number(timing, run, masked, spare, tmp_path, caplog):
+    (masks := tmp_path / "masks").mkdir()
+    for index, number in enumerate([*TIMINGS[timing], COUNT][masked]):
+        write_png(masks / f"{index}.png", draw_bar(number))
+    inputs = JobInputs(create_job(record(tmp_path, timing), mask={"paths": [str(masks)]}, run=run))
+    for frame in inputs.source.frames():
+        mask = inputs.schedule.at(frame).masks[0, 0].numpy()
+        np.testing.assert_array_equal(mask > 0.5, frame.rgb[..., 1] > 127)
+    assert ["pairing them by number" in message for message in caplog.messages] == [True] * spare
 
 
 @pytest.mark.parametrize("run", SELECTIONS, ids=str)

@@ -120,7 +120,16 @@ class MaskSequence:
         self._size = source.info.size
         num_masks = self._source.info.frames
         uncovered = sum(index >= num_masks for index in self._mask_indices)
-        if num_masks > 1 and uncovered > 1:
+        counts = len(source.input_names()), source.info.frames
+        if self._source.info.kind == "frames" and num_masks not in (1, *counts):
+            logger.warning(
+                "--mask: %s has %d images, but the input has %d frames, of which %d are stylized; "
+                "pairing them by number from the input's first frame",
+                path,
+                num_masks,
+                *counts,
+            )
+        elif num_masks > 1 and uncovered > 1:
             logger.warning(
                 "--mask: %s ends %d frames before the input; repeating the last mask",
                 path,

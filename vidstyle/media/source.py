@@ -8,9 +8,7 @@ from collections.abc import Iterable, Iterator
 from copy import copy
 from dataclasses import replace
 from fractions import Fraction
-from operator import sub
 from pathlib import Path
-from statistics import median_low
 from typing import Any
 
 import cv2
@@ -181,16 +179,17 @@ class Source:
     def match_frames(self, other: Source) -> list[int]:
         """Returns, for each selected frame, the number of the frame of `other` that belongs to it.
 
-        Frames are matched by number if both whole inputs have equally many frames. Otherwise they
-        are matched by the time since the first frame, and an image sequence counts as having the
-        usual frame rate of this input. A number past the end means that `other` has ended.
+        Frames are matched by number, unless `other` is a video with another number of frames than
+        this whole input. Such a video is matched by the time since the first frame. Images that are
+        as many as the selected frames belong to the selected frames. A number past the end means
+        that `other` has ended.
         """
         times, other_times = self._reader.times, other._reader.times
         if len(times) == len(other_times):
             return self.numbers
         if other.info.kind != "video":
-            duration = median_low(map(sub, times[1:], times))
-            other_times = [number * duration for number in range(len(other_times))]
+            count = self.info.frames
+            return [*range(count)] if other.info.frames == count else self.numbers
         # A quarter of a frame tolerates the jitter of timestamps.
         offset = other_times[0] - times[0] + 1 / (4 * max(self._reader.rate, other.info.rate))
         return [bisect_right(other_times, times[number] + offset) - 1 for number in self.numbers]
