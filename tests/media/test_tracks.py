@@ -239,18 +239,53 @@ def test_bitmap_subtitle_on_screen_at_the_start_is_kept(tmp_path: Path) -> None:
     assert not read_packets(convert(original, tmp_path / "b.mkv", start="0.8"), "subtitle")
 
 
-def make_audio_clip(path: Path, layout: str) -> Path:
-    """Writes 12 frames with silent AC-3 audio."""
+def make_audio_clip(path: Path, layout: str, codec: str = "ac3", rate: int = 48000) -> Path:
+    """Writes 25 frames with a second of a tone at 1000 Hz."""
     with av.open(str(path), "w") as container:
-        video = container.add_stream("libx264", rate=25, width=64, height=48)
-        audio = container.add_stream("ac3", rate=48000, layout=layout)
-        silence = np.zeros((audio.channels, 23040), np.float32)
-        sound = av.AudioFrame.from_ndarray(silence, format="fltp", layout=layout)
-        sound.sample_rate, sound.pts = 48000, 0
-        for number in range(12):
+        video = container.add_stream("libx264", rate=25, width=64, height=48, options={"bf": "0"})
+        audio = container.add_stream(codec, rate=rate, layout=layout)
+        tone = 0.2 * np.sin(2000 * np.pi * np.arange(rate, dtype=np.float32) / rate)
+        sound = av.AudioFrame.from_ndarray(np.tile(tone, (audio.channels, 1)), "fltp", layout)
+        sound.sample_rate, sound.pts = rate, 0
+        for number in range(25):
             container.mux(video.encode(av.VideoFrame.from_ndarray(moving(number))))
         container.mux([*video.encode(None), *audio.encode(sound), *audio.encode(None)])
     return path
+
+
+@pytest.mark.parametrize("run", [{}, {"start": "0.5"}, {"start": "1.2", "end": "1.9"}], ids=str)
+@pytest.mark.parametrize(
+    ("codec", "layout", "rate", "suffix"),
+    [
+        ("aac", "5.1", 48000, ".mp4"),
+        ("aac", "stereo", 32000, ".mkv"),
+        ("ac3", "5.1", 44100, ".mp4"),
+        ("mp2", "mono", 32000, ".mkv"),
+    ],
+)
+def test_audio_that_changes_midway_keeps_its_length_and_pitch(
+    tmp_path: Path, codec: str, layout: str, rate: int, suffix: str, run: dict[str, str]
+) -> None:
+    first = make_audio_clip(tmp_path / "first.ts", "stereo", codec)
+    second = make_audio_clip(tmp_path / "second.ts", layout, codec, rate)
+    (tmp_path / "in.ts").write_bytes(b"".join(part.read_bytes() for part in (first, second, first)))
+    output = convert(tmp_path / "in.ts", tmp_path / f"a{suffix}", **run)
+    with av.open(str(output)) as container:
+        frames = [*container.decode(audio=0)]
+    ((channels, rate),) = {(frame.layout.nb_channels, frame.sample_rate) for frame in frames}
+    assert channels >= (6 if layout == "5.1" else 1)
+    sound = np.concatenate([frame.to_ndarray()[0] for frame in frames])
+    seconds = float(run.get("end", 3)) - float(run.get("start", 0))
+    assert len(sound) / rate == pytest.approx(seconds, abs=0.15)
+    for part in np.array_split(sound, 4):
+        pitch = np.abs(np.fft.rfft(part)).argmax() * rate / len(part)
+        assert pitch == pytest.approx(1000, abs=10)
+
+
+def test_audio_that_changes_only_after_the_range_is_copied(tmp_path: Path) -> None:
+    parts = [make_audio_clip(tmp_path / f"{layout}.ts", layout) for layout in ("stereo", "5.1")]
+    (tmp_path / "in.ts").write_bytes(b"".join(part.read_bytes() for part in parts))
+    assert audio_summary(convert(tmp_path / "in.ts", tmp_path / "a.mp4", end="0.8"))[0] == "ac3"
 
 
 def test_transcoded_audio_keeps_its_channels_when_a_broadcast_switches(tmp_path: Path) -> None:
@@ -258,7 +293,7 @@ def test_transcoded_audio_keeps_its_channels_when_a_broadcast_switches(tmp_path:
     with av.open(str(convert(parts[0], tmp_path / "a.webm"))) as output:
         assert output.streams.audio[0].channels == 6
     (tmp_path / "in.ts").write_bytes(b"".join(part.read_bytes() for part in parts))
-    assert audio_summary(convert(tmp_path / "in.ts", tmp_path / "b.webm"))[2] > 0.9
+    assert audio_summary(convert(tmp_path / "in.ts", tmp_path / "b.webm"))[2] > 1.9
 
 
 def test_concatenated_recordings_play_one_after_the_other(

@@ -1,7 +1,8 @@
 """Copying of audio, subtitles, attachments, chapters and tags from a source video to the output.
 
 If the output container does not support a codec, audio is transcoded and other streams are
-dropped. `lost_tracks` names everything that `mux_with_tracks` does not copy.
+dropped. Audio whose channels or sample rate change is transcoded too. `lost_tracks` names
+everything that `mux_with_tracks` does not copy.
 """
 
 from __future__ import annotations
@@ -104,8 +105,8 @@ def lost_tracks(
             continue
         if container is None or not _is_kept(stream, container):
             yield "other video tracks" if stream.type == "video" else f"{stream.type} tracks"
-        elif _is_transcoded(stream, container) and stream.channels not in _LAYOUTS:
-            yield "audio channels"
+    if container and {*_plan_transcoding(container, info).values()} - _LAYOUTS.keys():
+        yield "audio channels"
     if container is None and _chapters(source, info):
         yield "chapters"
     if _timecode(source) and not (container and _has_same_clock(info)):
@@ -138,9 +139,30 @@ def _is_kept(stream: Any, container: str) -> bool:
     return stream.type == "subtitle" and stream.codec_context.name in _playable_codecs(container)
 
 
-def _is_transcoded(stream: Stream, container: str) -> bool:
-    """Returns whether a stream is audio whose codec is not playable in this container format."""
-    return stream.type == "audio" and stream.codec_context.name not in _playable_codecs(container)
+def _plan_transcoding(container: str, info: MediaInfo) -> dict[int, int]:
+    """Returns the largest channel count of each audio stream to transcode, by stream index.
+
+    A stream is transcoded if its codec is not playable in the container format, or if the stream's
+    header does not describe all of the selected range: a container holds only one configuration.
+    """
+
+    def describe(codec: Any) -> tuple[int, int, str | None]:
+        return codec.channels, codec.sample_rate, codec.profile
+
+    with open_video(info.path) as (source, _):
+        streams = [stream for stream in source.streams.audio if _is_kept(stream, container)]
+        declared = {stream: describe(stream.codec_context) for stream in streams}
+        found = defaultdict(set)
+        for packet in _demux_audio(source, streams, info):
+            with suppress(av.FFmpegError):  # a damaged packet has no configuration
+                packet.decode()
+                found[packet.stream].add(describe(packet.stream.codec_context))
+        playable = _playable_codecs(container)
+        return {
+            stream.index: max(channels for channels, *_ in found[stream] or [header])
+            for stream, header in declared.items()
+            if stream.codec_context.name not in playable or found[stream] - {header}
+        }
 
 
 @cache
@@ -234,10 +256,11 @@ def mux_with_tracks(
         info: the properties of the selected range of the source.
     """
     skipped: Counter[str] = Counter()
+    channels = _plan_transcoding(output.format.name, info)
     with open_video(info.path) as (source, video):
         _copy_metadata(source, video, output, info)
         tracks = {
-            stream.index: _add_track(output, stream)
+            stream.index: _add_track(output, stream, channels.get(stream.index))
             for stream in source.streams
             if _is_kept(stream, output.format.name)
         }
@@ -257,12 +280,16 @@ def mux_with_tracks(
         )
 
 
-def _add_track(output: OutputContainer, stream: Any) -> Any:
-    """Adds and returns the output stream into which a source stream is copied or transcoded."""
+def _add_track(output: OutputContainer, stream: Any, channels: int | None) -> Any:
+    """Adds and returns the output stream into which a source stream is copied or transcoded.
+
+    Args:
+        channels: the number of audio channels to transcode, or None to copy the stream.
+    """
     track: Any
-    if _is_transcoded(stream, output.format.name):
+    if channels:
         encoder = "libopus" if output.format.name == "webm" else "aac"
-        layout = _LAYOUTS.get(stream.channels, "stereo")
+        layout = _LAYOUTS.get(channels, "stereo")
         track = output.add_stream(encoder, rate=48000, layout=layout)
     else:
         track = output.add_stream_from_template(stream, opaque=True)
@@ -282,6 +309,17 @@ def _demux_until_end(
     return demux_packets(source, streams, info.start, end) if streams else []
 
 
+def _demux_audio(
+    source: InputContainer, streams: Sequence[Stream], info: MediaInfo
+) -> Iterator[av.Packet[Any]]:
+    """Yields the packets of audio streams in the selected range, with the decoder's pre-roll."""
+    index = index_video(info.path)
+    index.seek(source, info.start - index.interleave_delta)
+    for packet in _demux_until_end(source, streams, info):
+        if -_AUDIO_PRIMING_SECONDS <= decode_time(packet) < info.duration:
+            yield packet
+
+
 def _audio_packets(
     tracks: Mapping[int, Any], info: MediaInfo, skipped: Counter[str]
 ) -> Iterator[av.Packet[Any]]:
@@ -292,11 +330,7 @@ def _audio_packets(
     resamplers: dict[tuple[Any, ...], av.AudioResampler] = {}
     with open_video(info.path) as (source, _):
         streams = [stream for stream in source.streams.audio if stream.index in tracks]
-        index = index_video(info.path)
-        index.seek(source, info.start - index.interleave_delta)
-        for packet in _demux_until_end(source, streams, info):
-            if not -_AUDIO_PRIMING_SECONDS <= decode_time(packet) < info.duration:
-                continue
+        for packet in _demux_audio(source, streams, info):
             _clip_end(packet, info.duration)
             track = tracks[packet.stream.index]
             if not track.codec_context.is_encoder:
@@ -313,7 +347,11 @@ def _audio_packets(
                 key = track.index, frame.format.name, frame.layout.name, frame.sample_rate
                 if key not in resamplers:
                     resamplers[key] = av.AudioResampler(track.format, track.layout, track.rate)
+                resampled: Any
                 for resampled in resamplers[key].resample(frame):
+                    # The encoder would take the first frame's time base for all frames.
+                    resampled.pts = round(resampled.time * track.rate)
+                    resampled.time_base = Fraction(1, track.rate)
                     yield from track.encode(resampled)
         for stream in streams:
             if tracks[stream.index].codec_context.is_encoder:
