@@ -75,7 +75,7 @@ from vidstyle.temporal.composite import composite
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.driver import stylize_shot
 from vidstyle.temporal.style_schedule import StyleSchedule
-from vidstyle.tracking.named import track_named
+from vidstyle.tracking.named import track_selection
 from vidstyle.tracking.segment import matte
 from vidstyle.types import (
     FloatArray,
@@ -439,7 +439,7 @@ class Stylizer:
     def _select_by_name(self, frames: Iterator[Frame], mattes: dict[int, Mask]) -> Iterator[Frame]:
         """Yields each frame, once the matte of the selected classes is in `mattes` by index."""
         names, is_found = self._settings.mask.names, False
-        for frame, mask in track_named(frames, names, self._device):
+        for frame, mask in track_selection(frames, names, self._device):
             mattes[frame.index] = matte(frame.rgb, mask)
             is_found |= bool(mask.any())
             yield frame

@@ -116,14 +116,14 @@ def test_job_interrupted_before_its_first_frame_does_not_track_again(
         settings = fast_settings(mask={"select": [point], "invert": True})
         with pytest.raises(KeyboardInterrupt):
             stylize(*arguments, settings, progress=Interrupt())
-    monkeypatch.delattr("vidstyle.pipeline.masks.track")
+    monkeypatch.delattr("vidstyle.tracking.named.track")
     change = np.abs(read_stack(stylize(*arguments, settings)) - read_stack(video))[1].mean(axis=2)
     assert np.median(change[SCENE.on_disc(1)]) == 0
     assert np.median(change[~SCENE.on_disc(1)]) > 2
 
 
 @pytest.mark.slow
-def test_interrupted_tracking_continues_from_the_last_mask(tmp_path: Path) -> None:
+def test_interrupted_tracking_keeps_its_masks(tmp_path: Path) -> None:
     class Interrupt(Progress):
         def stage(self, name: str, fraction: float = 0.0) -> None:
             if fraction >= 0.4:

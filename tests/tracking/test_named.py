@@ -8,6 +8,7 @@ import gc
 from fractions import Fraction
 from itertools import islice
 from pathlib import Path
+from unittest.mock import patch
 
 import numpy as np
 import pytest
@@ -16,10 +17,9 @@ from PIL import Image
 
 from benchmarks.styles import SAMPLES
 from tests.clips import make_clip, read_frames
-from tests.pipeline.helpers import fast_settings, make_style, read_stack, write_png
+from tests.pipeline.helpers import fast_settings, make_style, read_files, read_stack, write_png
 from tests.temporal.test_stylizer import random_blocks
 from vidstyle import (
-    BatchError,
     Settings,
     Stylizer,
     UsageError,
@@ -31,7 +31,7 @@ from vidstyle import (
 from vidstyle.config.classes import CLASS_NAMES
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.masks import track_masks, tracked_masks_path
+from vidstyle.pipeline.masks import MaskDirectory, track_masks, tracked_masks_path
 from vidstyle.progress import Progress
 from vidstyle.tracking import detect, named
 from vidstyle.tracking.segment import fill_speckles, iou
@@ -39,6 +39,7 @@ from vidstyle.types import Frame
 
 CPU = torch.device("cpu")
 COLORS = {"ann": (255, 0, 0), "bob": (0, 255, 0), "lorry": (0, 0, 255)}
+CLOSE_UP = np.s_[50:170, 120:330]
 CLASSES = {"ann": "person", "bob": "person", "lorry": "truck"}
 
 
@@ -54,8 +55,7 @@ def draw(*objects, scene=0):
     return image
 
 
-@pytest.fixture
-def searches(monkeypatch):
+def replace_models(monkeypatch):
     """Replaces the models, and returns a list that gets an entry for each search."""
     calls = []
 
@@ -72,9 +72,14 @@ def searches(monkeypatch):
     monkeypatch.setattr(named, "detect", detect_colors)
     monkeypatch.setattr("vidstyle.pipeline.masks.detect", detect_colors)
     monkeypatch.setattr("vidstyle.pipeline.job.check_installed", lambda: None)
-    monkeypatch.setattr(named, "segment_box", lambda image, name, _: find(image, name))
+    monkeypatch.setattr(named, "segment_detection", lambda image, name, _: find(image, name))
     monkeypatch.setattr(named, "track", track_colors)
     return calls
+
+
+@pytest.fixture
+def searches(monkeypatch):
+    return replace_models(monkeypatch)
 
 
 def to_frames(images, fps):
@@ -112,7 +117,7 @@ def test_plurals_name_their_class(text, name):
 @pytest.mark.parametrize("fps", [4, 12, 60])
 def test_everyone_is_covered_in_every_frame_of_every_shot(fps, searches):
     images = edit_film(fps)
-    results = [*named.track_named(to_frames(images, fps), ["person"], CPU)]
+    results = [*named.track_selection(to_frames(images, fps), ["person"], CPU)]
     assert [frame.index for frame, _ in results] == [*range(len(images))]
     for frame, mask in results:
         np.testing.assert_array_equal(mask, find(frame.rgb, "ann", "bob"), f"frame {frame.index}")
@@ -124,8 +129,75 @@ def test_small_newcomer_is_tracked_back_further_than_a_large_lost_object(searche
     for image in images:
         image[36:, :60] = COLORS["ann"]
     images[6] = draw("bob")
-    for frame, mask in named.track_named(to_frames(images, 8), ["person"], CPU):
+    for frame, mask in named.track_selection(to_frames(images, 8), ["person"], CPU):
         assert mask[find(frame.rgb, "bob")].all()
+
+
+@pytest.mark.parametrize("word", ["man", "woman", "child", "kids", "girls", "faces"])
+def test_words_for_people_suggest_person(word):
+    with pytest.raises(UsageError, match="the nearest names are person"):
+        Settings.from_mapping({"mask": {"select": [word]}})
+
+
+@pytest.mark.parametrize("fps", [12, 60])
+def test_person_who_slides_in_is_covered_from_the_first_sliver(fps, searches):
+    images = [draw() for _ in range(fps + 1)]
+    for index, image in enumerate(images):
+        image[8:56, : 36 * index // fps] = COLORS["ann"]
+    for frame, mask in named.track_selection(to_frames(images, fps), ["person"], CPU):
+        np.testing.assert_array_equal(mask, find(frame.rgb, "ann"))
+
+
+def test_raised_hand_is_added_to_its_owner(searches, monkeypatch):
+    """The tracker takes the hand, a twentieth of the person, for another object."""
+    monkeypatch.setattr(named, "segment_detection", lambda image, *_: find(image, "ann", "bob"))
+    images = [draw(*["bob"] * (index > 2)) for index in range(9)]
+    for image in images:
+        image[36:, :45] = COLORS["ann"]
+    for frame, mask in named.track_selection(to_frames(images, 4), ["person"], CPU):
+        np.testing.assert_array_equal(mask, find(frame.rgb, "ann", "bob"))
+
+
+def test_pixel_and_name_select_together(searches, tmp_path, monkeypatch):
+    monkeypatch.setattr("vidstyle.pipeline.masks.segment", lambda image, *_: find(image, "lorry"))
+    images = edit_film(4)
+    settings = fast_settings(mask={"select": ["person", "66,26"]})
+    job = Job(write_video(tmp_path / "in.mkv", images), (), tmp_path / "out.mp4", settings)
+    track_masks(job, Progress())
+    masks = read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
+    np.testing.assert_array_equal(masks[:18], [find(image, *COLORS) for image in images[:18]])
+    np.testing.assert_array_equal(masks[18:], [find(image, "bob") for image in images[18:]])
+
+
+@pytest.mark.parametrize("select", ["person", "10,26"])
+@pytest.mark.parametrize("saved_count", [1, 5, 7, 19])
+def test_killed_job_resumes_with_the_same_masks(
+    select, saved_count, searches, tmp_path, monkeypatch
+):
+    """The tracker drifts, so a mask depends on the frame from which the tracker has started."""
+
+    def drift(first, mask, frames, _):
+        for frame in frames:
+            yield frame, np.roll(mask, (frame.index - first.index) ** 2, axis=0)
+
+    def write_and_kill(self, frame, mask, write=MaskDirectory.write):
+        write(self, frame, mask)
+        if frame.index + 1 == saved_count:
+            raise KeyboardInterrupt
+
+    monkeypatch.setattr(named, "track", drift)
+    monkeypatch.setattr("vidstyle.pipeline.masks.segment", lambda image, *_: find(image, "ann"))
+    video = write_video(tmp_path / "in.mkv", edit_film(4))
+    settings = fast_settings(mask={"select": [select]})
+    whole, killed = (Job(video, (), tmp_path / name, settings) for name in ("a.mp4", "b.mp4"))
+    track_masks(whole, Progress())
+    search_count = len(searches)
+    with patch.object(MaskDirectory, "write", write_and_kill), pytest.raises(KeyboardInterrupt):
+        track_masks(killed, Progress())
+    track_masks(killed, Progress())
+    expected, resumed = (read_files(tracked_masks_path(job) / "0") for job in (whole, killed))
+    assert resumed == expected
+    assert len(searches) <= 2 * search_count + 2
 
 
 def test_preview_searches_its_frame_once(searches, tmp_path):
@@ -141,13 +213,13 @@ def test_mask_does_not_change_when_its_object_is_found_again(searches, monkeypat
     def segment_roughly(image, name, _):
         return np.roll(find(image, name), len(searches) > 1, axis=1)
 
-    monkeypatch.setattr(named, "segment_box", segment_roughly)
-    for frame, mask in named.track_named(to_frames([draw("ann")] * 12, 4), ["person"], CPU):
+    monkeypatch.setattr(named, "segment_detection", segment_roughly)
+    for frame, mask in named.track_selection(to_frames([draw("ann")] * 12, 4), ["person"], CPU):
         np.testing.assert_array_equal(mask, find(frame.rgb, "ann"))
 
 
 def test_memory_does_not_grow_with_the_shot(searches):
-    results = named.track_named(to_frames([draw("ann")] * 400, 4), ["person"], CPU)
+    results = named.track_selection(to_frames([draw("ann")] * 400, 4), ["person"], CPU)
     counts = []
     for _ in islice(results, 40, None, 320):
         counts.append(sum(type(item) is Frame for item in gc.get_objects()))
@@ -157,7 +229,7 @@ def test_memory_does_not_grow_with_the_shot(searches):
 def test_killed_job_keeps_its_masks(searches, tmp_path, caplog):
     class Interrupt(Progress):
         def stage(self, name, fraction=0.0):
-            if fraction > 0.4:
+            if fraction > 0.55:
                 raise KeyboardInterrupt
 
     images = edit_film(4)
@@ -181,13 +253,17 @@ def test_killed_job_keeps_its_masks(searches, tmp_path, caplog):
 def test_input_without_the_object_fails_before_stylization(searches, tmp_path, monkeypatch):
     monkeypatch.setattr("vidstyle.pipeline.segments.stylize_shots", None)
     video, style = write_video(tmp_path / "in.mkv", edit_film(4)), make_style(tmp_path / "s.png")
-    with pytest.raises(UsageError, match=r"in\.mkv has no car or bus; found person, truck\."):
+    with pytest.raises(
+        UsageError, match=r"in\.mkv has no car or bus in frames 0-24; found person, truck\."
+    ):
         stylize(video, style, tmp_path / "out.mp4", fast_settings(), select=["cars", "bus"])
     assert sorted(path.name for path in tmp_path.iterdir()) == ["in.mkv", "s.png"]
 
 
 @pytest.mark.slow
-def test_batch_selects_in_every_kind_of_input_and_fails_only_one(searches, tmp_path, caplog):
+def test_batch_selects_in_every_kind_of_input_and_stylizes_a_landscape_whole(
+    searches, tmp_path, caplog
+):
     (tmp_path / "in" / "frames").mkdir(parents=True)
     image = draw("ann", "lorry")
     for name, pixels in {"a": image, "b": draw("lorry"), "frames/0": image}.items():
@@ -195,9 +271,9 @@ def test_batch_selects_in_every_kind_of_input_and_fails_only_one(searches, tmp_p
     write_video(tmp_path / "in" / "c.mkv", [image] * 2)
     options = {"select": "person", "mask_invert": True, "codec": "ffv1"}
     style = make_style(tmp_path / "style.png")
-    with pytest.raises(BatchError, match="1 of 4 failed"):
-        stylize_batch(tmp_path / "in", style, tmp_path / "out", fast_settings(), **options)
-    assert "b.png has no person; found truck" in caplog.text
+    stylize_batch(tmp_path / "in", style, tmp_path / "out", fast_settings(), **options)
+    assert "b.png has no person in frame 0; found truck; stylizing everything" in caplog.text
+    assert np.abs(read_stack(tmp_path / "out" / "b.png") - draw("lorry")).mean() > 3
     for name in "a.png", "c.mkv", "frames":
         change = np.abs(read_stack(tmp_path / "out" / name)[-1] - image).mean(axis=2)
         assert change[find(image, "ann")].mean() < 3 < change[~find(image, "ann")].mean()
@@ -234,10 +310,18 @@ def test_real_person_is_found_after_a_shot_without_people(sam, detector):
     dog = read_frames(SAMPLES / "clip.mp4")[0][::2, 140:500:2]
     person = np.asarray(Image.open(SAMPLES / "face.jpg").resize((180, 180)))
     frames = to_frames([dog, dog, person, person], 24)
-    masks = [mask for _, mask in named.track_named(frames, ["person"], CPU)]
+    masks = [mask for _, mask in named.track_selection(frames, ["person"], CPU)]
     assert not np.any(masks[:2])
     assert 0.2 < masks[2].mean() < 0.8
     assert iou(masks[2], masks[3]) > 0.9
+
+
+def test_face_is_selected_in_a_close_up(sam, detector):
+    face = np.asarray(Image.open(SAMPLES / "face.jpg").resize((512, 512)))[CLOSE_UP]
+    ((_, mask),) = named.track_selection(to_frames([face.copy()], 24), ["person"], CPU)
+    height, width = mask.shape
+    assert mask[height // 3 : 2 * height // 3, 2 * width // 5 : 3 * width // 5].mean() > 0.95
+    assert mask[: height // 2, : width // 10].mean() < 0.1
 
 
 def test_preview_shows_the_selection(sam, detector, tmp_path, monkeypatch):

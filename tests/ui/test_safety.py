@@ -17,6 +17,7 @@ from tests.clips import moving
 from vidstyle import cli
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.images import read_image, read_style, to_style, write_image
+from vidstyle.tracking.named import select_nothing
 
 
 @pytest.fixture(autouse=True)
@@ -115,7 +116,7 @@ def test_full_disk_during_tracking_names_the_workspace_flag(monkeypatch, capsys)
     pytest.importorskip("transformers")
     full = Mock(side_effect=OSError(errno.ENOSPC, "No space left on device"))
     monkeypatch.setattr("vidstyle.pipeline.masks.matte", full)
-    monkeypatch.setattr("vidstyle.pipeline.masks.object_selectors", lambda *_: [Mock()])
+    monkeypatch.setattr("vidstyle.pipeline.masks.object_selectors", lambda *_: [select_nothing])
     assert cli.main(["a.png", "a.png", "-o", "o.png", "--mask", "a.png", "--mask-track"]) == 1
     assert "another disk with --workspace" in capsys.readouterr().err
 

@@ -20,6 +20,7 @@ pytest.importorskip("gradio")
 
 from tests.clips import make_clip, moving, read_frames
 from tests.scenes import Scene
+from tests.tracking.test_named import draw, replace_models, write_video
 from vidstyle import cli
 from vidstyle.config.loading import preset_values
 from vidstyle.config.settings import Settings
@@ -337,6 +338,53 @@ def test_all_people_are_selected_by_name(studio):
     shut_down(studio)
     mask = replace(studio.parameters, select_people=True).job.settings.mask
     assert (mask.names, mask.invert, mask.paths) == (["person"], True, ())
+
+
+@pytest.fixture
+def searches(monkeypatch):
+    return replace_models(monkeypatch)
+
+
+def run_job(studio, **fields):
+    studio.update(**fields)
+    studio.start()
+    wait_until(lambda: not studio.is_running)
+    return properties_of(studio, "status")["value"]
+
+
+def test_people_are_tracked_once_for_all_styles(studio, searches, tmp_path):
+    studio.open(str(write_video(tmp_path / "upload" / "people.mkv", [draw("ann")] * 9)))
+    assert run_job(studio, select_people=True) == ""
+    assert not properties_of(studio, "select")["visible"]  # a click would replace the people
+    studio.update(scale=2)
+    wait_for_preview(studio)
+    searches.clear()
+    assert run_job(studio) == ""
+    assert not searches
+    change = np.abs(read_frames(studio.result)[-1].astype(int) - draw("ann")).mean(axis=2)
+    assert change[26:30, 10:14].mean() < change.mean()
+    run_job(studio, last_frame=4)
+    assert searches
+
+
+def test_clip_without_people_is_named_in_the_words_of_the_page(studio, searches):
+    studio.update(select_people=True)
+    wait_for_preview(studio)
+    assert "No person was found in this frame" in properties_of(studio, "status")["value"]
+    assert "No person was found in these frames. Untick" in run_job(studio, mask_mode="only")
+    assert not properties_of(studio, "download")["visible"]
+    assert run_job(studio, mask_mode="exclude") == "No person was found in these frames."
+    assert properties_of(studio, "download")["visible"]
+    studio.open(str(studio.parameters.source.info.path))
+    assert not properties_of(studio, "download")["visible"]
+
+
+def test_displayed_command_names_the_preset(studio, monkeypatch):
+    shut_down(studio)
+    monkeypatch.setattr(parameters, "preset_values", preset_values)
+    studio.parameters = replace(studio.parameters, preset="draft", scale=2)
+    command = properties_of(studio, "command")["value"]
+    assert command.endswith("-o clip.stylized.mp4 --preset draft --style-scale 2.0")
 
 
 def test_absent_object_can_be_selected_again(studio, tmp_path, sam):

@@ -17,6 +17,10 @@ CLASS_NAMES = (  # noqa: SIM905
 """The classes of COCO (Lin et al. 2014, arXiv 1405.0312)."""
 _IRREGULAR_PLURALS = {"people": "person", "knives": "knife", "mice": "mouse"}
 """The class name of each plural that is not formed with -s or -es."""
+_WORDS_FOR_PERSON = (  # noqa: SIM905
+    "people man men woman women child children kid boy girl baby human face pedestrian"
+).split()
+"""Words that name no class, and for which the error message suggests `person`."""
 
 
 def parse_class_name(text: str) -> str:
@@ -29,7 +33,8 @@ def parse_class_name(text: str) -> str:
     for name in word, word.removesuffix("s"), word.removesuffix("es"), _IRREGULAR_PLURALS.get(word):
         if name in CLASS_NAMES:
             return name
-    nearest = difflib.get_close_matches(word, [*CLASS_NAMES, "people"], cutoff=0)
+    matches = difflib.get_close_matches(word, [*CLASS_NAMES, *_WORDS_FOR_PERSON], cutoff=0)
+    nearest = dict.fromkeys("person" if match in _WORDS_FOR_PERSON else match for match in matches)
     raise ValueError(
         f"unknown object {text!r}; the nearest names are {', '.join(nearest)}. "
         "Use a class of COCO, such as person or dog, or X,Y in pixels, such as 320,180"

@@ -120,15 +120,20 @@ def resolve_settings(
     return settings.override(values)
 
 
-def format_command(source: Path, styles: Sequence[Path], output: Path, settings: Settings) -> str:
+def format_command(
+    source: Path, styles: Sequence[Path], output: Path, settings: Settings, preset: str = "balanced"
+) -> str:
     """Returns the `vidstyle` command line that runs a job, quoted for the system's shell.
 
-    The command omits the directory of `source` and all settings that have their default value.
+    The command omits the directory of `source` and all settings that have their value in `preset`.
     """
     words = ["vidstyle", source.name, *map(str, styles), "-o", str(output)]
+    base = Settings.preset(preset)
+    if base != Settings():
+        words += ["--preset", preset]
     for info in flag_table():
         value = info.value_in(settings)
-        if value == info.default:
+        if value == info.value_in(base):
             continue
         if isinstance(value, bool):
             words.append(info.flag if value else info.flag.replace("--", "--no-", 1))

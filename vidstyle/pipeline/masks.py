@@ -20,19 +20,22 @@ from vidstyle.media.masks import MaskSequence
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import resize, size_of
+from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.workspace import MASKS_DIRECTORY, translate_disk_errors
+from vidstyle.pipeline.workspace import (
+    MASKS_DIRECTORY,
+    read_arrays,
+    translate_disk_errors,
+    write_arrays,
+)
 from vidstyle.progress import Progress, timed
-from vidstyle.shots.cuts import split_shots
 from vidstyle.tracking.detect import detect
-from vidstyle.tracking.named import track_named
+from vidstyle.tracking.named import Prompt, select_nothing, track_selection
 from vidstyle.tracking.segment import (
     Point,
-    coarse_size,
     matte,
     refine_mask,
     segment,
-    to_coarse_mask,
 )
 from vidstyle.tracking.track import track
 from vidstyle.types import BoolMask, Frame, Mask, MaskReader
@@ -53,95 +56,107 @@ def track_masks(job: Job, progress: Progress) -> None:
 
     The points of `mask.select` select an object in the first frame of the video, the masks of
     `mask.paths` in the first frame of each shot, and class names anywhere. Tracking writes to
-    `tracked_masks_path`, and continues from the masks that an interrupted job left there. The
-    function does nothing if no object is to be tracked.
+    `tracked_masks_path`. An interrupted job continues from its last search for a class, or else
+    from the start of its last shot, and gets the same masks. The function does nothing if no object
+    is to be tracked.
 
     Raises:
-        UsageError: no object is selected in any shot.
+        UsageError: no object is selected in any shot. With `mask.invert`, a class that is not found
+            causes only a warning.
         WeightsError: SAM 2 or the detector cannot be loaded.
         WorkspaceError: a mask cannot be written.
     """
     settings = job.settings
-    directory = tracked_masks_path(job)
     if not settings.mask.tracks_objects:
         return
     # Ignore `run.size`, so that SAM 2 sees the source's detail even if the output is small.
     source = job.with_run(size=None).open_source().downscale(MAX_MASK_SIDE_PX)
-    device = resolve_device(settings.run.device)
+    info = source.info
+    indices = range(info.frames)
     names = settings.mask.paths or (" ".join(map(str, settings.mask.select)),)
     flag = "--select" if settings.mask.select else "--mask-track"
-    with timed("mask tracking"):
-        for number, select in enumerate(object_selectors(settings, source)):
-            name = names[number]
-            masks = MaskDirectory(directory / str(number))
+    for number, select in enumerate(object_selectors(settings, source)):
+        name = names[number]
+        masks = MaskDirectory(tracked_masks_path(job) / str(number))
+        if all(masks.file(index).exists() for index in indices):
+            continue
+        prompted = _track_object(source, settings, select, masks, progress)
+        absent = [info.number + i for i in indices if not _read_mask(masks.file(i)).any()]
+        if len(absent) == info.frames:
+            if settings.mask.names and settings.mask.invert:
+                logger.warning(
+                    "--select: %s; stylizing everything", _describe_miss(source, settings)
+                )
+                continue
+            shutil.rmtree(masks.path.parent)  # or the next run would accept the empty masks
             if settings.mask.names:
-                _track_by_name(settings.mask.names, source, select, masks, device, progress)
-                continue
-            if all(masks.file(index).exists() for index in range(source.info.frames)):
-                continue
-            progress.stage("tracking masks")
-            shot_starts = []
-            for shot in split_shots(source.frames()):
-                shot_starts.append(source.info.number + shot.first)
-                first = next(shot.frames)
-                for index in masks.track(first, select(first), shot.frames, device):
-                    progress.stage("tracking masks", index / source.info.frames)
-            if len(masks.absent) == source.info.frames:
-                shutil.rmtree(masks.path)  # or the next run would accept the empty masks
-                problem = "is on no object" if settings.mask.select else "is black"
-                raise UsageError(
-                    f"{flag}: {name} {problem} in its first frame; mark the object to track"
-                )
-            is_reapplied = shot_starts[1:] and settings.mask.paths
-            if is_reapplied and open_source(Path(name)).info.frames == 1:
-                logger.warning(
-                    "--mask-track: %s was applied anew after a cut, at %s, and may select "
-                    "something else there; check it, or give a mask video, "
-                    "or select the object in the studio",
-                    name,
-                    format_frames(shot_starts[1:]),
-                )
-            if masks.absent:
-                logger.warning(
-                    "%s: the object of %s is absent from %s; if it is visible there, "
-                    "select it again in the studio, or start at that frame (--start)",
-                    flag,
-                    name,
-                    format_frames(source.info.number + index for index in masks.absent),
-                )
+                miss = _describe_miss(source, settings)
+                raise UsageError(f"--select: {miss}. Choose another name, or a pixel X,Y")
+            problem = "is on no object" if settings.mask.select else "is black"
+            raise UsageError(
+                f"{flag}: {name} {problem} in its first frame; mark the object to track"
+            )
+        cuts = [info.number + index for index in prompted if index]
+        if cuts and settings.mask.paths and open_source(Path(name)).info.frames == 1:
+            logger.warning(
+                "--mask-track: %s was applied anew after a cut, at %s, and may select "
+                "something else there; check it, or give a mask video, "
+                "or select the object in the studio",
+                name,
+                format_frames(cuts),
+            )
+        if absent and not settings.mask.names:
+            logger.warning(
+                "%s: the object of %s is absent from %s; if it is visible there, "
+                "select it again in the studio, or start at that frame (--start)",
+                flag,
+                name,
+                format_frames(absent),
+            )
 
 
-def _track_by_name(
-    names: list[str],
+@timed("mask tracking")
+def _track_object(
     source: Source,
-    select_points: Callable[[Frame], BoolMask],
+    settings: Settings,
+    select: Callable[[Frame], BoolMask],
     masks: MaskDirectory,
-    device: torch.device,
     progress: Progress,
-) -> None:
-    """Saves the missing masks of all objects of some classes, and of any selected points.
+) -> list[int]:
+    """Saves the missing masks of a selection, and returns the frame index of each new `Prompt`."""
+    prompt_file = masks.path.with_suffix(".npz")
+    prompted = []
 
-    Raises:
-        UsageError: no frame has such an object.
-    """
+    def save_prompt(prompt: Prompt) -> None:
+        prompted.append(prompt.frame)
+        write_arrays(prompt_file, to_arrays(prompt))
+
+    def report(index: int) -> None:
+        progress.stage("tracking masks", index / source.info.frames)
+
+    resume = from_arrays(Prompt, read_arrays(prompt_file, "tracking from the start"))
+    if resume and not all(masks.file(index).exists() for index in range(resume.frame)):
+        resume = None
+    report(resume.frame if resume else 0)
+    device = resolve_device(settings.run.device)
+    for frame, mask in track_selection(
+        source.frames(), settings.mask.names, device, select, resume, save_prompt, report
+    ):
+        masks.write(frame, mask)
+    return prompted
+
+
+def _describe_miss(source: Source, settings: Settings) -> str:
+    """Says which frames lack the selected classes, and which classes a few of the frames show."""
     count = source.info.frames
-    saved_count = next((index for index in range(count) if not masks.file(index).exists()), count)
-    if saved_count < count:
-        progress.stage("tracking masks", saved_count / count)
-        first = next(source.frames(max(saved_count - 1, 0)))
-        saved = masks.read(first.index)
-        known = select_points(first) if saved is None else to_coarse_mask(saved - 0.5, saved.shape)
-        for frame, mask in track_named(source.frames(first.index), names, device, known):
-            masks.write(frame, mask)
-            progress.stage("tracking masks", frame.index / count)
-    if not any(_read_mask(masks.file(index)).any() for index in range(count)):
-        shutil.rmtree(masks.path.parent)
-        samples = source.frames_at({0, count // 2, count - 1})
-        seen = {name for frame in samples for name, _ in detect(frame.rgb, device)}
-        raise UsageError(
-            f"--select: {source.info.path} has no {' or '.join(names)}; "
-            f"found {', '.join(sorted(seen)) or 'nothing'}. Choose another name, or a pixel X,Y"
-        )
+    device = resolve_device(settings.run.device)
+    samples = source.frames_at({0, count // 2, count - 1})
+    seen = {name for frame in samples for name, _ in detect(frame.rgb, device)}
+    searched = format_frames(range(source.numbers[0], source.numbers[-1] + 1))
+    return (
+        f"{source.info.path} has no {' or '.join(settings.mask.names)} in {searched}; "
+        f"found {', '.join(sorted(seen)) or 'nothing'}"
+    )
 
 
 def open_masks(job: Job, source: Source) -> list[MaskReader]:
@@ -157,9 +172,8 @@ def open_masks(job: Job, source: Source) -> list[MaskReader]:
     @cache  # a preview composites its frame after every optimiser step
     def select_matte(select: Callable[[Frame], BoolMask], index: int) -> Mask:
         frame = next(source.frames(index))
-        mask = select(frame)
-        if names := settings.mask.names:
-            _, mask = next(track_named([frame], names, resolve_device(settings.run.device), mask))
+        device = resolve_device(settings.run.device)
+        ((_, mask),) = track_selection([frame], settings.mask.names, device, select)
         return matte(frame.rgb, mask)
 
     if not settings.mask.tracks_objects:
@@ -187,7 +201,7 @@ def object_selectors(settings: Settings, source: Source) -> list[Callable[[Frame
 
     def from_points(frame: Frame) -> BoolMask:
         if frame.index or not settings.mask.points:
-            return np.zeros(coarse_size(size_of(frame.rgb)), np.bool_)
+            return select_nothing(frame)
         unscaled = open_source(source.info.path).info
         points = [Point(p.x / unscaled.width, p.y / unscaled.height) for p in settings.mask.points]
         # One prompt per point, since a joint prompt fails for points on different objects.

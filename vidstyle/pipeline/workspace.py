@@ -230,9 +230,8 @@ class Workspace:
             WorkspaceError: a checkpoint cannot be read.
         """
         for index in reversed(self.find_checkpoints(frames)):
-            if arrays := _read_arrays(
-                self.checkpoint_file(index), "resuming from an earlier frame"
-            ):
+            file = self.checkpoint_file(index)
+            if arrays := read_arrays(file, "resuming from an earlier frame"):
                 return index + 1, arrays
         return frames.start, {}
 
@@ -247,7 +246,7 @@ class Workspace:
         """
         path = self.checkpoint_file(index)
         chunk_start = index - index % CHUNK_FRAMES
-        _write_arrays(path, arrays)
+        write_arrays(path, arrays)
         with translate_disk_errors(path):
             for earlier in self.find_checkpoints(range(max(segment_start, chunk_start), index)):
                 self.checkpoint_file(earlier).unlink(missing_ok=True)
@@ -260,8 +259,7 @@ class Workspace:
         Raises:
             WorkspaceError: the scan cannot be read.
         """
-        file = self._scan_file(shot_start)
-        return _read_arrays(file, "scanning the shot again") if file.exists() else {}
+        return read_arrays(self._scan_file(shot_start), "scanning the shot again")
 
     def save_scan(self, shot_start: int, arrays: Mapping[str, Any]) -> None:
         """Saves the arrays of a shot's scan, for `load_scan`.
@@ -269,7 +267,7 @@ class Workspace:
         Raises:
             WorkspaceError: the disk is full or not writable.
         """
-        _write_arrays(self._scan_file(shot_start), arrays)
+        write_arrays(self._scan_file(shot_start), arrays)
 
     def load_split(self, shot_start: int) -> list[int]:
         """Returns the frame indices at which a shot is split into segments, if there are any.
@@ -315,8 +313,16 @@ def read_file(path: Path) -> bytes:
     return b""
 
 
-def _read_arrays(path: Path, remedy: str) -> dict[str, Any]:
-    """Reads an .npz file. A damaged file is deleted with a warning, and gives an empty dict."""
+def read_arrays(path: Path, remedy: str) -> dict[str, Any]:
+    """Returns the arrays of an .npz file, or an empty dict if the file is missing or damaged.
+
+    A damaged file is deleted, with a warning that ends in `remedy`.
+
+    Raises:
+        WorkspaceError: the file cannot be read.
+    """
+    if not path.exists():
+        return {}
     data = read_file(path)
     try:
         return dict(np.load(BytesIO(data)))
@@ -328,7 +334,8 @@ def _read_arrays(path: Path, remedy: str) -> dict[str, Any]:
         return {}
 
 
-def _write_arrays(path: Path, arrays: Mapping[str, Any]) -> None:
+def write_arrays(path: Path, arrays: Mapping[str, Any]) -> None:
+    """Writes an .npz file atomically. Raises WorkspaceError if the disk is full or read-only."""
     with translate_disk_errors(path), atomic_write(path) as temporary:
         np.savez(temporary, **arrays)
 

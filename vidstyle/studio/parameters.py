@@ -57,7 +57,7 @@ class Parameters:
     nothing else, and the path of an image gives the objects that style. None while the user is
     editing the selection."""
     select_people: bool = False
-    """Whether all people are selected. Objects that the user has clicked take precedence."""
+    """Whether all people are selected. The page offers either this or clicking on objects."""
     device: str = "auto"
     """The device for stylization and tracking, as for `--device`."""
 

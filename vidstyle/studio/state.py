@@ -42,7 +42,7 @@ class Studio:
         parameters: the current values of the controls.
         task: the task that was submitted last.
         future: the future of `task`, which is done when no task is running or queued.
-        result: the output of the last job that was completed.
+        result: the output of the last job that was completed for the open input.
     """
 
     def __init__(self, styles: Sequence[Path], device: str = "auto") -> None:
@@ -82,7 +82,7 @@ class Studio:
             VidstyleError: the file cannot be read.
         """
         source = open_source(Path(path))
-        self.previews = {}
+        self.previews, self.result = {}, None
         self._show_preview(
             replace(
                 self.parameters,

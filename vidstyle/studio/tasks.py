@@ -10,8 +10,12 @@ from pathlib import Path
 from PIL import Image
 
 from vidstyle.console import ProgressBar
+from vidstyle.errors import UsageError
 from vidstyle.media.images import read_image
+from vidstyle.media.masks import read_masks
 from vidstyle.pipeline.inputs import JobInputs
+from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.masks import track_masks, tracked_masks_path
 from vidstyle.pipeline.run import stylize
 from vidstyle.progress import Step
 from vidstyle.studio.parameters import PREVIEW_SIDE_PX, Parameters
@@ -27,6 +31,8 @@ class Task(ProgressBar):
     """The current stage and its completed fraction, in [0, 1]."""
     images: tuple[Image.Image, Image.Image] | None = None
     """The content frame and its latest stylized version, for the before/after slider."""
+    warning = ""
+    """Message about a result that may not be what the user expects. Empty otherwise."""
     is_cancelled = False
     """Whether the task is to stop at its next progress event."""
     _inputs: JobInputs
@@ -74,6 +80,9 @@ class FramePreview(Task):
             self.stage("rendering preview")  # a user keyframe or a black frame reports no steps
             self._inputs = JobInputs(parameters.preview_job, self.step, PREVIEW_SIDE_PX)
             self.result = self._inputs.stylize_frame(parameters.frame)
+            masks = self._inputs.schedule.at(self.result.frame).masks
+            if parameters.select_people and masks is not None and not masks[0].std():
+                self.warning = "No person was found in this frame."
         self.composite()  # an earlier run may have overwritten `images` with older parameters
         self.track()
 
@@ -100,11 +109,10 @@ class VideoJob(Task):
     def run(self) -> None:
         """Runs the job, resuming an earlier run that had the same inputs and frame settings."""
         self.track()
-        job = self.parameters.job
+        job = self._track_people() if self.parameters.select_people else self.parameters.job
         digest = hashlib.sha256(repr(job.fingerprint).encode()).hexdigest()
         path = job.source.parent / digest[:12] / job.output
-        # With the real path, the page shows the masks that the job tracks in its workspace.
-        self._inputs = JobInputs(replace(job, output=path), None, PREVIEW_SIDE_PX)
+        self._inputs = JobInputs(job, None, PREVIEW_SIDE_PX)
         self._frames = self._inputs.source.frames()
         output = stylize(
             job.source,
@@ -117,6 +125,25 @@ class VideoJob(Task):
         )
         # Each result needs its own URL, or the browser would keep showing the previous result.
         self.output = output.replace(make_directory(self.parameters.source) / job.output)
+
+    def _track_people(self) -> Job:
+        """Tracks the people once per input and range, and returns the job with their mask files.
+
+        Raises:
+            UsageError: only the people are to be stylized, and there are none.
+        """
+        job, frames = self.parameters.job, self.parameters.frames
+        output = job.source.with_name(f"people-{frames.start}-{frames.stop}")
+        # With `invert`, a clip without people is no error.
+        tracking = Job(job.source, (), output, job.settings.override({"mask": {"invert": True}}))
+        track_masks(tracking, self)
+        directory = tracked_masks_path(tracking) / "0"
+        if not any(mask.any() for mask in read_masks(directory)):
+            self.warning = "No person was found in these frames."
+            if not job.settings.mask.invert:
+                raise UsageError(f"{self.warning} Untick “Select all people”.")
+        mask = {"select": [], "paths": [str(directory)]}
+        return replace(job, settings=job.settings.override({"mask": mask}))
 
     def frame(self, index: int, file: Path) -> None:
         """Reports a saved frame, and shows the frame on the page, composited at preview size."""

@@ -116,9 +116,14 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
             "select",
             on_click=studio.begin_selection,
             value=_select_label(selection),
-            visible=not is_selecting,
+            visible=not (is_selecting or parameters.select_people),
         )
-        control(gr.Checkbox, "select-people", label="Select all people", visible=not has_selection)
+        control(
+            gr.Checkbox,
+            "select-people",
+            label="Select all people",
+            visible=not (is_selecting or has_selection),
+        )
         declare(
             gr.Button,
             "add-object",
@@ -175,6 +180,7 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
     parameters = studio.parameters
     video_job = studio.video_job
     job = parameters.job
+    command = format_command(job.source, job.styles, job.output, job.settings, parameters.preset)
     info = parameters.source.info
     input_side = max(info.size)
     smaller_sides = [side for side in _OUTPUT_SIDES_PX if side < input_side]
@@ -257,7 +263,7 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
     declare(
         gr.Textbox,
         "command",
-        value=shorten_uploads(format_command(job.source, job.styles, job.output, job.settings)),
+        value=shorten_uploads(command),
         visible=bool(studio.previews),
         label="Equivalent command",
         buttons=["copy"],
@@ -326,15 +332,17 @@ def _status_html(studio: Studio) -> str:
     """Returns an error message, or a progress bar and the estimated duration of the job."""
     video_job = studio.video_job
     if video_job.error or video_job.output:
-        return html.escape(video_job.error)
+        return html.escape(video_job.error or video_job.warning)
     status = ""
     if not studio.future.done():
         stage, fraction = studio.task.status
         status = f'<progress value="{fraction}"></progress>{html.escape(stage)}<br>'
     seconds = None if studio.is_running else studio.estimate_seconds()
     if seconds is not None:
-        status += f"Stylizing will take about {format_duration(seconds)}."
-    return status
+        status += f"Stylizing will take about {format_duration(seconds)}. "
+        if studio.parameters.select_people:
+            status += "Tracking the people comes on top, once per clip and range. "
+    return status + html.escape(studio.task.warning)
 
 
 @cache

@@ -1,4 +1,4 @@
-"""Finds all objects of some classes in a video, and tracks them together as one mask.
+"""Tracks a selection through a video as one mask: given objects, and all objects of some classes.
 
 The detector searches each shot once per second, and in the shot's first and last frame. A search
 only adds objects that the tracked mask lacks, so a tracked object does not change when it is found
@@ -8,66 +8,115 @@ again. A new object is tracked backwards too, to the frame in which it appeared 
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterable, Iterator
-from itertools import groupby
+from collections.abc import Callable, Collection, Iterable, Iterator
+from itertools import dropwhile, groupby
+from typing import NamedTuple
 
+import cv2
 import numpy as np
 import torch
 
 from vidstyle.ops.resize import size_of
+from vidstyle.progress import ignore_progress
 from vidstyle.shots.cuts import split_shots
 from vidstyle.tracking.detect import detect
-from vidstyle.tracking.segment import coarse_size, segment_box
+from vidstyle.tracking.segment import coarse_size, segment_detection
 from vidstyle.tracking.track import track
 from vidstyle.types import BoolMask, Frame
 
-_MAX_UNCOVERED_FRACTION = 0.2
-"""Largest fraction of an object that may lie outside a mask if the object is to count as part of
-the mask. Two outlines of one object differ by less."""
+_OUTLINE_TOLERANCE = 0.01
+"""Distance, as a fraction of the frame's longer side, by which two outlines of an object differ."""
+_MAX_UNCOVERED_FRACTION = 0.01
+"""Largest fraction of an object that may lie further than `_OUTLINE_TOLERANCE` outside a mask that
+covers the object. A raised hand is a larger fraction of a person."""
+
+_Tracked = tuple[Frame, BoolMask]
+"""A frame, and the mask of the selection in the frame."""
 
 
-def track_named(
+class Prompt(NamedTuple):
+    """A mask from which the tracker starts anew, so that tracking can resume there exactly."""
+
+    frame: int
+    """`Frame.index` of the first frame of a shot, or of a frame that was searched."""
+    mask: BoolMask
+    """The selection in that frame, of `coarse_size`."""
+
+
+def select_nothing(frame: Frame) -> BoolMask:
+    """Returns an empty mask of the frame's `coarse_size`."""
+    return np.zeros(coarse_size(size_of(frame.rgb)), np.bool_)
+
+
+def track_selection(
     frames: Iterable[Frame],
     names: Collection[str],
     device: torch.device,
-    known: BoolMask | None = None,
-) -> Iterator[tuple[Frame, BoolMask]]:
-    """Yields each frame of a video, in order, with the mask of all objects of the named classes.
+    select: Callable[[Frame], BoolMask] = select_nothing,
+    resume: Prompt | None = None,
+    on_prompt: Callable[[Prompt], object] = ignore_progress,
+    on_frame: Callable[[int], object] = ignore_progress,
+) -> Iterator[_Tracked]:
+    """Yields each frame of a video, in order, with the mask of all selected objects.
 
     The masks are boolean, of `coarse_size`, and empty where no such object is visible. At most two
     seconds of frames are held back, which limits how far a new object is tracked backwards.
 
     Args:
-        names: entries of `config.classes.CLASS_NAMES`.
-        known: the mask of further objects to track from the first frame on, of `coarse_size`.
+        frames: all frames of the video, also with `resume`.
+        names: the classes to search for, from `config.classes.CLASS_NAMES`. May be empty.
+        select: a function that returns the mask of further objects in the first frame of a shot.
+        resume: a prompt of an earlier call. The frames before the prompt are skipped.
+        on_prompt: a function that receives each prompt, once all earlier frames have been yielded.
+        on_frame: a function that receives the index of each frame that has been tracked forwards.
 
     Raises:
         UsageError: Transformers is not installed.
         WeightsError: the detector or SAM 2 cannot be downloaded or loaded.
     """
+
+    def track_forwards(first: Frame, mask: BoolMask, later: Iterable[Frame]) -> Iterator[_Tracked]:
+        for frame, tracked in track(first, mask, later, device):
+            yield frame, tracked
+            on_frame(frame.index)
+
+    start = resume.frame if resume else 0
     for shot in split_shots(frames):
-        first = next(shot.frames)
-        if known is None or shot.index:
-            known = np.zeros(coarse_size(size_of(first.rgb)), np.bool_)
-        pending = [(first, known.copy())]
-        _add_new_objects(pending, names, device)
-        for _, second in groupby(shot.frames, key=lambda frame: math.ceil(frame.time)):
+        later = dropwhile(lambda frame: frame.index < start, shot.frames)
+        if (first := next(later, None)) is None:
+            continue
+        if resume and first.index == start:
+            mask = resume.mask
+        else:
+            mask = select(first)
+            if names:
+                _add_new_objects([(first, mask)], names, device)
+            on_prompt(Prompt(first.index, mask))
+        if not names:  # one tracker for the whole shot remembers an object that is hidden
+            yield first, mask
+            yield from track_forwards(first, mask, later)
+            continue
+        pending = [(first, mask)]
+        for _, second in groupby(later, key=lambda frame: math.ceil(frame.time)):
             earlier_count = len(pending)
-            pending += track(*pending[-1], second, device)
+            searched, mask = pending[-1]
+            prompt = Prompt(searched.index, mask.copy())  # the next search may extend the mask
+            pending += track_forwards(searched, mask, second)
             _add_new_objects(pending, names, device)
             yield from pending[:earlier_count]
             del pending[:earlier_count]
+            on_prompt(prompt)
         yield from pending
 
 
-def _add_new_objects(
-    pending: list[tuple[Frame, BoolMask]], names: Collection[str], device: torch.device
-) -> None:
+def _add_new_objects(pending: list[_Tracked], names: Collection[str], device: torch.device) -> None:
     """Searches the last of some consecutive frames, and adds new objects to all masks in place."""
     *earlier, (frame, mask) = pending
     boxes = [box for name, box in detect(frame.rgb, device) if name in names]
-    objects = [segment_box(frame.rgb, box, device) for box in boxes]
-    new_objects = [found for found in objects if (found & ~mask).sum() > _tolerate_pixels(found)]
+    objects = [segment_detection(frame.rgb, box, device) for box in boxes]
+    new_objects = [
+        found for found in objects if _count_uncovered(found, mask) > _tolerate_pixels(found)
+    ]
     if not new_objects:
         return
     new = np.any(new_objects, axis=0)
@@ -76,9 +125,16 @@ def _add_new_objects(
     earlier.reverse()
     backwards = track(frame, new, (earlier_frame for earlier_frame, _ in earlier), device)
     for (_, earlier_mask), (_, tracked) in zip(earlier, backwards, strict=True):
-        if (tracked & ~earlier_mask).sum() <= tolerance:  # no object had appeared or been lost yet
+        if _count_uncovered(tracked, earlier_mask) <= tolerance:  # nothing had appeared yet
             break
         earlier_mask |= tracked
+
+
+def _count_uncovered(found: BoolMask, mask: BoolMask) -> int:
+    """Returns how many pixels of an object lie clearly outside a mask of the same size."""
+    side = 2 * round(_OUTLINE_TOLERANCE * max(mask.shape)) + 1
+    is_near = cv2.dilate(mask.astype(np.uint8), np.ones((side, side)))
+    return int(np.count_nonzero(found > is_near))
 
 
 def _tolerate_pixels(found: BoolMask) -> float:

@@ -37,6 +37,13 @@ _MIN_REFINED_FRACTION = 0.001
 _MIN_BACKGROUND_BORDER_FRACTION = 0.75
 """Fraction of the image's border pixels above which a mask is taken to mark the background around
 an object, rather than the object."""
+_MIN_CLOSE_UP_FRACTION = 0.4
+"""Fraction of the image above which a box that touches the top edge shows a close-up."""
+_MAX_EDGE_DISTANCE = 0.05
+"""Distance, as a fraction of the image's height, up to which a box touches the image's top edge."""
+_CLOSE_UP_PROMPTS = (0.5,), (0.25, 0.55, 0.85)
+"""Two prompts for a close-up: the heights of points on the box's centre line, as fractions of the
+box's height. The first prompt finds a face, and the second adds the hair and the body."""
 
 NEGATIVE, POSITIVE, _BOX_TOP_LEFT, _BOX_BOTTOM_RIGHT = range(4)
 """SAM 2's point labels: outside the object, inside the object, and the two corners of a box."""
@@ -85,6 +92,21 @@ def segment_box(
     left, top, right, bottom = box
     corners = [Point(left, top, _BOX_TOP_LEFT), Point(right, bottom, _BOX_BOTTOM_RIGHT)]
     return segment(image, corners, device, mask)
+
+
+def segment_detection(image: ImageUint8, box: Sequence[float], device: torch.device) -> BoolMask:
+    """Segments a detected object, like `segment_box`, but also in a close-up.
+
+    Given a box that nearly fills the image, SAM 2 would outline the wall behind the object.
+    """
+    left, top, right, bottom = box
+    if top > _MAX_EDGE_DISTANCE or (right - left) * (bottom - top) <= _MIN_CLOSE_UP_FRACTION:
+        return segment_box(image, box, device)
+    masks = []
+    for heights in _CLOSE_UP_PROMPTS:
+        points = [Point((left + right) / 2, top + y * (bottom - top)) for y in heights]
+        masks.append(segment(image, points, device))
+    return np.logical_or.reduce(masks)
 
 
 def refine_mask(image: ImageUint8, rough_mask: Mask, device: torch.device) -> BoolMask:
