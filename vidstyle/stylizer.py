@@ -256,9 +256,12 @@ class Stylizer:
             masks = [lambda frame: mattes[frame.index]]
         schedule = StyleSchedule(self._settings, len(self._styles), masks)
         context = stylizer.shot_context(schedule, user_keyframes, on_step)
-        for shot in split_shots(frames):
+        shots: Iterable[Iterable[Frame]] = (shot.frames for shot in split_shots(frames))
+        if not self._settings.temporal.weight:  # independent frames need not wait for each other
+            shots = ([frame] for frame in frames)
+        for shot in shots:
             with SpooledTemporaryFile(_MAX_UNSPOOLED_BYTES) as spool:
-                scan = scan_shot(_write_spool(spool, shot.frames, mattes), self._settings)
+                scan = scan_shot(_write_spool(spool, shot, mattes), self._settings)
                 for result in stylize_shot(_read_spool(spool, scan.frames, mattes), scan, context):
                     frame = result.frame
                     coverage = schedule.composite_masks(frame)

@@ -153,6 +153,11 @@ def test_full_temporary_directory_is_reported(monkeypatch):
         next(Stylizer(STYLE, style_weight=0).video(FRAMES))
 
 
+def test_independent_frames_do_not_wait_for_the_end_of_their_shot():
+    results = Stylizer(STYLE, **FAST, temporal_weight=0).video(itertools.repeat(PHOTO))
+    assert next(results).shape == PHOTO.shape
+
+
 def test_video_is_lazy():
     stylizer = Stylizer(STYLE, **FAST, keyframe_interval=2)
     results = stylizer.video(itertools.cycle(FRAMES))

@@ -41,7 +41,7 @@ def test_fade_leaves_the_reference_unchanged(length):
     frames = dissolve(PHOTO, 0 * PHOTO, np.linspace(0, 1, length))
     scan = scan_shot(frames, Settings())
     scenes = extract_scenes(frames, scan, {})
-    shot, scenes = analyze_shot(scenes, scan.reference, 48, lambda _: FaceTone())
+    shot, scenes = analyze_shot(scenes, scan.reference, Settings(), lambda _: FaceTone())
     image = shot.reference.image
     for scene in scenes:
         shot = shot.follow(scene, Settings(), lambda _: FaceTone())

@@ -99,7 +99,9 @@ def follow_scenes(frames):
         return FaceTone()
 
     scan = scan_shot(frames, Settings())
-    shot, scenes = analyze_shot(extract_scenes(frames, scan, {}), scan.reference, 64, measure_faces)
+    shot, scenes = analyze_shot(
+        extract_scenes(frames, scan, {}), scan.reference, Settings(), measure_faces
+    )
     states = [shot]
     for scene in scenes:
         states.append(states[-1].follow(scene, Settings(), measure_faces))
@@ -197,10 +199,22 @@ def test_starry_sky_is_not_black_and_fades():
     assert_follows(light_of(gains[:, None, None] * stars), gains)
 
 
-def test_black_leader_stays_black_until_a_second_before_a_title():
+@pytest.mark.parametrize("leader", [3, 36])
+def test_black_leader_stays_black_and_the_stage_of_a_title_is_lit_slowly(leader):
     title = read_footage("title on black")[0]
-    light = light_of([0 * title] * 36 + [title] * 4 + [0 * title] * 4)[:, 0]
-    assert light == pytest.approx(np.interp(range(44), (12, 36), (0, 1)))
+    scan = scan_shot(to_frames([0 * title] * leader + [title] * 30 + [0 * title] * 4), Settings())
+    assert (scan.light == 1).all()
+    expected = np.interp(range(leader + 34), (leader - 1, leader + 23), (0, 1))
+    assert scan.opacity == pytest.approx(expected)
+
+
+@pytest.mark.parametrize("name", ["clip.mp4", "title on black"])
+def test_dark_scene_fades_all_the_way_to_black(name):
+    gains = np.interp(range(44), (12, 36), (1, 0))[:, None] * WHITE
+    light = light_of(0.22 * gains[:, None, None] * read_footage(name)[0] + 0.5)
+    assert light[:26] == pytest.approx(gains[:26], abs=0.08)
+    assert (np.diff(light, axis=0) <= 0).all()
+    assert not light[36:].any()
 
 
 @pytest.mark.parametrize("change", ["lamp", "fade-in"])
@@ -282,11 +296,12 @@ def test_dip_after_a_dimmed_user_keyframe_is_shown():
 @pytest.mark.slow
 @pytest.mark.parametrize("gain", [1.5, 2.5])
 def test_user_keyframe_in_dimmed_light_is_shown_as_painted_without_a_jump(gain):
-    """Only the brightest two per cent of the painting may be clipped."""
     frames, _ = film("clip.mp4", 12, (0, 1.25, 1.5, 7), (1, 1, 0.4, 0.4))
     painted = np.uint8(frames[78].image * gain)
+    painted[4:9, 4:10] = 255, 220, 40  # a small drawing that is too bright for the light
     video = stack_images(make_stylizer().video(frames, user_keyframes={78: painted}))
-    assert (video[78] == painted).mean() >= 0.98
+    np.testing.assert_array_equal(video[78], painted)
+    assert np.abs(video[[77, 79], 6, 7] - (255, 220, 40)).max() < 30
     assert np.abs(np.diff(video[24:].mean(axis=(1, 2, 3)))).max() < 4
 
 

@@ -28,9 +28,9 @@ def test_flash_is_not_mistaken_for_motion() -> None:
     context = Engine([procedural_image(40, 40)], Settings())._context
     scan = scan_shot(frames, context.settings)
     scenes = [*extract_scenes(frames, scan, {})]
-    shot, _ = analyze_shot(iter(scenes[:1]), 0, max(frames[0].rgb.shape), context.measure_faces)
+    shot, _ = analyze_shot(iter(scenes[:1]), 0, context.settings, context.measure_faces)
     pairs = [(scenes[t : t + 3], context.blend_at(frame)) for t, frame in enumerate(frames)]
-    described = describe_frames(pairs, shot, None, scan.active_area, context)
+    described = describe_frames(pairs, shot, None, context)
     for pair in described:
         analysis = add_flow(create_flow_estimator("farneback"), False, pair)
         assert analysis.has_changed

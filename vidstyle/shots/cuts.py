@@ -45,7 +45,7 @@ docs/performance.md."""
 _MAX_CUT_UNCHANGED_FRACTION = 0.9
 """Largest fraction of thumbnail pixels that may stay unchanged across a cut. If more pixels stay,
 the background is still there, as when a subject enters a black stage."""
-_MAX_BLANK_STD = 1.0
+MAX_BLANK_STD = 1.0
 """Standard deviation, in 8-bit levels, below which a frame is blank, as in a fade through black."""
 _MAX_FADE_STEP = 16
 """Largest mean absolute difference, in 8-bit levels, between a blank frame and the next frame of a
@@ -168,7 +168,7 @@ def _thumbnail(image: ImageUint8) -> FloatArray:
 
 def _is_blank(thumbnail: FloatArray) -> bool:
     """Returns whether a thumbnail is one flat colour, apart from noise."""
-    return bool(gaussian_blur(thumbnail, _HIGH_PASS_SIGMA_PX).std() < _MAX_BLANK_STD)
+    return bool(gaussian_blur(thumbnail, _HIGH_PASS_SIGMA_PX).std() < MAX_BLANK_STD)
 
 
 def _correlation(previous: FloatArray, current: FloatArray) -> float:

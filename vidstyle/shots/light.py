@@ -24,6 +24,7 @@ from vidstyle.ops.filters import gaussian_blur
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.warp import out_of_view_mask, sample
 from vidstyle.shots.bars import MAX_BLACK_LEVEL
+from vidstyle.shots.cuts import MAX_BLANK_STD
 from vidstyle.types import FloatArray, ImageUint8
 
 _CELLS = 3, 3
@@ -41,7 +42,7 @@ _FIELDS = [
 ]
 """The fields of `FrameStatistics`. All fields but the steps are in 8-bit levels."""
 
-_MIN_MEASURED_HIGHLIGHT = 8
+MIN_MEASURED_HIGHLIGHT = 8
 """Level of a frame's brightest parts, in 8-bit levels, down to which the light is followed. The
 level lies well below black, or the end of a fade would split into runs, each in its full light."""
 _HIGHLIGHT_EXPONENT = 5
@@ -81,6 +82,8 @@ _MAX_BACKGROUND_NOISE_LEVELS = 3
 """Largest change of a frame's median, in 8-bit levels, at which the background is unchanged."""
 _MAX_FADED_LIGHT = 0.4
 """Light on the last visible frame below which a shot fades to black, or from black."""
+_MIN_VISIBLE_LIGHT = 0.2
+"""Light above which a fading frame is not black yet, however dark the frame is."""
 _MIN_FADE_FRAMES = 3
 """Fewest frames of a fade on a black background. A title can change its colour in fewer frames."""
 
@@ -96,8 +99,8 @@ def measure_frames(images: Iterable[ImageUint8]) -> FrameStatistics:
 def estimate_light(statistics: FrameStatistics, fps: float) -> FloatArray:
     """Returns the light on each frame of a shot, (T, 3), as a multiple of the shot's full light.
 
-    The light exceeds 1 in a flash. Black frames have a light of 0, except on a black stage that the
-    subject has left: the style gives the stage a colour, which must not flash.
+    The light exceeds 1 in a flash. Black frames have a light of 0, except on a black stage
+    without its subject: the style gives the stage a colour, which must not flash.
 
     Args:
         statistics: the result of `measure_frames` for the whole shot.
@@ -106,19 +109,18 @@ def estimate_light(statistics: FrameStatistics, fps: float) -> FloatArray:
     highlights, backgrounds = statistics["highlight"], statistics["background"]
     is_visible = highlights > MAX_BLACK_LEVEL
     light = np.zeros((len(statistics), 3), np.float32)
-    for run in _find_runs(highlights > _MIN_MEASURED_HIGHLIGHT):
+    for run in _find_runs(highlights > MIN_MEASURED_HIGHLIGHT):
         if is_visible[run].any():
             light[run] = np.exp(_estimate_log_light(statistics[run], fps))
 
+    # The highlights of a dark scene reach black long before the scene has faded out.
+    is_fading = (light.max(axis=1) > _MIN_VISIBLE_LIGHT) & (light.max(axis=1) < 1)
+    is_visible |= is_fading & (statistics["contrast"] > MAX_BLANK_STD)
     for run in _find_runs(~is_visible):
-        light[run] = 0
         neighbors = [index for index in (run.start - 1, run.stop) if 0 <= index < len(light)]
         is_unfaded = light[neighbors].max(axis=1) > _MAX_FADED_LIGHT
         is_alike = backgrounds[neighbors] - backgrounds[run].mean() <= _MAX_BACKGROUND_NOISE_LEVELS
-        if neighbors and all(is_unfaded & is_alike):
-            # A black leader stays black, and is lit during the second before the subject enters.
-            seconds_left = np.arange(run.stop, 0, -1)[:, None] / fps
-            light[run] = 1 if run.start else (1 - seconds_left).clip(0)
+        light[run] = bool(neighbors) and all(is_unfaded & is_alike)
     return light
 
 

@@ -12,9 +12,11 @@ from vidstyle.config.settings import FLOW_ESTIMATORS, Settings
 from vidstyle.ops.resize import size_of
 from vidstyle.progress import timed
 from vidstyle.shots.bars import MAX_BLACK_LEVEL, STABLE_BAR_FRAMES, do_bars_move, find_active_area
-from vidstyle.shots.light import FrameStatistics, estimate_light, measure_frames
+from vidstyle.shots.light import MIN_MEASURED_HIGHLIGHT, estimate_light, measure_frames
 from vidstyle.types import FloatArray, Frame, ImageUint8, Region
 
+_STAGE_RISE_SECONDS = 1.0
+"""Time in which a black background takes on the style's colour, after a shot's black leader."""
 _REFERENCE_SECONDS = 1, 3
 """Time after a shot's black leader in which the reference frame is chosen: usually, and if the
 contrast is still rising."""
@@ -39,7 +41,9 @@ class ShotScan(NamedTuple):
     active_area: Region
     """The part of the frames between the letterbox bars. Only the active area is stylized."""
     light: FloatArray
-    """The light on each frame, (T, 3), from `estimate_light`. A light of 0 marks a frame that stays
+    """The light on each frame, (T, 3), from `estimate_light`."""
+    opacity: FloatArray
+    """Opacity of each stylized frame over its input, (T,) in [0, 1]. It is 0 if the frame stays
     black."""
 
     @property
@@ -53,7 +57,8 @@ def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
     """Reads all frames of a shot, and returns the shot's extent, bars, light and reference frame.
 
     There must be at least one frame. At most `STABLE_BAR_FRAMES` frames are in memory at a time.
-    Without `method.keep_black`, the shot has no bars and a light of 1.
+    Without `method.keep_black`, the shot has no bars. Such a shot, like a still image, has a light
+    and an opacity of 1.
     """
     frames = iter(frames)
     first = next(frames)
@@ -76,10 +81,17 @@ def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
     statistics = measure_frames(crop_bars(chain([first], frames)))
     fps = (len(statistics) - 1) / seconds if seconds > 0 else 1
     light = estimate_light(statistics, fps)
+    highlights, peaks = statistics["highlight"], light.max(axis=1)
+    # The style is much brighter than a dark scene, so a fade blends into the input's last frames.
+    opacity = np.interp(highlights, (MIN_MEASURED_HIGHLIGHT, MAX_BLACK_LEVEL), (0, 1))
+    opacity = np.where(peaks < 1, opacity * (peaks > 0), 1).astype(np.float32)
+    start = int(np.argmax(highlights > MAX_BLACK_LEVEL))
     if first.is_still or not settings.method.keep_black:
-        light[:] = 1
-    reference = _choose_reference(statistics, fps)
-    return ShotScan(first.index, first.index + reference, areas[reference], light)
+        light[:] = opacity[:] = 1
+    elif start and peaks[0] == 1:  # a black leader stays black, so a stage gets its colour slowly
+        opacity *= np.clip((np.arange(len(light)) + 1 - start) / (_STAGE_RISE_SECONDS * fps), 0, 1)
+    reference = start + _choose_reference(statistics["contrast"][start:], fps)
+    return ShotScan(first.index, first.index + reference, areas[reference], light, opacity)
 
 
 def _find_stable_area(frames: list[Frame]) -> Region | None:
@@ -90,14 +102,11 @@ def _find_stable_area(frames: list[Frame]) -> Region | None:
     return area if has_bars and not do_bars_move(visible) else None
 
 
-def _choose_reference(statistics: FrameStatistics, fps: float) -> int:
-    """Returns the position in its shot of the first frame that has enough contrast."""
-    start = int(np.argmax(statistics["highlight"] > MAX_BLACK_LEVEL))
+def _choose_reference(contrasts: FloatArray, fps: float) -> int:
+    """Returns the position of the first clear frame, given the contrast of each frame, (T,)."""
     for seconds in _REFERENCE_SECONDS:
-        contrasts = statistics["contrast"][start:][: round(seconds * fps) + 1]
-        if contrasts[-1] <= _MIN_CONTRAST_RISE * contrasts[len(contrasts) // 2]:
+        window = contrasts[: round(seconds * fps) + 1]
+        if window[-1] <= _MIN_CONTRAST_RISE * window[len(window) // 2]:
             break
-    clear = np.quantile(contrasts, _CLEAR_CONTRAST_QUANTILE, method="higher")
-    if contrasts[0] > _MIN_REFERENCE_CONTRAST * clear:
-        return start
-    return start + int(np.argmax(contrasts >= clear))
+    clear = np.quantile(window, _CLEAR_CONTRAST_QUANTILE, method="higher")
+    return 0 if window[0] > _MIN_REFERENCE_CONTRAST * clear else int(np.argmax(window >= clear))

@@ -11,14 +11,14 @@ import numpy as np
 import numpy.typing as npt
 
 from vidstyle.shots.scan import ShotScan
-from vidstyle.types import FloatArray, Frame, ImageArray, Region, to_uint8
+from vidstyle.types import FloatArray, Frame, ImageArray, ImageUint8, Region, to_uint8, to_uint16
 
 _MIN_CHANNEL_LIGHT = 0.15
 """Light on a colour channel, as a fraction of the light on the brightest channel, below which the
 channel is filled up with grey. Dividing by so little light would amplify only noise."""
 _PAINTED_PEAK_QUANTILE = 0.98
-"""Quantile of a user keyframe's levels up to which the keyframe is shown as painted in dim light.
-With a higher value, a lamp or a subtitle in the keyframe would keep the whole shot dark."""
+"""Quantile of a user keyframe's levels that must stay below white when the light returns. With a
+higher value, a lamp or a small drawing in a dim keyframe would keep the whole shot dark."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -32,11 +32,20 @@ class SceneFrame(Frame):
     gain: FloatArray
     """The factor on each colour channel of the stylized scene, (3,). The gain is the frame's light,
     or more if a user keyframe is brighter than that light allows."""
+    opacity: float
+    """Opacity of the stylized scene over `original`, in [0, 1]."""
+    noise_gain: float
+    """The factor by which dividing out the light has amplified the sensor noise."""
+
+    @property
+    def filmed(self) -> ImageUint8:
+        """The active area with its light, (H, W, 3), whose noise does not depend on the light."""
+        return self.original.rgb[self.active_area]
 
     @property
     def is_black(self) -> bool:
         """Whether the frame shows no scene, and is copied instead of stylized."""
-        return not self.gain.any()
+        return not self.opacity
 
     def restore(self, stylized: npt.NDArray[Any]) -> ImageArray:
         """Returns the output frame: a stylized scene with the input's light, bars and bit depth.
@@ -45,15 +54,20 @@ class SceneFrame(Frame):
             stylized: the stylized scene, (H, W, 3) in [0, 255], at the size of `image`.
         """
         image = self.original.image.copy()
-        if not self.is_black:
-            factors: Any = self.gain.astype(float) * (np.iinfo(image.dtype).max / 255)
-            depth = cv2.CV_8U if image.dtype == np.uint8 else cv2.CV_16U
-            image[self.active_area] = cv2.multiply(stylized, tuple(factors), dtype=depth)
+        active = image[self.active_area]
+        factors: Any = self.gain.astype(float) * (np.iinfo(image.dtype).max / 255)
+        depth = cv2.CV_8U if image.dtype == np.uint8 else cv2.CV_16U
+        lit = cv2.multiply(stylized, tuple(factors), dtype=depth)
+        active[:] = cv2.addWeighted(lit, self.opacity, active, 1 - self.opacity, 0)
         return image
 
-    def extract_keyframe(self, finished: ImageArray) -> ImageArray:
-        """Undoes `restore` on a finished image of this frame, (H, W, 3), like a user keyframe."""
-        return _divide_light(finished[self.active_area], self.gain)
+    def extract_keyframe(self, finished: ImageArray) -> FloatArray:
+        """Undoes `restore` on a finished image of this frame, (H, W, 3), like a user keyframe.
+
+        The result is in [0, 1], except for highlights that are too bright for the frame's light.
+        """
+        white = np.float32(np.iinfo(finished.dtype).max)
+        return _divide_light(finished[self.active_area] / white, self.gain)
 
 
 def extract_scenes(
@@ -66,29 +80,38 @@ def extract_scenes(
             with a user keyframe counts as fully lit.
     """
     area = scan.active_area
-    lights = scan.light.copy()
-    gains = lights.copy()
+    lights, gains, opacities = scan.light.copy(), scan.light.copy(), scan.opacity.copy()
+    is_painted_dim = False
     for index in filter(scan.frames.__contains__, user_keyframes):
         position = index - scan.first
+        opacities[position] = 1
         if not lights[position].any():
             lights[position] = gains[position] = 1
-        # A scene cannot be brighter than white, so a bright painting weakens the shot's dimming.
+        is_painted_dim |= lights[position].min() < 1
+        # A bright painting weakens the shot's dimming, or full light would overexpose the painting.
         painting = to_uint8(user_keyframes[index][area]) / np.float32(255)
         peak = np.quantile(painting, _PAINTED_PEAK_QUANTILE, axis=(0, 1))
         gains = np.maximum(gains, peak * np.minimum(lights / lights[position], 1))
     for frame in frames:
         position = frame.index - scan.first
-        image = _divide_light(frame.image[area], lights[position])
+        # A scene of 16 bits is stylized in floats, which keep a painting's highlights above white.
+        image = to_uint16(frame.image) if is_painted_dim else frame.image
         yield SceneFrame(
-            frame.index, frame.time, image, original=frame, active_area=area, gain=gains[position]
+            frame.index,
+            frame.time,
+            _divide_light(image[area], lights[position]),
+            original=frame,
+            active_area=area,
+            gain=gains[position],
+            opacity=float(opacities[position]),
+            noise_gain=1 / float(lights[position].mean() or 1),
         )
 
 
-def _divide_light(image: ImageArray, light: FloatArray) -> ImageArray:
-    """Divides an image, (H, W, 3), by a light, (3,), and clips the result to the image's dtype."""
+def _divide_light(image: npt.NDArray[Any], light: FloatArray) -> npt.NDArray[Any]:
+    """Divides an image, (H, W, 3), by a light, (3,). Integers are clipped to their range."""
     if not light.any() or all(light == 1):
         return image
     divisors = np.maximum(light, _MIN_CHANNEL_LIGHT * light.max())
     grey_weights = (1 - light / divisors) / light.sum()
-    scene: Any = cv2.transform(image, np.diag(1 / divisors) + grey_weights[:, None])
-    return scene
+    return cv2.transform(image, np.diag(1 / divisors) + grey_weights[:, None])

@@ -65,14 +65,13 @@ class ShotState(NamedTuple):
 
 
 def analyze_shot(
-    frames: Iterator[SceneFrame], reference: int, max_side: int, measure_faces: FaceMeasurer
+    frames: Iterator[SceneFrame], reference: int, settings: Settings, measure_faces: FaceMeasurer
 ) -> tuple[ShotState, Iterator[SceneFrame]]:
     """Measures the colours, faces and noise at the reference frame of a shot.
 
     Args:
         frames: the frames of the shot, which must include the reference frame.
         reference: the `Frame.index` of the reference frame, from `ShotScan.reference`.
-        max_side: the longer side of the working resolution, in pixels.
 
     Returns:
         The state before the first of `frames`, and an iterator over all of `frames`, including the
@@ -81,13 +80,13 @@ def analyze_shot(
     first = next(frames)
     position = min(max(reference - first.index, 0), _MAX_HELD_FRAMES)
     start = [first, *islice(frames, position + _NOISE_FRAMES - 1)]
-    images = [frame.rgb for frame in start[position:]]
-    small = resize(images[0], fit_size(size_of(images[0]), max_side)) / np.float32(255)
+    image = start[position].rgb
+    small = resize(image, fit_size(size_of(image), settings.run.working_size)) / np.float32(255)
     face = measure_faces(small)
     state = ShotState(
         ColorReference.start(small),
         ShotFaces(face, face, face),
-        measure_noise(images, size_of(small)),
+        measure_noise([frame.filmed for frame in start[position:]], size_of(small)),
         small,
         float(first.time),
     )

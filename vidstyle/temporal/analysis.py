@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from fractions import Fraction
+from functools import partial
 from typing import NamedTuple
 
 import numpy as np
@@ -23,7 +24,7 @@ from vidstyle.shots.scene import SceneFrame
 from vidstyle.shots.state import ShotState
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
-from vidstyle.types import FloatArray, Flow, Frame, ImageArray, ImageUint8, Region, Size
+from vidstyle.types import FloatArray, Flow, Frame, ImageUint8, Size
 
 _SKIN_CONTRAST = 0.4
 """Value of skin in the skin channel of the content descriptor, whose colours are in [0, 1]. A
@@ -69,9 +70,9 @@ class FrameAnalysis(NamedTuple):
     many frames, so pass the frame's skin tone to `ShotColors.with_face`."""
     blend: StyleBlend
     """The frame's style weights, and any style masks at the working resolution."""
-    given_keyframe: ImageArray | None
-    """A finished stylization of this frame, (H, W, 3), painted by the user or computed elsewhere.
-    None for a frame that has to be stylized."""
+    given_keyframe: FloatArray | None
+    """A finished stylization of this frame, (H, W, 3) roughly in [0, 1], painted by the user or
+    computed elsewhere. None for a frame that has to be stylized."""
     content: FrameContent
     """The frame's unstylized content, for flow estimation and for comparisons between frames."""
     has_changed: bool
@@ -94,7 +95,6 @@ def describe_frames(
     frames: Iterable[tuple[list[SceneFrame], StyleBlend]],
     shot: ShotState,
     previous: FrameContent | None,
-    area: Region,
     context: ShotContext,
 ) -> Iterator[tuple[FrameAnalysis, FrameContent | None]]:
     """Analyses consecutive frames of a shot, except for the optical flow, which `add_flow` adds.
@@ -104,7 +104,6 @@ def describe_frames(
             the frame's style weights and masks.
         shot: the measurements of the shot before the first of `frames`.
         previous: the content of the frame before `frames`. None at the start of a shot.
-        area: the shot's active area, to which the style masks are cropped.
 
     Yields:
         Each frame's analysis, with zero flow, and the content of the preceding frame, if any.
@@ -114,17 +113,19 @@ def describe_frames(
     colors = context.fit_colors(shot.reference.image, shot.faces.fitted)
     for window, blend in frames:
         frame, earlier = window[0], shot
-        noise = shot.noise.follow(frame.index, [later.rgb for later in window], size)
+        noise = shot.noise.follow(frame.index, [later.filmed for later in window], size)
         shot = shot.follow(frame, context.settings, context.measure_faces)._replace(noise=noise)
         if shot.reference.image is not earlier.reference.image:
             colors = context.fit_colors(shot.reference.image, shot.faces.fitted)
-        user_keyframe = context.user_keyframes.get(frame.index)
-        if user_keyframe is not None:
-            user_keyframe = frame.extract_keyframe(user_keyframe)
+        user_keyframe = None
+        if frame.index in context.user_keyframes:
+            user_keyframe = frame.extract_keyframe(context.user_keyframes[frame.index])
             shot = shot._replace(is_painted=True)
-        blend = blend.transform(lambda masks: resize(crop(masks, area), size, "bilinear"))
+        blend = blend.transform(partial(crop, tile=frame.active_area))
+        blend = blend.transform(lambda masks: resize(masks, size, "bilinear"))
         with_face = colors.with_face(shot.faces.tone)
-        content = _describe(frame.rgb, shot.image, blend, with_face, shot.noise)
+        noise = noise.amplify(frame.noise_gain)
+        content = _describe(frame.rgb, shot.image, blend, with_face, noise)
         may_repeat = user_keyframe is None
         if previous and may_repeat and (frame.is_black or not _differ(content, previous)):
             # Later frames are compared with the last changed frame, so slow motion adds up.

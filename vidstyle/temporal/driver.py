@@ -131,18 +131,10 @@ def _stylize_scenes(
     if checkpoint:
         shot = checkpoint.shot
     elif shot_frames is None:
-        shot, scenes = _analyze_shot(scenes, scan, context)
+        shot, scenes = analyze_shot(scenes, scan.reference, context.settings, context.measure_faces)
     else:
         shot = _replay_shot(shot_frames, first.index, scan, context)
     yield from _stylize_intervals(scenes, scan, context, shot, checkpoint, end)
-
-
-def _analyze_shot(
-    scenes: Iterator[SceneFrame], scan: ShotScan, context: ShotContext
-) -> tuple[ShotState, Iterator[SceneFrame]]:
-    """Returns the measurements before a shot's first frame, and an iterator over all `scenes`."""
-    max_side = context.settings.run.working_size
-    return analyze_shot(scenes, scan.reference, max_side, context.measure_faces)
 
 
 def _replay_shot(
@@ -157,7 +149,8 @@ def _replay_shot(
         The state that a sequential run has before that frame, except for the noise.
     """
     scenes = extract_scenes(frames, scan, context.user_keyframes)
-    shot, scenes = _analyze_shot(dropwhile(lambda scene: scene.is_black, scenes), scan, context)
+    scenes = dropwhile(lambda scene: scene.is_black, scenes)
+    shot, scenes = analyze_shot(scenes, scan.reference, context.settings, context.measure_faces)
     for scene in takewhile(lambda scene: scene.index < stop, scenes):
         shot = shot.follow(scene, context.settings, context.measure_faces)
     return shot
@@ -188,17 +181,16 @@ def _stylize_intervals(
     # `temporal.ruder` needs an estimated forward flow, and no special case for a static camera.
     is_ruder = interval == 1
     _, content, state = checkpoint or (None, None, None)
-    area = scan.active_area
     end_scene = None
     if end is not None:
-        end_scan = end.scan._replace(active_area=area)
+        end_scan = end.scan._replace(active_area=scan.active_area)
         (end_scene,) = extract_scenes([end.frame], end_scan, context.user_keyframes)
         if end_scene.is_black:  # a black frame has no strokes to blend into
             end = None
         else:
             scenes = chain(scenes, [end_scene])
     analyses = map_ahead(
-        partial(describe_frames, shot=shot, previous=content, area=area, context=context),
+        partial(describe_frames, shot=shot, previous=content, context=context),
         partial(add_flow, context.estimate_flow, is_ruder),
         ((window, context.blend_at(window[0].original)) for window in _look_ahead(scenes)),
         interval,

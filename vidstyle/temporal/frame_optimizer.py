@@ -102,7 +102,9 @@ class FrameOptimizer:
         that size, thin edges are copied from the content image, in place of the edge loss.
         """
         scale = 1 if dtype == np.uint8 else 255  # `to_array` scales integers only
-        array = resize(to_array(scale * image.clamp(0, 1), dtype), frame.size)
+        if frame.given_keyframe is None:  # a painting in dim light can exceed white
+            image = image.clamp(0, 1)
+        array = resize(to_array(scale * image, dtype), frame.size)
         content = frame.content
         settings = self.get_stylizer(frame.colors).settings
         is_large = max(frame.size) > MAX_OPTIMIZED_SCALE * settings.run.working_size
