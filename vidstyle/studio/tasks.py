@@ -79,10 +79,11 @@ class FramePreview(Task):
             self.track(until=parameters.frame)
             self.stage("rendering preview")  # a user keyframe or a black frame reports no steps
             self._inputs = JobInputs(parameters.preview_job, self.step, PREVIEW_SIDE_PX)
-            self.result = self._inputs.stylize_frame(parameters.frame)
-            masks = self._inputs.schedule.at(self.result.frame).masks
+            # Searching first keeps the search out of the time from which the job is estimated.
+            masks = self._inputs.schedule.at(parameters.content).masks
             if parameters.select_people and masks is not None and not masks[0].std():
                 self.warning = "No person was found in this frame."
+            self.result = self._inputs.stylize_frame(parameters.frame)
         self.composite()  # an earlier run may have overwritten `images` with older parameters
         self.track()
 
