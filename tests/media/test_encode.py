@@ -199,7 +199,7 @@ def paint_still_scene() -> list[np.ndarray]:
     return images
 
 
-@pytest.mark.parametrize("suffix", [".gif", ".webp"])
+@pytest.mark.parametrize("suffix", [".gif", ".apng"])
 def test_animation_keeps_still_pixels_and_stores_them_once(tmp_path: Path, suffix: str) -> None:
     images = paint_still_scene()
     path = write(tmp_path / f"a{suffix}", images)
@@ -208,6 +208,15 @@ def test_animation_keeps_still_pixels_and_stores_them_once(tmp_path: Path, suffi
     assert np.abs(decoded[-1, 6:8, 6:8] - (250, 220, 30)).max() < 25
     assert np.abs(decoded - images).mean() < 5
     assert path.stat().st_size < 4 * write(tmp_path / f"b{suffix}", images[:1]).stat().st_size
+
+
+def test_moving_object_leaves_no_trail_in_a_webp(tmp_path: Path) -> None:
+    background = procedural_image(64, 96)
+    images = [background.copy() for _ in range(12)]
+    for number, image in enumerate(images[:-1]):
+        image[16:32, 8 * number :][:, :16] = 255, 0, 0
+    last = read(write(tmp_path / "a.webp", images))[-1].rgb
+    np.testing.assert_array_equal(last, read(write(tmp_path / "b.webp", images[::-1]))[0].rgb)
 
 
 def film_motion(kind: str) -> list[np.ndarray]:

@@ -18,7 +18,7 @@ CLASS_NAMES = (  # noqa: SIM905
 _IRREGULAR_PLURALS = {"people": "person", "knives": "knife", "mice": "mouse"}
 """The class name of each plural that is not formed with -s or -es."""
 _WORDS_FOR_PERSON = (  # noqa: SIM905
-    "people man men woman women child children kid boy girl baby human face pedestrian"
+    "people man men woman women child children kid boy girl guy lady baby human face pedestrian"
 ).split()
 """Words that name no class, and for which the error message suggests `person`."""
 

@@ -22,12 +22,9 @@ _TICK_SECONDS = Fraction(1, 100)
 """Unit of the delays between the frames of a GIF, which the other formats share here."""
 _MIN_DELAY_TICKS = 2
 """Shortest delay between two frames. Browsers slow down frames that are shorter."""
-_FORMATS = {
-    ".gif": ("gif", "pal8", "pal8"),
-    ".webp": ("libwebp", "yuv420p", "bgra"),
-    ".apng": ("apng", "rgb24", "rgba"),
-}
-"""Suffix → FFmpeg's encoder, and the encoder's pixel formats without and with transparency."""
+_ENCODERS = {".gif": ("gif", "pal8"), ".webp": ("libwebp", "bgra"), ".apng": ("apng", "rgba")}
+"""Suffix → FFmpeg's encoder and its pixel format. `libwebp` stores every frame whole, whereas
+`libwebp_anim` skips small changes, which add up in a fade."""
 _WEBP_HEADER_BYTES = 12
 """Length of the RIFF header that precedes the chunks of a WebP file."""
 _WEBP_FLAGS_OFFSET = 15
@@ -62,7 +59,7 @@ def write_animation(
         if tick >= last_tick + _MIN_DELAY_TICKS:
             ticks[position] = last_tick = tick
     last_delay = max(round(info.duration / _TICK_SECONDS) - last_tick, _MIN_DELAY_TICKS)
-    codec, *pix_fmts = _FORMATS[path.suffix.lower()]
+    codec, pix_fmt = _ENCODERS[path.suffix.lower()]
 
     def read_video_frames() -> Iterator[av.VideoFrame]:
         for position, frame in enumerate(read_frames()):
@@ -76,10 +73,9 @@ def write_animation(
                 video_frame.pts, video_frame.time_base = ticks[position], _TICK_SECONDS
                 yield video_frame
 
-    # Only what is exactly unchanged may be left out: tolerated changes would add up in a fade.
-    options = {"quality": "90", "cr_threshold": "1", "cr_size": "8", "pred": "paeth"}
-    if info.has_alpha:  # the frame before would show through
-        options |= {"cr_threshold": "0", "gifflags": "0"}
+    options = {"quality": "90", "pred": "paeth"}
+    if info.has_alpha:  # a GIF's frame must not build on the frame before, which would show through
+        options["gifflags"] = "0"
     muxer_options = {"loop": "0"}
     if codec == "apng":
         muxer_options = {"plays": "0", "final_delay": str(last_delay * _TICK_SECONDS)}
@@ -88,7 +84,7 @@ def write_animation(
         with av.open(f"file:{temporary}", "w", container_options=muxer_options) as container:
             stream: Any = container.add_stream(codec, options=options, time_base=_TICK_SECONDS)
             stream.height, stream.width = info.size
-            stream.pix_fmt = pix_fmts[info.has_alpha]
+            stream.pix_fmt = pix_fmt
             for frame in chain(frames, [None]):  # None flushes
                 for packet in stream.encode(frame):
                     packet.duration = last_delay  # the timestamps give all other delays

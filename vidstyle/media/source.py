@@ -180,9 +180,9 @@ class Source:
         """Returns, for each selected frame, the number of the frame of `other` that belongs to it.
 
         Frames are matched by number, unless `other` is a video with another number of frames than
-        this whole input. Such a video is matched by the time since the first frame. Images that are
-        as many as the selected frames belong to the selected frames. A number past the end means
-        that `other` has ended.
+        this whole input. Such a video is matched by the time since the first frame. Images are
+        numbered like the whole input, unless their count fits only the selected frames. A number
+        past the end means that `other` has ended.
         """
         times, other_times = self._reader.times, other._reader.times
         if len(times) == len(other_times):

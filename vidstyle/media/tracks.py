@@ -142,8 +142,9 @@ def _is_kept(stream: Any, container: str) -> bool:
 def _plan_transcoding(container: str, info: MediaInfo) -> dict[int, int]:
     """Returns the largest channel count of each audio stream to transcode, by stream index.
 
-    A stream is transcoded if its codec is not playable in the container format, or if the stream's
-    header does not describe all of the selected range: a container holds only one configuration.
+    A stream is transcoded if its codec is not playable in the container format. A container also
+    holds only one configuration, so the selected range is decoded, and a stream is transcoded if
+    its channels, sample rate or profile differ from the stream's header anywhere.
     """
 
     def describe(codec: Any) -> tuple[int, int, str | None]:

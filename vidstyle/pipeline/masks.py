@@ -123,7 +123,11 @@ def _track_object(
     masks: MaskDirectory,
     progress: Progress,
 ) -> list[int]:
-    """Saves the missing masks of a selection, and returns the frame index of each new `Prompt`."""
+    """Saves the missing masks of a selection, and a `Prompt` from which to resume.
+
+    Returns:
+        The frame indices at which the tracker started anew: without names, the starts of the shots.
+    """
     prompt_file = masks.path.with_suffix(".npz")
     prompted = []
 

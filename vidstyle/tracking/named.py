@@ -28,7 +28,7 @@ _OUTLINE_TOLERANCE = 0.01
 """Distance, as a fraction of the frame's longer side, by which two outlines of an object differ."""
 _MAX_UNCOVERED_FRACTION = 0.01
 """Largest fraction of an object that may lie further than `_OUTLINE_TOLERANCE` outside a mask that
-covers the object. A raised hand is a larger fraction of a person."""
+covers the object. The fraction is smaller than a raised hand's share of a person."""
 
 _Tracked = tuple[Frame, BoolMask]
 """A frame, and the mask of the selection in the frame."""
