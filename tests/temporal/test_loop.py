@@ -5,6 +5,7 @@ import numpy as np
 import pytest
 
 from benchmarks.metrics import measure
+from benchmarks.styles import SAMPLES
 from tests.engine import find_renewed_pixels, measure_costs
 from tests.scenes import Scene
 from tests.temporal.test_stylizer import (
@@ -111,6 +112,35 @@ def test_text_is_legible_in_the_frame_in_which_it_changes_at_five_times_the_work
         assert similarity(image, images[5 if index < 2 else 0]) < similarity(*images[1:3]) + 0.2
     assert renewed[5][25:29, 20:44].mean() > 0.8
     assert (stylized[:, 48:80] == stylized[0, 48:80]).all()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("color", "preset", "is_rebuilt"),
+    [
+        ((40, 50, 90), "balanced", True),
+        ((40, 50, 90), "draft", False),
+        ((215, 160, 130), "balanced", False),
+    ],
+    ids=["jacket", "jacket in a draft", "skin"],
+)
+def test_flat_new_pixels_get_large_strokes(color, preset, is_rebuilt, monkeypatch) -> None:
+    """The subject appears in one frame between two keyframes."""
+    images = [random_blocks(0, (96, 128), 16) // 2 for _ in range(3)]
+    folds = cv2.GaussianBlur(random_blocks(2, (64, 64), 4)[..., 0], (0, 0), 1.5) / 255
+    images[1][16:80, 32:96] = (0.8 + 0.4 * folds[..., None]) * color
+    stylizer = Stylizer(SAMPLES / "style.jpg", preset=preset, first_iterations=1, iterations=1)
+
+    def measure_coarse_detail() -> float:
+        grey = [*stylizer.video(images)][1].mean(axis=2)
+        band = cv2.GaussianBlur(grey, (0, 0), 1) - cv2.GaussianBlur(grey, (0, 0), 3)
+        return band[28:68, 44:84].std()
+
+    detail = measure_coarse_detail()
+    monkeypatch.setattr(
+        "vidstyle.nst.image_stylizer.ImageStylizer._find_large_strokes", lambda *_: 0
+    )
+    assert (detail > 1.15 * measure_coarse_detail()) == is_rebuilt
 
 
 def changing_square(side: int) -> list[np.ndarray]:

@@ -21,8 +21,9 @@ from vidstyle.nst.color_transfer import ShotColors, inpaint_colors
 from vidstyle.nst.inputs import StyleBlend, StylizationInputs, UpdateMasks
 from vidstyle.nst.levels import LevelRunner
 from vidstyle.nst.saliency import Saliency, SaliencyEstimator
-from vidstyle.nst.schedule import Level, Schedule, plan_image
+from vidstyle.nst.schedule import Level, Schedule, plan_image, plan_large_strokes
 from vidstyle.nst.skin import FaceTone, restore_skin_tone
+from vidstyle.nst.strokes import measure_flatness
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.atlas import Atlas
 from vidstyle.ops.contours import smooth_along_contours
@@ -36,6 +37,8 @@ _COARSE_TIME_FRACTION = 0.6
 """Fraction of an image's reported progress that the coarse levels get, if fine levels follow."""
 _CONTENT_DETAIL_WEIGHT = 0.5
 """Weight with which the content's high-frequency luminance is added to an upsampled image."""
+_SPARED_DETAIL_PX = 4
+"""Size, in working-resolution pixels, of the texture that keeps large strokes off new pixels."""
 _INITIAL_NOISE_STD = 0.15
 """Standard deviation of the Gaussian noise around mid-grey for `--init noise`, in RGB units."""
 
@@ -181,6 +184,9 @@ class ImageStylizer:
         saliency = Saliency(weight, foreground=skin, faces=skin, people=skin, skin=skin)
         inputs = StylizationInputs(blend, colors, warped, *masks, *saliency)
         strokes = self._runner.sample_strokes(level, colors, inputs)
+        # The style's patches would replace a painting's colours, and would slow a draft down.
+        if not inpaint and self.settings.optimize.network_width != "pruned":
+            strokes += self._find_large_strokes(level, inputs)
 
         atlas = Atlas(masks.update, level.size)
         inputs = inputs.transform(cache(atlas.pack))  # several masks are the same tensor
@@ -196,6 +202,20 @@ class ImageStylizer:
         image = self._colors.clamp_chroma(image, inputs.blend)
         image = self._smooth_contours(image, inputs, inputs.people * inputs.reinitialize_mask)
         return atlas.unpack(image, warped)
+
+    def _find_large_strokes(self, level: Level, inputs: StylizationInputs) -> torch.Tensor:
+        """Returns large strokes for new pixels, as a residual, (1, 3, H, W) at the level's size.
+
+        Flat surfaces are rebuilt from style patches at the working resolution, since fine strokes
+        alone would leave a hatched photograph. Skin and texture are spared.
+        """
+        size = size_of(inputs.content)
+        is_plain = (1 - inputs.skin) * measure_flatness(inputs.content, _SPARED_DETAIL_PX)
+        inputs = inputs.resize(size)._replace(foreground=1 - is_plain)
+        start = torch.lerp(inputs.warped, inputs.content, inputs.reinitialize_mask).clamp(0, 1)
+        patches = plan_large_strokes(level, size)
+        rebuilt = self._runner.replace_patches(patches, start, inputs, on_cpu=True)
+        return resize(rebuilt - start, level.size)
 
     def _run(
         self,

@@ -141,12 +141,15 @@ class LevelRunner:
         return strokes
 
     def replace_patches(
-        self, level: Level, image: torch.Tensor, inputs: StylizationInputs
+        self, level: Level, image: torch.Tensor, inputs: StylizationInputs, on_cpu: bool = False
     ) -> torch.Tensor:
         """Returns the image with its reinitialised region rebuilt from small style patches.
 
         The image is unchanged if the level has no `patch_blend`, or patches are disabled. See
         `nst.patches` for the method.
+
+        Args:
+            on_cpu: whether to search on the CPU. A small search does not repay transfers to a GPU.
         """
         blend = level.patch_blend
         if blend is None or not self.settings.method.patches:
@@ -172,7 +175,7 @@ class LevelRunner:
                     parts,
                     level.patch_px,
                     level.patch_search,
-                    self.bank.network.device,
+                    "cpu" if on_cpu else self.bank.network.device,
                 )
                 after = torch.lerp(guide, matched, _spare_subjects(blend, tile))
                 # Faces keep the rare colours that the colour transfer has left them.

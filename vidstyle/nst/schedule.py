@@ -139,6 +139,8 @@ _FINE_PATCHES = PatchBlend(1, foreground_damping=0.45, face_damping=0.45)
 _PRUNED_STROKES = PatchBlend(0.6, foreground_damping=1)
 """Strength of the sampled strokes on fine levels with `--network-width pruned`. A pruned network
 leaves flat regions without strokes. After the full network, sampled strokes would be clutter."""
+_NEW_PIXEL_PATCHES = PatchBlend(0.85, foreground_damping=1)
+"""Strength of patch replacement on the new pixels of a frame between keyframes."""
 _NEW_PIXEL_STROKES = PatchBlend(0.7, face_damping=0.75)
 """Strength of the sampled strokes on the new pixels of a frame between keyframes. With a higher
 amount, a fast subject flickers and dissolves."""
@@ -281,6 +283,16 @@ def plan_new_pixels(settings: Settings, size: Size) -> Schedule:
         patch_px=_choose_patch_px(size),
     )
     return Schedule(size, [], [level])
+
+
+def plan_large_strokes(level: Level, size: Size) -> Level:
+    """Returns the patch replacement that new pixels get at the working resolution, `size`.
+
+    Args:
+        level: the level of `plan_new_pixels`.
+    """
+    patch_px = _choose_patch_px(size)
+    return level._replace(size=size, patch_blend=_NEW_PIXEL_PATCHES, patch_px=patch_px)
 
 
 def _plan(settings: Settings, size: Size, budget: _Budget) -> Schedule:

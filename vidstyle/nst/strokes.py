@@ -48,6 +48,19 @@ _BUSY_CONTRAST = 0.07
 Weaker strokes on busy content spare eyes and text."""
 
 
+def measure_flatness(image: torch.Tensor, detail_px: float) -> torch.Tensor:
+    """Returns how flat an image, (1, 3, H, W), is at each pixel: (1, 1, H, W) in (0, 1].
+
+    Flat surfaces can take strokes, and get 1. Detail of `_BUSY_CONTRAST` gets one half.
+
+    Args:
+        detail_px: the size, in pixels, of the detail, and of the window in which it is measured.
+    """
+    luminance = image.mean(dim=1, keepdim=True)
+    variance = blur((luminance - blur(luminance, detail_px)).square(), detail_px).clamp_min(0)
+    return 1 / (1 + variance / _BUSY_CONTRAST**2)
+
+
 class StrokeSampler:
     """Copies the brush texture of one style onto images, as the detail of large patches.
 
@@ -93,9 +106,7 @@ class StrokeSampler:
         ramp = torch.sin(math.pi / 2 * torch.hann_window(side))
         strokes = grid.paste(poses.cut(self._detail, side), ramp)
         detail_px = _DETAIL_CELLS * self._cell_px * content.shape[2] / size[0]
-        luminance = content.mean(dim=1, keepdim=True)
-        variance = blur((luminance - blur(luminance, detail_px)).square(), detail_px).clamp_min(0)
-        return strokes * resize(mask / (1 + variance / _BUSY_CONTRAST**2), size, "bilinear")
+        return strokes * resize(mask * measure_flatness(content, detail_px), size, "bilinear")
 
     def _cut_keys(self, image: torch.Tensor, poses: Poses) -> torch.Tensor:
         """Returns the key of each patch, (N, D): a rotated thumbnail of the patch's centre."""
