@@ -37,7 +37,8 @@ def pytest_itemcollected(item: pytest.Function) -> None:
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Starts the longest files first, so that neither core waits for the other at the end."""
-    items.sort(key=lambda item: item.path.name not in ("test_ablation.py", "test_properties.py"))
+    longest = "test_ablation.py", "test_readme.py", "test_studio.py", "test_cluster.py"
+    items.sort(key=lambda item: item.path.name not in longest)
 
 
 def configure_hub(patch: pytest.MonkeyPatch, cache: str, offline: bool) -> None:

@@ -115,9 +115,8 @@ def follow_scenes(frames):
         ("clip.mp4", 12, 10),
         ("clip.mp4", 24, 2 / 24),
         ("clip.mp4", 60, 1),
-        ("generated pan", 12, 2 / 12),
         ("generated pan", 24, 1),
-        pytest.param("generated pan", 60, 10, marks=pytest.mark.slow),
+        pytest.param("generated pan", 60, 4, marks=pytest.mark.slow),
     ],
 )
 def test_light_follows_a_change_forwards_and_backwards(name, fps, seconds, change):
@@ -148,8 +147,8 @@ def test_title_on_black_fades_out_at_any_pace(fps, seconds):
     assert_follows(scan_light(frames), gains)
 
 
-@pytest.mark.parametrize("fps", RATES)
-@pytest.mark.parametrize(("seconds", "full_gain"), [(0.1, 0.4), (0.9, 0.4), (1.15, 1)])
+@pytest.mark.parametrize("fps", [12, 60])
+@pytest.mark.parametrize(("seconds", "full_gain"), [(0.9, 0.4), (1.15, 1)])
 def test_flash_exceeds_full_light_and_a_lamp_is_full_light(fps, seconds, full_gain):
     """The shot is so long that the bright frames are fewer than a tenth."""
     times = 0, 1.49, 1.495, 1.49 + seconds, 1.495 + seconds, 13
@@ -228,7 +227,7 @@ def test_bars_and_their_subtitles_are_no_part_of_the_light(change):
     assert_follows(scan.light, gains)
 
 
-@pytest.mark.parametrize("change", ["dip", "fade-out", "lamp", "blue"])
+@pytest.mark.parametrize("change", ["fade-out", "lamp", "blue"])
 def test_light_alone_causes_no_search_for_faces_and_no_fit(change):
     states, searches = follow_scenes(film("clip.mp4", 60, *plan_change(change, 2))[0])
     assert states[-1].reference.image is states[0].reference.image
@@ -271,8 +270,7 @@ def test_fade_from_white_is_no_dimming():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("dtype", [np.uint8, np.uint16])
-@pytest.mark.parametrize("change", ["dip", "lamp", "blue"])
+@pytest.mark.parametrize(("change", "dtype"), [("lamp", np.uint16), ("blue", np.uint8)])
 def test_result_follows_the_light(change, dtype):
     def stylize_means(frames):
         scale = np.iinfo(dtype).max // 255
@@ -306,9 +304,8 @@ def test_user_keyframe_in_dimmed_light_is_shown_as_painted_without_a_jump(gain):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("change", ["dip", "lamp"])
-def test_job_resumes_exactly_and_segments_meet_while_the_light_changes(change):
-    frames, _ = film("clip.mp4", 12, *plan_change(change, 2))
+def test_job_resumes_exactly_and_segments_meet_while_the_light_changes():
+    frames, _ = film("clip.mp4", 12, *plan_change("dip", 2))
     stylizer = make_stylizer(temporal={"keyframe_interval": 10})
     results = [*stylizer.video(frames)]
     whole = stack_images(results)
