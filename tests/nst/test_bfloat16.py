@@ -16,6 +16,7 @@ from tests.pipeline.helpers import (
     read_stack,
 )
 from vidstyle import Settings, stylize
+from vidstyle.config.loading import presets
 from vidstyle.device import has_native_bfloat16
 from vidstyle.nst.losses import STYLE_LOSSES
 from vidstyle.nst.style_bank import StyleBank
@@ -63,12 +64,13 @@ def test_bfloat16_needs_both_the_cpu_and_the_setting(is_native, is_allowed, netw
 
 def test_jobs_share_the_bfloat16_network(network, monkeypatch):
     pretend_cpu(monkeypatch, True)
-    first, second = (StyleBank([STYLE], fast_settings(), network) for _ in range(2))
+    settings = fast_settings(optimize={"bfloat16": True})
+    first, second = (StyleBank([STYLE], settings, network) for _ in range(2))
     assert first.network is second.network
 
 
-@pytest.mark.parametrize("preset", ["gatys", "ruder", "reconstruction", "texture"])
-def test_presets_of_the_papers_stay_in_float32(preset):
+@pytest.mark.parametrize("preset", presets())
+def test_every_preset_stays_in_float32(preset):
     assert not Settings.preset(preset).optimize.bfloat16
 
 
@@ -104,7 +106,7 @@ def test_image_is_nearly_the_one_of_float32(monkeypatch):
 @pytest.mark.parametrize("starts_in_bfloat16", [True, False])
 def test_job_resumes_on_another_kind_of_cpu(starts_in_bfloat16, tmp_path: Path, monkeypatch):
     take, style = make_take(tmp_path / "take.mkv", 7), make_style(tmp_path / "style.png")
-    settings = fast_settings(temporal={"keyframe_interval": 2})
+    settings = fast_settings(temporal={"keyframe_interval": 2}, optimize={"bfloat16": True})
     pretend_cpu(monkeypatch, starts_in_bfloat16)
     whole = read_stack(stylize(take, style, tmp_path / "whole", settings))
     with pytest.raises(Interrupted):

@@ -215,7 +215,7 @@ APPLIED = {
     "iterations": 3,
     "first_iterations": 8,
     "network_width": "pruned",
-    "bfloat16": False,
+    "bfloat16": True,
     "init": Path("other.png"),
     "tv_weight": 9,
     "preserve_color": 1,
