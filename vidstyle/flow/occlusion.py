@@ -65,9 +65,9 @@ _MAX_UNRELIABLE_FRACTION = 0.15
 this fraction, and text exceeds it."""
 _DISTORTION_SIGMA_PX = 1.5
 """Standard deviation, in pixels, of the blur of `warp_distortion` in `warp_confidence`."""
-_TEXTURE_SIGMA_PX = 2
-"""Standard deviation of the blur that separates texture from smooth changes, in pixels of the
-filtered array. In the illumination estimate, these pixels are cells."""
+_TEXTURE_SIGMA_CELLS = 2
+"""Standard deviation of the blur that separates a frame's texture from its lighting in
+`_estimate_illumination`, in cells of `_ILLUMINATION_CELL_PX` pixels."""
 _ILLUMINATION_CELL_PX = 4
 """Side, in pixels, of the cells to which frames are reduced for the illumination estimate."""
 _ILLUMINATION_SIGMA_CELLS = 4
@@ -197,9 +197,11 @@ def _estimate_illumination(image: FloatArray, reference: FloatArray) -> FloatArr
     cells = size[0] // _ILLUMINATION_CELL_PX, size[1] // _ILLUMINATION_CELL_PX
     after, before = (resize(frame, cells, "area") for frame in (image, reference))
     pool = partial(gaussian_blur, sigma=_ILLUMINATION_SIGMA_CELLS)
-    correlation = pool(high_pass(after, _TEXTURE_SIGMA_PX) * high_pass(before, _TEXTURE_SIGMA_PX))
+    correlation = pool(
+        high_pass(after, _TEXTURE_SIGMA_CELLS) * high_pass(before, _TEXTURE_SIGMA_CELLS)
+    )
     weight = correlation.mean(axis=2, keepdims=True).clip(0)
-    change = pool(weight * gaussian_blur(after - before, _TEXTURE_SIGMA_PX))
+    change = pool(weight * gaussian_blur(after - before, _TEXTURE_SIGMA_CELLS))
     change /= pool(weight)[..., None] + 1e-6
     magnitude = np.abs(change).max(axis=2, keepdims=True)
     change *= (magnitude / _ILLUMINATION_TOLERANCE - 1).clip(0, 1)

@@ -21,7 +21,8 @@ Convolutions = dict[str, tuple[torch.Tensor, torch.Tensor]]
 _AVERAGE_POOLING_GAIN = 2.0
 """Factor on average pooling: the next layers were trained on maxima, about twice as large."""
 _MAX_CACHED_COPIES = 4
-"""Number of networks whose bfloat16 copy is kept. Each job adds a pruned network."""
+"""Most bfloat16 copies of networks that `copy_to_bfloat16` keeps in its cache. Every job prunes a
+network of its own, so without a limit the cache would grow with each job in a process."""
 
 
 class VGG(torch.nn.Module):

@@ -49,8 +49,9 @@ class SinkhornTransport:
     def hard_assignment(self, points: torch.Tensor) -> torch.Tensor:
         """Returns the index of the best target, (N,), for each of the points, (N, D).
 
-        This method is much faster than `soft_assignment`, but uses the targets less evenly, because
-        it applies only a part of the dual potential.
+        The best target is the nearest target, except that otherwise rare targets get a bonus. The
+        method is much faster than `soft_assignment`, but uses the targets less evenly, because the
+        bonus is only a fraction of the dual potential.
         """
         offsets = self._offsets + _HARD_ASSIGNMENT_POTENTIAL_WEIGHT * self._potential
         # Homogeneous coordinates spare `addmm`'s copy of the offsets into every row.
