@@ -116,7 +116,7 @@ def follow_scenes(frames):
         ("clip.mp4", 24, 2 / 24),
         ("clip.mp4", 60, 1),
         ("generated pan", 24, 1),
-        pytest.param("generated pan", 60, 4, marks=pytest.mark.slow),
+        pytest.param("generated pan", 60, 10, marks=pytest.mark.slow),
     ],
 )
 def test_light_follows_a_change_forwards_and_backwards(name, fps, seconds, change):

@@ -39,7 +39,7 @@ from vidstyle.types import Frame
 
 CPU = torch.device("cpu")
 COLORS = {"ann": (255, 0, 0), "bob": (0, 255, 0), "lorry": (0, 0, 255)}
-CLOSE_UP = np.s_[50:170, 120:330]
+CLOSE_UP = np.s_[60:220, 110:350]
 CLASSES = {"ann": "person", "bob": "person", "lorry": "truck"}
 
 
