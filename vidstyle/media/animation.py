@@ -73,7 +73,7 @@ def write_animation(
                 video_frame.pts, video_frame.time_base = ticks[position], _TICK_SECONDS
                 yield video_frame
 
-    options = {"quality": "90", "pred": "paeth"}
+    options = {"quality": "93", "pred": "paeth"}
     if info.has_alpha:  # a GIF's frame must not build on the frame before, which would show through
         options["gifflags"] = "0"
     muxer_options = {"loop": "0"}
