@@ -207,6 +207,13 @@ def test_black_leader_stays_black_and_the_stage_of_a_title_is_lit_slowly(leader)
     assert scan.opacity == pytest.approx(expected)
 
 
+def test_user_keyframe_does_not_flash_while_a_stage_is_lit():
+    title = read_footage("title on black")[0]
+    frames = to_frames([0 * title] + [title] * 8)
+    scenes = extract_scenes(frames, scan_shot(frames, Settings()), {4: title})
+    assert [scene.opacity for scene in scenes] == pytest.approx(np.minimum(np.arange(9) / 4, 1))
+
+
 @pytest.mark.parametrize("name", ["clip.mp4", "title on black"])
 def test_dark_scene_fades_all_the_way_to_black(name):
     gains = np.interp(range(44), (12, 36), (1, 0))[:, None] * WHITE

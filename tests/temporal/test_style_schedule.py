@@ -176,9 +176,13 @@ def test_mask_video_supports_random_access(
         ((masks_at(schedule, frame(t))[0] > 0.5) == discs[t // 2 * 2]).mean() > 0.99
         for t in range(4)
     ] == [True] * 4
-    for path in (video, tmp_path / "masks"):
+    warnings = {
+        video: "ends 96 frames before the input",
+        tmp_path / "masks": "has 4 images, but the input has 100 frames",
+    }
+    for path, warning in warnings.items():
         schedule = make_schedule(1, mask={"paths": [str(path)]})
-        assert "ends 96 frames before the input" in caplog.messages[-1]
+        assert warning in caplog.messages[-1]
         for t in (0, 1, 1, 3, 2, 5):
             assert ((masks_at(schedule, frame(t))[0] > 0.5) == discs[min(t, 3)]).mean() > 0.99, (
                 path.name,

@@ -124,7 +124,7 @@ class MaskSequence:
         if self._source.info.kind == "frames" and num_masks not in (1, *counts):
             logger.warning(
                 "--mask: %s has %d images, but the input has %d frames, of which %d are stylized; "
-                "pairing them by number from the input's first frame",
+                "pairing them by number from the input's first frame; a last mask is repeated",
                 path,
                 num_masks,
                 *counts,

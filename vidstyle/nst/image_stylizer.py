@@ -38,7 +38,8 @@ _COARSE_TIME_FRACTION = 0.6
 _CONTENT_DETAIL_WEIGHT = 0.5
 """Weight with which the content's high-frequency luminance is added to an upsampled image."""
 _SPARED_DETAIL_PX = 4
-"""Size, in working-resolution pixels, of the texture that keeps large strokes off new pixels."""
+"""Blur scale, in working-resolution pixels, at which `measure_flatness` tells the flat new pixels,
+which get large strokes, from texture."""
 _INITIAL_NOISE_STD = 0.15
 """Standard deviation of the Gaussian noise around mid-grey for `--init noise`, in RGB units."""
 
@@ -207,7 +208,8 @@ class ImageStylizer:
         """Returns large strokes for new pixels, as a residual, (1, 3, H, W) at the level's size.
 
         Flat surfaces are rebuilt from style patches at the working resolution, since fine strokes
-        alone would leave a hatched photograph. Skin and texture are spared.
+        alone would leave a hatched photograph. Skin stays as it is, and texture gets only the
+        content's own detail that guides the patch search.
         """
         size = size_of(inputs.content)
         is_plain = (1 - inputs.skin) * measure_flatness(inputs.content, _SPARED_DETAIL_PX)

@@ -5,8 +5,8 @@ as a multiple of the shot's full light. `measure_frames` reduces each frame to a
 `estimate_light` turns the numbers of the whole shot into the gains.
 
 The light is followed from frame to frame on the same surfaces, so a dark object is no dimming. An
-*episode* is a run of frames away from full light. An episode counts as a whole or not at all, so
-ordinary footage has a light of exactly 1.
+*episode* is a run of frames away from full light. An episode is judged as a whole, and counts
+only if it is deep, so ordinary footage has a light of exactly 1.
 """
 
 from __future__ import annotations
@@ -83,7 +83,8 @@ _MAX_BACKGROUND_NOISE_LEVELS = 3
 _MAX_FADED_LIGHT = 0.4
 """Light on the last visible frame below which a shot fades to black, or from black."""
 _MIN_VISIBLE_LIGHT = 0.2
-"""Light above which a fading frame is not black yet, however dark the frame is."""
+"""Light above which a fading frame that still has contrast is stylized, although the frame's
+highlights are below `MAX_BLACK_LEVEL`."""
 _MIN_FADE_FRAMES = 3
 """Fewest frames of a fade on a black background. A title can change its colour in fewer frames."""
 

@@ -16,7 +16,7 @@ from vidstyle.shots.light import MIN_MEASURED_HIGHLIGHT, estimate_light, measure
 from vidstyle.types import FloatArray, Frame, ImageUint8, Region
 
 _STAGE_RISE_SECONDS = 1.0
-"""Time in which a black background takes on the style's colour, after a shot's black leader."""
+"""Time in which the stylization fades in over a subject on black, after a shot's black leader."""
 _REFERENCE_SECONDS = 1, 3
 """Time after a shot's black leader in which the reference frame is chosen: usually, and if the
 contrast is still rising."""

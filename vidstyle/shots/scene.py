@@ -62,7 +62,7 @@ class SceneFrame(Frame):
         return image
 
     def extract_keyframe(self, finished: ImageArray) -> FloatArray:
-        """Undoes `restore` on a finished image of this frame, (H, W, 3), like a user keyframe.
+        """Takes the bars and the gain off a finished image of this frame, (H, W, 3).
 
         The result is in [0, 1], except for highlights that are too bright for the frame's light.
         """
@@ -84,9 +84,11 @@ def extract_scenes(
     is_painted_dim = False
     for index in filter(scan.frames.__contains__, user_keyframes):
         position = index - scan.first
-        opacities[position] = 1
         if not lights[position].any():
             lights[position] = gains[position] = 1
+        # A painting is opaque, and so are its neighbours, or the painting would flash.
+        opacities[position] = opacities[position] or 1
+        opacities = np.minimum(opacities / opacities[position], 1)
         is_painted_dim |= lights[position].min() < 1
         # A bright painting weakens the shot's dimming, or full light would overexpose the painting.
         painting = to_uint8(user_keyframes[index][area]) / np.float32(255)
