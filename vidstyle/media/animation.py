@@ -25,6 +25,13 @@ _MIN_DELAY_TICKS = 2
 _ENCODERS = {".gif": ("gif", "pal8"), ".webp": ("libwebp", "bgra"), ".apng": ("apng", "rgba")}
 """Suffix → FFmpeg's encoder and its pixel format. `libwebp` stores every frame whole, whereas
 `libwebp_anim` skips small changes, which add up in a fade."""
+_GIF_HEADER_BYTES = 13 + 3 * 256
+"""Length of the header and the palette that precede the first frame of a GIF."""
+_GIF_CONTROL_BLOCK = b"\x21\xf9\x04"
+"""Start of the graphic control extension, which precedes each frame of a GIF."""
+_GIF_DISPOSAL = b"\x09\x00\x00\xff"
+"""Contents of a graphic control extension: restore the background, a delay that the muxer fills in,
+and 255 as the transparent palette entry."""
 _WEBP_HEADER_BYTES = 12
 """Length of the RIFF header that precedes the chunks of a WebP file."""
 _WEBP_FLAGS_OFFSET = 15
@@ -67,8 +74,6 @@ def write_animation(
                 pixels: Any = np.array(
                     Image.fromarray(to_uint8(stack_alpha(frame))).convert("RGBA")
                 )
-                if codec == "gif" and info.has_alpha and pixels[..., 3].min() >= 128:
-                    pixels[0, 0, 3] = 0  # FFmpeg would let an opaque frame show through the next
                 video_frame = av.VideoFrame.from_ndarray(pixels, "rgba")
                 video_frame.pts, video_frame.time_base = ticks[position], _TICK_SECONDS
                 yield video_frame
@@ -88,6 +93,8 @@ def write_animation(
             for frame in chain(frames, [None]):  # None flushes
                 for packet in stream.encode(frame):
                     packet.duration = last_delay  # the timestamps give all other delays
+                    if codec == "gif" and info.has_alpha:
+                        _enable_gif_disposal(packet)
                     container.mux(packet)
         if codec == "libwebp" and info.has_alpha:
             _disable_webp_blending(temporary)
@@ -112,6 +119,15 @@ def _quantize(
     for frame in read_frames():
         source.push(frame)
         yield graph.vpull()
+
+
+def _enable_gif_disposal(packet: av.Packet[Any]) -> None:
+    """Makes a GIF's frame vanish before the next frame, which FFmpeg omits for an opaque frame."""
+    data = bytearray(packet)
+    start = data.index(_GIF_CONTROL_BLOCK, _GIF_HEADER_BYTES if data.startswith(b"GIF") else 0)
+    position = start + len(_GIF_CONTROL_BLOCK)
+    data[position : position + len(_GIF_DISPOSAL)] = _GIF_DISPOSAL
+    packet.update(bytes(data))
 
 
 def _disable_webp_blending(path: Path) -> None:
