@@ -97,7 +97,7 @@ def test_gradient_is_nearly_the_one_of_float32(name, content, pool_px, network):
 def test_image_is_nearly_the_one_of_float32(monkeypatch):
     exact = make_stylizer(STYLE).stylize(CONTENT, SINGLE_STYLE)
     pretend_cpu(monkeypatch, True)
-    rounded = make_stylizer(STYLE).stylize(CONTENT, SINGLE_STYLE)
+    rounded = make_stylizer(STYLE, optimize={"bfloat16": True}).stylize(CONTENT, SINGLE_STYLE)
     assert rounded.dtype == torch.float32
     assert 0 < (rounded - exact).abs().mean() < 0.25 * (exact - CONTENT).abs().mean()
 

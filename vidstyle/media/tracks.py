@@ -15,7 +15,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from fractions import Fraction
-from functools import cache
+from functools import cache, lru_cache
 from heapq import merge
 from typing import Any
 
@@ -24,6 +24,7 @@ from av.container import InputContainer, OutputContainer
 from av.stream import Discard, Stream
 
 from vidstyle.media.decode import (
+    VideoDecoder,
     decode_time,
     demux_packets,
     index_video,
@@ -99,13 +100,14 @@ def lost_tracks(
         container: FFmpeg's name of the output format, or None for images.
         info: the properties of the selected range of the source.
     """
+    index = index_video(info.path)
     stream: Any
     for stream in source.streams:
         if stream is video or _is_metadata_track(stream):
             continue
         if container is None or not _is_kept(stream, container):
             yield "other video tracks" if stream.type == "video" else f"{stream.type} tracks"
-    if container and {*_plan_transcoding(container, info).values()} - _LAYOUTS.keys():
+    if container and {*_plan_transcoding(container, info, index).values()} - _LAYOUTS.keys():
         yield "audio channels"
     if container is None and _chapters(source, info):
         yield "chapters"
@@ -113,7 +115,6 @@ def lost_tracks(
         yield "the timecode"
     if container and any(map(_LOCATION_TAG.search, source.metadata)):
         yield "the location (for privacy)"
-    index = index_video(info.path)
     if index.has_late_streams:
         yield "tracks that begin mid-file"
     is_trimmed = info.duration < index.times[-1] - index.times[0] - 1 / info.rate
@@ -139,12 +140,16 @@ def _is_kept(stream: Any, container: str) -> bool:
     return stream.type == "subtitle" and stream.codec_context.name in _playable_codecs(container)
 
 
-def _plan_transcoding(container: str, info: MediaInfo) -> dict[int, int]:
+@lru_cache(maxsize=1)
+def _plan_transcoding(container: str, info: MediaInfo, _index: VideoDecoder) -> dict[int, int]:
     """Returns the largest channel count of each audio stream to transcode, by stream index.
 
     A stream is transcoded if its codec is not playable in the container format. A container also
     holds only one configuration, so the selected range is decoded, and a stream is transcoded if
     its channels, sample rate or profile differ from the stream's header anywhere.
+
+    Args:
+        _index: the source's `index_video`, which makes the cache miss if the file has changed.
     """
 
     def describe(codec: Any) -> tuple[int, int, str | None]:
@@ -257,7 +262,7 @@ def mux_with_tracks(
         info: the properties of the selected range of the source.
     """
     skipped: Counter[str] = Counter()
-    channels = _plan_transcoding(output.format.name, info)
+    channels = _plan_transcoding(output.format.name, info, index_video(info.path))
     with open_video(info.path) as (source, video):
         _copy_metadata(source, video, output, info)
         tracks = {
