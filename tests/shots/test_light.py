@@ -236,9 +236,10 @@ def test_bars_and_their_subtitles_are_no_part_of_the_light(change):
 
 @pytest.mark.parametrize("change", ["fade-out", "lamp", "blue"])
 def test_light_alone_causes_no_search_for_faces_and_no_fit(change):
-    states, searches = follow_scenes(film("clip.mp4", 60, *plan_change(change, 2))[0])
+    frames, _ = film("clip.mp4", 60, *plan_change(change, 2))
+    states, searches = follow_scenes([frame for frame in frames if frame.time <= 3.75])
     assert states[-1].reference.image is states[0].reference.image
-    assert searches <= 5  # one per second
+    assert searches <= 4  # one per second
 
 
 def test_light_of_one_color_leaves_the_scene_its_brightness():
