@@ -27,7 +27,8 @@ def main() -> None:
     parser.add_argument("--size", type=int, default=512, help="longer side in pixels")
     arguments = parser.parse_args()
     run = {"size": arguments.size, "working_size": min(3 * arguments.size // 4, 384)}
-    names = [name for name in MethodSettings.model_fields if name != "keep_black"]  # for videos
+    for_videos = "keep_black", "follow_light"
+    names = [name for name in MethodSettings.model_fields if name not in for_videos]
     variants = {"default": {}} | {f"no {name}": {name: False} for name in names}
     rows = []
     for content, style in zip(arguments.images[::2], arguments.images[1::2], strict=True):

@@ -9,11 +9,17 @@ import numpy as np
 from vidstyle.nst.objective import Objective
 from vidstyle.nst.schedule import plan_new_pixels
 from vidstyle.nst.vgg import block_of
-from vidstyle.shots.scan import scan_shot
+from vidstyle.shots.cuts import split_shots
+from vidstyle.shots.scan import scan_frame, scan_shot
 from vidstyle.stylizer import Stylizer
 from vidstyle.temporal.driver import EndKeyframe, stylize_shot
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.style_schedule import StyleSchedule
+
+
+def find_bars(frames):
+    """Returns the frames with their `active_area`, as one shot."""
+    return [frame for shot in split_shots(frames) for frame in shot.frames]
 
 
 class Engine:
@@ -31,12 +37,12 @@ class Engine:
         `shot_frames` are all frames of the shot, if `frames` are only a part. `end` is the end
         keyframe's input frame and the function that reads its stylized image.
         """
-        frames = [*frames]
+        frames, shot_frames = find_bars(frames), shot_frames and find_bars(shot_frames)
         fields["blend_at"] = schedule and schedule.at
         context = replace(self._context, **{key: value for key, value in fields.items() if value})
         scan = scan_shot(shot_frames or frames, context.settings)
         if end is not None:
-            end_scan = scan if end[0].index in scan.frames else scan_shot(end[:1], context.settings)
+            end_scan = scan if end[0].index in scan.frames else scan_frame(end[0], context.settings)
             end = EndKeyframe(*end, end_scan)
         return stylize_shot(frames, scan, context, checkpoint, end, shot_frames)
 

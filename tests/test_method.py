@@ -107,18 +107,20 @@ def test_published_presets_disable_every_addition(preset):
 
 
 @pytest.mark.parametrize("keep_black", [True, False])
-def test_black_frames_and_bars_are_stylized_without_keep_black(keep_black):
+@pytest.mark.parametrize("follow_light", [True, False])
+def test_bars_and_black_frames_each_have_a_switch(keep_black, follow_light):
     letterboxed = np.pad(PHOTO, ((8, 8), (0, 0), (0, 0)))
     images = [0 * letterboxed, letterboxed, letterboxed, 0 * letterboxed]
     frames = [Frame(i, Fraction(i, 24), image) for i, image in enumerate(images)]
     overrides = {
-        "method": {"keep_black": keep_black},
+        "method": {"keep_black": keep_black, "follow_light": follow_light},
         "style": {"layers": ["relu1_1"]},
         "content": {"layers": ["relu1_1"]},
     }
     stylizer = Engine([STYLE], Settings.from_mapping(ONE_STEP, overrides))
     first, lit, _, last = (result.image for result in stylizer.video(frames))
-    assert [not image.any() for image in (first, lit[:4], last)] == 3 * [keep_black]
+    assert [not image.any() for image in (first, last)] == 2 * [follow_light]
+    assert (not lit[:4].any()) == keep_black
 
 
 def test_only_content_and_style_terms_remain_without_additions():

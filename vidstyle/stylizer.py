@@ -11,7 +11,7 @@ import math
 import pickle
 from collections import deque
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, contextmanager
 from copy import copy
 from dataclasses import replace
 from fractions import Fraction
@@ -70,7 +70,7 @@ from vidstyle.paths import PathLike, is_path
 from vidstyle.progress import StepCallback
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.light import measure_contrast
-from vidstyle.shots.scan import scan_shot
+from vidstyle.shots.scan import ShotScan, read_opening, scan_shot
 from vidstyle.temporal.composite import composite
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.driver import stylize_shot
@@ -195,12 +195,15 @@ class Stylizer:
         keyframes: Mapping[int, ImageLike] | None = None,
         on_step: StepCallback | None = None,
     ) -> Generator[Any]:
-        """Lazily yields the stylized frames of a video, which may have cuts.
+        """Yields the stylized frames of a video, which may have cuts.
 
         A whole shot is read, on the calling thread, before the shot's first result is yielded. The
         frames wait uncompressed in a temporary file (see `tempfile.gettempdir`), so memory use does
-        not grow with the shot. Split an endless stream into several calls. To stop early, close the
-        generator.
+        not grow with the shot. To stop early, close the generator.
+
+        For an endless source, create the stylizer with `follow_light=False`. Frames are then read
+        lazily, and nothing is written to disk. At 15 frames per second or more, the first result
+        comes after at most four seconds of input. User keyframes or a longer interval delay it.
 
         Args:
             frames: images of one size and bit depth, such as a tensor (T, C, H, W).
@@ -256,13 +259,12 @@ class Stylizer:
             masks = [lambda frame: mattes[frame.index]]
         schedule = StyleSchedule(self._settings, len(self._styles), masks)
         context = stylizer.shot_context(schedule, user_keyframes, on_step)
-        shots: Iterable[Iterable[Frame]] = (shot.frames for shot in split_shots(frames))
+        shots: Iterable[Iterator[Frame]] = (shot.frames for shot in split_shots(frames))
         if not self._settings.temporal.weight:  # independent frames need not wait for each other
-            shots = ([frame] for frame in frames)
+            shots = (iter([frame]) for frame in frames)
         for shot in shots:
-            with SpooledTemporaryFile(_MAX_UNSPOOLED_BYTES) as spool:
-                scan = scan_shot(_write_spool(spool, shot, mattes), self._settings)
-                for result in stylize_shot(_read_spool(spool, scan.frames, mattes), scan, context):
+            with _scan_ahead(shot, self._settings, mattes) as (shot_frames, scan):
+                for result in stylize_shot(shot_frames, scan, context):
                     frame = result.frame
                     coverage = schedule.composite_masks(frame)
                     mattes.pop(frame.index, None)
@@ -464,6 +466,26 @@ def _cut_indices(settings: Settings) -> list[int | None]:
     return [cut.frames for cut in settings.run.cuts if cut != "none"]
 
 
+@contextmanager
+def _scan_ahead(
+    frames: Iterator[Frame], settings: Settings, mattes: dict[int, Mask]
+) -> Iterator[tuple[Iterator[Frame], ShotScan]]:
+    """Scans a shot whose frames can be read only once, and provides the frames and the scan.
+
+    The light needs the whole shot, which then waits in a temporary file.
+    """
+    if settings.method.follow_light:
+        with SpooledTemporaryFile(_MAX_UNSPOOLED_BYTES) as spool:
+            scan = scan_shot(_write_spool(spool, frames, mattes), settings)
+            yield _read_spool(spool, scan.frames, mattes), scan
+    else:
+        opening = read_opening(frames)
+        scan = scan_shot(opening, settings)
+        frames = chain(iter(opening), frames)
+        del opening  # so that the list is freed once it has been used
+        yield frames, scan
+
+
 def _write_spool(
     file: IO[bytes], frames: Iterable[Frame], mattes: dict[int, Mask]
 ) -> Iterator[Frame]:
@@ -479,7 +501,7 @@ def _write_spool(
         except OSError as error:
             raise WorkspaceError(
                 f"cannot keep the frames of a shot in {gettempdir()}: {error.strerror}; "
-                "set TMPDIR to a directory with more room, or use vidstyle.stylize"
+                "set TMPDIR to a directory with more room, or pass follow_light=False"
             ) from None
         yield frame
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from fractions import Fraction
@@ -20,6 +21,9 @@ Size = tuple[int, int]
 
 Region = tuple[slice, slice]
 """Rectangle in an image, as (row slice, column slice)."""
+
+WHOLE_IMAGE: Region = slice(0, sys.maxsize), slice(0, sys.maxsize)
+"""The region that covers an image of any size."""
 
 ImageArray = npt.NDArray[np.uint8] | npt.NDArray[np.uint16]
 """RGB image, (H, W, 3), full range, with 8 or 16 bits per channel."""
@@ -76,6 +80,8 @@ class Frame:
     numbers never belong to the same shot."""
     detect_cuts: bool = True
     """Whether a detected cut may start a shot at this frame."""
+    active_area: Region = WHOLE_IMAGE
+    """The part of the frame between the letterbox bars, which `split_shots` finds."""
 
     @cached_property
     def rgb(self) -> ImageUint8:

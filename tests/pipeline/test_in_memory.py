@@ -129,13 +129,15 @@ def test_keyframe_in_memory_matches_keyframe_file():
 
 
 @pytest.mark.slow
-def test_frames_of_a_long_shot_do_not_stay_in_memory(monkeypatch):
+@pytest.mark.parametrize("follow_light", [True, False])
+def test_frames_of_a_long_shot_do_not_stay_in_memory(follow_light, monkeypatch):
     monkeypatch.setattr("vidstyle.stylizer._MAX_UNSPOOLED_BYTES", 1)
     image = np.tile(PHOTO, (8, 8, 1))
 
     def measure_peak(count):
         tracemalloc.start()
-        for _ in Stylizer(STYLE, style_weight=0).video(itertools.repeat(image, count)):
+        stylizer = Stylizer(STYLE, style_weight=0, follow_light=follow_light)
+        for _ in stylizer.video(itertools.repeat(image, count)):
             pass
         peak = tracemalloc.get_traced_memory()[1]
         tracemalloc.stop()
@@ -204,6 +206,7 @@ APPLIED = {
     "coarse_to_fine": False,
     "refine": False,
     "keep_black": False,
+    "follow_light": False,
     "mask": Path("mask.png"),
     "mask_invert": True,
     "mask_feather": 4,
@@ -277,6 +280,8 @@ def test_every_setting_is_applied_or_refused(info, loaded_models, monkeypatch):
         if name == "frame_iterations":  # needs a change that no keyframe shows
             frames = [FRAMES[0], FRAMES[3], FRAMES[0]]
         if name == "keep_black":
+            frames = [np.pad(FRAMES[0], ((8, 8), (0, 0), (0, 0)))]
+        if name == "follow_light":
             frames = [0 * FRAMES[0]]
         results = Stylizer(styles, **keywords).video(frames)
         return [frame.tobytes() for frame in results], loaded_models.pop()

@@ -183,8 +183,8 @@ def test_zoom_on_black_is_one_uncropped_shot(margins: range, times: int) -> None
     ]
     images = repeat_frames(zoom, times)
     assert cuts(images) == []
-    shot = scan_shot(to_frames(images), Settings())
-    assert shot.active_area == (slice(0, 180), slice(0, 320))
+    shot = scan_shot(next(split_shots(to_frames(images))).frames, Settings())
+    assert images[0][shot.active_area].shape == (180, 320, 3)
 
 
 def test_cuts_none_leaves_only_named_cuts(tmp_path: Path) -> None:

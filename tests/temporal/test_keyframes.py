@@ -41,6 +41,13 @@ def test_keyframes_of_a_calm_shot_are_as_far_apart_as_allowed() -> None:
     assert keyframe_indices(frames, limit=10) == [0, 10, 20, 22]
 
 
+def test_first_keyframe_is_the_first_clear_frame() -> None:
+    """The shot fades in from white, where a keyframe would get no strokes to hand on."""
+    weights = 0.1, 0.3, 0.6, 1, 1, 1
+    images = [255 - (weight * PANORAMA[:, :96]).astype(np.uint8) for weight in weights]
+    assert keyframe_indices(to_frames(images), limit=10) == [3, 5]
+
+
 @pytest.mark.slow
 def test_weight_of_the_previous_frame_lowers_the_warping_error() -> None:
     scene = Scene(size=SIZE)
@@ -115,6 +122,17 @@ def test_user_keyframe_blends_into_the_end_keyframe(index: int) -> None:
     distances = stylize_towards_end(images, user_keyframes={index: images[index] // 2})
     assert distances[index] == pytest.approx(1, abs=0.05)
     assert_no_jump(distances[index:])
+
+
+def test_end_keyframe_of_another_shot_takes_the_bars_of_this_shot() -> None:
+    *frames, last = to_frames([image.copy() for image in swaying(4)])
+    for frame in frames:
+        frame.image[:10] = frame.image[-10:] = 0
+    target = 255 - last.image // 2
+    images = stack_images(make_stylizer().video(frames, end=(last, lambda: target)))
+    first_distance, *_, last_distance = np.abs(images - target)[:, 10:-10].mean(axis=(1, 2, 3))
+    assert last_distance < 0.6 * first_distance
+    assert not images[:, :10].any()
 
 
 @pytest.mark.slow

@@ -345,7 +345,13 @@ class MethodSettings(_Section):
     keep_black: bool = _setting(
         True,
         "--keep-black",
-        "keep letterbox bars and black frames black, and fade the style in and out with the video",
+        "keep letterbox and pillarbox bars black",
+    )
+    follow_light: bool = _setting(
+        True,
+        "--follow-light",
+        "keep fades, black frames, lamps and flashes as filmed, for which each shot is read whole "
+        "before it is stylized",
     )
 
 

@@ -14,7 +14,7 @@ from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import open_masks
 from vidstyle.pipeline.user_keyframes import read_keyframes
 from vidstyle.progress import StepCallback
-from vidstyle.shots.scan import scan_shot
+from vidstyle.shots.scan import scan_frame
 from vidstyle.stylizer import Stylizer
 from vidstyle.temporal.composite import composite
 from vidstyle.temporal.context import ShotContext
@@ -89,7 +89,7 @@ class JobInputs:
         frame = next(self.source.frames(index))
         context = self.context  # may download the network, which must not count as stylization
         start = time.monotonic()
-        (result,) = stylize_shot([frame], scan_shot([frame], context.settings), context)
+        (result,) = stylize_shot([frame], scan_frame(frame, context.settings), context)
         return replace(result, seconds=time.monotonic() - start)
 
     def composite_frame(self, stylized: ImageArray, frame: Frame, settings: Settings) -> ImageArray:

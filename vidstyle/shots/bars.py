@@ -1,7 +1,7 @@
 """Detects letterbox and pillarbox bars, which must stay black in the stylized video.
 
-The active area is the part of a frame between the bars. A line is a row or a column, and a lit
-pixel is a pixel that is not black.
+The active area is the part of a frame between the bars. A line is a row or a column. Bars are flat,
+and end in a sharp edge. A fade dims all lines alike, and so gives dark scenery no such edge.
 """
 
 from __future__ import annotations
@@ -11,75 +11,91 @@ from collections.abc import Iterable
 import cv2
 import numpy as np
 
-from vidstyle.types import FloatArray, Frame, ImageUint8, Region
+from vidstyle.shots.black import MAX_BLACK_LEVEL
+from vidstyle.types import ImageUint8, Region
 
-MAX_BLACK_LEVEL = 24
-"""Highest 8-bit level that counts as black."""
 STABLE_BAR_FRAMES = 32
 """Number of frames over which bars must stand still to be cropped. Bars that move are stylized."""
-_BAR_QUANTILE = 0.75
-"""Fraction of the frames in which a row or column must be black to count as part of a bar."""
-_MIN_LIT_FRACTION = 0.5
-"""Fraction of non-black pixels above which a row or column shows the scene, not a subtitle or
-stars."""
+_LINE_SAMPLES = 128
+"""Fewest pixels of a long row or column from which the line's levels are measured."""
+_MAX_BAR_RANGE_LEVELS = 2
+"""Largest difference between the median levels of two lines of the bars, in 8-bit levels."""
+_MIN_EDGE_RATIO = 2
+"""Factor by which the scene at the edge of the bars is brighter than bars that are dark grey."""
+_MIN_ACTIVE_FRACTION = 1 / 8
+"""Smallest fraction of the rows or columns that a strip of scenery covers. A thinner strip is
+lettering, or an object on black."""
 _MIN_ACTIVE_PX = 16
-"""Fewest rows or columns between two bars. A thinner strip is an object on black."""
+"""Fewest rows or columns between two bars, however small the frame is."""
 _BLEED_PX = 2
 """Number of rows or columns at the inner edge of a bar into which compression can bleed the
 scene."""
 
+LineLevels = tuple[ImageUint8, ImageUint8]
+"""The median, upper quartile and highest level of each row, (3, H), and of each column, (3, W)."""
 
-def find_active_area(images: Iterable[ImageUint8]) -> Region:
-    """Returns the rows and columns between the black bars that most of the images, (H, W, 3), have.
 
-    Without bars, the result is the whole image.
+def measure_lines(image: ImageUint8) -> LineLevels:
+    """Returns the levels of the rows and columns of an image, (H, W, 3), in its brightest channel.
+
+    The medians leave out lettering, even where the letters fill most of a line.
     """
-    rows, columns = (
-        np.quantile(lines, _BAR_QUANTILE, axis=0)
-        for lines in zip(*map(_lit_fractions, images), strict=True)
-    )
-    return _active_lines(rows), _active_lines(columns)
+
+    def measure(lines: ImageUint8) -> ImageUint8:
+        samples = lines[:, :: max(lines.shape[1] // _LINE_SAMPLES, 1)]
+        ordered = np.sort(np.maximum.reduce(cv2.split(samples)), kind="stable")
+        last = ordered.shape[1] - 1
+        levels = ordered.T[[last // 2, 3 * last // 4, last]]
+        strip = np.ones((1, int(_MIN_ACTIVE_FRACTION * len(lines)) | 1))
+        levels[:1] = cv2.morphologyEx(levels[:1], cv2.MORPH_OPEN, strip)
+        return levels
+
+    return measure(image), measure(image.swapaxes(0, 1))
 
 
-def do_bars_move(frames: Iterable[Frame]) -> bool:
+def find_active_area(lines: LineLevels) -> Region | None:
+    """Returns the rows and columns between the black bars of a frame, or None without bars."""
+    rows, columns = map(_find_active_lines, lines)
+    return (rows, columns) if rows.start or columns.start else None
+
+
+def do_bars_move(frames: Iterable[LineLevels]) -> bool:
     """Returns whether the black bars of consecutive frames move, as in a zoom.
 
     Bars move if they take more distinct thicknesses than compression artefacts explain.
     """
-    areas = (map(_active_lines, _lit_fractions(frame.rgb)) for frame in frames)
+    areas = filter(None, map(find_active_area, frames))
     thicknesses = ({lines.start for lines in axis} - {0} for axis in zip(*areas, strict=True))
-    return max(map(len, thicknesses)) > _BLEED_PX + 1
+    return any(len(distinct) > _BLEED_PX + 1 for distinct in thicknesses)
 
 
-def fills_bars(image: ImageUint8, area: Region) -> bool:
-    """Returns whether a frame, (H, W, 3), shows the scene in the bars around the active `area`."""
-    for lit, lines in zip(_lit_fractions(image), area, strict=True):
-        lit[max(lines.start - _BLEED_PX, 0) : lines.stop + _BLEED_PX] = 0
-        if lit.max() > _MIN_LIT_FRACTION:
+def fills_bars(lines: LineLevels, area: Region) -> bool:
+    """Returns whether a frame shows the scene in the bars around the active `area`."""
+    for (medians, _, _), active in zip(lines, area, strict=True):
+        bars = np.delete(medians, slice(max(active.start - _BLEED_PX, 0), active.stop + _BLEED_PX))
+        if (bars > MAX_BLACK_LEVEL).any():
             return True
     return False
 
 
-def _lit_fractions(image: ImageUint8) -> tuple[FloatArray, FloatArray]:
-    """Returns the fraction of non-black pixels in each row, (H,), and in each column, (W,)."""
-    is_black = cv2.inRange(image, np.zeros(3), MAX_BLACK_LEVEL * np.ones(3))
-    rows, columns = (cv2.reduce(is_black, axis, cv2.REDUCE_AVG).ravel() for axis in (1, 0))
-    return 1 - rows / np.float32(255), 1 - columns / np.float32(255)
-
-
-def _active_lines(lit_fractions: FloatArray) -> slice:
-    """Returns the rows or columns between two bars, given each line's fraction of non-black pixels.
+def _find_active_lines(levels: ImageUint8) -> slice:
+    """Returns the rows or columns between two bars, given one half of `LineLevels`, (3, N).
 
     Both bars must be equally thick, and one bar may contain subtitles. Without such bars, all lines
     are returned.
     """
+    count = levels.shape[1]
     # Pair each line with its mirror image on the opposite side.
-    both_lit = np.minimum(lit_fractions, lit_fractions[::-1])
-    either_lit = np.maximum(lit_fractions, lit_fractions[::-1])
-    thickness = int(np.argmax(either_lit > _MIN_LIT_FRACTION))
+    medians, quartiles, _ = np.maximum(levels, levels[:, ::-1])
+    darker_peaks = np.minimum(levels[2], levels[2, ::-1])
+    is_scene = medians > max(MAX_BLACK_LEVEL, _MIN_EDGE_RATIO * int(medians[0]))
+    thickness = int(np.argmax(is_scene))
     inside = thickness - _BLEED_PX
-    is_thin = len(lit_fractions) < 2 * thickness + _MIN_ACTIVE_PX
-    is_gradual = either_lit[max(inside - 1, 0)] > _MIN_LIT_FRACTION / 2  # such as a dark sky
-    if is_thin or is_gradual or inside <= 0 or both_lit[:inside].any():
-        thickness = 0
-    return slice(thickness, len(lit_fractions) - thickness)
+    are_bars = (
+        inside > 0
+        and count - 2 * thickness >= _MIN_ACTIVE_PX
+        and np.ptp(medians[:inside]) <= _MAX_BAR_RANGE_LEVELS
+        and darker_peaks[:inside].max() <= MAX_BLACK_LEVEL
+        and quartiles[inside - 1] <= MAX_BLACK_LEVEL  # a round object on black has no sharp edge
+    )
+    return slice(thickness, count - thickness) if are_bars else slice(0, count)

@@ -5,13 +5,13 @@ of frames before and after. The second condition rejects fast action, in which n
 correlated, though not the start and end of such action. Frames are high-pass filtered first, so
 that flashes, fades and lighting have no effect.
 
-A shot also ends where stable letterbox bars come or go, since bars are found once per shot.
+A shot also ends where stable letterbox bars come or go. No other module searches for bars.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain, groupby, islice
 from statistics import fmean
 
@@ -22,10 +22,13 @@ from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize
 from vidstyle.shots.bars import (
     STABLE_BAR_FRAMES,
+    LineLevels,
     do_bars_move,
     fills_bars,
     find_active_area,
+    measure_lines,
 )
+from vidstyle.shots.black import is_black
 from vidstyle.types import FloatArray, Frame, ImageUint8, Shot
 
 _THUMBNAIL_SIZE = (64, 64)
@@ -49,7 +52,7 @@ MAX_BLANK_STD = 1.0
 """Standard deviation, in 8-bit levels, below which a frame is blank, as in a fade through black."""
 _MAX_FADE_STEP = 16
 """Largest mean absolute difference, in 8-bit levels, between a blank frame and the next frame of a
-fade. A blank frame below this level also counts as black."""
+fade."""
 _MAX_DUPLICATE_DIFFERENCE = 0.5
 """Mean absolute difference, in 8-bit levels, up to which a frame is a duplicate."""
 MAX_DUPLICATES = 7
@@ -64,6 +67,8 @@ class _FrameGroup:
     frames: list[Frame]
     thumbnail: FloatArray
     """The grey thumbnail that represents the group, in [0, 255]."""
+    lines: LineLevels
+    """The levels of the rows and columns of the group's first frame, which show the bars."""
     correlation: float | None
     """Correlation of the thumbnail with the previous group's thumbnail. None for the first
     group."""
@@ -73,7 +78,8 @@ def split_shots(frames: Iterable[Frame]) -> Iterator[Shot]:
     """Splits a video into shots, at cuts and where letterbox bars come or go.
 
     A change of `Frame.section`, which marks the cuts that the user gave, starts a shot too.
-    Dissolves are not detected.
+    Dissolves are not detected. A frame has its shot's bars in `Frame.active_area`, from the first
+    frame on that is bright enough to show the bars.
 
     Frames are read lazily, with a lookahead of up to 16 frames, or 40 where bars begin. Advancing
     to the next shot discards the unread frames of the current shot.
@@ -86,37 +92,42 @@ def split_shots(frames: Iterable[Frame]) -> Iterator[Shot]:
 
 
 def _assign_shot_indices(frames: Iterable[Frame]) -> Iterator[tuple[int, Frame]]:
-    """Yields every frame with the number of cuts that were detected before it."""
+    """Yields every frame, with its bars, and the number of cuts that were detected before it."""
     shot_index = 0
     previous = None
     area = None  # the region between the shot's bars, if the shot has bars
     has_moving_bars = False
     groups = _group_duplicates(frames)
     ahead = [*islice(groups, 1)]
+
+    def read_window(group: _FrameGroup) -> list[LineLevels]:
+        """Returns the lines of a group, and of the groups in the next `STABLE_BAR_FRAMES`."""
+        count = sum(len(pending.frames) for pending in (group, *ahead))
+        while count < STABLE_BAR_FRAMES and (later := next(groups, None)):
+            ahead.append(later)
+            count += len(later.frames)
+        return [pending.lines for pending in (group, *ahead)]
+
     while ahead:
         group = ahead.pop(0)
         ahead = ahead or [*islice(groups, 1)]
-        next_group = ahead[0] if ahead else None
-        image, following = group.frames[0].rgb, (next_group or group).frames[0].rgb
-        is_cut = previous is not None and _is_cut(previous, group, next_group)
-        if is_cut or (area and fills_bars(image, area) and fills_bars(following, area)):
+        following = ahead[0] if ahead else None
+        pair = group.lines, (following or group).lines  # a single frame may be a flash
+        is_cut = previous is not None and _is_cut(previous, group, following)
+        if is_cut or (area and all(fills_bars(lines, area) for lines in pair)):
             is_cut, area, has_moving_bars = True, None, False
-        own_area = find_active_area([image, following])
-        if not has_moving_bars and own_area != area and image[own_area].shape != image.shape:
-            bars_come = previous is not None and fills_bars(previous.frames[0].rgb, own_area)
+        own_area = None if has_moving_bars else find_active_area(group.lines)
+        if own_area and own_area != area and not fills_bars(pair[1], own_area):
+            bars_come = previous is not None and fills_bars(previous.lines, own_area)
             if bars_come or area is None:
-                window = [frame for pending in (group, *ahead) for frame in pending.frames]
-                while len(window) < STABLE_BAR_FRAMES and (later := next(groups, None)):
-                    ahead.append(later)
-                    window += later.frames
-                has_moving_bars = do_bars_move(window[:STABLE_BAR_FRAMES])
+                has_moving_bars = do_bars_move(read_window(group))
                 if not has_moving_bars:
                     is_cut, area = is_cut or bars_come, own_area
         previous = group
         if is_cut and group.frames[0].detect_cuts:
             shot_index += 1
         for frame in group.frames:
-            yield shot_index, frame
+            yield shot_index, replace(frame, active_area=area) if area else frame
 
 
 def _is_cut(previous: _FrameGroup, group: _FrameGroup, following: _FrameGroup | None) -> bool:
@@ -145,7 +156,7 @@ def _group_duplicates(frames: Iterable[Frame]) -> Iterator[_FrameGroup]:
     for frame in frames:
         thumbnail = _thumbnail(frame.rgb)
         if group is None:
-            group = _FrameGroup([frame], thumbnail, None)
+            group = _FrameGroup([frame], thumbnail, measure_lines(frame.rgb), None)
             continue
         if _is_blank(thumbnail):
             thumbnail = group.thumbnail  # compare across blank frames
@@ -155,7 +166,7 @@ def _group_duplicates(frames: Iterable[Frame]) -> Iterator[_FrameGroup]:
             continue
         yield group
         correlation = 1.0 if is_duplicate else _correlation(group.thumbnail, thumbnail)
-        group = _FrameGroup([frame], thumbnail, correlation)
+        group = _FrameGroup([frame], thumbnail, measure_lines(frame.rgb), correlation)
     if group is not None:
         yield group
 
@@ -177,8 +188,8 @@ def _correlation(previous: FloatArray, current: FloatArray) -> float:
     If `previous` is blank, the result is 1 if `previous` is black or fades into `current`, else 0.
     """
     if _is_blank(previous):  # a plain opening card ends with a cut, unless the card fades
-        is_black = previous.mean() < _MAX_FADE_STEP
-        return float(is_black or np.abs(current - previous).mean() < _MAX_FADE_STEP)
+        is_fading = np.abs(current - previous).mean() < _MAX_FADE_STEP
+        return float(is_fading or is_black(previous.astype(np.uint8)))
     template = high_pass(previous, _HIGH_PASS_SIGMA_PX)[_CENTER]
     detail = high_pass(current, _HIGH_PASS_SIGMA_PX)
     return float(cv2.matchTemplate(detail, template, cv2.TM_CCOEFF_NORMED).max())

@@ -2,7 +2,8 @@
 
 A frame is the product of a light and a scene. The light is one gain per frame and colour channel,
 as a multiple of the shot's full light. `measure_frames` reduces each frame to a few numbers, and
-`estimate_light` turns the numbers of the whole shot into the gains.
+`estimate_light` turns the numbers of the whole shot into the gains. `expose_light` then decides how
+bright each gain is shown.
 
 The light is followed from frame to frame on the same surfaces, so a dark object is no dimming. An
 *episode* is a run of frames away from full light. An episode is judged as a whole, and counts
@@ -23,9 +24,9 @@ from vidstyle.flow.estimators import DIS_MIN_SIDE_PX
 from vidstyle.ops.filters import gaussian_blur
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.warp import out_of_view_mask, sample
-from vidstyle.shots.bars import MAX_BLACK_LEVEL
+from vidstyle.shots.black import is_black, measure_highlight
 from vidstyle.shots.cuts import MAX_BLANK_STD
-from vidstyle.types import FloatArray, ImageUint8
+from vidstyle.types import FloatArray, Frame, ImageUint8
 
 _CELLS = 3, 3
 """Rows and columns of the grid of cells in which a change of the light is measured separately."""
@@ -35,19 +36,18 @@ FrameStatistics = npt.NDArray[np.void]
 _FIELDS = [
     ("step", float, 3),  # log gain of the same surfaces since the previous frame, per channel
     ("cell_steps", float, _CELLS),  # the same log gain per cell, over all channels
-    ("mean", float, 3),
+    ("mean", float, 3),  # see `_measure_mean`
     ("contrast", float),
     ("background", float),  # the median
-    ("highlight", float),  # see `_measure_highlight`
+    ("deviation", float),  # mean distance from the median: a contrast that lettering hardly raises
+    ("highlight", float),  # see `measure_highlight`
+    ("is_black", bool),
 ]
-"""The fields of `FrameStatistics`. All fields but the steps are in 8-bit levels."""
+"""The fields of `FrameStatistics`. All numbers but the steps are in 8-bit levels."""
 
 MIN_MEASURED_HIGHLIGHT = 8
 """Level of a frame's brightest parts, in 8-bit levels, down to which the light is followed. The
 level lies well below black, or the end of a fade would split into runs, each in its full light."""
-_HIGHLIGHT_EXPONENT = 5
-"""Power of a pixel's level by which the pixel is weighted in a frame's highlight level. With a
-lower power, a starry sky would count as black."""
 _THUMBNAIL_SIDE_PX = 96
 """Longer side, in pixels, of the thumbnails on which the light is measured."""
 _MIN_LIT_FRACTION = 0.3
@@ -66,6 +66,14 @@ _FULL_LIGHT_QUANTILE = 0.9
 flash."""
 _MAX_FLASH_SECONDS = 1.0
 """Longest flash, in seconds. A flash may exceed the shot's full light."""
+_MIN_TRACKED_LIGHT = 1 / 3
+"""Light below which the light follows the frame's mean. In the dark, lettering and noise make the
+steps unreliable, and their errors would add up."""
+_WHITE_CHANNEL_RATIOS = 0.25, 0.35
+"""Ratios of a frame's weakest to its strongest colour channel up to which the frame is in coloured
+light, and from which the frame may be in white light."""
+_WHITE_QUANTILE = 0.75
+"""Quantile of the channel ratios over a shot by which the shot counts as being in white light."""
 _MAX_SCENE_LOG_CHANGE = 0.15
 """Log change of a frame's mean, apart from the light, beyond which the frame shows new content."""
 _MIN_EPISODE_LOG_DISTANCE = 0.03
@@ -84,17 +92,22 @@ _MAX_FADED_LIGHT = 0.4
 """Light on the last visible frame below which a shot fades to black, or from black."""
 _MIN_VISIBLE_LIGHT = 0.2
 """Light above which a fading frame that still has contrast is stylized, although the frame's
-highlights are below `MAX_BLACK_LEVEL`."""
+highlights are black."""
 _MIN_FADE_FRAMES = 3
 """Fewest frames of a fade on a black background. A title can change its colour in fewer frames."""
+_PREVAILING_QUANTILES = np.linspace(0.4, 0.7, 61)
+"""Quantiles of the light over a shot whose mean is the prevailing light. With a single quantile,
+one more bright frame could change the brightness of the whole shot."""
+_MAX_GAIN = 1.5
+"""Gain on the stylized scene that a light far above the prevailing light approaches."""
 
 
-def measure_frames(images: Iterable[ImageUint8]) -> FrameStatistics:
-    """Reduces the consecutive frames of a shot, each (H, W, 3), to the input of `estimate_light`.
+def measure_frames(frames: Iterable[Frame]) -> FrameStatistics:
+    """Reduces the active areas of a shot's consecutive frames to the input of `estimate_light`.
 
-    Only the thumbnail of the previous frame is kept in memory. There must be at least one frame.
+    Only the previous frame is kept in memory. There must be at least one frame.
     """
-    return np.fromiter(_measure_each_frame(images), _FIELDS)
+    return np.fromiter(_measure_each_frame(frames), _FIELDS)
 
 
 def estimate_light(statistics: FrameStatistics, fps: float) -> FloatArray:
@@ -108,7 +121,7 @@ def estimate_light(statistics: FrameStatistics, fps: float) -> FloatArray:
         fps: the frame rate, in frames per second, which tells a flash from a lamp.
     """
     highlights, backgrounds = statistics["highlight"], statistics["background"]
-    is_visible = highlights > MAX_BLACK_LEVEL
+    is_visible = ~statistics["is_black"]
     light = np.zeros((len(statistics), 3), np.float32)
     for run in _find_runs(highlights > MIN_MEASURED_HIGHLIGHT):
         if is_visible[run].any():
@@ -125,31 +138,61 @@ def estimate_light(statistics: FrameStatistics, fps: float) -> FloatArray:
     return light
 
 
+def expose_light(light: FloatArray) -> FloatArray:
+    """Returns the gain with which the light on each frame of a shot, (T, 3), is shown.
+
+    The light that prevails in the shot gets a gain of 1, even if that light is dim, so that a brief
+    lamp does not darken the rest of the shot. Less light is shown in proportion, and more light is
+    compressed to below `_MAX_GAIN`.
+    """
+    peaks = light.max(axis=1, keepdims=True).astype(float)
+    if not peaks.any():
+        return light.copy()
+    # The weights keep a long dark part from prevailing.
+    quantiles = np.quantile(peaks, _PREVAILING_QUANTILES, weights=peaks, method="inverted_cdf")
+    prevailing = quantiles.mean()
+    excess = np.maximum(peaks / prevailing, 1)
+    compressed = _MAX_GAIN - (_MAX_GAIN - 1) / excess
+    return (light / prevailing * compressed / excess).astype(np.float32)
+
+
 def measure_contrast(image: np.ndarray) -> float:
     """Returns the standard deviation of an image, (H, W) or (H, W, 3), averaged over channels."""
     return float(cv2.meanStdDev(image)[1].mean())
 
 
-def _measure_each_frame(images: Iterable[ImageUint8]) -> Iterator[tuple[Any, ...]]:
-    """Yields the record of `FrameStatistics` for each frame, (H, W, 3)."""
+def _measure_each_frame(frames: Iterable[Frame]) -> Iterator[tuple[Any, ...]]:
+    """Yields the record of `FrameStatistics` for each frame."""
     previous = None
-    for image in images:
-        size = fit_size(size_of(image), _THUMBNAIL_SIDE_PX, DIS_MIN_SIDE_PX)
-        size = size if previous is None else size_of(previous)
-        # In 8 bits, the thumbnail of a starry sky would be black.
-        thumbnail = gaussian_blur(resize(image.astype(np.float32), size, "area"), 1)
-        thumbnail += _LOG_OFFSET_FRACTION * thumbnail.mean() + 1e-6
-        steps = (0, 0) if previous is None else _measure_step(thumbnail, previous)
-        mean, contrast = cv2.mean(thumbnail)[:3], measure_contrast(thumbnail)
-        yield *steps, mean, contrast, np.median(thumbnail), _measure_highlight(image)
-        previous = thumbnail
+    for frame in frames:
+        image = frame.rgb[frame.active_area]
+        thumbnail = _make_thumbnail(image)
+        if previous is None:
+            earlier, mean = thumbnail, _measure_mean(thumbnail)
+        elif frame.active_area != previous.active_area:  # a fade-in has revealed the bars
+            earlier = _make_thumbnail(previous.rgb[frame.active_area])
+        # Only frames with the same bars are compared, so that the mean does not jump.
+        mean = mean * _measure_mean(thumbnail) / _measure_mean(earlier)
+        steps = (0, 0) if previous is None else _measure_step(thumbnail, earlier)
+        contrast, background = measure_contrast(thumbnail), np.median(thumbnail)
+        deviation = np.abs(thumbnail - np.median(thumbnail, axis=(0, 1))).mean()
+        highlight = measure_highlight(image)
+        yield *steps, mean, contrast, background, deviation, highlight, is_black(image)
+        previous, earlier = frame, thumbnail
 
 
-def _measure_highlight(image: ImageUint8) -> float:
-    """Returns the level of the brightest parts of (H, W, 3), whatever their area: a Lehmer mean."""
-    counts = cv2.calcHist([image.reshape(len(image), -1)], [0], None, [256], [0, 256]).ravel()
-    levels = np.arange(256.0)
-    return float(np.average(levels, weights=counts * (levels + 1) ** _HIGHLIGHT_EXPONENT))
+def _make_thumbnail(image: ImageUint8) -> FloatArray:
+    """Returns a small, blurred and positive copy of an image, (h, w, 3) in 8-bit levels."""
+    size = fit_size(size_of(image), _THUMBNAIL_SIDE_PX, DIS_MIN_SIDE_PX)
+    # In 8 bits, the thumbnail of a starry sky would be black.
+    thumbnail = gaussian_blur(resize(image.astype(np.float32), size, "area"), 1)
+    thumbnail += _LOG_OFFSET_FRACTION * thumbnail.mean() + 1e-6
+    return thumbnail
+
+
+def _measure_mean(thumbnail: FloatArray) -> FloatArray:
+    """Returns each channel's power mean of order 1/3, (3,), in which lettering hardly counts."""
+    return np.power(cv2.mean(np.cbrt(thumbnail))[:3], 3)
 
 
 def _measure_step(thumbnail: FloatArray, previous: FloatArray) -> tuple[Any, Any]:
@@ -198,7 +241,7 @@ def _estimate_log_light(statistics: FrameStatistics, fps: float) -> FloatArray:
     """Returns the logarithm of the light, (T, 3), on consecutive frames, not all of them black."""
     log_light = _integrate_steps(statistics)
     window = np.ones((2 * round(_MAX_FLASH_SECONDS * fps / 2) + 1, 1))
-    visible = log_light[statistics["highlight"] > MAX_BLACK_LEVEL]
+    visible = log_light[~statistics["is_black"]]
     lasting = cv2.erode(visible, window).max(axis=0)
     full = np.maximum(lasting, np.quantile(visible, _FULL_LIGHT_QUANTILE, axis=0))
     # A fade can begin or end with the shot, so that its full light is seen only briefly.
@@ -222,7 +265,7 @@ def _rate_episode(statistics: FrameStatistics, log_light: FloatArray) -> float:
     """
     grey = log_light.mean(axis=1)
     # A fade to white raises the mean, but lowers the contrast.
-    moves_contrast = np.dot(grey - grey.mean(), statistics["contrast"]) > 0
+    moves_contrast = np.dot(grey - grey.mean(), statistics["deviation"]) > 0
     # A black background shows no light, so only a gradual change to or from black counts there.
     moves_background = np.ptp(statistics["background"]) > _MAX_BACKGROUND_NOISE_LEVELS
     is_faded = np.exp(log_light[[0, -1]].max(axis=1).min()) < _MAX_FADED_LIGHT
@@ -244,19 +287,43 @@ def _integrate_steps(statistics: FrameStatistics) -> FloatArray:
     The light never moves further than the frame's mean does. The limit stops the drift of the sum,
     and leaves out automatic exposure, which changes the surfaces but not the mean.
     """
-    surfaces, means = statistics["step"].cumsum(axis=0), np.log(statistics["mean"])
+    steps, means = _tie_channels(statistics["step"], statistics["mean"])
+    surfaces = steps.cumsum(axis=0)
     start = np.argsort(surfaces.sum(axis=1))[round(_FULL_LIGHT_QUANTILE * (len(surfaces) - 1))]
     log_light = np.zeros_like(surfaces)
     for indices in range(start, len(surfaces)), range(start, -1, -1):
         scene_mean = means[start]
         for last, index in pairwise(indices):
             limit = means[index] - scene_mean
+            if log_light[last].max() < np.log(_MIN_TRACKED_LIGHT):
+                log_light[index] = limit
+                continue
             unlimited = log_light[last] + surfaces[index] - surfaces[last]
             log_light[index] = unlimited.clip(np.minimum(limit, 0), np.maximum(limit, 0))
             unexplained = limit - log_light[index]
             tolerated = unexplained.clip(-_MAX_SCENE_LOG_CHANGE, _MAX_SCENE_LOG_CHANGE)
             scene_mean = scene_mean + unexplained - tolerated
     return log_light
+
+
+def _tie_channels(steps: FloatArray, means: FloatArray) -> tuple[FloatArray, FloatArray]:
+    """Gives all colour channels the same light, as far as a shot is seldom in white light.
+
+    In a club, each channel has its full light at another time. The white that these would add up to
+    never occurs, and dividing by the light would give colours that the scene does not have.
+
+    Args:
+        steps, means: the fields "step" and "mean" of `FrameStatistics`, each (T, 3).
+
+    Returns:
+        The steps and the logarithms of the means, each (T, 3).
+    """
+    channel_ratio = np.quantile(means.min(axis=1) / means.max(axis=1), _WHITE_QUANTILE)
+    weight = np.interp(channel_ratio, _WHITE_CHANNEL_RATIOS, (1, 0))
+    grey_steps = np.average(steps, axis=1, weights=means, keepdims=True)
+    grey_means = means.mean(axis=1, keepdims=True)
+    log_means = np.log(means) + weight * np.log(grey_means / means)
+    return steps + weight * (grey_steps - steps), log_means
 
 
 def _find_runs(flags: npt.NDArray[np.bool_]) -> list[slice]:

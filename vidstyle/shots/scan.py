@@ -1,20 +1,26 @@
-"""The first pass over a shot, which finds the shot's end, bars, light and reference frame."""
+"""The first pass over a shot, which finds the shot's end, light and reference frame."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from itertools import chain, islice
 from typing import NamedTuple
 
 import numpy as np
 
 from vidstyle.config.settings import FLOW_ESTIMATORS, Settings
-from vidstyle.ops.resize import size_of
 from vidstyle.progress import timed
-from vidstyle.shots.bars import MAX_BLACK_LEVEL, STABLE_BAR_FRAMES, do_bars_move, find_active_area
+from vidstyle.shots.bars import STABLE_BAR_FRAMES
+from vidstyle.shots.black import MAX_BLACK_LEVEL
+from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.light import MIN_MEASURED_HIGHLIGHT, estimate_light, measure_frames
-from vidstyle.types import FloatArray, Frame, ImageUint8, Region
+from vidstyle.types import WHOLE_IMAGE, FloatArray, Frame, Region
 
+MAX_HELD_FRAMES = 180
+"""Most frames of a shot's start that are held in memory, whatever the frame rate."""
+_OPENING_SECONDS = 1
+"""Time at the start of a shot that is scanned if the light is not followed."""
 _STAGE_RISE_SECONDS = 1.0
 """Time in which the stylization fades in over a subject on black, after a shot's black leader."""
 _REFERENCE_SECONDS = 1, 3
@@ -56,50 +62,67 @@ class ShotScan(NamedTuple):
 def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
     """Reads all frames of a shot, and returns the shot's extent, bars, light and reference frame.
 
-    There must be at least one frame. At most `STABLE_BAR_FRAMES` frames are in memory at a time.
-    Without `method.keep_black`, the shot has no bars. Such a shot, like a still image, has a light
-    and an opacity of 1.
+    A still image has a light and an opacity of 1. So has any shot without `method.follow_light`,
+    whose bars and reference frame then depend only on the frames of `read_opening`.
+
+    Args:
+        frames: one or more frames from `split_shots`, which has found their bars.
     """
     frames = iter(frames)
     first = next(frames)
+    frames = chain([first], frames)
     # Precomputed flow files cover the whole frame, so the bars cannot be cropped.
     crops_bars = settings.method.keep_black and settings.flow.estimator in FLOW_ESTIMATORS
     areas: list[Region] = []
     seconds = 0.0
 
-    def crop_bars(frames: Iterator[Frame]) -> Iterator[ImageUint8]:
-        """Yields the active areas. Dim frames hide the bars, so each batch is searched anew."""
+    def record(frame: Frame) -> Frame:
         nonlocal seconds
-        height, width = size_of(first.image)
-        area = slice(0, height), slice(0, width)
-        while batch := [*islice(frames, STABLE_BAR_FRAMES)]:
-            area = (crops_bars and _find_stable_area(batch)) or area
-            areas.extend([area] * len(batch))
-            seconds = float(batch[-1].time - first.time)
-            yield from (frame.rgb[area] for frame in batch)
+        seconds = float(frame.time - first.time)
+        areas.append(frame.active_area if crops_bars else WHOLE_IMAGE)
+        return replace(frame, active_area=areas[-1])
 
-    statistics = measure_frames(crop_bars(chain([first], frames)))
+    measured = frames if settings.method.follow_light else read_opening(frames)
+    statistics = measure_frames(map(record, measured))
     fps = (len(statistics) - 1) / seconds if seconds > 0 else 1
-    light = estimate_light(statistics, fps)
-    highlights, peaks = statistics["highlight"], light.max(axis=1)
+    start = int(np.argmin(statistics["is_black"]))
+    if first.is_still or not settings.method.follow_light:
+        light = np.ones((len(statistics) + sum(1 for _ in frames), 3), np.float32)
+        opacity = light[:, 0]
+    else:
+        light = estimate_light(statistics, fps)
+        opacity = _choose_opacity(statistics["highlight"], light.max(axis=1), start, fps)
+    reference = start + _choose_reference(statistics["contrast"][start:], fps)
+    area = areas[: reference + STABLE_BAR_FRAMES][-1]  # a fade-in reveals the bars late
+    return ShotScan(first.index, first.index + reference, area, light, opacity)
+
+
+def scan_frame(frame: Frame, settings: Settings) -> ShotScan:
+    """Returns the scan of a frame that is stylized as a shot by itself."""
+    return scan_shot(next(split_shots([frame])).frames, settings)
+
+
+def read_opening(frames: Iterator[Frame]) -> list[Frame]:
+    """Takes the first `_OPENING_SECONDS` from the frames of a shot, and leaves the rest unread."""
+    opening = []
+    for frame in islice(frames, MAX_HELD_FRAMES):
+        opening.append(frame)
+        if frame.time - opening[0].time >= _OPENING_SECONDS:
+            break
+    return opening
+
+
+def _choose_opacity(
+    highlights: FloatArray, lights: FloatArray, leader_frames: int, fps: float
+) -> FloatArray:
+    """Returns `ShotScan.opacity`, given each frame's highlight level and strongest light, (T,)."""
     # The style is much brighter than a dark scene, so a fade blends into the input's last frames.
     opacity = np.interp(highlights, (MIN_MEASURED_HIGHLIGHT, MAX_BLACK_LEVEL), (0, 1))
-    opacity = np.where(peaks < 1, opacity * (peaks > 0), 1).astype(np.float32)
-    start = int(np.argmax(highlights > MAX_BLACK_LEVEL))
-    if first.is_still or not settings.method.keep_black:
-        light[:] = opacity[:] = 1
-    elif start and peaks[0] == 1:  # a black leader stays black, so a stage gets its colour slowly
-        opacity *= np.clip((np.arange(len(light)) + 1 - start) / (_STAGE_RISE_SECONDS * fps), 0, 1)
-    reference = start + _choose_reference(statistics["contrast"][start:], fps)
-    return ShotScan(first.index, first.index + reference, areas[reference], light, opacity)
-
-
-def _find_stable_area(frames: list[Frame]) -> Region | None:
-    """Returns the region between the bars of consecutive frames, or None without stable bars."""
-    visible = [frame for frame in frames if frame.rgb.max() > MAX_BLACK_LEVEL] or frames
-    area = find_active_area(frame.rgb for frame in visible)
-    has_bars = frames[0].rgb[area].shape != frames[0].rgb.shape
-    return area if has_bars and not do_bars_move(visible) else None
+    opacity = np.where(lights < 1, opacity * (lights > 0), 1).astype(np.float32)
+    if leader_frames and lights[0] == 1:  # the leader stays black, so a stage gets colour slowly
+        seconds = (np.arange(len(lights)) + 1 - leader_frames) / fps
+        opacity *= np.clip(seconds / _STAGE_RISE_SECONDS, 0, 1)
+    return opacity
 
 
 def _choose_reference(contrasts: FloatArray, fps: float) -> int:

@@ -10,8 +10,9 @@ import cv2
 import numpy as np
 import numpy.typing as npt
 
+from vidstyle.shots.light import expose_light
 from vidstyle.shots.scan import ShotScan
-from vidstyle.types import FloatArray, Frame, ImageArray, ImageUint8, Region, to_uint8, to_uint16
+from vidstyle.types import FloatArray, Frame, ImageArray, ImageUint8, to_uint8, to_uint16
 
 _MIN_CHANNEL_LIGHT = 0.15
 """Light on a colour channel, as a fraction of the light on the brightest channel, below which the
@@ -23,15 +24,13 @@ higher value, a lamp or a small drawing in a dim keyframe would keep the whole s
 
 @dataclass(frozen=True, kw_only=True)
 class SceneFrame(Frame):
-    """The scene in an input frame: `image` is the frame's active area, divided by the light."""
+    """The scene in an input frame: `image` is `original`'s `active_area`, divided by the light."""
 
     original: Frame
     """The decoded input frame, with its bars and its light."""
-    active_area: Region
-    """The part of `original` between the letterbox bars."""
     gain: FloatArray
-    """The factor on each colour channel of the stylized scene, (3,). The gain is the frame's light,
-    or more if a user keyframe is brighter than that light allows."""
+    """The factor on each colour channel of the stylized scene, (3,). The gain comes from
+    `expose_light`, and is higher if a user keyframe is brighter than that light allows."""
     opacity: float
     """Opacity of the stylized scene over `original`, in [0, 1]."""
     noise_gain: float
@@ -50,6 +49,9 @@ class SceneFrame(Frame):
     def restore(self, stylized: npt.NDArray[Any]) -> ImageArray:
         """Returns the output frame: a stylized scene with the input's light, bars and bit depth.
 
+        No surface reflects more light than falls on it, so a pixel that is brighter than `gain`
+        shines by itself, like a lamp or a subtitle. Such a pixel has its own level as its gain.
+
         Args:
             stylized: the stylized scene, (H, W, 3) in [0, 255], at the size of `image`.
         """
@@ -57,7 +59,9 @@ class SceneFrame(Frame):
         active = image[self.active_area]
         factors: Any = self.gain.astype(float) * (np.iinfo(image.dtype).max / 255)
         depth = cv2.CV_8U if image.dtype == np.uint8 else cv2.CV_16U
-        lit = cv2.multiply(stylized, tuple(factors), dtype=depth)
+        reflected = cv2.multiply(stylized, tuple(factors), dtype=depth)
+        emitted = cv2.multiply(stylized, active, scale=1 / 255, dtype=depth)
+        lit = cv2.max(reflected, emitted)
         active[:] = cv2.addWeighted(lit, self.opacity, active, 1 - self.opacity, 0)
         return image
 
@@ -66,8 +70,11 @@ class SceneFrame(Frame):
 
         The result is in [0, 1], except for highlights that are too bright for the frame's light.
         """
-        white = np.float32(np.iinfo(finished.dtype).max)
-        return _divide_light(finished[self.active_area] / white, self.gain)
+        painting, levels = (
+            image[self.active_area] / np.float32(np.iinfo(image.dtype).max)
+            for image in (finished, self.original.image)
+        )
+        return _divide_light(painting, self.gain) * (self.gain / np.maximum(levels, self.gain))
 
 
 def extract_scenes(
@@ -75,12 +82,14 @@ def extract_scenes(
 ) -> Iterator[SceneFrame]:
     """Yields frames of a scanned shot without their bars and their light.
 
+    Frames after the end of the scan, as in a stream, have the light of the last scanned frame.
+
     Args:
         user_keyframes: `Frame.index` → hand-painted image, (H, W, 3), of any shot. A black frame
             with a user keyframe counts as fully lit.
     """
     area = scan.active_area
-    lights, gains, opacities = scan.light.copy(), scan.light.copy(), scan.opacity.copy()
+    lights, gains, opacities = scan.light.copy(), expose_light(scan.light), scan.opacity.copy()
     is_painted_dim = False
     for index in filter(scan.frames.__contains__, user_keyframes):
         position = index - scan.first
@@ -89,13 +98,13 @@ def extract_scenes(
         # A painting is opaque, and so are its neighbours, or the painting would flash.
         opacities[position] = opacities[position] or 1
         opacities = np.minimum(opacities / opacities[position], 1)
-        is_painted_dim |= lights[position].min() < 1
+        is_painted_dim |= gains[position].min() < 1
         # A bright painting weakens the shot's dimming, or full light would overexpose the painting.
         painting = to_uint8(user_keyframes[index][area]) / np.float32(255)
         peak = np.quantile(painting, _PAINTED_PEAK_QUANTILE, axis=(0, 1))
         gains = np.maximum(gains, peak * np.minimum(lights / lights[position], 1))
     for frame in frames:
-        position = frame.index - scan.first
+        position = min(frame.index - scan.first, len(lights) - 1)
         # A scene of 16 bits is stylized in floats, which keep a painting's highlights above white.
         image = to_uint16(frame.image) if is_painted_dim else frame.image
         yield SceneFrame(

@@ -10,17 +10,16 @@ import numpy as np
 
 from vidstyle.config.settings import Settings
 from vidstyle.ops.resize import fit_size, resize, size_of
-from vidstyle.shots.bars import MAX_BLACK_LEVEL
+from vidstyle.shots.black import is_black
 from vidstyle.shots.color_reference import ColorReference
 from vidstyle.shots.faces import FaceMeasurer, ShotFaces
 from vidstyle.shots.noise import Noise, measure_noise
+from vidstyle.shots.scan import MAX_HELD_FRAMES
 from vidstyle.shots.scene import SceneFrame
 from vidstyle.types import FloatArray
 
 _NOISE_FRAMES = 27
 """Number of frames, from the reference frame on, in which a shot's noise is first measured."""
-_MAX_HELD_FRAMES = 180
-"""Most frames that are held in memory before the reference frame, whatever the frame rate."""
 _MAX_FRAME_SECONDS = 0.125
 """Longest time step between two frames. A frame that is shown for longer counts as this long, so
 that no adaptation of the colours becomes a jump."""
@@ -51,10 +50,10 @@ class ShotState(NamedTuple):
         """
         time = float(frame.time)
         seconds = float(np.clip(time - self.time, 0, _MAX_FRAME_SECONDS))
-        image = resize(frame.rgb, size_of(self.image)) / np.float32(255)
+        small = resize(frame.rgb, size_of(self.image))
+        image = small / np.float32(255)
         reference, faces = self.reference, self.faces
-        is_empty = frame.is_black or 255 * image.max() <= MAX_BLACK_LEVEL
-        if settings.method.color_transfer and not is_empty:
+        if settings.method.color_transfer and not (frame.is_black or is_black(small)):
             reference = reference.follow(image, seconds)
             # An adaptation of the colours has begun or ended.
             is_new_scene = reference.is_adapting != self.reference.is_adapting
@@ -78,7 +77,7 @@ def analyze_shot(
         frames that the analysis has read.
     """
     first = next(frames)
-    position = min(max(reference - first.index, 0), _MAX_HELD_FRAMES)
+    position = min(max(reference - first.index, 0), MAX_HELD_FRAMES)
     start = [first, *islice(frames, position + _NOISE_FRAMES - 1)]
     image = start[position].rgb
     small = resize(image, fit_size(size_of(image), settings.run.working_size)) / np.float32(255)

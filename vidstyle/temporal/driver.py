@@ -19,7 +19,7 @@ from vidstyle.errors import UsageError
 from vidstyle.nst.schedule import MIN_SIDE_PX
 from vidstyle.ops.resize import size_of
 from vidstyle.shots.noise import NOISE_GAP_FRAMES
-from vidstyle.shots.scan import ShotScan, scan_shot
+from vidstyle.shots.scan import ShotScan, scan_frame
 from vidstyle.shots.scene import SceneFrame, extract_scenes
 from vidstyle.shots.state import ShotState, analyze_shot
 from vidstyle.temporal import loop, ruder
@@ -105,7 +105,7 @@ def stylize_shot(
         yield from _stylize_scenes(frames, scan, context, checkpoint, end, shot_frames)
     else:
         for frame in frames:
-            yield from _stylize_scenes([frame], scan_shot([frame], context.settings), context)
+            yield from _stylize_scenes([frame], scan_frame(frame, context.settings), context)
 
 
 def _stylize_scenes(
@@ -181,6 +181,8 @@ def _stylize_intervals(
     # `temporal.ruder` needs an estimated forward flow, and no special case for a static camera.
     is_ruder = interval == 1
     _, content, state = checkpoint or (None, None, None)
+    first = next(scenes)
+    scenes = chain([first], scenes)
     end_scene = None
     if end is not None:
         end_scan = end.scan._replace(active_area=scan.active_area)
@@ -197,9 +199,9 @@ def _stylize_intervals(
     )
     intervals = split_into_intervals(
         analyses,
-        None if checkpoint else scan.reference,
+        0 if checkpoint else max(scan.reference + 1 - first.index, 1),
         interval,
-        max(interval, _USER_KEYFRAME_LOOKAHEAD_FRAMES) if context.user_keyframes else interval,
+        max(interval, _USER_KEYFRAME_LOOKAHEAD_FRAMES) if context.user_keyframes else 0,
         has_given_end=end is not None,
     )
     get_stylizer = lru_cache(maxsize=1)(context.create_stylizer)

@@ -34,7 +34,7 @@ class Interval(NamedTuple):
 
 def split_into_intervals(
     analyses: Iterator[FrameAnalysis],
-    first_keyframe: int | None,
+    first_length: int,
     max_length: int,
     lookahead: int,
     has_given_end: bool,
@@ -45,30 +45,29 @@ def split_into_intervals(
     `lookahead` frames, or else after `max_length` frames.
 
     Args:
-        first_keyframe: the `Frame.index` up to which the first interval should reach, usually the
-            index of the very first frame. None if a keyframe precedes `analyses`.
+        first_length: the number of frames of a shot's first interval, usually 1, or 0 if a
+            keyframe precedes `analyses`.
         max_length: the regular number of frames per interval. An interval that ends in a user
             keyframe or an `EndKeyframe` can be longer.
-        lookahead: the number of frames to search for a user keyframe; at least `max_length`.
+        lookahead: the number of frames to search for a user keyframe; 0 or at least `max_length`.
         has_given_end: whether the last of `analyses` is an `EndKeyframe`, for which the last
             `END_BLEND_FRAMES` frames are kept in one interval.
     """
-    buffer_size = lookahead + END_BLEND_FRAMES * has_given_end
     pending: list[FrameAnalysis] = []
-    while pending := [*pending, *islice(analyses, buffer_size - len(pending))]:
+    while True:
+        length = min(first_length or max_length, max_length)
+        buffer_size = max(length, lookahead) + END_BLEND_FRAMES * has_given_end
+        pending += islice(analyses, buffer_size - len(pending))
+        if not pending:
+            return
         is_user_keyframe = [frame.given_keyframe is not None for frame in pending[:lookahead]]
         if any(is_user_keyframe):
             length = 1 + is_user_keyframe.index(True)
-        elif first_keyframe is not None:
-            length = sum(frame.source.index <= first_keyframe for frame in pending[:max_length])
-            length = max(length, 1)
-        else:
-            length = min(max_length, len(pending))
         last_free = len(pending) - END_BLEND_FRAMES
-        if has_given_end and first_keyframe is not None:
+        if has_given_end and first_length:
             length = min(length, len(pending) - 1)
         elif has_given_end and length > last_free and not any(is_user_keyframe):
             length = last_free if last_free > 0 else len(pending)
         yield pending[:length]
-        first_keyframe = None
+        first_length = 0
         pending = pending[length:]

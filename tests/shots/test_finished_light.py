@@ -1,0 +1,169 @@
+"""Tests the light on finished pictures. Each past fault stands beside its opposite."""
+
+import itertools
+from fractions import Fraction
+
+import cv2
+import numpy as np
+import pytest
+
+from benchmarks.styles import SAMPLES
+from tests.clips import read_frames
+from tests.pipeline.helpers import fast_settings
+from vidstyle import Stylizer
+from vidstyle.media.images import read_style
+from vidstyle.ops.resize import resize
+from vidstyle.shots.cuts import split_shots
+from vidstyle.types import Frame
+
+SIZE = 54, 96
+PHOTO = resize(read_frames(SAMPLES / "clip.mp4")[0], SIZE, "area")
+STYLE = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), (64, 80))
+LAMP = np.s_[8:14, 70:78]
+SCENERY = np.s_[:, 18:36]
+"""Rows of all frames that neither the lamp nor any lettering reaches."""
+
+
+def stylize(images, fps=12, keyframes=None, **keywords):
+    stylizer = Stylizer(STYLE, fast_settings(flow={"estimator": "none"}), **keywords)
+    return np.stack([*stylizer.video(images, fps=fps, keyframes=keyframes)]).astype(float)
+
+
+def light(gains):
+    """Returns a frame of `PHOTO` for each gain, which is grey or RGB."""
+    return np.stack([np.multiply(PHOTO, gain).round().astype(np.uint8) for gain in gains])
+
+
+def means(video):
+    return video.mean(axis=(1, 2, 3))
+
+
+def add_lettering(images, opacity):
+    """Adds a white subtitle that fills most of its rows, and a logo."""
+    letters = np.zeros((*SIZE, 1))
+    letters[44:49, 8:88] = np.resize([1, 1, 0], 80)[:, None]
+    letters[4:9, 82:90] = 1
+    return (images + opacity * letters * (255 - images)).round().astype(np.uint8)
+
+
+@pytest.fixture(scope="module")
+def steady_mean():
+    return stylize([PHOTO]).mean()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("dtype", [np.uint8, np.uint16])
+def test_lamp_stays_lit_in_a_fade_and_a_white_surface_does_not(dtype):
+    gains = np.interp(range(30), (14, 28), (1, 0.15))
+    images = light(gains)
+    images[:, *LAMP] = 250
+    images[:, 8:14, 20:28] = (250 * gains)[:, None, None, None]
+    video = stylize(images.astype(dtype) * dtype(np.iinfo(dtype).max // 255))
+    assert video[-1][LAMP].mean() > 0.8 * video[0][LAMP].mean()
+    assert video[-1, 8:14, 20:28].mean() < 0.25 * video[0, 8:14, 20:28].mean()
+    assert video[-1].mean() < 0.25 * video[0].mean()
+
+
+@pytest.mark.slow
+def test_lamp_in_a_dim_user_keyframe_is_shown_as_painted():
+    images = light(np.interp(range(24), (14, 18), (1, 0.3)))
+    images[:, *LAMP] = 250
+    painted = images[21].copy()
+    painted[LAMP] = 200, 120, 20
+    video = stylize(images, keyframes={21: painted})
+    assert video[21] == pytest.approx(painted, abs=1)
+    assert video[[20, 22], 10, 74] == pytest.approx(np.array([[200, 120, 20]] * 2), abs=20)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fps", [12, 30])
+@pytest.mark.parametrize(("lamp_fraction", "dim_level"), [(0.12, 1), (0.6, 0.4)])
+def test_prevailing_light_is_shown_at_full_brightness(fps, lamp_fraction, dim_level, steady_mean):
+    """A lamp is switched on for the end of the shot."""
+    is_lit = np.linspace(1, 0, 3 * fps) < lamp_fraction
+    levels = means(stylize(light(np.where(is_lit, 1, 0.4)), fps)) / steady_mean
+    assert levels[~is_lit] == pytest.approx(dim_level, abs=0.1)
+    assert levels[is_lit].min() > 1.15 * levels[~is_lit].max()
+    assert 0.9 < levels[-1] < 1.5
+
+
+@pytest.mark.slow
+def test_repeated_flashes_do_not_darken_a_shot(steady_mean):
+    is_flash = np.arange(48) % 12 == 5
+    levels = means(stylize(light(np.where(is_flash, 1, 0.4)))) / steady_mean
+    assert levels[~is_flash] == pytest.approx(1, abs=0.1)
+    assert levels[is_flash].min() > 1.15
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("opacity", [0.4, 1])
+def test_dip_to_black_under_lettering_is_like_the_dip_alone(opacity):
+    images = light(np.interp(range(44), (8, 18, 24, 34), (1, 0, 0, 1)))
+    video, plain = stylize(add_lettering(images, opacity)), stylize(images)
+    assert means(video[SCENERY]) == pytest.approx(means(plain[SCENERY]), abs=18)
+    assert video[SCENERY][19:24].max() < 8
+    logo = means(video[:, 5:8, 83:89])
+    assert logo.min() > 0.6 * opacity * logo[0]
+
+
+@pytest.mark.slow
+def test_light_that_is_never_white_gives_no_colors_outside_the_style():
+    colors = np.repeat(0.2 + 0.8 * np.eye(3), 8, axis=0)
+    first, plain = (image.mean(axis=(0, 1)) for image in (stylize(light(colors))[0], STYLE))
+    assert first / first.sum() == pytest.approx(plain / plain.sum(), abs=0.08)
+
+
+@pytest.mark.slow
+def test_white_light_after_blue_light_is_white_at_once():
+    white, blue = (1, 1, 1), (0.3, 0.4, 1)
+    video = stylize(light([white] * 6 + [blue] * 8 + [white] * 14)).mean(axis=(1, 2))
+    assert video[10] / video[0] == pytest.approx(blue, abs=0.1)
+    assert video[14] / video[0] == pytest.approx(white, abs=0.1)
+
+
+@pytest.mark.parametrize("has_bars", [False, True])
+@pytest.mark.parametrize("kind", ["lettering", "dark ceiling and floor"])
+@pytest.mark.parametrize("fade_frames", [6, 90])
+def test_fade_is_no_letterbox_and_hides_none(fade_frames, kind, has_bars):
+    knots = 0, fade_frames, fade_frames + 40, 2 * fade_frames + 40
+    images = light(np.interp(range(knots[-1] + 2), knots, (1, 0, 0, 1)))
+    if kind == "lettering":
+        images = add_lettering(images, 1)
+    else:
+        shade = np.interp(range(SIZE[0]), (0, 9, 10, 43, 44, 53), (0.1, 0.3, 1, 1, 0.3, 0.1))
+        images = (images * shade[:, None, None]).astype(np.uint8)
+    width = 12 * has_bars
+    images = np.pad(images, ((0, 0), (0, 0), (width, width), (0, 0)))
+    frames = (Frame(index, Fraction(index, 24), image) for index, image in enumerate(images))
+    (shot,) = ([*shot.frames] for shot in split_shots(frames))
+    assert {frame.image[frame.active_area].shape for frame in shot} == {PHOTO.shape}
+
+
+@pytest.mark.slow
+def test_noise_in_a_dim_shot_is_not_amplified():
+    """Dividing by the light amplifies the noise, which must not count as a change of the scene."""
+    images = light(np.interp(range(64), (24, 28), (1, 0.25))).astype(float)
+    images += np.random.default_rng(0).normal(0, 3, (*images.shape[:3], 1))
+    images = images.clip(0, 255).round()
+    video = stylize(images.astype(np.uint8))
+    before, after = (np.abs(np.diff(frames[-12:], axis=0)).mean() for frames in (images, video))
+    assert after < 0.1 * before
+
+
+@pytest.mark.parametrize("fps", [12, 24, 60])
+@pytest.mark.parametrize("source", ["still", "rising contrast", "letterbox", "black"])
+def test_endless_source_streams_without_the_light(source, fps, monkeypatch):
+    def film():
+        for index in itertools.count():
+            assert index < 4 * fps
+            image = PHOTO if source == "still" else np.roll(PHOTO, index, axis=1)
+            if source == "rising contrast":
+                image = cv2.convertScaleAbs(image, alpha=(index + 1) / (4 * fps))
+            if source == "letterbox":
+                image = np.pad(image, ((8, 8), (0, 0), (0, 0)))
+            yield image * (source != "black")
+
+    monkeypatch.delattr("vidstyle.stylizer.SpooledTemporaryFile")
+    stylizer = Stylizer(STYLE, fast_settings(flow={"estimator": "none"}), follow_light=False)
+    first = next(stylizer.video(film(), fps=fps))
+    assert first[:8].any() == (source != "letterbox")
