@@ -215,8 +215,19 @@ def test_moving_object_leaves_no_trail_in_a_webp(tmp_path: Path) -> None:
     images = [background.copy() for _ in range(12)]
     for number, image in enumerate(images[:-1]):
         image[16:32, 8 * number :][:, :16] = 255, 0, 0
-    last = read(write(tmp_path / "a.webp", images))[-1].rgb
-    np.testing.assert_array_equal(last, read(write(tmp_path / "b.webp", images[::-1]))[0].rgb)
+    last = read(write(tmp_path / "a.webp", images))[-1].rgb.astype(int)
+    fresh = read(write(tmp_path / "b.webp", images[::-1]))[0].rgb
+    assert (np.abs(last - fresh).max(axis=2) > 20).mean() < 0.01
+
+
+def test_webp_stores_still_pixels_once_per_keyframe(tmp_path: Path) -> None:
+    images = [np.pad(image, ((144, 0), (0, 0), (0, 0)), "reflect") for image in paint_still_scene()]
+    for image in images:
+        image[:144] = images[0][:144]
+    path = write(tmp_path / "a.webp", images)
+    assert path.stat().st_size < 5 * write(tmp_path / "b.webp", images[:1]).stat().st_size
+    still = np.stack([frame.rgb[:128] for frame in read(path)])
+    assert np.diff(still, axis=0).any(axis=(1, 2, 3)).sum() <= len(images) // 3
 
 
 def film_motion(kind: str) -> list[np.ndarray]:
@@ -235,7 +246,9 @@ def film_motion(kind: str) -> list[np.ndarray]:
 def test_every_frame_of_an_animation_is_right(tmp_path: Path, suffix: str, kind: str) -> None:
     images = film_motion(kind)
     decoded = read(write(tmp_path / f"a{suffix}", images))
-    for frame, image in zip(decoded, images, strict=True):
+    assert suffix == ".webp" or len(decoded) == len(images)  # a WebP merges frames that are alike
+    for number, image in enumerate(images):
+        frame = [frame for frame in decoded if frame.time <= Fraction(number, 25)][-1]
         errors = np.abs(frame.rgb.astype(int) - image).mean(axis=2)
         assert (errors > 20).mean() <= 0.02
         assert frame.alpha is None
@@ -268,6 +281,17 @@ def test_opaque_frame_does_not_show_through_the_next_frame(tmp_path: Path, suffi
     opaque = np.full((48, 64, 4), 255, np.uint8)
     frames = read(write(tmp_path / f"a{suffix}", [RGBA_IMAGES[0], opaque, RGBA_IMAGES[1]]))
     assert mean_abs_error(frames[2].alpha, RGBA_IMAGES[1][..., 3]) < 3
+
+
+@pytest.mark.parametrize("count", [1, 12])
+def test_opaque_rectangle_on_transparency_stays_transparent_in_a_webp(
+    tmp_path: Path, count: int
+) -> None:
+    images = np.zeros((12, 48, 64, 4), np.uint8)
+    for number, image in enumerate(images):
+        image[16:32, 8 + 2 * (number % count) :][:, :16] = 200, 40, 40, 255
+    for frame, image in zip(read(write(tmp_path / "a.webp", [*images])), images, strict=False):
+        assert np.abs(frame.alpha.astype(int) - image[..., 3]).max() <= 1
 
 
 def test_parts_of_a_video_add_up_to_the_whole(tmp_path: Path) -> None:

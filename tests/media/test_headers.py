@@ -15,10 +15,12 @@ from PIL import Image, ImageCms, PngImagePlugin
 
 from tests.clips import make_clip, moving, read_frames, read_times
 from tests.media.helpers import convert, write_frames
+from vidstyle import Settings
 from vidstyle.config.settings import EncodeSettings, RunSettings
 from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_output
 from vidstyle.media.source import open_source
+from vidstyle.pipeline.job import Job
 
 
 def check(path, **run):
@@ -98,7 +100,7 @@ def test_stream_that_begins_mid_file_is_named(tmp_path, caplog):
 def test_gaps_of_a_directory_are_named(tmp_path, caplog):
     for number in (1, 2, 5):
         Image.fromarray(moving(0)).save(tmp_path / f"v2_{number}.png")
-    open_source(tmp_path, RunSettings())
+    Job(tmp_path, (), tmp_path / "out.mp4", Settings()).check_inputs()
     assert f"missing after {tmp_path / 'v2_2.png'}" in caplog.text
 
 

@@ -239,11 +239,13 @@ def test_bitmap_subtitle_on_screen_at_the_start_is_kept(tmp_path: Path) -> None:
     assert not read_packets(convert(original, tmp_path / "b.mkv", start="0.8"), "subtitle")
 
 
-def make_audio_clip(path: Path, layout: str, codec: str = "ac3", rate: int = 48000) -> Path:
-    """Writes 25 frames with a second of a tone at 1000 Hz."""
+def make_audio_clip(
+    path: Path, layout: str, codec: str = "ac3", rate: int = 48000, **options: str
+) -> Path:
+    """Writes 25 frames with a second of a tone at 1000 Hz. `options` are the audio encoder's."""
     with av.open(str(path), "w") as container:
         video = container.add_stream("libx264", rate=25, width=64, height=48, options={"bf": "0"})
-        audio = container.add_stream(codec, rate=rate, layout=layout)
+        audio = container.add_stream(codec, rate=rate, layout=layout, options=options)
         tone = 0.2 * np.sin(2000 * np.pi * np.arange(rate, dtype=np.float32) / rate)
         sound = av.AudioFrame.from_ndarray(np.tile(tone, (audio.channels, 1)), "fltp", layout)
         sound.sample_rate, sound.pts = rate, 0
@@ -280,6 +282,39 @@ def test_audio_that_changes_midway_keeps_its_length_and_pitch(
     for part in np.array_split(sound, 4):
         pitch = np.abs(np.fft.rfft(part)).argmax() * rate / len(part)
         assert pitch == pytest.approx(1000, abs=10)
+
+
+@pytest.mark.parametrize(
+    ("second", "run", "is_transcoded"),
+    [
+        ({}, {}, False),
+        ({"profile": "aac_ltp", "strict": "experimental"}, {}, True),
+        ({"rate": 32000}, {"start": "1.2"}, True),
+        ({"rate": 32000}, {"end": "0.8"}, False),
+    ],
+    ids=str,
+)
+def test_audio_that_changes_is_transcoded_with_a_warning(
+    tmp_path: Path, second: Any, run: Any, is_transcoded: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    first = make_audio_clip(tmp_path / "first.ts", "stereo", "aac").read_bytes()
+    later = make_audio_clip(tmp_path / "second.ts", "stereo", "aac", **second).read_bytes()
+    (tmp_path / "in.ts").write_bytes(first + later)
+    output = convert(tmp_path / "in.ts", tmp_path / "a.mp4", **run)
+    _, last_packet = read_packets(output, "audio")[-2]
+    original = b"".join(data for _, data in read_packets(tmp_path / "in.ts", "audio"))
+    assert (last_packet not in original) == is_transcoded
+    assert ("the audio will be encoded again" in caplog.text) == is_transcoded
+
+
+@pytest.mark.parametrize(
+    ("target", "warns"), [("a.mp4", True), ("a.mkv", False), ("a.webm", False)]
+)
+def test_audio_that_players_lack_is_transcoded_with_a_warning(
+    tmp_path: Path, target: str, warns: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    convert(make_clip(tmp_path / "in.mkv", audio="flac"), tmp_path / target)
+    assert ("players lack flac" in caplog.text) == warns
 
 
 def test_audio_that_changes_only_after_the_range_is_copied(tmp_path: Path) -> None:

@@ -15,8 +15,9 @@ from tests.pipeline.helpers import fast_settings, make_style, read_stack, write_
 from tests.scenes import Scene, procedural_image
 from vidstyle import stylize
 from vidstyle.errors import UsageError
+from vidstyle.media.sequences import format_frames
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.masks import format_frames, track_masks, tracked_masks_path
+from vidstyle.pipeline.masks import track_masks, tracked_masks_path
 from vidstyle.progress import Progress, Step
 from vidstyle.tracking.segment import iou
 

@@ -1,5 +1,7 @@
 """Tests that masks, keyframes and flow files stay with their frames, whatever the timing."""
 
+import shutil
+import subprocess
 from fractions import Fraction
 
 import numpy as np
@@ -57,6 +59,28 @@ def test_mask_stays_on_its_object(timing, kind, run, tmp_path, caplog):
     assert not caplog.messages
 
 
+def write_bars(directory, numbers_by_name):
+    directory.mkdir()
+    for name, number in numbers_by_name.items():
+        write_png(directory / f"{name}.png", draw_bar(number))
+    return directory
+
+
+def find_unmasked_frames(source, masks, **run):
+    """Asserts that each mask is on its bar or empty, and returns the numbers of the empty masks."""
+    job = create_job(source, mask={"paths": [str(masks)]}, run=run)
+    job.check_inputs()
+    inputs = JobInputs(job)
+    empty = []
+    for frame in inputs.source.frames():
+        mask = inputs.schedule.at(frame).masks[0, 0].numpy()
+        if mask.any():
+            np.testing.assert_array_equal(mask > 0.5, frame.rgb[..., 1] > 127)
+        else:
+            empty.append(inputs.source.numbers[frame.index])
+    return empty
+
+
 @pytest.mark.parametrize(
     ("run", "masked", "spare"),
     [
@@ -65,19 +89,98 @@ def test_mask_stays_on_its_object(timing, kind, run, tmp_path, caplog):
         ({"end": "30f"}, np.s_[:30], 0),
         ({"end": "30f"}, np.s_[:31], 1),
         ({"start": "7f", "end": "30f"}, np.s_[7:30], 0),
+        ({"start": "7f", "end": "30f", "fps": 12}, np.s_[7:30], 0),
+        ({"start": "7f", "end": "30f", "fps": 50}, np.s_[7:30], 0),
     ],
     ids=str,
 )
 @pytest.mark.parametrize("timing", TIMINGS)
 def test_directory_of_masks_is_paired_by_number(timing, run, masked, spare, tmp_path, caplog):
+    masks = write_bars(tmp_path / "masks", dict(enumerate([*TIMINGS[timing], COUNT][masked])))
+    assert not find_unmasked_frames(record(tmp_path, timing), masks, **run)
+    assert ["one mask too many" in message for message in caplog.messages] == [True] * spare
+
+
+@pytest.mark.parametrize("fps", [12, 50])
+def test_one_mask_per_stylized_frame_is_paired_in_order(fps, tmp_path, caplog):
+    """The masks have the names of vidstyle's own output frames, which are no input numbers."""
+    video, run = record(tmp_path, "variable rate"), {"start": "7f", "end": "30f", "fps": fps}
+    source = create_job(video, run=run).open_source()
+    stems = (name.removesuffix(".png") for name in source.names)
+    masks = write_bars(tmp_path / "masks", dict(zip(stems, source.numbers, strict=True)))
+    assert not find_unmasked_frames(video, masks, **run)
+    assert not caplog.messages
+
+
+@pytest.mark.skipif(not shutil.which("ffmpeg"), reason="needs the ffmpeg command")
+@pytest.mark.parametrize("run", SELECTIONS, ids=str)
+@pytest.mark.parametrize("timing", TIMINGS)
+def test_frames_that_ffmpeg_extracts_are_paired_by_time(timing, run, tmp_path):
+    video = record(tmp_path, timing)
     (masks := tmp_path / "masks").mkdir()
-    for index, number in enumerate([*TIMINGS[timing], COUNT][masked]):
-        write_png(masks / f"{index}.png", draw_bar(number))
-    inputs = JobInputs(create_job(record(tmp_path, timing), mask={"paths": [str(masks)]}, run=run))
-    for frame in inputs.source.frames():
-        mask = inputs.schedule.at(frame).masks[0, 0].numpy()
-        np.testing.assert_array_equal(mask > 0.5, frame.rgb[..., 1] > 127)
-    assert ["pairing them by number" in message for message in caplog.messages] == [True] * spare
+    subprocess.run(["ffmpeg", "-v", "error", "-i", video, masks / "%04d.png"], check=True)
+    assert len([*masks.iterdir()]) > len(TIMINGS[timing]) + 1
+    assert not find_unmasked_frames(video, masks, **run)
+
+
+@pytest.mark.parametrize("run", SELECTIONS, ids=str)
+def test_masks_that_fill_the_duration_are_paired_by_time(run, tmp_path, caplog):
+    shown = {slot: slot - (slot % 5 == 3) for slot in range(COUNT)}
+    masks = write_bars(tmp_path / "masks", shown)
+    assert not find_unmasked_frames(record(tmp_path, "dropped frames"), masks, **run)
+    assert not caplog.messages
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "absent"),
+    [
+        ("frames", "{:04}", [0, 1, 9, 10, 19]),
+        ("frames", "{:04}_mask", [*range(12, 20)]),
+        ("frames", "{:04}", [*range(1, 20)]),
+        ("frames", "mask_{}", [9, 10]),
+        ("video", "{}", [9, 10]),
+        ("video", "frame_{:06}", [0, 1, 9, 10, 19]),
+    ],
+)
+@pytest.mark.parametrize("run", [{}, {"end": "12f"}, {"start": "2f"}], ids=str)
+def test_frame_without_a_mask_selects_nothing(kind, name, absent, run, tmp_path, caplog):
+    if kind == "frames":
+        source = write_bars(tmp_path / "in", {f"{number:04}": number for number in range(20)})
+    else:
+        source = make_clip(tmp_path / "in.mkv", [*map(draw_bar, range(20))], **LOSSLESS)
+    present = {name.format(number): number for number in range(20) if number not in absent}
+    selected = range(2 * ("start" in run), 12 if "end" in run else 20)
+    expected = [number for number in absent if number in selected]
+    assert find_unmasked_frames(source, write_bars(tmp_path / "masks", present), **run) == expected
+    assert ["has no mask for" in message for message in caplog.messages] == [True] * bool(expected)
+
+
+@pytest.mark.parametrize("numbers", [range(1, 21), range(0, 40, 2)], ids=str)
+def test_masks_that_are_numbered_unlike_the_frames_are_paired_in_order(numbers, tmp_path, caplog):
+    source = write_bars(tmp_path / "in", {f"{number:04}": number for number in range(20)})
+    masks = write_bars(tmp_path / "masks", {f"{n:04}": index for index, n in enumerate(numbers)})
+    assert not find_unmasked_frames(source, masks)
+    assert not caplog.messages
+
+
+def test_single_mask_in_a_directory_applies_to_every_frame(tmp_path):
+    source = write_bars(tmp_path / "in", dict.fromkeys(range(3), 5))
+    assert not find_unmasked_frames(source, write_bars(tmp_path / "masks", {"mask": 5}))
+
+
+@pytest.mark.parametrize("count", [2, 24, 47, 50, 59, 62])
+def test_masks_that_fit_no_rule_are_refused(count, tmp_path):
+    masks = write_bars(tmp_path / "masks", {number: number for number in range(count)})
+    with pytest.raises(UsageError, match=r"give 48 or 60 masks, or .* such as frame_000000\.png"):
+        find_unmasked_frames(record(tmp_path, "dropped frames"), masks)
+
+
+def test_renaming_a_mask_for_another_frame_changes_the_fingerprint(tmp_path):
+    source = write_bars(tmp_path / "in", {number: number for number in range(4)})
+    masks = write_bars(tmp_path / "masks", {0: 0, 1: 1})
+    before = create_job(source, mask={"paths": [str(masks)]}).fingerprint
+    (masks / "1.png").rename(masks / "2.png")
+    assert create_job(source, mask={"paths": [str(masks)]}).fingerprint != before
 
 
 @pytest.mark.parametrize("run", SELECTIONS, ids=str)

@@ -33,7 +33,7 @@ from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import MaskDirectory, track_masks, tracked_masks_path
 from vidstyle.progress import Progress
-from vidstyle.tracking import detect, named
+from vidstyle.tracking import detect, named, segment
 from vidstyle.tracking.segment import fill_speckles, iou
 from vidstyle.types import Frame
 
@@ -322,6 +322,33 @@ def test_face_is_selected_in_a_close_up(sam, detector):
     height, width = mask.shape
     assert mask[height // 3 : 2 * height // 3, 2 * width // 5 : 3 * width // 5].mean() > 0.95
     assert mask[: height // 2, : width // 10].mean() < 0.1
+
+
+@pytest.mark.parametrize("boxed", ["person", "wall", "person and wall"])
+def test_close_up_keeps_the_mask_of_its_box_unless_that_takes_the_wall(boxed, monkeypatch):
+    """The points on the centre line take a cup in front of the person, and miss an arm."""
+    person, cup, arm = np.zeros((3, 60, 100), bool)
+    person[:, 30:70] = cup[45:, 45:55] = arm[30:, 70:85] = True
+    person = (person | arm) & ~cup
+    masks = {"person": person, "wall": ~person, "person and wall": ~cup}
+    guided = np.zeros_like(person)
+
+    def predict(image, points, device, mask=None):
+        if points[0].label == segment.POSITIVE:
+            return (person | cup) & ~arm
+        return masks[boxed] if mask is None else guided
+
+    monkeypatch.setattr(segment, "segment", predict)
+    mask = segment.segment_detection(draw(), (0, 0, 1, 1), CPU)
+    assert mask is (person if boxed == "person" else guided)
+
+
+def test_close_up_of_a_dog_has_no_holes(sam, detector):
+    dog = read_frames(SAMPLES / "clip.mp4")[0][50:290, 147:413].copy()
+    ((_, mask),) = named.track_selection(to_frames([dog], 24), ["dog"], CPU)
+    height, width = mask.shape
+    assert mask[height // 7 : 7 * height // 10, 3 * width // 10 : 3 * width // 5].mean() > 0.97
+    assert mask[: height // 4, -width // 20 :].mean() < 0.1
 
 
 def test_preview_shows_the_selection(sam, detector, tmp_path, monkeypatch):

@@ -15,6 +15,7 @@ Output:
 
 - `encode`: validation of output paths, and writing in chunks (runs of consecutive frames).
 - `video`: encoding of video chunks, and joining of the chunks without re-encoding.
+- `pairing`: the rules by which masks belong to frames.
 - `animation`: writing of animated GIF, WebP and PNG files.
 - `tracks`: copying of audio, subtitles and metadata from the source video to the output.
 

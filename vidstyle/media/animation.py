@@ -1,12 +1,11 @@
-"""Writes animated GIF, WebP and PNG files frame by frame, with FFmpeg's encoders."""
+"""Writes animated GIF, WebP and PNG files frame by frame, with FFmpeg and Pillow."""
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from fractions import Fraction
-from itertools import chain
+from itertools import chain, pairwise
 from pathlib import Path
 from typing import Any
 
@@ -22,9 +21,9 @@ _TICK_SECONDS = Fraction(1, 100)
 """Unit of the delays between the frames of a GIF, which the other formats share here."""
 _MIN_DELAY_TICKS = 2
 """Shortest delay between two frames. Browsers slow down frames that are shorter."""
-_ENCODERS = {".gif": ("gif", "pal8"), ".webp": ("libwebp", "bgra"), ".apng": ("apng", "rgba")}
-"""Suffix → FFmpeg's encoder and its pixel format. `libwebp` stores every frame whole, whereas
-`libwebp_anim` skips small changes, which add up in a fade."""
+_WEBP_QUALITY = 90
+"""Quality of a WebP, from 0 to 100. The encoder skips changes that are small for this quality, so a
+lower value leaves stale blocks in a fade."""
 _GIF_HEADER_BYTES = 13 + 3 * 256
 """Length of the header and the palette that precede the first frame of a GIF."""
 _GIF_CONTROL_BLOCK = b"\x21\xf9\x04"
@@ -32,12 +31,9 @@ _GIF_CONTROL_BLOCK = b"\x21\xf9\x04"
 _GIF_DISPOSAL = b"\x09\x00\x00\xff"
 """Contents of a graphic control extension: restore the background, a delay that the muxer fills in,
 and 255 as the transparent palette entry."""
-_WEBP_HEADER_BYTES = 12
-"""Length of the RIFF header that precedes the chunks of a WebP file."""
-_WEBP_FLAGS_OFFSET = 15
-"""Position of the flags in the payload of an ANMF chunk, which holds one frame of a WebP file."""
-_WEBP_NO_BLENDING = b"\x02"
-"""Flags of an ANMF chunk whose frame replaces the frame before, transparent pixels included."""
+
+_ImageReader = Callable[[], Iterator[Image.Image]]
+"""Function that returns the RGBA images of an animation, anew on each call."""
 
 
 def write_animation(
@@ -48,7 +44,7 @@ def write_animation(
 ) -> None:
     """Writes a looping GIF, WebP or APNG. Above 50 frames per second, frames are dropped.
 
-    Memory use does not grow with the number of frames.
+    Only a few frames are in memory at a time, and a WebP's compressed data.
 
     Args:
         read_frames: a function that returns all frames. A GIF calls the function twice, since the
@@ -65,39 +61,89 @@ def write_animation(
         tick = round((time - info.start) / _TICK_SECONDS)
         if tick >= last_tick + _MIN_DELAY_TICKS:
             ticks[position] = last_tick = tick
-    last_delay = max(round(info.duration / _TICK_SECONDS) - last_tick, _MIN_DELAY_TICKS)
-    codec, pix_fmt = _ENCODERS[path.suffix.lower()]
+    end_tick = max(round(info.duration / _TICK_SECONDS), last_tick + _MIN_DELAY_TICKS)
 
-    def read_video_frames() -> Iterator[av.VideoFrame]:
+    def read_images() -> Iterator[Image.Image]:
         for position, frame in enumerate(read_frames()):
             if position in ticks:
-                pixels: Any = np.array(
-                    Image.fromarray(to_uint8(stack_alpha(frame))).convert("RGBA")
-                )
-                video_frame = av.VideoFrame.from_ndarray(pixels, "rgba")
-                video_frame.pts, video_frame.time_base = ticks[position], _TICK_SECONDS
-                yield video_frame
+                yield Image.fromarray(to_uint8(stack_alpha(frame))).convert("RGBA")
 
-    options = {"quality": "93", "pred": "paeth"}
-    if info.has_alpha:  # a GIF's frame must not build on the frame before, which would show through
-        options["gifflags"] = "0"
-    muxer_options = {"loop": "0"}
-    if codec == "apng":
-        muxer_options = {"plays": "0", "final_delay": str(last_delay * _TICK_SECONDS)}
-    frames = _quantize(read_video_frames, info) if codec == "gif" else read_video_frames()
+    write = _write_webp if path.suffix.lower() == ".webp" else _write_gif_or_apng
     with atomic_write(path) as temporary:
-        with av.open(f"file:{temporary}", "w", container_options=muxer_options) as container:
-            stream: Any = container.add_stream(codec, options=options, time_base=_TICK_SECONDS)
-            stream.height, stream.width = info.size
-            stream.pix_fmt = pix_fmt
-            for frame in chain(frames, [None]):  # None flushes
-                for packet in stream.encode(frame):
-                    packet.duration = last_delay  # the timestamps give all other delays
-                    if codec == "gif" and info.has_alpha:
-                        _enable_gif_disposal(packet)
-                    container.mux(packet)
-        if codec == "libwebp" and info.has_alpha:
-            _disable_webp_blending(temporary)
+        write(temporary, read_images, [*ticks.values(), end_tick], info)
+
+
+class _ImageStream(Image.Image):
+    """Presents RGBA images to Pillow as one animation, which is read once, frame by frame.
+
+    Pillow would collect separate images in a list before it encodes the first image.
+    """
+
+    def __init__(self, images: Iterator[Image.Image], count: int) -> None:
+        super().__init__()
+        self.n_frames = count
+        self._images = images
+        self._mode = "RGBA"
+
+    def seek(self, frame: int) -> None:
+        """Advances to the next image, whatever `frame` is."""
+        image = next(self._images)
+        self.im, self._size = image.im, image.size
+
+
+def _write_webp(path: Path, read_images: _ImageReader, ticks: list[int], info: MediaInfo) -> None:
+    """Writes a WebP, given the start of each image and the end of the last image, in ticks."""
+    delays_ms = [int(1000 * _TICK_SECONDS * (end - start)) for start, end in pairwise(ticks)]
+    images = read_images()
+    first, later = next(images), _ImageStream(images, len(delays_ms) - 1)
+    if info.has_alpha:
+        # libwebp crops transparent margins, and declares the file opaque if the rest is. One
+        # translucent pixel prevents that.
+        *color, alpha = np.asarray(first)[0, 0].tolist()
+        first.putpixel((0, 0), (*color, min(max(alpha, 1), 254)))
+    first.save(
+        path,
+        "WEBP",
+        save_all=True,
+        append_images=[later],
+        duration=delays_ms,
+        quality=_WEBP_QUALITY,
+    )
+
+
+def _write_gif_or_apng(
+    path: Path, read_images: _ImageReader, ticks: list[int], info: MediaInfo
+) -> None:
+    """Writes a GIF or an APNG, given the same arguments as `_write_webp`."""
+
+    def read_frames() -> Iterator[av.VideoFrame]:
+        for image, tick in zip(read_images(), ticks, strict=False):
+            pixels: Any = np.array(image)
+            frame = av.VideoFrame.from_ndarray(pixels, "rgba")
+            frame.pts, frame.time_base = tick, _TICK_SECONDS
+            yield frame
+
+    last_delay = ticks[-1] - ticks[-2]
+    is_gif = path.suffix.lower() == ".gif"
+    if is_gif:
+        codec, pix_fmt, frames = "gif", "pal8", _quantize(read_frames, info)
+        # A transparent frame must not build on the frame before, which would show through.
+        options = {"gifflags": "0"} if info.has_alpha else {}
+        muxer_options = {"loop": "0"}
+    else:
+        codec, pix_fmt, frames = "apng", "rgba", read_frames()
+        options = {"pred": "paeth"}
+        muxer_options = {"plays": "0", "final_delay": str(last_delay * _TICK_SECONDS)}
+    with av.open(f"file:{path}", "w", container_options=muxer_options) as container:
+        stream: Any = container.add_stream(codec, options=options, time_base=_TICK_SECONDS)
+        stream.height, stream.width = info.size
+        stream.pix_fmt = pix_fmt
+        for frame in chain(frames, [None]):  # None flushes
+            for packet in stream.encode(frame):
+                packet.duration = last_delay  # the timestamps give all other delays
+                if is_gif and info.has_alpha:
+                    _enable_gif_disposal(packet)
+                container.mux(packet)
 
 
 def _quantize(
@@ -128,16 +174,3 @@ def _enable_gif_disposal(packet: av.Packet[Any]) -> None:
     position = start + len(_GIF_CONTROL_BLOCK)
     data[position : position + len(_GIF_DISPOSAL)] = _GIF_DISPOSAL
     packet.update(bytes(data))
-
-
-def _disable_webp_blending(path: Path) -> None:
-    """Makes each frame of an animated WebP replace the frame before, which FFmpeg cannot do."""
-    with path.open("r+b") as file:
-        file.seek(_WEBP_HEADER_BYTES)
-        while header := file.read(8):
-            name, size = struct.unpack("<4sI", header)
-            payload = file.tell()
-            if name == b"ANMF":
-                file.seek(payload + _WEBP_FLAGS_OFFSET)
-                file.write(_WEBP_NO_BLENDING)
-            file.seek(payload + size)

@@ -43,7 +43,7 @@ from vidstyle.media.sequences import (
     warn_about_stale_frames,
     write_sequence_chunk,
 )
-from vidstyle.media.tracks import lost_tracks
+from vidstyle.media.tracks import lost_tracks, warn_about_transcoding
 from vidstyle.media.video import (
     CONTAINERS,
     container_format,
@@ -144,6 +144,8 @@ def _warn_about_losses(path: Path, info: MediaInfo) -> None:
     container = container_format(path) if output_kind(path) == "video" else None
     with open_video(info.path) as (source, video):
         lost = {*lost_tracks(source, video, container, info), *lost_in_decoding(source, video)}
+        if container:
+            warn_about_transcoding(source, container, info)
     if lost:
         kinds = ", ".join(sorted(lost))
         logger.warning("%s will lack these parts of %s: %s", path, info.path, kinds)

@@ -12,6 +12,7 @@ from PIL import Image
 
 from vidstyle.errors import UsageError
 from vidstyle.media.images import check_aspect_ratio
+from vidstyle.media.pairing import pair_masks
 from vidstyle.media.source import Source, input_kind, open_source
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import Frame, Mask, Size
@@ -101,47 +102,31 @@ def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
 class MaskSequence:
     """Reads masks from an image, a video or an image sequence, synchronised with the input.
 
-    `Source.match_frames` pairs the masks with the frames. If the masks end before the input does,
-    the last mask is repeated.
+    `pair_masks` pairs the masks with the frames. A frame without a mask selects nothing.
 
     Args:
         path: the mask input. White pixels are selected, or opaque pixels if there is transparency.
         source: the input that is stylized.
 
     Raises:
-        UsageError: the path does not exist or has an unsupported format.
+        UsageError: the path does not exist, has an unsupported format, or does not fit the input.
         MediaError: the masks cannot be read.
     """
 
     def __init__(self, path: Path, source: Source) -> None:
         self._source = open_source(path)
-        self._mask_indices = source.match_frames(self._source)
+        self._mask_indices = pair_masks(self._source, source).masks
         self._has_labels = _is_label_map(path)
         self._size = source.info.size
-        num_masks = self._source.info.frames
-        uncovered = sum(index >= num_masks for index in self._mask_indices)
-        counts = len(source.input_names()), source.info.frames
-        if self._source.info.kind == "frames" and num_masks not in (1, *counts):
-            logger.warning(
-                "--mask: %s has %d images, but the input has %d frames, of which %d are stylized; "
-                "pairing them by number from the input's first frame; a last mask is repeated",
-                path,
-                num_masks,
-                *counts,
-            )
-        elif num_masks > 1 and uncovered > 1:
-            logger.warning(
-                "--mask: %s ends %d frames before the input; repeating the last mask",
-                path,
-                uncovered,
-            )
         self._frames = self._source.frames()
         self._cached_index = -1
         self._cached_mask: Mask
 
     def at(self, frame: Frame) -> Mask:
         """Returns the mask for a frame of the input, (H, W) in [0, 1], at the frame's size."""
-        mask_index = min(self._mask_indices[frame.index], self._source.info.frames - 1)
+        mask_index = self._mask_indices[frame.index]
+        if mask_index is None:
+            return np.zeros(self._size, np.float32)
         if mask_index == self._cached_index:
             return self._cached_mask
         if not 0 < mask_index - self._cached_index <= _MAX_SKIPPED_MASKS:

@@ -6,7 +6,7 @@ import logging
 import os
 import re
 from collections.abc import Iterable
-from itertools import pairwise
+from itertools import accumulate, groupby, pairwise
 from pathlib import Path
 
 from vidstyle.errors import UsageError
@@ -87,15 +87,41 @@ def existing_frames(path: Path) -> list[Path]:
     return list_images(path) if path.is_dir() else []
 
 
-def warn_about_gaps(files: list[Path]) -> None:
-    """Logs a warning if the numbers in the names of consecutive frame files have uneven steps.
-
-    The check applies only if the names differ in nothing but their last number.
-    """
-    matches = [re.fullmatch("(.*?)([0-9]+)([^0-9]*)", file.stem) for file in files]
+def parse_numbers(names: Iterable[str]) -> list[int]:
+    """Returns the last number in each file name, or no numbers if the names differ in more."""
+    matches = [re.fullmatch("(.*?)([0-9]+)([^0-9]*)", Path(name).stem) for name in names]
     if len({match and match.group(1, 3) for match in matches}) > 1:
-        return
-    numbers = [int(match[2]) for match in matches if match]
+        return []
+    return [int(match[2]) for match in matches if match]
+
+
+def find_named_frames(names: Iterable[str], frame_names: Iterable[str]) -> list[int | None]:
+    """Returns, for each file name, the number of the frame after which it is named, or None.
+
+    A file is named after a frame if the frame's name, without the suffix, starts the file's name.
+    """
+    numbers = {Path(name).stem: number for number, name in enumerate(frame_names)}
+    found = []
+    for name in names:
+        prefixes = accumulate(re.findall(r"\d+|.", Path(name).stem))  # so that 12 is not frame 1
+        matches = [numbers[prefix] for prefix in prefixes if prefix in numbers]
+        found.append(matches[-1] if matches else None)
+    return found
+
+
+def format_frames(numbers: Iterable[int]) -> str:
+    """Formats frame numbers as ranges: `frame 3`, or `frames 3-5, 9`."""
+    ordered = sorted(numbers)
+    ranges = []
+    for _, group in groupby(enumerate(ordered), key=lambda pair: pair[1] - pair[0]):
+        first, *others = (number for _, number in group)
+        ranges.append(f"{first}-{others[-1]}" if others else str(first))
+    return f"{'frame' if len(ordered) == 1 else 'frames'} {', '.join(ranges)}"
+
+
+def warn_about_gaps(files: list[Path]) -> None:
+    """Logs a warning if the numbers in the names of consecutive frame files have uneven steps."""
+    numbers = parse_numbers(file.name for file in files)
     steps = [following - number for number, following in pairwise(numbers)]
     if len(set(steps)) > 1:
         logger.warning(

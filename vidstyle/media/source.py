@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from copy import copy
 from dataclasses import replace
 from fractions import Fraction
@@ -35,9 +35,8 @@ from vidstyle.media.sequences import (
     frame_files,
     frame_name,
     is_sequence,
-    warn_about_gaps,
 )
-from vidstyle.media.timeline import build_timeline, cut_numbers, exact_rate
+from vidstyle.media.timeline import build_timeline, cut_numbers, exact_rate, resample_timeline
 from vidstyle.ops.resize import resize
 from vidstyle.types import Frame, ImageArray, MediaInfo, MediaKind, Size
 
@@ -103,9 +102,19 @@ class Source:
     numbers."""
     times: list[Fraction]
     """Presentation time of each selected frame in seconds."""
+    input_names: list[str]
+    """File name of each frame of the whole input, whatever the range and rate."""
+    input_times: Sequence[Fraction]
+    """Start of each frame of the whole input, followed by the end of the last frame, in seconds."""
+    input_rate: Fraction
+    """Nominal frames per second of the input, before `run.fps` drops or repeats frames."""
+    input_range: range
+    """Numbers of the input's frames in the selected range, before `run.fps` drops or repeats
+    frames."""
 
     def __init__(self, path: Path, kind: MediaKind, run: RunSettings) -> None:
         self._reader = reader = _open_reader(path, kind, run)
+        self.input_times, self.input_rate = reader.times, reader.rate
         timeline = build_timeline(reader.times, reader.rate, run)
         if not timeline:
             length = f"{len(reader.times) - 1} frames, {float(reader.times[-1]):.2f} s"
@@ -113,15 +122,20 @@ class Source:
                 f"{path}: no frame between --start and --end (the input has {length}); "
                 "choose another range"
             )
+        self.input_range = range(timeline[0].number, timeline[-1].number + 1)
+        if run.fps:
+            timeline = resample_timeline(timeline, exact_rate(run.fps))
         self.times = [entry.start for entry in timeline]
         self._cuts = cut_numbers(reader.times, run)
         self._detect_cuts = "none" not in run.cuts
         self.numbers = [entry.number for entry in timeline]
         number = self.numbers[0]
         self.names = [frame_name(number + index) for index in range(len(timeline))]
+        self.input_names = [*map(frame_name, range(len(reader.times) - 1))]
         file_offset = 0
         if isinstance(reader, ImageSequenceReader):
-            self.names = [reader.paths[entry.number].name for entry in timeline]
+            self.input_names = [path.name for path in reader.paths]
+            self.names = [self.input_names[number] for number in self.numbers]
             file_offset = reader.first_number
         first = next(reader.read([0]))
         height, width, channels = first.shape
@@ -175,30 +189,6 @@ class Source:
             numbers: ascending, zero-based positions in the whole input, not in the selected range.
         """
         return map(self._fit, map(fill_transparent_pixels, self._reader.read(numbers)))
-
-    def match_frames(self, other: Source) -> list[int]:
-        """Returns, for each selected frame, the number of the frame of `other` that belongs to it.
-
-        Frames are matched by number, unless `other` is a video with another number of frames than
-        this whole input. Such a video is matched by the time since the first frame. Images are
-        numbered like the whole input, unless their count fits only the selected frames. A number
-        past the end means that `other` has ended.
-        """
-        times, other_times = self._reader.times, other._reader.times
-        if len(times) == len(other_times):
-            return self.numbers
-        if other.info.kind != "video":
-            count = self.info.frames
-            return [*range(count)] if other.info.frames == count else self.numbers
-        # A quarter of a frame tolerates the jitter of timestamps.
-        offset = other_times[0] - times[0] + 1 / (4 * max(self._reader.rate, other.info.rate))
-        return [bisect_right(other_times, times[number] + offset) - 1 for number in self.numbers]
-
-    def input_names(self) -> list[str]:
-        """Returns the file name of each frame of the whole input, whatever the range and rate."""
-        if isinstance(self._reader, ImageSequenceReader):
-            return [path.name for path in self._reader.paths]
-        return [*map(frame_name, range(len(self._reader.times) - 1))]
 
     def has_transparency(self) -> bool:
         """Returns whether any selected frame has alpha. `info.has_alpha` covers only one frame."""
@@ -272,7 +262,6 @@ class ImageSequenceReader:
                 "resize all frames to one size,"
                 " or stylize them separately with --batch"
             )
-        warn_about_gaps(self.paths)
         if self.paths[0].suffix.lower() == ".exr" and not has_srgb_display(self.paths[0]):
             logger.warning(
                 "%s: ignoring its pixel aspect ratio or primaries; "

@@ -43,7 +43,7 @@ class TimelineEntry(NamedTuple):
 def build_timeline(
     times: Sequence[Fraction], rate: Fraction, run: RunSettings
 ) -> list[TimelineEntry]:
-    """Returns the timeline of an input, trimmed to `run.start` and `run.end`, at `run.fps`.
+    """Returns the timeline of an input, trimmed to `run.start` and `run.end`.
 
     The timeline is empty if the range contains no frame.
 
@@ -61,8 +61,6 @@ def build_timeline(
         if frame_start < end and (frame_start >= start or is_held_at_start):
             stop = end if is_held_at_end else frame_end
             entries.append(TimelineEntry(max(frame_start, start), stop, number))
-    if run.fps is not None and entries:
-        return _resample(entries, 1 / exact_rate(run.fps))
     return entries
 
 
@@ -97,11 +95,12 @@ def _to_seconds(position: Position, times: Sequence[Fraction]) -> Fraction:
     return times[min(position.frames, len(times) - 1)]
 
 
-def _resample(entries: list[TimelineEntry], step: Fraction) -> list[TimelineEntry]:
-    """Resamples a timeline to one frame every `step` seconds, by dropping or repeating frames.
+def resample_timeline(entries: list[TimelineEntry], rate: Fraction) -> list[TimelineEntry]:
+    """Resamples a timeline to `rate` frames per second, by dropping or repeating frames.
 
     Samples are taken a quarter of a step late, to tolerate the timestamp jitter of phones and GIFs.
     """
+    step = 1 / rate
     starts = [entry.start for entry in entries]
     duration = entries[-1].end - starts[0]
     times = [starts[0] + index * step for index in range(math.ceil(duration / step - 0.25) or 1)]

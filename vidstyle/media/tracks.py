@@ -123,6 +123,27 @@ def lost_tracks(
         yield "audio beyond the frames"
 
 
+def warn_about_transcoding(source: InputContainer, container: str, info: MediaInfo) -> None:
+    """Logs a warning for each audio stream that is transcoded, where a user expects a copy.
+
+    No copy is expected of a codec other than Opus and Vorbis in WebM.
+
+    Args:
+        container: FFmpeg's name of the output format.
+        info: the properties of the selected range of the source.
+    """
+    for index in _plan_transcoding(container, info, index_video(info.path)):
+        stream: Any = source.streams[index]
+        name = stream.codec_context.name
+        if name in _playable_codecs(container):
+            reason = "its channels, sample rate or profile change within the file"
+        elif container != "webm":
+            reason = f"players lack {name} in {container.upper()}; to copy it, write .mkv"
+        else:
+            continue
+        logger.warning("%s: the audio will be encoded again, since %s", info.path, reason)
+
+
 def _is_metadata_track(stream: Stream) -> bool:
     """Returns whether a stream is an MP4 chapter or timecode track, which the muxer recreates."""
     is_timecode = "timecode" in stream.metadata and stream.frames <= 1

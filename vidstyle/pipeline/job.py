@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import logging
 import os
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -24,13 +25,22 @@ from vidstyle.media.encode import (
 )
 from vidstyle.media.images import read_image_size, shorten_name
 from vidstyle.media.masks import check_mask
-from vidstyle.media.sequences import existing_frames, frame_files, is_sequence, written_paths
+from vidstyle.media.pairing import pair_masks
+from vidstyle.media.sequences import (
+    existing_frames,
+    frame_files,
+    is_sequence,
+    warn_about_gaps,
+    written_paths,
+)
 from vidstyle.media.source import Source, check_init_image, input_kind, open_source
 from vidstyle.paths import PathLike, hash_file, is_path, to_path
 from vidstyle.pipeline.user_keyframes import check_keyframes, find_keyframe_files
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.tracking import check_installed
 from vidstyle.types import MediaInfo
+
+logger = logging.getLogger(__name__)
 
 _HASHED_WEIGHTS_BYTES = 2**20
 """Number of bytes at the start of the weights file that are hashed for the job's fingerprint.
@@ -141,10 +151,14 @@ class Job:
             MediaError: a file cannot be read.
         """
         source = self.open_source()
+        warn_about_gaps(existing_frames(self.source))
         self.check_styles()
         check_keyframes(self.settings.style.keyframes, source)
-        for mask in self.settings.mask.paths:
-            check_mask(Path(mask), source.info.size, self.settings.mask.invert)
+        for mask in map(Path, self.settings.mask.paths):
+            check_mask(mask, source.info.size, self.settings.mask.invert)
+            doubt = pair_masks(open_source(mask), source).doubt
+            if doubt and not self.settings.mask.track:  # tracking reads one mask per shot
+                logger.warning("--mask: %s %s", mask, doubt)
         flow_count = 1 + sum(file.name.startswith("backward") for file in self.settings.flow.files)
         count = source.info.frames
         if flow_count not in (1, count) and source.numbers != [*range(count)]:
@@ -202,6 +216,9 @@ class Job:
         settings = self.settings
         values = settings.frame_values()
         values["--mask"] = _hash_files(settings.mask.paths)
+        for path in filter(existing_frames, map(Path, settings.mask.paths)):
+            pairing = pair_masks(open_source(path), self.open_source())
+            values["--mask"] += f" {crc32(str(pairing.masks).encode()):x}"
         if settings.optimize.init_image:
             values["--init"] = _hash_files([settings.optimize.init_image])
         if settings.style.schedule:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import logging
 import shutil
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from functools import cache, partial
-from itertools import chain, groupby
+from itertools import chain
 from pathlib import Path
 
 import numpy as np
@@ -17,7 +17,7 @@ from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError
 from vidstyle.media.images import read_image, write_image
 from vidstyle.media.masks import MaskSequence
-from vidstyle.media.sequences import frame_name
+from vidstyle.media.sequences import format_frames, frame_name
 from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
@@ -215,16 +215,6 @@ def object_selectors(settings: Settings, source: Source) -> list[Callable[[Frame
         return [from_points]
     sequences = [MaskSequence(Path(path), source) for path in settings.mask.paths]
     return [partial(from_mask, sequence) for sequence in sequences]
-
-
-def format_frames(numbers: Iterable[int]) -> str:
-    """Formats frame numbers as ranges: `frame 3`, or `frames 3-5, 9`."""
-    ordered = sorted(numbers)
-    ranges = []
-    for _, group in groupby(enumerate(ordered), key=lambda pair: pair[1] - pair[0]):
-        first, *others = (number for _, number in group)
-        ranges.append(f"{first}-{others[-1]}" if others else str(first))
-    return f"{'frame' if len(ordered) == 1 else 'frames'} {', '.join(ranges)}"
 
 
 class MaskDirectory:

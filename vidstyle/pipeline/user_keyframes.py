@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import logging
-import re
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
-from itertools import accumulate
 from pathlib import Path
 from typing import NamedTuple
 
@@ -17,7 +15,12 @@ from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_no_overlap
 from vidstyle.media.images import check_aspect_ratio, overlay_keyframe, read_image, write_image
-from vidstyle.media.sequences import check_sequence_output, frame_files, warn_about_stale_frames
+from vidstyle.media.sequences import (
+    check_sequence_output,
+    find_named_frames,
+    frame_files,
+    warn_about_stale_frames,
+)
 from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import size_of
 from vidstyle.shots.cuts import split_shots
@@ -56,7 +59,7 @@ def export_keyframes(
         MediaError: the source cannot be read, or a frame cannot be written.
     """
     video = open_source(source, settings.run)
-    names = video.input_names()
+    names = video.input_names
     files = [directory / f"{Path(names[number]).stem}.png" for number in video.numbers]
     check_no_overlap([directory, *set(files)], [source, *styles, *settings.input_paths])
     check_sequence_output(directory, overwrite)
@@ -135,15 +138,11 @@ def find_keyframe_files(paths: Iterable[str], source: Source) -> Iterator[tuple[
                 f"--keyframes: {path} does not exist; create it with --export-keyframes"
             )
         files += frame_files(path).values()
-    if not files:
-        return
-    numbers = {Path(name).stem: number for number, name in enumerate(source.input_names())}
-    for file in files:
-        prefixes = accumulate(re.findall(r"\d+|.", file.stem))  # so that 12 is not frame 1
-        matches = [numbers[prefix] for prefix in prefixes if prefix in numbers]
-        if not matches:
+    numbers = find_named_frames((file.name for file in files), source.input_names)
+    for number, file in zip(numbers, files, strict=True):
+        if number is None:
             raise UsageError(
                 f"{file.name}: {source.info.path.name} has no frame with this name; "
                 f"keep the name of the frame, such as {source.names[0]}"
             )
-        yield matches[-1], file
+        yield number, file

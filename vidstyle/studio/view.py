@@ -15,7 +15,7 @@ from PIL import Image, ImageFilter
 from vidstyle.config.flags import format_command
 from vidstyle.console import format_duration
 from vidstyle.media.images import read_style
-from vidstyle.pipeline.masks import format_frames
+from vidstyle.media.sequences import format_frames
 from vidstyle.studio.parameters import Parameters
 from vidstyle.studio.selection import Selection
 from vidstyle.studio.state import Studio, shorten_uploads

@@ -44,6 +44,9 @@ _MAX_EDGE_DISTANCE = 0.05
 _CLOSE_UP_PROMPTS = (0.5,), (0.25, 0.55, 0.85)
 """Two prompts for a close-up: the heights of points on the box's centre line, as fractions of the
 box's height. The first prompt finds a face, and the second adds the hair and the body."""
+_MAX_ADDED_SIDE_FRACTION = 0.15
+"""Fraction of the image's sides that the box's mask may cover beyond the points' mask, in a
+close-up. A mask with more has taken the background."""
 
 NEGATIVE, POSITIVE, _BOX_TOP_LEFT, _BOX_BOTTOM_RIGHT = range(4)
 """SAM 2's point labels: outside the object, inside the object, and the two corners of a box."""
@@ -97,16 +100,24 @@ def segment_box(
 def segment_detection(image: ImageUint8, box: Sequence[float], device: torch.device) -> BoolMask:
     """Segments a detected object, like `segment_box`, but also in a close-up.
 
-    Given a box that nearly fills the image, SAM 2 would outline the wall behind the object.
+    Given a box that nearly fills the image, SAM 2 often takes the wall behind the object. The mask
+    then reaches the image's sides, unlike the mask of points on the box's centre line, and the
+    points' mask guides a second attempt. Points alone would take whatever is before the object.
     """
     left, top, right, bottom = box
+    boxed = segment_box(image, box, device)
     if top > _MAX_EDGE_DISTANCE or (right - left) * (bottom - top) <= _MIN_CLOSE_UP_FRACTION:
-        return segment_box(image, box, device)
-    masks = []
+        return boxed
+    pointed = np.zeros_like(boxed)
     for heights in _CLOSE_UP_PROMPTS:
         points = [Point((left + right) / 2, top + y * (bottom - top)) for y in heights]
-        masks.append(segment(image, points, device))
-    return np.logical_or.reduce(masks)
+        pointed |= segment(image, points, device)
+    height, width = size_of(boxed)
+    inset = width // 100  # SAM 2 often leaves out the outermost pixels
+    sides = np.s_[: 2 * height // 3, [inset, -1 - inset]]  # shoulders reach the sides lower down
+    if (boxed & ~pointed)[sides].mean() <= _MAX_ADDED_SIDE_FRACTION:
+        return boxed
+    return segment_box(image, box, device, pointed.astype(np.float32))
 
 
 def refine_mask(image: ImageUint8, rough_mask: Mask, device: torch.device) -> BoolMask:
