@@ -17,12 +17,9 @@ import cv2
 import numpy as np
 
 from vidstyle.config.settings import Settings
+from vidstyle.engine import Engine
 from vidstyle.media.images import read_style, write_image
 from vidstyle.ops.resize import fit_size, resize
-from vidstyle.shots.scan import scan_shot
-from vidstyle.stylizer import Stylizer
-from vidstyle.temporal.driver import stylize_shot
-from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame
 
 SAMPLES = Path(__file__).parent.parent / "sample_media"
@@ -59,9 +56,7 @@ def stylize_with_caption(image: np.ndarray, style_path: Path, settings: Settings
     """Stylizes an image and adds a caption with its cost and contrast."""
     style = read_style(style_path)
     start = time.monotonic()
-    context = Stylizer(style, settings).shot_context(StyleSchedule(settings, 1), {}, None)
-    frames = [Frame(0, Fraction(0), image)]
-    (stylized,) = stylize_shot(frames, scan_shot(frames, settings), context)
+    (stylized,) = Engine([style], settings).stylize_shot([Frame(0, Fraction(0), image)])
     seconds = time.monotonic() - start
     ratios = contrast_over_style(stylized.image, style)
     summary = " ".join(f"{ratio:.2f}" for ratio in ratios)

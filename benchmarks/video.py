@@ -19,13 +19,10 @@ import numpy as np
 from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES, add_caption, stack_rows
 from vidstyle.config.settings import RunSettings, Settings
+from vidstyle.engine import Engine
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.source import open_source
 from vidstyle.ops.resize import fit_size, resize
-from vidstyle.shots.scan import scan_shot
-from vidstyle.stylizer import Stylizer
-from vidstyle.temporal.driver import stylize_shot
-from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame
 
 Images = Iterator[np.ndarray]
@@ -119,8 +116,7 @@ def render_strip(
         small = resize(image, fit_size(image.shape[:2], arguments.size))
         frames.append(Frame(index, Fraction(index, 24), small))
     settings = Settings.preset(arguments.preset)
-    context = Stylizer(style, settings).shot_context(StyleSchedule(settings, 1), {}, None)
-    first, *later = stylize_shot(frames, scan_shot(frames, settings), context)
+    first, *later = Engine([read_style(style)], settings).stylize_shot(frames)
     stylized = [first, *later]
 
     keyframes = {result.frame.index for result in stylized if result.checkpoint}

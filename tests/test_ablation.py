@@ -8,10 +8,10 @@ import pytest
 
 from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES
-from tests.engine import Engine
-from tests.nst.test_image_stylizer import content_error
-from tests.temporal.test_stylizer import stack_images, to_frames
+from tests.helpers import stack_images, to_frames
+from tests.nst.helpers import content_error
 from vidstyle import Settings, Stylizer, gram, gram_loss
+from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.media.source import open_source
 from vidstyle.nst.objective import Objective
@@ -116,6 +116,7 @@ def test_occlusion_mask_frees_pixels_from_the_temporal_loss():
     steps = {"first_iterations": 3, "iterations": 10}
     overrides = {"optimize": steps, "temporal": {"weight": 300}, "run": {"model": "vgg16"}}
     engine = Engine([STYLE], Settings.preset("ruder", overrides))
-    first, last = stack_images(engine.video(to_frames(CLIPS["pan"]), estimate_flow=estimate_flow))
+    engine.estimate_flow = estimate_flow
+    first, last = stack_images(engine.stylize_shot(to_frames(CLIPS["pan"])))
     change = np.abs(last[:, :48] - first[:, 8:56])
     assert change[:20].mean() > 3 * change[28:].mean()

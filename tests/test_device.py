@@ -16,11 +16,11 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_iter, tree_map
 from torch.utils.backend_registration import _setup_privateuseone_for_python_backend
 
-from tests.engine import Engine
+from tests.helpers import make_engine, random_blocks, to_frames
 from tests.pipeline.helpers import stylize_still
 from tests.scenes import Scene, procedural_image
-from tests.temporal.test_stylizer import make_stylizer, random_blocks, to_frames
 from vidstyle import Settings, occlusion_mask, warp
+from vidstyle.engine import Engine
 from vidstyle.ops.resize import _MAX_SHRINK_FACTORS, resize
 from vidstyle.types import Frame
 
@@ -184,7 +184,7 @@ def stylize_video(device, loss):
     )
     scene = Scene(size=(64, 96))
     frames = [Frame(t, Fraction(t, 24), scene.frame(t).astype(np.uint16) * 257) for t in range(3)]
-    results = Engine([procedural_image(40, 40, seed=3)], settings).video(frames)
+    results = Engine([procedural_image(40, 40, seed=3)], settings).stylize_shot(frames)
     return np.stack([frame.image for frame in results]).astype(int)
 
 
@@ -248,8 +248,8 @@ def test_frame_between_keyframes_has_few_transfers_and_no_new_shapes(simulator):
     for index, image in enumerate(images):
         side = 18 + index
         image[:side, :side] = image[-side:, -side:] = random_blocks(index + 1, (side, side))
-    stylizer = make_stylizer(run={"device": "fake"}, method={"saliency": False})
-    results = stylizer.video(to_frames(images))
+    engine = make_engine(run={"device": "fake"}, method={"saliency": False})
+    results = engine.stylize_shot(to_frames(images))
     next(results), next(results)  # both keyframes, and the features of the style
     shapes = set(simulator.convolution_shapes)
     for _ in range(3):

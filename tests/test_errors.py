@@ -61,7 +61,7 @@ def test_error_does_not_keep_tensors_alive():
     assert references[0]() is None
 
 
-@pytest.mark.parametrize("target", ["vidstyle.stylizer.load_vgg", "vidstyle.nst.vgg.VGG.__call__"])
+@pytest.mark.parametrize("target", ["vidstyle.engine.load_vgg", "vidstyle.nst.vgg.VGG.__call__"])
 def test_stylizer_reports_out_of_memory(monkeypatch, target):
     monkeypatch.setattr(target, fill_gpu)
     image = procedural_image(32, 32, seed=1)

@@ -4,6 +4,7 @@ Imports inside functions and under `TYPE_CHECKING` count like any other.
 """
 
 import ast
+import re
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
@@ -16,8 +17,8 @@ LEVELS = [
     {"console", "nst", "flow", "media"},
     {"shots"},
     {"temporal", "tracking"},
-    {"stylizer"},
-    {"pipeline"},
+    {"engine"},
+    {"stylizer", "pipeline"},
     {"studio"},
     {"cli"},
     {"__init__", "__main__"},
@@ -87,6 +88,20 @@ def test_shots_and_temporal_do_not_import_file_handling(graph):
     for module, targets in graph.items():
         if subpackage_of(module) in ("shots", "temporal"):
             assert "media" not in map(subpackage_of, targets & graph.keys()), module
+
+
+def test_only_the_engine_builds_the_image_stylizer_and_its_context():
+    for path in (ROOT / "vidstyle").rglob("*.py"):
+        calls = re.findall(
+            r"(?<!class )\b(?:ImageStylizer|StyleBank|ShotContext)\(", path.read_text("utf-8")
+        )
+        assert bool(calls) == (path.name == "engine.py"), path
+
+
+def test_test_modules_do_not_import_each_other():
+    for path in (ROOT / "tests").rglob("*.py"):
+        modules = imported_modules(path, ())
+        assert not [module for module in modules if re.match(r"tests\..*test_", module)], path
 
 
 def test_modules_have_no_import_cycle(graph):

@@ -11,10 +11,10 @@ from torch.nn import functional
 
 from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES
-from tests.engine import Engine
 from tests.pipeline.helpers import stylize_still
 from vidstyle import Settings, Stylizer, cli
 from vidstyle.config.settings import MethodSettings
+from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
@@ -35,7 +35,9 @@ def mean_difference(image, other):
 def record_losses(settings, init_image=None):
     """Stylizes the photo, and returns the loss terms of every step."""
     steps = []
-    stylize_still(Engine([STYLE], settings, steps.append, init_image), PHOTO)
+    engine = Engine([STYLE], settings)
+    engine.init_image = init_image
+    stylize_still(engine, PHOTO, on_step=steps.append)
     return [step.losses for step in steps]
 
 
@@ -51,8 +53,8 @@ def pans(request):
             "temporal": {"weight": weight, "keyframe_interval": 1},
             "run": {"model": "vgg16"},
         }
-        stylizer = Engine([STYLE], Settings.preset(request.param, overrides))
-        videos.append([result.image for result in stylizer.video(frames)])
+        engine = Engine([STYLE], Settings.preset(request.param, overrides))
+        videos.append([result.image for result in engine.stylize_shot(frames)])
     return frames, videos
 
 
@@ -117,8 +119,8 @@ def test_bars_and_black_frames_each_have_a_switch(keep_black, follow_light):
         "style": {"layers": ["relu1_1"]},
         "content": {"layers": ["relu1_1"]},
     }
-    stylizer = Engine([STYLE], Settings.from_mapping(ONE_STEP, overrides))
-    first, lit, _, last = (result.image for result in stylizer.video(frames))
+    engine = Engine([STYLE], Settings.from_mapping(ONE_STEP, overrides))
+    first, lit, _, last = (result.image for result in engine.stylize_shot(frames))
     assert [not image.any() for image in (first, last)] == 2 * [follow_light]
     assert (not lit[:4].any()) == keep_black
 

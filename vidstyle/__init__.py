@@ -6,11 +6,12 @@ Example:
     image = vidstyle.Stylizer("style.jpg", preset="draft")("photo.jpg")
     vidstyle.stylize("clip.mp4", "style.jpg", "stylized.mp4", progress=vidstyle.ProgressBar())
 
-To read the code, start with `stylizer`. Modules and packages, from the highest level down:
+To read the code, start with `engine`. Modules and packages, from the highest level down:
 
 - `cli`, `studio`: the command and the browser UI.
 - `pipeline`: resumable jobs on files, `stylize` and `stylize_batch`.
 - `stylizer`: `Stylizer`, which stylizes images and frames in memory.
+- `engine`: the styles, networks and flow estimator behind both `pipeline` and `stylizer`.
 - `temporal`, `tracking`: temporally consistent stylization of one shot; object masks.
 - `shots`: cut detection and measurements of a shot.
 - `nst`: neural style transfer of one image: the network, the losses and the optimisers.

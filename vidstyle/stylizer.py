@@ -1,8 +1,4 @@
-"""`Stylizer`, the API for images and frames in memory.
-
-A `Stylizer` owns the style images, the network and the flow estimator. Jobs on files
-(`vidstyle.pipeline`) use a `Stylizer` too, so both give the same result.
-"""
+"""`Stylizer`, the API for images and frames in memory."""
 
 from __future__ import annotations
 
@@ -12,15 +8,14 @@ import pickle
 from collections import deque
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
-from copy import copy
 from dataclasses import replace
 from fractions import Fraction
-from functools import cached_property
+from functools import partial
 from itertools import chain, tee
 from numbers import Real
 from pathlib import Path
 from tempfile import SpooledTemporaryFile, gettempdir
-from typing import IO, Any, Self, TypeVar, overload
+from typing import IO, Any, TypeVar, overload
 
 import numpy as np
 import numpy.typing as npt
@@ -29,9 +24,9 @@ from PIL import Image
 
 from vidstyle.config.flags import resolve_settings
 from vidstyle.config.settings import Settings, flag_table
-from vidstyle.device import default_torch_state, resolve_device
+from vidstyle.device import default_torch_state
+from vidstyle.engine import Engine
 from vidstyle.errors import UsageError, WorkspaceError, translate_memory_errors
-from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator
 from vidstyle.media.arrays import (
     ImageLike,
     MaskLike,
@@ -42,10 +37,8 @@ from vidstyle.media.arrays import (
     to_pixels,
 )
 from vidstyle.media.images import (
-    MAX_INIT_PIXELS,
     check_aspect_ratio,
     overlay_keyframe,
-    read_style,
     stack_alpha,
 )
 from vidstyle.media.masks import check_mask, read_masks
@@ -56,29 +49,16 @@ from vidstyle.media.source import (
     scale_size,
 )
 from vidstyle.media.timeline import exact_rate
-from vidstyle.nst.color_transfer import ShotColors
-from vidstyle.nst.faces import locate_faces
-from vidstyle.nst.image_stylizer import ImageStylizer
-from vidstyle.nst.skin import FaceTone
-from vidstyle.nst.style_bank import StyleBank
-from vidstyle.nst.vgg import VGG
-from vidstyle.nst.weights import load_vgg
-from vidstyle.ops.color import match_colors
-from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.paths import PathLike, is_path
 from vidstyle.progress import StepCallback
 from vidstyle.shots.cuts import split_shots
-from vidstyle.shots.light import measure_contrast
 from vidstyle.shots.scan import ShotScan, read_opening, scan_shot
 from vidstyle.temporal.composite import composite
-from vidstyle.temporal.context import ShotContext
-from vidstyle.temporal.driver import stylize_shot
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.tracking.named import track_selection
 from vidstyle.tracking.segment import matte
 from vidstyle.types import (
-    FloatArray,
     Frame,
     ImageArray,
     Mask,
@@ -110,11 +90,6 @@ _FILE_SETTINGS = (
 )
 """Flags that `Stylizer` rejects, because the settings need timestamps, a second pass over the
 input, or an output file."""
-_MAX_FLAT_STYLE_STD = 2
-"""Standard deviation, in 8-bit levels, below which a style image counts as one flat colour."""
-_MAX_BLANK_STD = 10
-"""Largest standard deviation of a blank frame, in 8-bit levels. `--recolor-style` skips blank
-frames, which are too flat to take colours from."""
 _MAX_UNSPOOLED_BYTES = 2**26
 """Size, in bytes, up to which the frames of a shot wait for stylization in memory, not on disk."""
 
@@ -162,7 +137,9 @@ class Stylizer:
             raise UsageError("no style image given; pass at least one")
         settings.style_weights(len(styles), settings.mask.count)  # raises if the counts differ
         check_init_image(settings)
-        self._build([load_style(image) for image in styles], settings)
+        self._settings = settings
+        with translate_memory_errors(), default_torch_state():
+            self._engine = Engine([load_style(image) for image in styles], settings)
 
     @overload
     def __call__(self, image: PathLike, **options: Any) -> Image.Image: ...
@@ -250,21 +227,23 @@ class Stylizer:
         first = next(ahead, None)
         if first is None:
             return
-        stylizer = self.recolored(chain([first], ahead))
+        engine = self._engine.recolor_styles(chain([first], ahead))
         del ahead  # or `tee` would keep every frame
         masks = self._open_masks(mask, size_of(first.image))
         mattes: dict[int, Mask] = {}
         if self._settings.mask.names and not masks:
             frames = self._select_by_name(frames, mattes)
             masks = [lambda frame: mattes[frame.index]]
-        schedule = StyleSchedule(self._settings, len(self._styles), masks)
-        context = stylizer.shot_context(schedule, user_keyframes, on_step)
+        schedule = StyleSchedule(self._settings, len(engine.styles), masks)
+        stylize_shot = partial(
+            engine.stylize_shot, schedule=schedule, user_keyframes=user_keyframes, on_step=on_step
+        )
         shots: Iterable[Iterator[Frame]] = (shot.frames for shot in split_shots(frames))
         if not self._settings.temporal.weight:  # independent frames need not wait for each other
             shots = (iter([frame]) for frame in frames)
         for shot in shots:
             with _scan_ahead(shot, self._settings, mattes) as (shot_frames, scan):
-                for result in stylize_shot(shot_frames, scan, context):
+                for result in stylize_shot(shot_frames, scan):
                     frame = result.frame
                     coverage = schedule.composite_masks(frame)
                     mattes.pop(frame.index, None)
@@ -272,131 +251,6 @@ class Stylizer:
                     yield restorers.popleft()(stack_alpha(replace(frame, image=rgb)))
         if unused := [index for index in user_keyframes if not 0 <= index <= frame.index]:
             logger.warning("keyframes %s are outside the video, and were not used", unused)
-
-    @classmethod
-    def for_job(cls, styles: Sequence[ImageArray], settings: Settings) -> Self:
-        """Creates the stylizer of a job on files, without the constructor's checks and conversions.
-
-        Args:
-            styles: any number of style images, (H, W, 3), which are used unchanged.
-            settings: the settings of a validated `Job`, which may include file-only settings.
-
-        :meta private:
-        """
-        stylizer = cls.__new__(cls)
-        stylizer._build(styles, settings)
-        return stylizer
-
-    def recolored(self, frames: Iterable[Frame]) -> Self:
-        """Returns a copy whose style images have the colours of the first non-blank frame.
-
-        Returns this stylizer itself if `style.recolor` is off or all frames are blank.
-
-        :meta private:
-        """
-        if not self._settings.style.recolor:
-            return self
-        for frame in frames:
-            if frame.rgb.std() > _MAX_BLANK_STD:
-                reference = to_tensor(frame.rgb)
-                styles = [
-                    to_array(match_colors(to_tensor(style), reference)) for style in self._styles
-                ]
-                recolored = copy(self)  # without the features of the old styles
-                recolored._styles = styles
-                return recolored
-        return self
-
-    def shot_context(
-        self,
-        schedule: StyleSchedule,
-        user_keyframes: Mapping[int, ImageArray],
-        on_step: StepCallback | None,
-    ) -> ShotContext:
-        """Bundles the settings, styles and estimators that `stylize_shot` needs.
-
-        Loads the network, unless the settings leave the frames unchanged.
-
-        Args:
-            user_keyframes: frame index → hand-painted image, (H, W, 3) at the frame's size.
-
-        :meta private:
-        """
-        context = ShotContext(
-            self._settings,
-            self._measure_faces,
-            self._fit_colors,
-            self._create_image_stylizer,
-            self._estimate_flow,
-            schedule.at,
-            user_keyframes,
-            on_step,
-        )
-        if context.has_effect:
-            _ = self._style_bank, self._cpu_network  # on this thread, Ctrl-C stops a download
-        return context
-
-    def __getstate__(self) -> object:
-        """Returns the state to pickle or copy, without the device, networks and style features.
-
-        A copy loads the omitted attributes on first use.
-        """
-        cached = "_cpu_network", "_device", "_estimate_flow", "_style_bank"
-        attributes = {name: value for name, value in vars(self).items() if name not in cached}
-        state = super().__getstate__()  # a pair if a subclass has slots
-        return (attributes, state[1]) if isinstance(state, tuple) else attributes
-
-    @translate_memory_errors()
-    @default_torch_state()
-    def _build(self, styles: Sequence[ImageArray], settings: Settings) -> None:
-        """Initialises the attributes, for both the constructor and `for_job`."""
-        self._styles = styles
-        self._settings = settings
-        for number, style in enumerate(styles, 1):
-            if measure_contrast(style) < _MAX_FLAT_STYLE_STD:
-                logger.warning(
-                    "style %d is one flat colour, so the result will be nearly blank; "
-                    "choose an image with strokes or texture",
-                    number,
-                )
-        _ = self._estimate_flow  # fail now if the flow estimator or the device is not available
-        path = settings.optimize.init_image
-        self._init_image = None if path is None else read_style(path, MAX_INIT_PIXELS)
-
-    @cached_property
-    def _device(self) -> torch.device:
-        return resolve_device(self._settings.run.device)
-
-    @cached_property
-    def _estimate_flow(self) -> FlowEstimator:
-        return create_flow_estimator(self._settings.flow.estimator, str(self._device))
-
-    @cached_property
-    def _style_bank(self) -> StyleBank:
-        """The styles and the network. Loaded lazily: a job without a style needs no network."""
-        styles = [to_tensor(style) for style in self._styles]
-        run = self._settings.run
-        logger.info("device: %s", self._device)
-        return StyleBank(styles, self._settings, load_vgg(run.weights, self._device, run.model))
-
-    @cached_property
-    def _cpu_network(self) -> VGG:
-        """The network for `_measure_faces`, which runs in a thread that must not use a GPU."""
-        return load_vgg(self._settings.run.weights, "cpu", self._settings.run.model)
-
-    def _measure_faces(self, frame: FloatArray) -> FaceTone:
-        """Returns the skin tone of the faces in a frame, (h, w, 3) in [0, 1]."""
-        if not self._settings.method.color_transfer:
-            return FaceTone()
-        return FaceTone.measure(frame, locate_faces(to_tensor(frame), self._cpu_network))
-
-    def _fit_colors(self, reference_frame: FloatArray, face: FaceTone) -> ShotColors:
-        """Fits a shot's colour transfer to a reference frame, (h, w, 3) in [0, 1]."""
-        return ShotColors(self._style_bank.images, self._settings, to_tensor(reference_frame), face)
-
-    def _create_image_stylizer(self, colors: ShotColors) -> ImageStylizer:
-        init_image = None if self._init_image is None else to_tensor(self._init_image)
-        return ImageStylizer(self._style_bank, self._settings, colors, init_image)
 
     def _read_frames(
         self,
@@ -444,7 +298,7 @@ class Stylizer:
     def _select_by_name(self, frames: Iterator[Frame], mattes: dict[int, Mask]) -> Iterator[Frame]:
         """Yields each frame, once the matte of the selected classes is in `mattes` by index."""
         names, is_found = self._settings.mask.names, False
-        for frame, mask in track_selection(frames, names, self._device):
+        for frame, mask in track_selection(frames, names, self._engine.device):
             mattes[frame.index] = matte(frame.rgb, mask)
             is_found |= bool(mask.any())
             yield frame

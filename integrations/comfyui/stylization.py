@@ -27,10 +27,9 @@ from vidstyle.media.images import read_image
 from vidstyle.ops.convert import to_tensor
 from vidstyle.pipeline.job import Job
 from vidstyle.progress import ProgressCallback, Step
-from vidstyle.shots.cuts import split_shots
+from vidstyle.tracking.named import track_selection
 from vidstyle.tracking.segment import matte, refine_mask
-from vidstyle.tracking.track import track
-from vidstyle.types import Frame, Mask
+from vidstyle.types import BoolMask, Frame, Mask
 
 INPUT_LABELS = {
     "--preserve-color": "preserve colours",
@@ -234,12 +233,12 @@ def _track_mask(images: torch.Tensor, mask: torch.Tensor, device: torch.device) 
     """Yields the mattes of the object that a mask selects in the first frame of each shot."""
     pixels = (to_pixels(_to_rgb(image))[0] for image in images)
     frames = (Frame(index, Fraction(index), image) for index, image in enumerate(pixels))
-    for shot in split_shots(frames):
-        first = next(shot.frames)
-        prompt = refine_mask(first.rgb, mask_reader(mask)(first), device)
-        yield matte(first.rgb, prompt)
-        for frame, tracked in track(first, prompt, shot.frames, device):
-            yield matte(frame.rgb, tracked)
+
+    def select(frame: Frame) -> BoolMask:
+        return refine_mask(frame.rgb, mask_reader(mask)(frame), device)
+
+    for frame, tracked in track_selection(frames, (), device, select):
+        yield matte(frame.rgb, tracked)
 
 
 def _is_placeholder_mask(mask: torch.Tensor) -> bool:

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 import torch
 
-from tests.nst.test_image_stylizer import CONTENT, SINGLE_STYLE, STYLE, make_stylizer, smooth_noise
+from tests.nst.helpers import CONTENT, SINGLE_STYLE, STYLE, make_stylizer, smooth_noise
 from tests.pipeline.helpers import (
     Interrupted,
     Recorder,

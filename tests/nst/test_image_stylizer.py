@@ -9,14 +9,22 @@ import torch
 from PIL import Image, ImageDraw, ImageFont
 
 from benchmarks.styles import SAMPLES, contrast_over_style
-from tests.engine import Engine
+from tests.nst.helpers import (
+    CONTENT,
+    SINGLE_STYLE,
+    STYLE,
+    content_error,
+    make_stylizer,
+    smooth_noise,
+    transfer_colors,
+)
 from tests.pipeline.helpers import stylize_still
 from vidstyle.config.settings import MethodSettings, Settings
 from vidstyle.device import resolve_device
+from vidstyle.engine import Engine
 from vidstyle.errors import UsageError
 from vidstyle.media.images import read_style
-from vidstyle.nst.color_transfer import ColorTransfer, ShotColors
-from vidstyle.nst.image_stylizer import ImageStylizer
+from vidstyle.nst.color_transfer import ColorTransfer
 from vidstyle.nst.inputs import StyleBlend, UpdateMasks
 from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest_neighbors, relative_error
 from vidstyle.nst.optimizers import OPTIMIZERS
@@ -24,35 +32,12 @@ from vidstyle.nst.saliency import saliency
 from vidstyle.nst.schedule import plan_keyframe
 from vidstyle.nst.skin import FaceTone, SkinDetector
 from vidstyle.nst.style_bank import StyleBank
-from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.ops.tiling import feather_weights, split_into_tiles
 
-
-def smooth_noise(seed, size=(32, 48), cell_size=8):
-    """Returns bicubically upsampled noise, (1, 3, H, W) in [0, 1]."""
-    generator = torch.Generator().manual_seed(seed)
-    noise = torch.rand((1, 3, size[0] // cell_size, size[1] // cell_size), generator=generator)
-    return torch.nn.functional.interpolate(noise, size, mode="bicubic").clamp(0, 1)
-
-
-CONTENT = smooth_noise(0)
-STYLE = smooth_noise(1, (48, 64), cell_size=4)
 OTHER_STYLE = smooth_noise(2, (48, 64), cell_size=16)
-SINGLE_STYLE = StyleBlend((1.0,))
-
-
-def make_stylizer(*styles, reference_frame=CONTENT, **sections):
-    settings = Settings.from_mapping({"optimize": {"first_iterations": 4}}, sections)
-    bank = StyleBank(styles, settings, load_vgg())
-    return ImageStylizer(bank, settings, ShotColors(styles, settings, reference_frame, FaceTone()))
-
-
-def content_error(network, image, other, layer):
-    """Returns the relative error between the activations of two images."""
-    return float(relative_error(network(image, [layer])[layer], network(other, [layer])[layer]))
 
 
 def style_error(network, image, style):
@@ -138,12 +123,6 @@ def test_linocut_contrast_is_reproduced():
     linocut = read_style(SAMPLES / "styles" / "linocut.jpg")
     stylized = stylize_still(Engine([linocut], Settings.preset("draft")), photo)
     assert contrast_over_style(stylized, linocut).min() > 0.7
-
-
-def transfer_colors(style, frame):
-    """Returns a frame after the colour transfer that is fitted to it, without a known face."""
-    skin = SkinDetector(frame, FaceTone())
-    return ColorTransfer(style, frame, skin).apply(frame, skin)
 
 
 def test_region_is_assigned_style_pixels_of_similar_color():

@@ -7,6 +7,7 @@ import pytest
 import torch
 
 from benchmarks.styles import SAMPLES
+from tests.nst.helpers import stripes
 from vidstyle.media.images import read_style
 from vidstyle.nst.patches import match_patches
 from vidstyle.nst.schedule import PatchSearch
@@ -24,12 +25,6 @@ def match(image, style, style_weights, patch_size):
     return match_patches(
         image, angles, UNIFORM_WEIGHTS, scaled, style_weights, patch_size, PatchSearch()
     )
-
-
-def stripes(size):
-    """Returns black and white vertical stripes, 4 pixels wide."""
-    columns = torch.arange(size) // 4 % 2
-    return columns.float().repeat(1, 3, size, 1)
 
 
 def test_restores_style_contrast_without_shifting_strokes():

@@ -6,7 +6,7 @@ import torch
 
 from benchmarks.styles import SAMPLES
 from benchmarks.video import read_clip
-from tests.engine import count_multiplications, measure_cost
+from tests.costs import count_multiplications, measure_cost
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style
@@ -25,7 +25,7 @@ PHOTO = to_tensor(resize(read_style(SAMPLES / "photo.jpg"), (48, 72)))
 BLEND = StyleBlend((1.0,))
 
 
-def make_stylizer(network, style, settings):
+def make_engine(network, style, settings):
     colors = ShotColors([style], settings, PHOTO, FaceTone())
     return ImageStylizer(StyleBank([style], settings, network), settings, colors)
 
@@ -50,7 +50,7 @@ def test_pruned_channels_follow_those_of_the_full_network(network):
     ids=["flat", "tiny", "gray"],
 )
 def test_draft_is_finite_for_any_style(network, style):
-    result = make_stylizer(network, style, Settings.preset("draft")).stylize(PHOTO, BLEND)
+    result = make_engine(network, style, Settings.preset("draft")).stylize(PHOTO, BLEND)
     assert result.isfinite().all()
 
 
@@ -64,9 +64,7 @@ def test_subtle_draft_leaves_no_specks_on_a_face():
 
 @pytest.mark.slow
 def test_preview_predicts_colors_and_layout_at_a_fraction_of_the_cost(network):
-    stylizers = [
-        make_stylizer(network, STYLE, s) for s in (Settings(), preview_settings(Settings()))
-    ]
+    stylizers = [make_engine(network, STYLE, s) for s in (Settings(), preview_settings(Settings()))]
     images, costs = zip(
         *(measure_cost(one.stylize, PHOTO, BLEND) for one in stylizers), strict=True
     )
@@ -82,11 +80,11 @@ def test_default_prunes_the_working_size_of_later_keyframes_only(network):
     for width in ("full", "auto"):
         optimize = {"network_width": width, "first_iterations": 1, "iterations": 1}
         settings = Settings.from_mapping({"optimize": optimize, "run": {"working_size": 72}})
-        stylizer = make_stylizer(network, STYLE, settings)
-        first, first_cost = measure_cost(stylizer.stylize, PHOTO, BLEND)
+        engine = make_engine(network, STYLE, settings)
+        first, first_cost = measure_cost(engine.stylize, PHOTO, BLEND)
         schedule = plan_keyframe(settings, (48, 72))
         masks = UpdateMasks(ones, ones, 0 * ones)
-        _, cost = measure_cost(stylizer.stylize_warm_start, schedule, first, PHOTO, masks, BLEND)
+        _, cost = measure_cost(engine.stylize_warm_start, schedule, first, PHOTO, masks, BLEND)
         costs.append((first_cost, cost))
     first_ratio, later_ratio = np.divide(costs[1], costs[0])
     assert first_ratio == 1

@@ -9,10 +9,10 @@ import numpy as np
 import pytest
 
 from benchmarks.styles import SAMPLES
-from tests.engine import Engine
+from tests.helpers import stack_images, to_frames
 from tests.pipeline.helpers import fast_settings
-from tests.temporal.test_stylizer import stack_images, to_frames
 from vidstyle import Stylizer
+from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.ops.convert import to_array, to_tensor
@@ -145,21 +145,21 @@ def test_shadows_do_not_jump_when_a_face_leaves_and_the_job_resumes_exactly():
     frames = to_frames([portrait] * 2 + [scenery] * 34)
     settings = fast_settings(temporal={"keyframe_interval": 16})
     engine = Engine([read_sample_style("composition")], settings)
-    results = [*engine.video(frames)]
+    results = [*engine.stylize_shot(frames)]
     corner = stack_images(results[2:])[:, :12, :12].mean(axis=(1, 2, 3))
     assert corner[-1] > corner[0] + 30
     assert np.abs(np.diff(corner)).max() <= 8
     arrays = {key: np.array(value) for key, value in to_arrays(results[16].checkpoint).items()}
     checkpoint = from_arrays(Checkpoint, arrays)
     assert 0 < checkpoint.shot.faces.tone.confidence < 1
-    resumed = engine.video(frames[17:], checkpoint)
+    resumed = engine.stylize_shot(frames[17:], checkpoint=checkpoint)
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[17:]))
 
 
 def stylize_slowly(style, images):
     """Stylizes images as one shot of four frames per second."""
     frames = [Frame(index, Fraction(index, 4), image) for index, image in enumerate(images)]
-    return stack_images(Engine([read_sample_style(style)], fast_settings()).video(frames))
+    return stack_images(Engine([read_sample_style(style)], fast_settings()).stylize_shot(frames))
 
 
 @pytest.mark.slow

@@ -18,7 +18,7 @@ from vidstyle.progress import Progress, Step
 from vidstyle.types import Frame, ImageArray
 
 if TYPE_CHECKING:
-    from tests.engine import Engine
+    from vidstyle.engine import Engine
 
 FRAMES = 3
 """Length of each of the two shots of `make_video`."""
@@ -56,9 +56,9 @@ def fast_settings(**sections: dict[str, Any]) -> Settings:
     return Settings.from_mapping(shallow, one_step, sections)
 
 
-def stylize_still(stylizer: Engine, image: ImageArray) -> ImageArray:
+def stylize_still(engine: Engine, image: ImageArray, **options: Any) -> ImageArray:
     """Stylizes one image, without resizing or compositing it."""
-    return next(stylizer.video([Frame(0, Fraction(0), image, is_still=True)])).image
+    return next(engine.stylize_shot([Frame(0, Fraction(0), image, is_still=True)], **options)).image
 
 
 def read_files(directory: Path) -> list[bytes]:

@@ -57,7 +57,7 @@ def loaded_models(network, tmp_path, monkeypatch):
     for name, image in (images | {f"frames/{i}": one for i, one in enumerate(FRAMES)}).items():
         Image.fromarray(image).save(f"{name}.png")
     requests = []
-    monkeypatch.setattr("vidstyle.stylizer.load_vgg", lambda *a: requests.append(a) or network)
+    monkeypatch.setattr("vidstyle.engine.load_vgg", lambda *a: requests.append(a) or network)
     return requests
 
 

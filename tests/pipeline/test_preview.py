@@ -9,11 +9,12 @@ import pytest
 from PIL import Image, ImageDraw
 
 from tests.clips import make_clip
-from tests.engine import Engine, measure_cost
+from tests.costs import measure_cost
 from tests.pipeline.helpers import fast_settings, make_style, write_png
 from tests.scenes import Scene
 from vidstyle import cli
 from vidstyle.config.settings import Settings
+from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.media.source import open_source
 from vidstyle.nst.weights import load_vgg
@@ -91,7 +92,7 @@ def test_time_of_a_preview_leaves_out_the_download_of_the_network(tmp_path, monk
         return load_vgg(*arguments)
 
     monkeypatch.setattr("vidstyle.pipeline.inputs.time", clock)
-    monkeypatch.setattr("vidstyle.stylizer.load_vgg", download)
+    monkeypatch.setattr("vidstyle.engine.load_vgg", download)
     image = make_style(tmp_path / "style.png")
     inputs = JobInputs(Job.create(image, [image], tmp_path / "out.png", fast_settings()))
     assert inputs.stylize_frame(0).seconds == 0
@@ -113,8 +114,8 @@ def test_estimated_cost_is_close_to_actual_cost(tmp_path):
     source = open_source(clip, settings.run)
     frame = next(source.frames())
     downscaled = replace(frame, image=resize(frame.rgb, (48, 64)))
-    stylizer = Engine([read_style(style)], settings)
-    single_frame, cost = measure_cost(next, stylizer.video([downscaled]))
-    _, actual = measure_cost(list, stylizer.video(source.frames()))
+    engine = Engine([read_style(style)], settings)
+    single_frame, cost = measure_cost(next, engine.stylize_shot([downscaled]))
+    _, actual = measure_cost(list, engine.stylize_shot(source.frames()))
     estimate = cost * relative_cost(single_frame, source.info, settings)
     assert estimate == pytest.approx(actual, rel=0.5)

@@ -3,10 +3,10 @@
 import numpy as np
 import pytest
 
-from tests.nst.test_image_stylizer import transfer_colors
+from tests.helpers import STYLE, dissolve, make_engine, stack_images, to_frames
+from tests.nst.helpers import transfer_colors
 from tests.pipeline.helpers import stylize_still
 from tests.scenes import procedural_image
-from tests.temporal.test_stylizer import STYLE, make_stylizer, stack_images, to_frames
 from vidstyle.config.settings import Settings
 from vidstyle.nst.skin import FaceTone
 from vidstyle.ops.convert import to_tensor
@@ -19,23 +19,21 @@ from vidstyle.shots.state import analyze_shot
 PHOTO = procedural_image(32, 48)
 
 
-def dissolve(first, second, weights):
-    return to_frames([((1 - w) * first + w * second).astype(np.uint8) for w in weights])
-
-
 @pytest.mark.slow
 def test_colors_follow_a_walk_into_daylight_and_resume():
     """The change begins beyond the lookahead for the reference frame."""
     weights = np.interp(range(110), (66, 96), (0, 1))
     frames = dissolve(0.4 * PHOTO, PHOTO, weights)
-    stylizer = make_stylizer()
-    results = list(stylizer.video(frames))
+    engine = make_engine()
+    results = list(engine.stylize_shot(frames))
     means = stack_images(results).mean(axis=(1, 2, 3))
     gain = expose_light(0.4 + 0.6 * weights[:, None]).max()  # the daylight does not prevail
-    assert means[-1] == pytest.approx(gain * stylize_still(stylizer, PHOTO).mean(), abs=20)
+    assert means[-1] == pytest.approx(gain * stylize_still(engine, PHOTO).mean(), abs=20)
     assert np.abs(np.diff(means)).max() < 20
     index = next(index for index in range(76, 109) if results[index].checkpoint)
-    resumed = stylizer.video(frames[index + 1 :], results[index].checkpoint, shot_frames=frames)
+    resumed = engine.stylize_shot(
+        frames[index + 1 :], checkpoint=results[index].checkpoint, shot_frames=frames
+    )
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[index + 1 :]))
 
 
@@ -70,4 +68,4 @@ def test_slightly_brighter_sky_gives_a_similar_content_target(sky_rows):
 
 def test_nearly_black_video_stays_nearly_black():
     image = (26 / PHOTO.max() * PHOTO).astype(np.uint8)
-    assert stack_images(make_stylizer().video(to_frames([image]))).mean() < image.mean() + 12
+    assert stack_images(make_engine().stylize_shot(to_frames([image]))).mean() < image.mean() + 12

@@ -12,20 +12,19 @@ import pytest
 
 from benchmarks.styles import SAMPLES
 from tests.clips import make_clip, read_frames
-from tests.engine import find_bars
+from tests.helpers import make_engine, stack_images, to_frames
 from tests.pipeline.helpers import fast_settings, read_stack
 from tests.scenes import Scene
 from tests.shots.generated import GeneratedShot
-from tests.temporal.test_stylizer import make_stylizer, stack_images, to_frames
 from vidstyle import Settings, Stylizer, UsageError, stylize
 from vidstyle.nst.skin import FaceTone
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.shots.light import estimate_light, expose_light, measure_frames
-from vidstyle.shots.scan import scan_shot
+from vidstyle.shots.scan import scan_shot, scan_uncut
 from vidstyle.shots.scene import extract_scenes
 from vidstyle.shots.state import analyze_shot
-from vidstyle.temporal.driver import Checkpoint
+from vidstyle.temporal.driver import Checkpoint, EndKeyframe
 from vidstyle.types import Frame
 
 SIZE = 36, 64
@@ -230,7 +229,7 @@ def test_bars_and_their_subtitles_are_no_part_of_the_light(change):
     frames, gains = film("clip.mp4", 24, *plan_change(change, 2))
     images = np.pad([frame.rgb for frame in frames], ((0, 0), (0, 0), (48, 48), (0, 0)))
     images[:, 16:20, 4:40:2] = 255 * (change == "lamp")
-    scan = scan_shot(find_bars(to_frames(images)), Settings())
+    scan = scan_uncut(to_frames(images), Settings())
     assert scan.active_area == (slice(0, 36), slice(48, 112))
     assert_follows(scan.light, gains)
 
@@ -284,7 +283,7 @@ def test_result_follows_the_light(change, dtype):
     def stylize_means(frames):
         scale = np.iinfo(dtype).max // 255
         frames = [Frame(f.index, f.time, scale * f.image.astype(dtype)) for f in frames]
-        return stack_images(make_stylizer().video(frames)).mean(axis=(1, 2))
+        return stack_images(make_engine().stylize_shot(frames)).mean(axis=(1, 2))
 
     times, gains = plan_change(change, 1)
     frames, gains = film("clip.mp4", 12, times, gains)
@@ -296,7 +295,7 @@ def test_result_follows_the_light(change, dtype):
 @pytest.mark.slow
 def test_dip_after_a_dimmed_user_keyframe_is_shown():
     frames, _ = film("clip.mp4", 12, (0, 0.5, 1, 1.5, 2, 3, 3.5), (1, 1, 0.4, 0.4, 1, 1, 0.5))
-    video = stack_images(make_stylizer().video(frames, user_keyframes={15: frames[15].image}))
+    video = stack_images(make_engine().stylize_shot(frames, user_keyframes={15: frames[15].image}))
     assert video[-1].mean() / video[30].mean() == pytest.approx(0.5, abs=0.1)
     assert video[[0, 30]].mean(axis=(1, 2, 3)).min() > 2 * video[15].mean()
 
@@ -307,7 +306,7 @@ def test_user_keyframe_in_dimmed_light_is_shown_as_painted_without_a_jump(gain):
     frames, _ = film("clip.mp4", 12, (0, 1.25, 1.5, 7), (1, 1, 0.4, 0.4))
     painted = np.uint8(frames[78].image * gain)
     painted[4:9, 4:10] = 255, 220, 40  # a small drawing that is too bright for the light
-    video = stack_images(make_stylizer().video(frames, user_keyframes={78: painted}))
+    video = stack_images(make_engine().stylize_shot(frames, user_keyframes={78: painted}))
     np.testing.assert_array_equal(video[78], painted)
     assert np.abs(video[[77, 79], 6, 7] - (255, 220, 40)).max() < 30
     assert np.abs(np.diff(video[24:].mean(axis=(1, 2, 3)))).max() < 4
@@ -316,17 +315,21 @@ def test_user_keyframe_in_dimmed_light_is_shown_as_painted_without_a_jump(gain):
 @pytest.mark.slow
 def test_job_resumes_exactly_and_segments_meet_while_the_light_changes():
     frames, _ = film("clip.mp4", 12, *plan_change("dip", 2))
-    stylizer = make_stylizer(temporal={"keyframe_interval": 10})
-    results = [*stylizer.video(frames)]
+    engine = make_engine(temporal={"keyframe_interval": 10})
+    results = [*engine.stylize_shot(frames)]
     whole = stack_images(results)
     arrays = {name: np.array(value) for name, value in to_arrays(results[20].checkpoint).items()}
-    resumed = stylizer.video(frames[21:], from_arrays(Checkpoint, arrays), shot_frames=frames)
+    resumed = engine.stylize_shot(
+        frames[21:], checkpoint=from_arrays(Checkpoint, arrays), shot_frames=frames
+    )
     np.testing.assert_array_equal(stack_images(resumed), whole[21:])
 
     seam = 24
-    second = [*stylizer.video(frames[seam:], shot_frames=frames)]
-    end = frames[seam], lambda: second[0].image
-    joined = stack_images([*stylizer.video(frames[:seam], end=end, shot_frames=frames), *second])
+    second = [*engine.stylize_shot(frames[seam:], shot_frames=frames)]
+    end = EndKeyframe(frames[seam], lambda: second[0].image)
+    joined = stack_images(
+        [*engine.stylize_shot(frames[:seam], end=end, shot_frames=frames), *second]
+    )
     steps, expected = (np.diff(video.mean(axis=(1, 2, 3))) for video in (joined, whole))
     assert steps[seam - 1] == pytest.approx(expected[seam - 1], abs=2)
 

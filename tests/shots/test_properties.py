@@ -9,7 +9,7 @@ import pytest
 import torch
 
 from benchmarks.styles import SAMPLES
-from tests.engine import Engine
+from tests.helpers import to_frames
 from tests.shots.generated import (
     BACKGROUNDS,
     CAMERAS,
@@ -21,8 +21,8 @@ from tests.shots.generated import (
     WIDTH,
     GeneratedShot,
 )
-from tests.temporal.test_stylizer import to_frames
 from vidstyle import Settings, Stylizer
+from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
@@ -54,12 +54,12 @@ def transfer_colors(engine, monkeypatch):
 
     def run(images):
         shots = split_shots(to_frames(images))
-        results = [result.image for shot in shots for result in engine.video(shot.frames)]
+        results = [result.image for shot in shots for result in engine.stylize_shot(shot.frames)]
         return np.stack(results).astype(float)
 
     monkeypatch.setattr(driver, "_render_interval", render)
     # These two take most of the time, and the shots have no faces and are shown without a palette.
-    monkeypatch.setattr("vidstyle.stylizer.locate_faces", lambda *_: torch.zeros(1))
+    monkeypatch.setattr("vidstyle.engine.locate_faces", lambda *_: torch.zeros(1))
     grey = torch.full((1, 3, 2, 2, 2), 0.5)
     monkeypatch.setattr("vidstyle.nst.color_transfer._fit_palette", lambda *_: grey)
     return run

@@ -11,18 +11,21 @@ import numpy as np
 import pytest
 
 from benchmarks.metrics import measure
-from tests.scenes import Scene
-from tests.temporal.test_stylizer import (
+from tests.helpers import (
     PANORAMA,
     RED,
     SIZE,
-    make_stylizer,
+    make_engine,
     panning,
     random_blocks,
     stack_images,
     stylize_loop,
     to_frames,
 )
+from tests.scenes import Scene
+from vidstyle import Settings
+from vidstyle.shots.scan import scan_uncut
+from vidstyle.temporal.driver import EndKeyframe
 from vidstyle.temporal.intervals import END_BLEND_FRAMES
 from vidstyle.types import Frame
 
@@ -30,7 +33,7 @@ BLACK = np.zeros((*SIZE, 3), np.uint8)
 
 
 def keyframe_indices(frames: list[Frame], limit: int) -> list[int]:
-    results = make_stylizer(temporal={"keyframe_interval": limit}).video(frames)
+    results = make_engine(temporal={"keyframe_interval": limit}).stylize_shot(frames)
     return [result.frame.index for result in results if result.checkpoint is not None]
 
 
@@ -54,7 +57,7 @@ def test_weight_of_the_previous_frame_lowers_the_warping_error() -> None:
     frames = to_frames([scene.frame(t) for t in range(8)])
     errors = []
     for weight in (0.1, 1, 10):
-        results = make_stylizer(temporal={"weight": weight}).video(frames)
+        results = make_engine(temporal={"weight": weight}).stylize_shot(frames)
         errors.append(measure(frames, [result.image for result in results]).rms_errors[1] ** 2)
     assert errors[1] < 0.95 * errors[0]
     assert errors[2] < errors[1]
@@ -63,7 +66,7 @@ def test_weight_of_the_previous_frame_lowers_the_warping_error() -> None:
 def test_keyframe_after_an_interval_of_one_frame_leaves_a_fast_subject_out() -> None:
     images = [PANORAMA[:, :96].copy() for _ in range(2)]
     images[1][16:48, 32:64] = RED
-    _, last = make_stylizer().video(to_frames(images))
+    _, last = make_engine().stylize_shot(to_frames(images))
     assert last.checkpoint.state.keyframe.validity[24:40, 40:56].max() < 0.1
 
 
@@ -74,8 +77,9 @@ def stylize_towards_end(images: list[Any], interval: int = 24, **arguments: Any)
     """
     *frames, last = to_frames(images)
     target = 255 - last.image // 2
-    stylizer = make_stylizer(temporal={"keyframe_interval": interval})
-    results = list(stylizer.video(frames, end=(last, lambda: target), **arguments))
+    engine = make_engine(temporal={"keyframe_interval": interval})
+    end = EndKeyframe(last, lambda: target, scan_uncut([last], Settings()))
+    results = list(engine.stylize_shot(frames, end=end, **arguments))
     assert [result.frame.index for result in results] == list(range(len(frames)))
     distances = np.abs(stack_images(results) - target).mean(axis=(1, 2, 3))
     is_lit = np.array([frame.image.any() for frame in frames])
@@ -129,7 +133,8 @@ def test_end_keyframe_of_another_shot_takes_the_bars_of_this_shot() -> None:
     for frame in frames:
         frame.image[:10] = frame.image[-10:] = 0
     target = 255 - last.image // 2
-    images = stack_images(make_stylizer().video(frames, end=(last, lambda: target)))
+    end = EndKeyframe(last, lambda: target, scan_uncut([last], Settings()))
+    images = stack_images(make_engine().stylize_shot(frames, end=end))
     first_distance, *_, last_distance = np.abs(images - target)[:, 10:-10].mean(axis=(1, 2, 3))
     assert last_distance < 0.6 * first_distance
     assert not images[:, :10].any()
@@ -138,8 +143,9 @@ def test_end_keyframe_of_another_shot_takes_the_bars_of_this_shot() -> None:
 @pytest.mark.slow
 def test_black_end_keyframe_is_ignored() -> None:
     *frames, last = to_frames([*swaying(4), BLACK])
-    results = make_stylizer().video(frames, end=(last, lambda: BLACK))
-    expected = make_stylizer().video(frames)
+    end = EndKeyframe(last, lambda: BLACK, scan_uncut([last], Settings()))
+    results = make_engine().stylize_shot(frames, end=end)
+    expected = make_engine().stylize_shot(frames)
     np.testing.assert_array_equal(stack_images(results), stack_images(expected))
 
 
@@ -153,8 +159,8 @@ def test_short_loop_keeps_its_black_frames_and_user_keyframes(pattern: str, inte
     painted = {
         index: 255 - frames[index].image for index, kind in enumerate(pattern) if kind == "u"
     }
-    stylizer = make_stylizer(temporal={"keyframe_interval": interval})
-    images = stack_images(stylize_loop(stylizer, frames, user_keyframes=painted))
+    engine = make_engine(temporal={"keyframe_interval": interval})
+    images = stack_images(stylize_loop(engine, frames, user_keyframes=painted))
     assert [image.any() for image in images] == [kind != "." for kind in pattern]
     for index, image in painted.items():
         np.testing.assert_array_equal(images[index], image)
@@ -166,7 +172,7 @@ def test_short_loop_keeps_its_black_frames_and_user_keyframes(pattern: str, inte
 def test_tiny_and_thin_frames_are_stylized(size: tuple[int, int], interval: int) -> None:
     """Unrelated frames need new strokes."""
     frames = to_frames([random_blocks(seed, size, 2) for seed in range(4)])
-    results = make_stylizer(temporal={"keyframe_interval": interval}).video(frames)
+    results = make_engine(temporal={"keyframe_interval": interval}).stylize_shot(frames)
     assert stack_images(results).shape == (4, *size, 3)
 
 
@@ -181,14 +187,16 @@ def test_frames_do_not_depend_on_the_number_of_threads(monkeypatch: pytest.Monke
     videos = []
     for threads in (1, 4):
         set_thread_count(monkeypatch, threads)
-        videos.append(stack_images(make_stylizer(temporal={"keyframe_interval": 3}).video(frames)))
+        videos.append(
+            stack_images(make_engine(temporal={"keyframe_interval": 3}).stylize_shot(frames))
+        )
     np.testing.assert_array_equal(*videos)
 
 
 def test_no_thread_outlives_an_abandoned_video(monkeypatch: pytest.MonkeyPatch) -> None:
     set_thread_count(monkeypatch, 3)
     before = set(threading.enumerate())
-    results: Any = make_stylizer(temporal={"keyframe_interval": 2}).video(panning(30))
+    results: Any = make_engine(temporal={"keyframe_interval": 2}).stylize_shot(panning(30))
     next(results)
     results.close()
     assert set(threading.enumerate()) <= before
@@ -205,10 +213,11 @@ def test_error_reaches_the_caller_and_ends_all_threads(
         yield from panning(30)
         fail()
 
+    scan = scan_uncut(panning(30), Settings())
     if failing == "optimizer":
         monkeypatch.setattr("vidstyle.nst.objective.Objective.__call__", fail)
     before = set(threading.enumerate())
     with pytest.raises(OSError, match=failing) as caught:
-        list(make_stylizer(temporal={"keyframe_interval": 8}).video(decode()))
+        list(make_engine(temporal={"keyframe_interval": 8}).stylize_shot(decode(), scan))
     assert caught.tb is not None  # it keeps the generators alive, as a notebook does
     assert set(threading.enumerate()) <= before

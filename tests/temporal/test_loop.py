@@ -6,15 +6,16 @@ import pytest
 
 from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES
-from tests.engine import find_renewed_pixels, measure_costs
-from tests.scenes import Scene
-from tests.temporal.test_stylizer import (
+from tests.costs import find_renewed_pixels, measure_costs
+from tests.helpers import (
     PANORAMA,
-    make_stylizer,
+    changing_square,
+    make_engine,
     random_blocks,
     stack_images,
     to_frames,
 )
+from tests.scenes import Scene
 from vidstyle import Stylizer
 from vidstyle.flow.occlusion import select_flow
 from vidstyle.ops.contours import smooth_along_contours
@@ -25,7 +26,9 @@ def test_video_flickers_much_less_than_independent_frames() -> None:
     scene = Scene(size=(64, 96), pan=(0.7, -0.3), disc_radius=0)
     frames = to_frames([scene.frame(t) for t in range(12)])
     video, independent = (
-        measure(frames, [result.image for result in make_stylizer(temporal=temporal).video(frames)])
+        measure(
+            frames, [result.image for result in make_engine(temporal=temporal).stylize_shot(frames)]
+        )
         for temporal in ({"keyframe_interval": 5}, {"weight": 0})
     )
     assert video.normalized_error(1) < 0.3 * independent.normalized_error(1)
@@ -36,7 +39,7 @@ def test_frames_between_keyframes_are_as_sharp_as_the_keyframes() -> None:
     """A pan of half a pixel per frame is the worst case for interpolation."""
     scene = Scene(size=(64, 96), pan=(0.5, 0), zoom=1, turn=0, disc_radius=0)
     frames = to_frames([scene.frame(t) for t in range(7)])
-    images = stack_images(make_stylizer().video(frames))
+    images = stack_images(make_engine().stylize_shot(frames))
     detail = np.diff(images[:, 8:-8, 8:-8], axis=2).std(axis=(1, 2, 3))
     assert detail / detail[0] == pytest.approx(1, abs=0.11)
 
@@ -50,7 +53,9 @@ def test_strokes_do_not_jitter_under_image_noise() -> None:
     frames = to_frames(list(noisy))
     jitters = []
     for estimator in (None, lambda current, reference: scene.flow(current.index, reference.index)):
-        images = stack_images(make_stylizer().video(frames, estimate_flow=estimator))
+        engine = make_engine()
+        engine.estimate_flow = estimator or engine.estimate_flow
+        images = stack_images(engine.stylize_shot(frames))
         jitters.append(np.abs(images[1:, 8:-8, 8:-18] - images[:-1, 8:-8, 10:-16]).mean())
     estimated, exact = jitters
     assert estimated < exact + 0.85
@@ -66,7 +71,7 @@ def test_snow_has_the_same_contrast_on_and_between_keyframes() -> None:
         for y, x in rng.integers(2, (60, 92), (10, 2)):
             flakes[y : y + 2, x : x + 2] = 1
     frames = to_frames([wall + 70 * flakes[..., None] for flakes in snow])
-    results = list(make_stylizer(temporal={"keyframe_interval": 4}).video(frames))
+    results = list(make_engine(temporal={"keyframe_interval": 4}).stylize_shot(frames))
     assert [bool(result.checkpoint) for result in results[1:]] == 2 * [False, False, False, True]
     images = stack_images(results)
     contrasts = np.array([(images[t] - images[0])[snow[t] > 0].mean() for t in range(1, 9)])
@@ -80,15 +85,15 @@ def test_static_background_is_constant_while_an_object_passes() -> None:
     images = [random_blocks(0, (96, 128), 16) for _ in range(9)]
     for index, image in enumerate(images[1:]):
         image[4:24, 14 * index : 14 * index + 20] = 240, 240, 20
-    stylizer = make_stylizer(temporal={"keyframe_interval": 4})
-    stylized = stack_images(stylizer.video(to_frames(images)))
+    engine = make_engine(temporal={"keyframe_interval": 4})
+    stylized = stack_images(engine.stylize_shot(to_frames(images)))
     assert np.abs(stylized[3] - stylized[0])[4:24, 28:48].mean() > 20
     assert (stylized[:, 56:] == stylized[0, 56:]).all()
 
 
 def test_16_bit_video_keeps_its_precision_between_keyframes() -> None:
     frames = to_frames([PANORAMA[:, t : t + 96].astype(np.uint16) * 257 for t in range(4)])
-    for result in make_stylizer().video(frames):
+    for result in make_engine().stylize_shot(frames):
         assert result.image.dtype == np.uint16
         assert len(np.unique(result.image)) > 2**12
 
@@ -99,8 +104,8 @@ def test_text_is_legible_in_the_frame_in_which_it_changes_at_five_times_the_work
     for image, text in zip(images, 2 * ["see you Monday"] + 4 * ["not until Friday"], strict=True):
         cv2.putText(image, text, (90, 140), cv2.FONT_HERSHEY_SIMPLEX, 0.6, (255, 255, 255))
     images[4][:2, :2] = 255  # so that the last frames are no repetitions
-    stylizer = make_stylizer(run={"working_size": 64})
-    results, renewed = find_renewed_pixels(stylizer.video(to_frames(images)))
+    engine = make_engine(run={"working_size": 64})
+    results, renewed = find_renewed_pixels(engine.stylize_shot(to_frames(images)))
     stylized = stack_images(results)
 
     def similarity(image: np.ndarray, other: np.ndarray) -> float:
@@ -143,13 +148,6 @@ def test_flat_new_pixels_get_large_strokes(color, preset, is_rebuilt, monkeypatc
     assert (detail > 1.15 * measure_coarse_detail()) == is_rebuilt
 
 
-def changing_square(side: int) -> list[np.ndarray]:
-    images = [random_blocks(0, (96, 128), 16) for _ in range(4)]
-    for index, image in enumerate(images):
-        image[:side, :side] = random_blocks(index + 1, (side, side))
-    return images
-
-
 @pytest.mark.slow
 def test_every_changed_frame_is_optimized_under_the_three_losses() -> None:
     steps = []
@@ -162,8 +160,8 @@ def test_every_changed_frame_is_optimized_under_the_three_losses() -> None:
 
 @pytest.mark.slow
 def test_cost_of_a_frame_follows_its_changed_area() -> None:
-    stylizer = make_stylizer()
-    videos = (stylizer.video(to_frames(changing_square(side))) for side in (24, 80))
+    engine = make_engine()
+    videos = (engine.stylize_shot(to_frames(changing_square(side))) for side in (24, 80))
     small, large = (costs[2] for _, costs in map(measure_costs, videos))
     assert 0 < small < 0.3 * large
 

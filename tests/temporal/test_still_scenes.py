@@ -5,9 +5,7 @@ import numpy as np
 import pytest
 
 from benchmarks.styles import SAMPLES
-from tests.shots.test_color_reference import dissolve
-from tests.temporal.test_loop import changing_square
-from tests.temporal.test_stylizer import make_stylizer, stack_images, to_frames
+from tests.helpers import changing_square, dissolve, make_engine, stack_images, to_frames
 from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.ops.resize import resize
@@ -88,10 +86,12 @@ def test_large_object_leaves_the_colors_of_the_scenery(stylize, pan_px):
 @pytest.mark.parametrize("images", [film_at_night(6), roll_credits()], ids=["night", "credits"])
 def test_still_scene_resumes_exactly(images):
     frames = to_frames(images)
-    stylizer = make_stylizer(temporal={"keyframe_interval": 8})
-    results = list(stylizer.video(frames))
+    engine = make_engine(temporal={"keyframe_interval": 8})
+    results = list(engine.stylize_shot(frames))
     arrays = {name: np.array(one) for name, one in to_arrays(results[8].checkpoint).items()}
-    resumed = stylizer.video(frames[9:], from_arrays(Checkpoint, arrays), shot_frames=frames)
+    resumed = engine.stylize_shot(
+        frames[9:], checkpoint=from_arrays(Checkpoint, arrays), shot_frames=frames
+    )
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[9:]))
 
 
@@ -102,9 +102,9 @@ def test_segment_has_the_color_reference_of_a_sequential_run(color_transfer):
     photo = resize(PHOTO, (24, 32))
     frames = dissolve(0.4 * photo, photo, np.interp(range(78), (66, 70), (0, 1)))
     frames[73].image[:] = 0
-    stylizer = make_stylizer(method={"color_transfer": color_transfer})
-    *_, sequential = stylizer.video(frames)
-    *_, segment = stylizer.video(frames[76:], shot_frames=frames)
+    engine = make_engine(method={"color_transfer": color_transfer})
+    *_, sequential = engine.stylize_shot(frames)
+    *_, segment = engine.stylize_shot(frames[76:], shot_frames=frames)
     references = (one.checkpoint.shot.reference.image for one in (sequential, segment))
     np.testing.assert_array_equal(*references)
 
@@ -127,6 +127,6 @@ def test_noise_is_measured_despite_a_held_first_frame():
 @pytest.mark.slow
 def test_user_keyframe_of_another_shot_has_no_effect():
     frames = to_frames(changing_square(40))
-    plain = make_stylizer().video(frames)
-    painted = make_stylizer().video(frames, user_keyframes={100: frames[0].image})
+    plain = make_engine().stylize_shot(frames)
+    painted = make_engine().stylize_shot(frames, user_keyframes={100: frames[0].image})
     np.testing.assert_array_equal(stack_images(plain), stack_images(painted))

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from fractions import Fraction
 from typing import Any
 from unittest.mock import patch
 
@@ -11,53 +9,27 @@ import cv2
 import numpy as np
 import pytest
 
-from tests.engine import Engine, measure_cost, measure_costs
+from tests.costs import measure_cost, measure_costs
+from tests.helpers import (
+    PANORAMA,
+    RED,
+    SIZE,
+    STYLE,
+    make_engine,
+    panning,
+    random_blocks,
+    stack_images,
+    stylize_loop,
+    to_frames,
+)
 from tests.pipeline.helpers import stylize_still
 from vidstyle.config.settings import Settings
+from vidstyle.engine import Engine
 from vidstyle.errors import UsageError
 from vidstyle.flow.occlusion import select_flow
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.progress import Step
-from vidstyle.temporal.driver import StylizedFrame
-from vidstyle.types import Frame, ImageArray
-
-SIZE = 64, 96
-RED = 250, 10, 10
-
-
-def random_blocks(seed: int, size: tuple[int, int] = SIZE, block_size: int = 8) -> Any:
-    """Returns randomly coloured squares, (H, W, 3) uint8."""
-    height, width = size
-    small = (height // block_size + 1, width // block_size + 1, 3)
-    colors = (255 * np.random.default_rng(seed).random(small)).astype(np.uint8)
-    return np.kron(colors, np.ones((block_size, block_size, 1), np.uint8))[:height, :width]
-
-
-STYLE = random_blocks(1, block_size=4)
-PANORAMA = random_blocks(0, (64, 160), 4)
-
-
-def to_frames(images: list[Any]) -> list[Frame]:
-    return [
-        Frame(index, Fraction(index, 24), np.ascontiguousarray(image))
-        for index, image in enumerate(images)
-    ]
-
-
-def panning(count: int, speed: int = 2) -> list[Frame]:
-    """Returns a pan to the right by `speed` pixels per frame."""
-    return to_frames([PANORAMA[:, speed * index : speed * index + 96] for index in range(count)])
-
-
-def make_stylizer(*styles: ImageArray, **sections: dict[str, Any]) -> Engine:
-    """Returns a fast stylizer: few steps and shallow layers."""
-    few_steps = {"optimize": {"first_iterations": 3, "iterations": 2}}
-    shallow = {"style": {"layers": ["relu1_1", "relu2_1"]}, "content": {"layers": ["relu2_1"]}}
-    return Engine(styles or [STYLE], Settings.from_mapping(few_steps, shallow, sections))
-
-
-def stack_images(results: Iterable[StylizedFrame]) -> Any:
-    return np.stack([result.image for result in results]).astype(int)
+from vidstyle.types import Frame
 
 
 @pytest.mark.slow
@@ -68,7 +40,7 @@ def test_only_changed_regions_are_optimized() -> None:
     for index in (2, 3, 4):
         images[index][16:40, 16 * index : 16 * index + 20] = (240, 240, 20)
     results, costs = measure_costs(
-        make_stylizer(run={"working_size": 128}).video(to_frames(images))
+        make_engine(run={"working_size": 128}).stylize_shot(to_frames(images))
     )
     first, repeated, ball, *_, last = stack_images(results)
     np.testing.assert_array_equal(repeated, first)
@@ -87,17 +59,19 @@ def test_stylization_follows_camera_and_resumes_from_checkpoint() -> None:
     images = [frame.image for frame in panning(6) for _ in range(2)]
     images[5:7] = [np.zeros_like(images[0])] * 2
     frames = to_frames(images)
-    stylizer = make_stylizer(
+    engine = make_engine(
         STYLE, random_blocks(5), run={"working_size": 48}, temporal={"keyframe_interval": 4}
     )
-    results = list(stylizer.video(frames))
+    results = list(engine.stylize_shot(frames))
     first, *_, last = stack_images(results)
     static_error = np.abs(last[:, 8:76] - first[:, 8:76]).mean()
     shifted_error = np.abs(last[:, 8:76] - first[:, 18:86]).mean()
     assert shifted_error < 0.7 * static_error
     keyframe = next(result for result in results[1:] if result.checkpoint is not None)
     after = keyframe.frame.index + 1
-    resumed = list(stylizer.video(frames[after:], keyframe.checkpoint, shot_frames=frames))
+    resumed = list(
+        engine.stylize_shot(frames[after:], checkpoint=keyframe.checkpoint, shot_frames=frames)
+    )
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results)[after:])
 
 
@@ -105,7 +79,7 @@ def test_stylization_follows_camera_and_resumes_from_checkpoint() -> None:
 def test_region_revealed_between_keyframes_gets_strokes() -> None:
     wide = cv2.GaussianBlur(PANORAMA, (0, 0), 3)
     frames = to_frames([wide[:, left : left + 96] for left in (0, 6, 12, 6, 0)])
-    results, costs = measure_costs(make_stylizer().video(frames))
+    results, costs = measure_costs(make_engine().stylize_shot(frames))
     assert costs[2] > 0
     first, _, between, *_ = stack_images(results)
     revealed_detail = np.abs(np.diff(between[:, 86:], axis=1)).mean()
@@ -120,7 +94,7 @@ def test_stylization_follows_subpixel_camera_motion() -> None:
     for index in range(32):
         shift = np.array([[1, 0, -0.08 * index], [0, 1, 0]])
         images.append(cv2.warpAffine(wide, shift, (160, 64), flags=cv2.INTER_CUBIC)[:, :96])
-    first, *_, last = stack_images(make_stylizer().video(to_frames(images))).mean(axis=3)
+    first, *_, last = stack_images(make_engine().stylize_shot(to_frames(images))).mean(axis=3)
     window = cv2.createHanningWindow((80, 48), cv2.CV_64F)
     (dx, _), _ = cv2.phaseCorrelate(first[8:-8, 8:-8], last[8:-8, 8:-8], window)
     assert dx == pytest.approx(-0.08 * 31, abs=0.9)
@@ -134,8 +108,8 @@ def test_slow_zoom_does_not_stretch_strokes() -> None:
     for index in range(33):
         zoom = cv2.getRotationMatrix2D((48, 32), 0, 1.02**index)
         images.append(cv2.warpAffine(scene, zoom, (96, 64), flags=cv2.INTER_CUBIC))
-    stylizer = make_stylizer(temporal={"keyframe_interval": 2})
-    first, *_, last = stack_images(stylizer.video(to_frames(images)))
+    engine = make_engine(temporal={"keyframe_interval": 2})
+    first, *_, last = stack_images(engine.stylize_shot(to_frames(images)))
     stretched = cv2.warpAffine(first.astype(np.float32), zoom, (96, 64), flags=cv2.INTER_CUBIC)
     strokes = np.diff([stretched, last], axis=2).reshape(2, -1)
     assert np.corrcoef(strokes)[0, 1] < 0.4  # 0.6 with propagation alone
@@ -152,7 +126,7 @@ def test_slow_zoom_is_no_static_camera(zoom_per_frame: float, is_static: bool) -
         images.append(cv2.warpAffine(scene, zoom, (96, 64), flags=cv2.INTER_CUBIC))
         images[-1][:4, :4] = 255 * (index % 2)  # so that no frame is a repetition
     with patch("vidstyle.temporal.warm_start.select_flow", wraps=select_flow) as select:
-        stack_images(make_stylizer().video(to_frames(images)))
+        stack_images(make_engine().stylize_shot(to_frames(images)))
     assert {call.args[3] for call in select.call_args_list} == {is_static}
 
 
@@ -161,7 +135,7 @@ def test_revealed_sky_does_not_repeat_adjacent_strokes() -> None:
     sky = cv2.GaussianBlur(random_blocks(3, (40, 128), 16), (0, 0), 10) // 8 + 170
     ground = random_blocks(4, (56, 96), 4)
     images = [np.vstack([sky[:, 4 * t : 4 * t + 96], ground]) for t in range(8)]
-    *_, last = stack_images(make_stylizer(run={"working_size": 96}).video(to_frames(images)))
+    *_, last = stack_images(make_engine(run={"working_size": 96}).stylize_shot(to_frames(images)))
     assert np.abs(last[4:32, 72:92] - last[4:32, 76:96]).mean() > 6
 
 
@@ -171,7 +145,9 @@ def test_fades_letterbox_and_subtitles_are_preserved() -> None:
     titled = image.copy()
     titled[56:60, 30:60:2] = 255
     images = [0 * image, image // 4, image // 2, image, titled, 0 * image]
-    black, dim, dusk, full, subtitled, end = stack_images(make_stylizer().video(to_frames(images)))
+    black, dim, dusk, full, subtitled, end = stack_images(
+        make_engine().stylize_shot(to_frames(images))
+    )
     assert not black.any()
     assert not end.any()
     assert not full[:12].any()
@@ -188,8 +164,10 @@ def test_bars_are_cropped_for_the_whole_shot() -> None:
     images[2][12:14] = images[2][50:52] = 0
     boxed = [np.pad(image[12:52], ((12, 12), (0, 0), (0, 0))) for image in images]
     boxed[3][52:56, 40:60:2] = 255
-    stylized = stack_images(make_stylizer().video(to_frames(boxed)))
-    cropped = stack_images(make_stylizer().video(to_frames([image[12:52] for image in images])))
+    stylized = stack_images(make_engine().stylize_shot(to_frames(boxed)))
+    cropped = stack_images(
+        make_engine().stylize_shot(to_frames([image[12:52] for image in images]))
+    )
     np.testing.assert_array_equal(stylized[:, 12:52], cropped)
     np.testing.assert_array_equal(stylized[:, 52:], np.stack(boxed)[:, 52:])
 
@@ -198,9 +176,9 @@ def test_star_field_and_black_image_are_stylized() -> None:
     black = np.zeros((128, 192, 3), np.uint8)
     stars = black.copy()
     stars[9::22, 7::25] = 200
-    stylizer = make_stylizer(run={"working_size": 48})
-    assert stack_images(stylizer.video(to_frames([stars, stars]))).mean() > 20
-    assert stylize_still(stylizer, black).mean() > 20
+    engine = make_engine(run={"working_size": 48})
+    assert stack_images(engine.stylize_shot(to_frames([stars, stars]))).mean() > 20
+    assert stylize_still(engine, black).mean() > 20
 
 
 @pytest.mark.slow
@@ -211,8 +189,8 @@ def test_moving_object_stays_opaque_during_fade() -> None:
         image = random_blocks(0, (64, 128), 16) // 2 + 40
         image[16:44, 12 * index : 12 * index + 24] = 230, 225, 200
         faded.append((image * min((index + 1) / 6, 1)).astype(np.uint8))
-    *_, after_fade = stack_images(make_stylizer().video(to_frames(faded)))
-    expected = stylize_still(make_stylizer(), image)
+    *_, after_fade = stack_images(make_engine().stylize_shot(to_frames(faded)))
+    expected = stylize_still(make_engine(), image)
     coarse_error = np.abs(cv2.blur((after_fade - expected).astype(np.float32), (8, 8)))
     assert coarse_error.mean() < 18
 
@@ -220,7 +198,7 @@ def test_moving_object_stays_opaque_during_fade() -> None:
 def test_flat_title_card_is_not_the_reference_frame() -> None:
     card = np.full((*SIZE, 3), (0, 0, 255), np.uint8)
     image = PANORAMA[:, :96] // 2 + 64
-    *_, after_card = stack_images(make_stylizer().video(to_frames([card, image])))
+    *_, after_card = stack_images(make_engine().stylize_shot(to_frames([card, image])))
     mean = after_card.mean(axis=(0, 1))
     assert np.abs(mean - STYLE.mean(axis=(0, 1))).max() < 20
 
@@ -230,7 +208,7 @@ def test_illumination_change_is_applied_without_optimization() -> None:
     falloff = np.linspace(1, 0, 96)[:, None]
     room = 100 + 0.3 * PANORAMA[:, :96]
     images = [(room + light * falloff).astype(np.uint8) for light in (0, 8, 16)]
-    results, costs = measure_costs(make_stylizer().video(to_frames(images)))
+    results, costs = measure_costs(make_engine().stylize_shot(to_frames(images)))
     assert costs[1:] == (0, 0)
     dark, _, lit = stack_images(results)
     assert lit[:, :30].mean() > 1.2 * dark[:, :30].mean()
@@ -240,7 +218,7 @@ def test_illumination_change_is_applied_without_optimization() -> None:
 def test_flash_does_not_affect_later_frames() -> None:
     night = PANORAMA[:, :96] // 4
     before, lightning, after = stack_images(
-        make_stylizer().video(to_frames([night, 4 * night, night]))
+        make_engine().stylize_shot(to_frames([night, 4 * night, night]))
     )
     assert lightning.mean() > 1.5 * before.mean()
     assert after.mean() == pytest.approx(before.mean(), rel=0.1)
@@ -249,8 +227,8 @@ def test_flash_does_not_affect_later_frames() -> None:
 @pytest.mark.slow
 def test_abrupt_content_change_is_stylized_again() -> None:
     frames = to_frames([random_blocks(seed) for seed in (3, 4, 4)])
-    *_, last = stack_images(make_stylizer().video(frames))
-    new, old = (stylize_still(make_stylizer(), random_blocks(seed)).astype(int) for seed in (4, 3))
+    *_, last = stack_images(make_engine().stylize_shot(frames))
+    new, old = (stylize_still(make_engine(), random_blocks(seed)).astype(int) for seed in (4, 3))
     assert np.abs(last - new).mean() < 0.7 * np.abs(last - old).mean()
 
 
@@ -262,31 +240,23 @@ def test_static_video_follows_style_schedule() -> None:
     light, dark = np.full_like(STYLE, 230), np.full_like(STYLE, 20)
     frames = to_frames([PANORAMA[:, :96]] * 4)
     schedule: Any = StepSchedule()
-    first, *_, last = stack_images(make_stylizer(light, dark).video(frames, schedule=schedule))
+    first, *_, last = stack_images(make_engine(light, dark).stylize_shot(frames, schedule=schedule))
     assert last.mean() < first.mean() - 10
-
-
-def stylize_loop(stylizer: Engine, frames: list[Frame], **options: Any) -> list[StylizedFrame]:
-    """Stylizes a shot that blends into its first frame, as a job with `temporal.loop` does."""
-    end = frames[0], lambda: first.image
-    results = stylizer.video(frames, end=end, **options)
-    first: StylizedFrame = next(results)
-    return [first, *results]
 
 
 def test_loop_ends_like_its_first_frame() -> None:
     """The keyframe interval would otherwise make the last frame a keyframe."""
     frames = to_frames([PANORAMA[:, left : left + 96] for left in (0, 24, 0)])
-    stylizer = make_stylizer(temporal={"keyframe_interval": 2})
-    first, _, last = stack_images(stylize_loop(stylizer, frames))
+    engine = make_engine(temporal={"keyframe_interval": 2})
+    first, _, last = stack_images(stylize_loop(engine, frames))
     assert np.abs(last - first).mean() < 2
 
 
 @pytest.mark.slow
 def test_zero_temporal_weight_stylizes_frames_independently() -> None:
     frames = panning(2)
-    _, second = make_stylizer(temporal={"weight": 0}).video(frames)
-    np.testing.assert_array_equal(second.image, stylize_still(make_stylizer(), frames[1].image))
+    _, second = make_engine(temporal={"weight": 0}).stylize_shot(frames)
+    np.testing.assert_array_equal(second.image, stylize_still(make_engine(), frames[1].image))
 
 
 def make_user_keyframe(frame: Frame, left: int) -> Any:
@@ -301,21 +271,25 @@ def test_user_keyframes_propagate_in_both_directions() -> None:
     """Propagation spans several keyframe intervals, and can be resumed."""
     frames = panning(12, speed=1)
     user_keyframes = {index: make_user_keyframe(frames[index], 40 - index) for index in (4, 9)}
-    stylizer = make_stylizer(temporal={"keyframe_interval": 2})
-    results = list(stylizer.video(frames, user_keyframes=user_keyframes))
+    engine = make_engine(temporal={"keyframe_interval": 2})
+    results = list(engine.stylize_shot(frames, user_keyframes=user_keyframes))
     for index, image in user_keyframes.items():
         np.testing.assert_array_equal(results[index].image, image)
     for index in (0, 6, 11):
         inside = results[index].image[22:42, 42 - index : 62 - index]
         assert (np.abs(inside.astype(int) - RED).max(axis=2) < 60).mean() > 0.9
-    resumed = list(stylizer.video(frames[5:], results[4].checkpoint, user_keyframes=user_keyframes))
+    resumed = list(
+        engine.stylize_shot(
+            frames[5:], checkpoint=results[4].checkpoint, user_keyframes=user_keyframes
+        )
+    )
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results)[5:])
 
 
 def test_frames_between_user_keyframes_are_blended() -> None:
     frames = to_frames([PANORAMA[:, left : left + 96] for left in (0, 0, 1, 1, 1)])
     user_keyframes = {0: np.full((*SIZE, 3), 40, np.uint8), 4: np.full((*SIZE, 3), 200, np.uint8)}
-    stylized = stack_images(make_stylizer().video(frames, user_keyframes=user_keyframes))
+    stylized = stack_images(make_engine().stylize_shot(frames, user_keyframes=user_keyframes))
     brightness = list(stylized[:, 8:-8, 8:-8].mean(axis=(1, 2, 3)))
     assert brightness == sorted(brightness)
     assert (brightness[0], brightness[4]) == (40, 200)
@@ -326,7 +300,7 @@ def test_image_keeps_16_bits_and_reports_every_step() -> None:
     steps: list[Step] = []
     settings = Settings.from_mapping({"optimize": {"first_iterations": 3}})
     image = PANORAMA[:, :96].astype(np.uint16) * 257
-    stylized = stylize_still(Engine([STYLE], settings, steps.append), image)
+    stylized = stylize_still(Engine([STYLE], settings), image, on_step=steps.append)
     assert stylized.dtype == np.uint16
     assert stylized.shape == image.shape
     fractions = [step.fraction for step in steps]
@@ -339,16 +313,16 @@ def test_image_keeps_16_bits_and_reports_every_step() -> None:
 
 def test_tiny_image_raises() -> None:
     with pytest.raises(UsageError, match="an image of 96×3 pixels is too small to stylize"):
-        stylize_still(make_stylizer(), PANORAMA[:3, :96])
+        stylize_still(make_engine(), PANORAMA[:3, :96])
 
 
 def test_style_layer_that_is_too_deep_for_the_image_raises() -> None:
     with pytest.raises(UsageError, match="relu5_1 is too deep for an image of 64×12 pixels"):
-        stylize_still(make_stylizer(style={"layers": ["relu5_1"]}), PANORAMA[:12, :64])
+        stylize_still(make_engine(style={"layers": ["relu5_1"]}), PANORAMA[:12, :64])
 
 
 def test_keyframe_preserves_strokes_next_to_disocclusion() -> None:
-    first, keyframe = stack_images(make_stylizer().video(panning(2, speed=8)))
+    first, keyframe = stack_images(make_engine().stylize_shot(panning(2, speed=8)))
     assert np.abs(keyframe[8:-8, 78:82] - first[8:-8, 86:90]).mean() < 4
 
 
@@ -357,13 +331,13 @@ def test_interleaved_videos_match_sequential_results() -> None:
     """The videos differ in colour and motion, but share the cached style activations."""
     dark_pan = to_frames([random_blocks(7, (80, 96))[2 * t : 2 * t + 64] // 2 for t in range(5)])
     videos = panning(5, speed=4), dark_pan
-    stylizer = make_stylizer(temporal={"keyframe_interval": 2})
-    iterators = [stylizer.video(frames) for frames in videos]
+    engine = make_engine(temporal={"keyframe_interval": 2})
+    iterators = [engine.stylize_shot(frames) for frames in videos]
     pairs = [[measure_cost(next, results) for results in iterators] for _ in range(5)]
-    stylizer = make_stylizer(temporal={"keyframe_interval": 2})
+    engine = make_engine(temporal={"keyframe_interval": 2})
     for index, frames in enumerate(videos):
         interleaved, interleaved_costs = zip(*(pair[index] for pair in pairs), strict=True)
-        sequential, costs = measure_costs(stylizer.video(frames))
+        sequential, costs = measure_costs(engine.stylize_shot(frames))
         np.testing.assert_array_equal(stack_images(interleaved), stack_images(sequential))
         assert interleaved_costs == costs
         assert sum(costs[1:]) > 0  # both videos are still being optimised while they alternate

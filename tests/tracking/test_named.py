@@ -16,9 +16,9 @@ import torch
 from PIL import Image
 
 from benchmarks.styles import SAMPLES
-from tests.clips import make_clip, read_frames
+from tests.clips import read_frames
 from tests.pipeline.helpers import fast_settings, make_style, read_files, read_stack, write_png
-from tests.temporal.test_stylizer import random_blocks
+from tests.tracking.helpers import COLORS, draw, find, replace_models, write_video
 from vidstyle import (
     Settings,
     Stylizer,
@@ -38,43 +38,7 @@ from vidstyle.tracking.segment import fill_speckles, iou
 from vidstyle.types import Frame
 
 CPU = torch.device("cpu")
-COLORS = {"ann": (255, 0, 0), "bob": (0, 255, 0), "lorry": (0, 0, 255)}
 CLOSE_UP = np.s_[60:220, 110:350]
-CLASSES = {"ann": "person", "bob": "person", "lorry": "truck"}
-
-
-def find(image, *objects):
-    return np.any([(image == COLORS[name]).all(axis=2) for name in objects], axis=0)
-
-
-def draw(*objects, scene=0):
-    image = random_blocks(scene, (64, 96), 4) // 2 + 20
-    for name in objects:
-        left = 8 + 28 * [*COLORS].index(name)
-        image[24:32, left : left + 8] = COLORS[name]
-    return image
-
-
-def replace_models(monkeypatch):
-    """Replaces the models, and returns a list that gets an entry for each search."""
-    calls = []
-
-    def detect_colors(image, _):
-        calls.append(None)
-        return [(CLASSES[name], name) for name in COLORS if find(image, name).any()]
-
-    def track_colors(first, mask, frames, _):
-        objects = [name for name in COLORS if (find(first.rgb, name) & mask).any()]
-        for frame in frames:
-            objects = [name for name in objects if find(frame.rgb, name).any()]
-            yield frame, np.zeros_like(mask) | find(frame.rgb, *objects)
-
-    monkeypatch.setattr(named, "detect", detect_colors)
-    monkeypatch.setattr("vidstyle.pipeline.masks.detect", detect_colors)
-    monkeypatch.setattr("vidstyle.pipeline.job.check_installed", lambda: None)
-    monkeypatch.setattr(named, "segment_detection", lambda image, name, _: find(image, name))
-    monkeypatch.setattr(named, "track", track_colors)
-    return calls
 
 
 @pytest.fixture
@@ -84,10 +48,6 @@ def searches(monkeypatch):
 
 def to_frames(images, fps):
     return (Frame(index, Fraction(index, fps), image) for index, image in enumerate(images))
-
-
-def write_video(path, images, fps=4):
-    return make_clip(path, images, rate=fps, codec="ffv1", pix_fmt="bgr0")
 
 
 def edit_film(fps):

@@ -20,7 +20,7 @@ pytest.importorskip("gradio")
 
 from tests.clips import make_clip, moving, read_frames
 from tests.scenes import Scene
-from tests.tracking.test_named import draw, replace_models, write_video
+from tests.tracking.helpers import draw, replace_models, write_video
 from vidstyle import cli
 from vidstyle.config.loading import preset_values
 from vidstyle.config.settings import Settings

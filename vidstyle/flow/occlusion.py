@@ -248,7 +248,8 @@ def is_camera_static(image: FloatArray, earlier: FloatArray, noise: float = 0.0)
     # Without a pyramid, a passing object cannot drag the flow of the scenery around it along.
     flow = cv2.calcOpticalFlowFarneback(after, before, None, 0.5, 0, _WINDOW_PX[0], 3, 5, 1.1, 0)
     texture = np.minimum(*(cv2.blur(np.abs(detail), _NEIGHBORHOOD_PX) for detail in details))
-    vectors = flow[texture >= max(np.median(texture), texture.mean() / 2)]  # not a flat sky
+    # Only textured pixels count, since the flow in a flat sky is 0 even if the camera moves.
+    vectors = flow[texture >= max(np.median(texture), texture.mean() / 2)]
     tolerance = _FLOW_NOISE_PX + _FLOW_PX_PER_NOISE * noise
     is_still = np.linalg.norm(vectors, axis=1) <= tolerance
     return bool(is_still.mean() >= _MIN_STATIC_FRACTION)

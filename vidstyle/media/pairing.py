@@ -1,4 +1,4 @@
-"""Pairs the images of a mask video or of a directory of masks with the frames of an input.
+"""Pairs the masks in a video or a directory with the frames of an input.
 
 The rules are those of the table under "Masks" in docs/recipes.md.
 """

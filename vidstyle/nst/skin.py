@@ -49,8 +49,8 @@ offset instead of a factor would flatten the shading."""
 _MAX_BRIGHTNESS_FALL = 0.05
 """Darkening of skin that every style may cause, in RGB units. That is about 5 in CIE L*."""
 _DARK_STYLE_FRACTION = 0.5
-"""Fraction of the whole frame's darkening that skin may share, if that exceeds the fixed limit.
-With less, faces would glow in a dark style."""
+"""Fraction of the whole frame's darkening by which skin may darken, even beyond
+`_MAX_BRIGHTNESS_FALL`. With a lower fraction, faces would glow in a dark style."""
 _MIN_WHITE_LEVEL = 0.5
 """Level of the reference frame's highlights, in [0, 1], below which a shot counts as underexposed.
 Skin may then also brighten by the factor that would raise the highlights to this level."""

@@ -285,7 +285,7 @@ def plan_segments(
             unfinished = range(last_finished + 1, frames.stop)
             if starts := split_evenly(unfinished, count, job.settings.temporal):
                 workspace.save_split(shot.first, starts)
-        yield from reversed(load_segments(workspace, frames))
+        yield from reversed(load_segments(workspace, shot))
 
 
 @translate_memory_errors()

@@ -1,12 +1,15 @@
-"""Reads the input files of a job, and builds a `Stylizer` from their contents."""
+"""Reads the input files of a job, and builds an `Engine` from their contents."""
 
 from __future__ import annotations
 
 import time
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import cached_property
+from typing import Any
 
 from vidstyle.config.settings import Settings
+from vidstyle.engine import Engine
 from vidstyle.errors import UsageError
 from vidstyle.media.images import read_style
 from vidstyle.ops.resize import resize, size_of
@@ -14,11 +17,8 @@ from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import open_masks
 from vidstyle.pipeline.user_keyframes import read_keyframes
 from vidstyle.progress import StepCallback
-from vidstyle.shots.scan import scan_frame
-from vidstyle.stylizer import Stylizer
 from vidstyle.temporal.composite import composite
-from vidstyle.temporal.context import ShotContext
-from vidstyle.temporal.driver import StylizedFrame, stylize_shot
+from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame, ImageArray, MediaInfo
 
@@ -55,8 +55,8 @@ class JobInputs:
             )
         self._keyframes = {index: keyframe.image for index, keyframe in keyframes.items()}
         styles: list[ImageArray] = [read_style(path) for path in job.styles]
-        self._styles = styles or [*self._keyframes.values()]
-        self._stylizer = Stylizer.for_job(self._styles, settings).recolored(self.source.frames())
+        engine = Engine(styles or [*self._keyframes.values()], settings)
+        self._engine = engine.recolor_styles(self.source.frames())
         self._on_step = on_step
 
     @cached_property
@@ -77,19 +77,26 @@ class JobInputs:
         """
         info = self.source.info
         masks = open_masks(self.job, self.source)
-        return StyleSchedule(self.job.settings, len(self._styles), masks, info.rate, info.start)
+        style_count = len(self._engine.styles)
+        return StyleSchedule(self.job.settings, style_count, masks, info.rate, info.start)
 
-    @property
-    def context(self) -> ShotContext:
-        """The optimiser, flow estimator, styles and user keyframes that `stylize_shot` needs."""
-        return self._stylizer.shot_context(self.schedule, self._keyframes, self._on_step)
+    def stylize_shot(self, frames: Iterable[Frame], **options: Any) -> Iterator[StylizedFrame]:
+        """Calls `Engine.stylize_shot` with the job's masks, user keyframes and step callback."""
+        return self._engine.stylize_shot(
+            frames,
+            schedule=self.schedule,
+            user_keyframes=self._keyframes,
+            on_step=self._on_step,
+            **options,
+        )
 
     def stylize_frame(self, index: int) -> StylizedFrame:
         """Stylizes one frame independently of its neighbours, and records the time in `seconds`."""
         frame = next(self.source.frames(index))
-        context = self.context  # may download the network, which must not count as stylization
+        if self._engine.styles:
+            self._engine.load_networks()  # a download must not count as stylization
         start = time.monotonic()
-        (result,) = stylize_shot([frame], scan_frame(frame, context.settings), context)
+        (result,) = self.stylize_shot([frame])
         return replace(result, seconds=time.monotonic() - start)
 
     def composite_frame(self, stylized: ImageArray, frame: Frame, settings: Settings) -> ImageArray:

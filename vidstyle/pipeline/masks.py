@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import logging
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from functools import cache, partial
-from itertools import chain
+from itertools import chain, dropwhile, islice
 from pathlib import Path
 
 import numpy as np
@@ -28,16 +28,16 @@ from vidstyle.pipeline.workspace import (
     translate_disk_errors,
     write_arrays,
 )
-from vidstyle.progress import Progress, timed
+from vidstyle.progress import Progress, ignore_progress, timed
+from vidstyle.shots.cuts import split_shots
 from vidstyle.tracking.detect import detect
-from vidstyle.tracking.named import Prompt, select_nothing, track_selection
+from vidstyle.tracking.named import Prompt, select_nothing, track_shot
 from vidstyle.tracking.segment import (
     Point,
     matte,
     refine_mask,
     segment,
 )
-from vidstyle.tracking.track import track
 from vidstyle.types import BoolMask, Frame, Mask, MaskReader
 
 logger = logging.getLogger(__name__)
@@ -80,9 +80,11 @@ def track_masks(job: Job, progress: Progress) -> None:
         masks = MaskDirectory(tracked_masks_path(job) / str(number))
         if all(masks.file(index).exists() for index in indices):
             continue
-        prompted = _track_object(source, settings, select, masks, progress)
-        absent = [info.number + i for i in indices if not _read_mask(masks.file(i)).any()]
-        if len(absent) == info.frames:
+        shot_starts = _track_shots(source, settings, select, masks, progress)
+        is_present = (_read_mask(masks.file(index)).any() for index in indices)
+        # A class may come and go, so only the object of a pixel or a mask is reported as absent.
+        presence = [any(is_present)] if settings.mask.names else [*is_present]
+        if not any(presence):
             if settings.mask.names and settings.mask.invert:
                 logger.warning(
                     "--select: %s; stylizing everything", _describe_miss(source, settings)
@@ -96,7 +98,7 @@ def track_masks(job: Job, progress: Progress) -> None:
             raise UsageError(
                 f"{flag}: {name} {problem} in its first frame; mark the object to track"
             )
-        cuts = [info.number + index for index in prompted if index]
+        cuts = [info.number + index for index in shot_starts[1:]]
         if cuts and settings.mask.paths and open_source(Path(name)).info.frames == 1:
             logger.warning(
                 "--mask-track: %s was applied anew after a cut, at %s, and may select "
@@ -105,7 +107,7 @@ def track_masks(job: Job, progress: Progress) -> None:
                 name,
                 format_frames(cuts),
             )
-        if absent and not settings.mask.names:
+        if absent := [info.number + index for index, found in enumerate(presence) if not found]:
             logger.warning(
                 "%s: the object of %s is absent from %s; if it is visible there, "
                 "select it again in the studio, or start at that frame (--start)",
@@ -116,38 +118,26 @@ def track_masks(job: Job, progress: Progress) -> None:
 
 
 @timed("mask tracking")
-def _track_object(
+def _track_shots(
     source: Source,
     settings: Settings,
     select: Callable[[Frame], BoolMask],
     masks: MaskDirectory,
     progress: Progress,
 ) -> list[int]:
-    """Saves the missing masks of a selection, and a `Prompt` from which to resume.
-
-    Returns:
-        The frame indices at which the tracker started anew: without names, the starts of the shots.
-    """
-    prompt_file = masks.path.with_suffix(".npz")
-    prompted = []
-
-    def save_prompt(prompt: Prompt) -> None:
-        prompted.append(prompt.frame)
-        write_arrays(prompt_file, to_arrays(prompt))
+    """Saves the missing masks of a selection, and returns the index of each shot's first frame."""
 
     def report(index: int) -> None:
         progress.stage("tracking masks", index / source.info.frames)
 
-    resume = from_arrays(Prompt, read_arrays(prompt_file, "tracking from the start"))
-    if resume and not all(masks.file(index).exists() for index in range(resume.frame)):
-        resume = None
-    report(resume.frame if resume else 0)
-    device = resolve_device(settings.run.device)
-    for frame, mask in track_selection(
-        source.frames(), settings.mask.names, device, select, resume, save_prompt, report
-    ):
-        masks.write(frame, mask)
-    return prompted
+    device, names = resolve_device(settings.run.device), settings.mask.names
+    shot_starts = []
+    for shot in split_shots(source.frames()):
+        shot_starts.append(shot.first)
+        report(shot.first)
+        for _ in masks.track(shot.frames, source.frames, select, device, names, report):
+            pass
+    return shot_starts
 
 
 def _describe_miss(source: Source, settings: Settings) -> str:
@@ -177,7 +167,7 @@ def open_masks(job: Job, source: Source) -> list[MaskReader]:
     def select_matte(select: Callable[[Frame], BoolMask], index: int) -> Mask:
         frame = next(source.frames(index))
         device = resolve_device(settings.run.device)
-        ((_, mask),) = track_selection([frame], settings.mask.names, device, select)
+        ((_, mask),) = track_shot(iter([frame]), settings.mask.names, device, select)
         return matte(frame.rgb, mask)
 
     if not settings.mask.tracks_objects:
@@ -251,37 +241,43 @@ class MaskDirectory:
                 write_mask(file, matte(frame.rgb, coarse_mask))
 
     def track(
-        self, first: Frame, mask: BoolMask, frames: Iterator[Frame], device: torch.device
+        self,
+        frames: Iterator[Frame],
+        read_from: Callable[[int], Iterator[Frame]],
+        select: Callable[[Frame], BoolMask],
+        device: torch.device,
+        names: Collection[str] = (),
+        on_frame: Callable[[int], object] = ignore_progress,
     ) -> Iterator[int]:
-        """Tracks the object through consecutive frames, writing each mask and yielding its index.
+        """Writes the missing masks of consecutive frames, and yields each tracked frame's index.
 
-        Frames at the start that already have a mask are skipped. Tracking then continues from the
-        last saved mask that shows the object.
+        An interrupted call resumes with the same masks: from the last search for `names`, or else
+        from the first frame. For the other arguments and errors, see `track_shot`.
 
         Args:
-            first: the frame in which the object is known.
-            mask: the object's boolean mask in `first`, (h, w), of any size.
-            frames: the frames after `first`, or the frames before `first` in reverse order.
+            frames: one or more frames without a cut, forwards or backwards.
+            read_from: a function that reads the same frames again, from a given index on.
 
         Raises:
-            UsageError: Transformers is not installed.
-            WeightsError: SAM 2 cannot be loaded.
             WorkspaceError: a mask cannot be written.
         """
-        self.write(first, mask)
-        for frame in frames:
-            saved = self.read(frame.index)
-            if saved is None:
-                break
-            if saved.max() > 0.5:
-                first, mask = frame, saved > 0.5
-            else:
-                self.absent.add(frame.index)
-        else:
+        first = next(frames)
+        unsaved = dropwhile(lambda frame: self.file(frame.index).exists(), chain([first], frames))
+        if (missing := next(unsaved, None)) is None:
             return
-        missing = chain([frame], frames)
-        for frame, tracked in track(first, mask, missing, device):
-            self.write(frame, tracked)
+        prompt_file = self.path.with_suffix(".npz")
+        prompt = from_arrays(Prompt, read_arrays(prompt_file, "tracking from the shot's start"))
+        start, resume = first.index, None
+        if prompt and first.index <= prompt.frame <= missing.index:
+            start, resume = prompt
+        saved = islice(read_from(start), abs(missing.index - start))
+
+        def save_prompt(prompt: Prompt) -> None:
+            write_arrays(prompt_file, to_arrays(prompt))
+
+        frames = chain(saved, [missing], unsaved)
+        for frame, mask in track_shot(frames, names, device, select, resume, save_prompt, on_frame):
+            self.write(frame, mask)
             yield frame.index
 
 

@@ -27,7 +27,7 @@ from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
 from vidstyle.progress import Progress, timed_iterator
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import ShotScan, scan_shot
-from vidstyle.temporal.driver import Checkpoint, EndKeyframe, StylizedFrame, stylize_shot
+from vidstyle.temporal.driver import Checkpoint, EndKeyframe, StylizedFrame
 from vidstyle.temporal.intervals import END_BLEND_FRAMES
 from vidstyle.types import Frame, ImageArray
 
@@ -41,19 +41,16 @@ optimisation, whose cost a shorter segment would not repay."""
 class Segment(NamedTuple):
     """A run of consecutive frames that one worker stylizes: a whole shot, or a part of a shot."""
 
-    shot: range
-    """Frame indices of the whole shot."""
+    scan: ShotScan
+    """The scan of the whole shot."""
     frames: range
     """Frame indices of the segment."""
 
 
 def scan_shots(
-    job: Job, source: Source, workspace: Workspace, progress: Progress, start: int = 0
+    job: Job, source: Source, workspace: Workspace, progress: Progress
 ) -> Iterator[ShotScan]:
     """Lazily yields the scan of each shot: read from the workspace, or else made and saved there.
-
-    Args:
-        start: the index of the frame at which the first shot to yield begins.
 
     Raises:
         WorkspaceError: a scan cannot be read or saved.
@@ -67,6 +64,7 @@ def scan_shots(
 
     # Cuts depend on the frames before them, so a missing scan needs the video from its start.
     shots = split_shots(report(source.frames()))
+    start = 0
     while start < info.frames:
         scan = from_arrays(ShotScan, workspace.load_scan(start))
         if scan is None:
@@ -88,7 +86,7 @@ def stylize_shots(
     """
     decoded = _decode(inputs, range(inputs.source.info.frames))
     for scan in scans:
-        for segment in load_segments(encoder.workspace, scan.frames):
+        for segment in load_segments(encoder.workspace, scan):
             stylize_segment(inputs, segment, encoder, on_frame, decoded)
 
 
@@ -107,8 +105,8 @@ def stylize_segment(
     Args:
         on_frame: a function that receives the index and file of each saved frame, in order, on the
             calling thread.
-        decoded: the video's frames from some point before the segment. Reading on spares a seek,
-            which in an MPEG stream means decoding from the start.
+        decoded: the video's frames from some point before the segment. The segment's frames
+            are taken from this iterator, since seeking in an MPEG stream decodes from the start.
 
     Raises:
         WorkspaceError: a frame or a chunk cannot be saved.
@@ -157,10 +155,10 @@ def split_evenly(frames: range, count: int, temporal: TemporalSettings) -> list[
     return [frames[len(frames) * number // count] for number in range(1, count)]
 
 
-def load_segments(workspace: Workspace, shot: range) -> list[Segment]:
+def load_segments(workspace: Workspace, scan: ShotScan) -> list[Segment]:
     """Returns a shot's segments as the workspace records them. An unsplit shot is one segment."""
-    bounds = pairwise([shot.start, *workspace.load_split(shot.start), shot.stop])
-    return [Segment(shot, range(start, stop)) for start, stop in bounds]
+    bounds = pairwise([scan.first, *workspace.load_split(scan.first), scan.frames.stop])
+    return [Segment(scan, range(start, stop)) for start, stop in bounds]
 
 
 def _stylize(
@@ -171,15 +169,12 @@ def _stylize(
     checkpoint: Checkpoint | None = None,
 ) -> Iterator[StylizedFrame]:
     """Lazily stylizes frames of a segment, with the colour transfer of the segment's whole shot."""
-    shot_frames = None if segment.frames == segment.shot else _decode(inputs, segment.shot)
-    scan = _read_scan(inputs, workspace, segment.shot.start)
+    scan = segment.scan
+    shot_frames = None if segment.frames == scan.frames else _decode(inputs, scan.frames)
     end = _end_keyframe(inputs, segment, workspace)
-    return stylize_shot(frames, scan, inputs.context, checkpoint, end, shot_frames)
-
-
-def _read_scan(inputs: JobInputs, workspace: Workspace, shot_start: int) -> ShotScan:
-    """Returns the saved scan of a shot, and scans the shot again if the file is damaged."""
-    return next(scan_shots(inputs.job, inputs.source, workspace, Progress(), shot_start))
+    return inputs.stylize_shot(
+        frames, scan=scan, checkpoint=checkpoint, end=end, shot_frames=shot_frames
+    )
 
 
 def _decode(inputs: JobInputs, indices: range) -> Iterator[Frame]:
@@ -192,18 +187,17 @@ def _end_keyframe(inputs: JobInputs, segment: Segment, workspace: Workspace) -> 
     That frame is the first of the next segment, or the first of the video if the segment closes a
     loop. Its stylized image is read from the workspace, or computed if it is not saved yet.
     """
-    if segment.frames.stop < segment.shot.stop:
-        shot_start, index = segment.shot.start, segment.frames.stop
-    elif _closes_loop(inputs, segment.shot):
-        shot_start = index = 0
+    if segment.frames.stop in segment.scan.frames:
+        scan, index = segment.scan, segment.frames.stop
+    elif _closes_loop(inputs, segment.scan.frames):
+        scan, index = next(scan_shots(inputs.job, inputs.source, workspace, Progress())), 0
     else:
         return None
-    scan = _read_scan(inputs, workspace, shot_start)
 
     def read_or_stylize() -> ImageArray:
         with suppress(MediaError):  # not saved yet
             return workspace.read_frame(index)
-        segments = load_segments(workspace, scan.frames)
+        segments = load_segments(workspace, scan)
         following = next(other for other in segments if other.frames.start == index)
         return next(_stylize(inputs, following, workspace, _decode(inputs, following.frames))).image
 

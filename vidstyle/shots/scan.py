@@ -97,9 +97,9 @@ def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
     return ShotScan(first.index, first.index + reference, area, light, opacity)
 
 
-def scan_frame(frame: Frame, settings: Settings) -> ShotScan:
-    """Returns the scan of a frame that is stylized as a shot by itself."""
-    return scan_shot(next(split_shots([frame])).frames, settings)
+def scan_uncut(frames: Iterable[Frame], settings: Settings) -> ShotScan:
+    """Returns the scan of one or more frames that are stylized as one shot, whatever their cuts."""
+    return scan_shot(chain.from_iterable(shot.frames for shot in split_shots(frames)), settings)
 
 
 def read_opening(frames: Iterator[Frame]) -> list[Frame]:
@@ -118,11 +118,11 @@ def _choose_opacity(
     """Returns `ShotScan.opacity`, given each frame's highlight level and strongest light, (T,)."""
     # The style is much brighter than a dark scene, so a fade blends into the input's last frames.
     opacity = np.interp(highlights, (MIN_MEASURED_HIGHLIGHT, MAX_BLACK_LEVEL), (0, 1))
-    opacity = np.where(lights < 1, opacity * (lights > 0), 1).astype(np.float32)
+    opacity = np.where(lights < 1, opacity * (lights > 0), 1)
     if leader_frames and lights[0] == 1:  # the leader stays black, so a stage gets colour slowly
         seconds = (np.arange(len(lights)) + 1 - leader_frames) / fps
         opacity *= np.clip(seconds / _STAGE_RISE_SECONDS, 0, 1)
-    return opacity
+    return opacity.astype(np.float32)
 
 
 def _choose_reference(contrasts: FloatArray, fps: float) -> int:

@@ -10,7 +10,8 @@ import os
 import tempfile
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from itertools import islice, takewhile
+from functools import partial
+from itertools import chain, islice, takewhile
 from pathlib import Path
 from statistics import fmean
 from typing import NamedTuple
@@ -26,6 +27,7 @@ from vidstyle.media.source import Source
 from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.masks import MAX_MASK_SIDE_PX, MaskDirectory, write_mask
 from vidstyle.shots.cuts import split_shots
+from vidstyle.tracking.named import select_nothing
 from vidstyle.tracking.segment import NEGATIVE, POSITIVE, Point, segment
 from vidstyle.types import BoolMask, Frame, Mask
 
@@ -77,7 +79,7 @@ class TrackedObject:
             raise
 
     def release_tracker(self) -> None:
-        """Frees the tracker's memory and decoder. `track` then continues from the saved masks."""
+        """Frees the tracker's memory and decoder. `track` then resumes from a prompt."""
         self._pending = self._track_prompts()
 
     def _track_prompts(self) -> Iterator[int]:
@@ -86,15 +88,20 @@ class TrackedObject:
         Each prompt is tracked forwards up to the next prompt or cut. The first prompt of a shot is
         tracked backwards too. Shots without a prompt get empty masks.
         """
+
+        def select(frame: Frame) -> BoolMask:
+            return self.prompts[frame.index].mask
+
         for read in (Source.frames, _read_backwards):
-            for start, prompt in reversed(self.prompts.items()):
-                shot = next(split_shots(read(self._source, start))).frames
+            read_from = partial(read, self._source)
+            for start in reversed(self.prompts):
+                shot = next(split_shots(read_from(start))).frames
                 first = next(shot)
-                frames = takewhile(lambda frame: frame.index not in self.prompts, shot)
-                yield from self.masks.track(first, prompt.mask, frames, self._device)
+                later = takewhile(lambda frame: frame.index not in self.prompts, shot)
+                yield from self.masks.track(chain([first], later), read_from, select, self._device)
         for index in range(self._source.info.frames):
             if not self.masks.file(index).exists():  # the frame's shot has no prompt
-                self.masks.write(replace(first, index=index), np.zeros_like(prompt.mask))
+                self.masks.write(replace(first, index=index), select_nothing(first))
                 yield index
 
 

@@ -21,7 +21,7 @@ The steps of the methods:
 The data, and the steps before and after stylization:
 
 - `state`: what is carried from frame to frame, above all `Stylization`.
-- `context`: the settings and estimators that all shots of a video share.
+- `context`: the settings and estimators with which a shot is stylized.
 - `style_schedule`: the style weights and style masks of each frame.
 - `composite`: blends a stylized frame over the input frame.
 

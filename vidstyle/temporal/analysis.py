@@ -10,7 +10,7 @@ from typing import NamedTuple
 import numpy as np
 
 from vidstyle.flow.estimators import FlowEstimator, farneback
-from vidstyle.flow.occlusion import has_content_changed, is_camera_static
+from vidstyle.flow.occlusion import has_content_changed
 from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.ops.convert import to_array, to_tensor
@@ -202,21 +202,6 @@ def add_flow(
         backward = estimate(images)
     forward = estimate(images, is_forward=True) if exact_forward else invert_flow(backward)
     return analysis._replace(backward_flow=backward, forward_flow=forward)
-
-
-def mark_static_camera(frames: list[FrameAnalysis], start: FrameContent) -> list[FrameAnalysis]:
-    """Returns the frames of a keyframe interval with `is_camera_static` filled in.
-
-    The interval is judged as a whole, since the motion of a slow zoom from one frame to the next is
-    smaller than the error of the flow.
-
-    Args:
-        start: the content of the frame before the interval.
-    """
-    # The middle frame reveals a camera that has moved away and back.
-    samples = frames[-1].content, frames[len(frames) // 2].content
-    is_static = all(is_camera_static(end.image, start.image, end.noise.margin) for end in samples)
-    return [frame._replace(is_camera_static=is_static) for frame in frames]
 
 
 def _differ(content: FrameContent, other: FrameContent) -> bool:

@@ -1,4 +1,4 @@
-"""The settings, estimators and callbacks that all shots of a video share."""
+"""The settings, estimators and callbacks with which a shot is stylized."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from vidstyle.types import FloatArray, Frame, ImageArray
 
 @dataclass(frozen=True)
 class ShotContext:
-    """All that `stylize_shot` needs besides the frames. `Stylizer` builds a context per video."""
+    """All that `driver.stylize_shot` needs besides the frames. `Engine` builds the context."""
 
     settings: Settings
     measure_faces: FaceMeasurer
@@ -35,13 +35,3 @@ class ShotContext:
     """The user's hand-painted keyframes by `Frame.index`, each (H, W, 3) at the frame's size."""
     on_step: StepCallback | None
     """Callback that receives the progress of the optimisation, or None."""
-
-    @property
-    def has_effect(self) -> bool:
-        """Whether stylization changes the frames at all. If not, no network is needed.
-
-        There is no effect if the style weight is 0, there are no user keyframes, and the
-        optimisation starts from the content image.
-        """
-        has_init = self.settings.optimize.init != "content"
-        return bool(self.settings.style.weight or self.user_keyframes or has_init)

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import NamedTuple
 
-from vidstyle.temporal.analysis import FrameAnalysis
+from vidstyle.flow.occlusion import is_camera_static
+from vidstyle.temporal.analysis import FrameAnalysis, FrameContent
+from vidstyle.temporal.context import ShotContext
+from vidstyle.types import FloatArray
 
 END_BLEND_FRAMES = 12
 """Number of frames, including the `EndKeyframe`, that are reserved for blending into that keyframe.
 The blend is shorter only in a short shot, or after a user keyframe."""
+_USER_KEYFRAME_LOOKAHEAD_FRAMES = 64
+"""Number of frames that are held in memory to find the next user keyframe."""
 
 
 class Interval(NamedTuple):
@@ -18,6 +23,13 @@ class Interval(NamedTuple):
 
     frames: list[FrameAnalysis]
     """The analyses of the interval's frames, in order. The last frame is the keyframe."""
+    has_end_keyframe: bool = False
+    """Whether the keyframe is an `EndKeyframe`, which only follows the frames to stylize."""
+
+    @property
+    def shown(self) -> list[FrameAnalysis]:
+        """The frames of the interval that are output: all but an `EndKeyframe`."""
+        return self.frames[:-1] if self.has_end_keyframe else self.frames
 
     @property
     def changed(self) -> list[FrameAnalysis]:
@@ -31,43 +43,68 @@ class Interval(NamedTuple):
         # Repeated frames must blend towards the given keyframe too, or a static shot would jump.
         return [frame for frame in self.frames if not frame.source.is_black]
 
+    def mark_static_camera(self, start: FrameContent) -> Interval:
+        """Returns the interval with `is_camera_static` filled in for each frame.
+
+        The interval is judged as a whole, since the motion of a slow zoom from one frame to the
+        next is smaller than the error of the flow.
+
+        Args:
+            start: the content of the frame before the interval.
+        """
+        # The middle frame reveals a camera that has moved away and back.
+        ends = self.frames[-1].content, self.frames[len(self.frames) // 2].content
+        is_static = all(is_camera_static(end.image, start.image, end.noise.margin) for end in ends)
+        frames = [frame._replace(is_camera_static=is_static) for frame in self.frames]
+        return self._replace(frames=frames)
+
 
 def split_into_intervals(
     analyses: Iterator[FrameAnalysis],
+    context: ShotContext,
     first_length: int,
-    max_length: int,
-    lookahead: int,
-    has_given_end: bool,
-) -> Iterator[list[FrameAnalysis]]:
-    """Groups the frames of a shot into keyframe intervals, and yields each interval's frames.
+    read_end: Callable[[], FloatArray] | None,
+) -> Iterator[Interval]:
+    """Groups the frames of a shot into keyframe intervals.
 
-    The last frame of an interval is its keyframe. An interval ends at the next user keyframe within
-    `lookahead` frames, or else after `max_length` frames.
+    An interval ends at the next user keyframe, if that lies within the lookahead, or else after
+    `temporal.keyframe_interval` frames.
 
     Args:
         first_length: the number of frames of a shot's first interval, usually 1, or 0 if a
             keyframe precedes `analyses`.
-        max_length: the regular number of frames per interval. An interval that ends in a user
-            keyframe or an `EndKeyframe` can be longer.
-        lookahead: the number of frames to search for a user keyframe; 0 or at least `max_length`.
-        has_given_end: whether the last of `analyses` is an `EndKeyframe`, for which the last
-            `END_BLEND_FRAMES` frames are kept in one interval.
+        read_end: if the last of `analyses` is an `EndKeyframe`, the function that returns its
+            stylized scene. The last `END_BLEND_FRAMES` frames are then kept in one interval.
     """
+    max_length = context.settings.temporal.keyframe_interval
+    lookahead = max(max_length, _USER_KEYFRAME_LOOKAHEAD_FRAMES) if context.user_keyframes else 0
+    reserve = END_BLEND_FRAMES if read_end else 0
     pending: list[FrameAnalysis] = []
     while True:
         length = min(first_length or max_length, max_length)
-        buffer_size = max(length, lookahead) + END_BLEND_FRAMES * has_given_end
-        pending += islice(analyses, buffer_size - len(pending))
+        pending += islice(analyses, max(length, lookahead) + reserve - len(pending))
         if not pending:
             return
         is_user_keyframe = [frame.given_keyframe is not None for frame in pending[:lookahead]]
         if any(is_user_keyframe):
             length = 1 + is_user_keyframe.index(True)
-        last_free = len(pending) - END_BLEND_FRAMES
-        if has_given_end and first_length:
+        elif not first_length and len(pending) > reserve:
+            length = min(length, len(pending) - reserve)
+        elif not first_length:  # only the frames that blend into the end keyframe are left
+            length = len(pending)
+        if first_length and read_end:  # the shot needs a keyframe of its own to blend from
             length = min(length, len(pending) - 1)
-        elif has_given_end and length > last_free and not any(is_user_keyframe):
-            length = last_free if last_free > 0 else len(pending)
-        yield pending[:length]
-        first_length = 0
-        pending = pending[length:]
+        yield _create_interval(pending[:length], read_end if length == len(pending) else None)
+        first_length, pending = 0, pending[length:]
+
+
+def _create_interval(
+    frames: list[FrameAnalysis], read_end: Callable[[], FloatArray] | None
+) -> Interval:
+    """Returns the interval of these frames, which ends in an `EndKeyframe` if `read_end` is set."""
+    if frames[-1].shot.is_painted:  # the frames before a user keyframe blend into the painting
+        frames = [frame._replace(shot=frame.shot._replace(is_painted=True)) for frame in frames]
+    if read_end is None:
+        return Interval(frames)
+    end = frames[-1]._replace(given_keyframe=read_end())
+    return Interval([*frames[:-1], end], has_end_keyframe=True)

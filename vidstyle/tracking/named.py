@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Collection, Iterable, Iterator
-from itertools import dropwhile, groupby
+from itertools import groupby
 from typing import NamedTuple
 
 import cv2
@@ -38,7 +38,7 @@ class Prompt(NamedTuple):
     """A mask from which the tracker starts anew, so that tracking can resume there exactly."""
 
     frame: int
-    """`Frame.index` of the first frame of a shot, or of a frame that was searched."""
+    """`Frame.index` of a frame that was searched."""
     mask: BoolMask
     """The selection in that frame, of `coarse_size`."""
 
@@ -53,20 +53,31 @@ def track_selection(
     names: Collection[str],
     device: torch.device,
     select: Callable[[Frame], BoolMask] = select_nothing,
-    resume: Prompt | None = None,
+) -> Iterator[_Tracked]:
+    """Yields each frame of a video, which may have cuts, with its mask from `track_shot`."""
+    for shot in split_shots(frames):
+        yield from track_shot(shot.frames, names, device, select)
+
+
+def track_shot(
+    frames: Iterator[Frame],
+    names: Collection[str],
+    device: torch.device,
+    select: Callable[[Frame], BoolMask],
+    resume: BoolMask | None = None,
     on_prompt: Callable[[Prompt], object] = ignore_progress,
     on_frame: Callable[[int], object] = ignore_progress,
 ) -> Iterator[_Tracked]:
-    """Yields each frame of a video, in order, with the mask of all selected objects.
+    """Yields each frame of a shot, in order, with the mask of all selected objects.
 
     The masks are boolean, of `coarse_size`, and empty where no such object is visible. At most two
     seconds of frames are held back, which limits how far a new object is tracked backwards.
 
     Args:
-        frames: all frames of the video, also with `resume`.
+        frames: one or more consecutive frames. Without `names`, the order may be reversed.
         names: the classes to search for, from `config.classes.CLASS_NAMES`. May be empty.
-        select: a function that returns the mask of further objects in the first frame of a shot.
-        resume: a prompt of an earlier call. The frames before the prompt are skipped.
+        select: a function that returns the mask of further objects in the first frame.
+        resume: the `Prompt.mask` of an earlier call. `frames` must begin at the prompt's frame.
         on_prompt: a function that receives each prompt, once all earlier frames have been yielded.
         on_frame: a function that receives the index of each frame that has been tracked forwards.
 
@@ -80,33 +91,24 @@ def track_selection(
             yield frame, tracked
             on_frame(frame.index)
 
-    start = resume.frame if resume else 0
-    for shot in split_shots(frames):
-        later = dropwhile(lambda frame: frame.index < start, shot.frames)
-        if (first := next(later, None)) is None:
-            continue
-        if resume and first.index == start:
-            mask = resume.mask
-        else:
-            mask = select(first)
-            if names:
-                _add_new_objects([(first, mask)], names, device)
-            on_prompt(Prompt(first.index, mask))
-        if not names:  # one tracker for the whole shot remembers an object that is hidden
-            yield first, mask
-            yield from track_forwards(first, mask, later)
-            continue
-        pending = [(first, mask)]
-        for _, second in groupby(later, key=lambda frame: math.ceil(frame.time)):
-            earlier_count = len(pending)
-            searched, mask = pending[-1]
-            prompt = Prompt(searched.index, mask.copy())  # the next search may extend the mask
-            pending += track_forwards(searched, mask, second)
-            _add_new_objects(pending, names, device)
-            yield from pending[:earlier_count]
-            del pending[:earlier_count]
-            on_prompt(prompt)
-        yield from pending
+    first = next(frames)
+    pending = [(first, select(first) if resume is None else resume)]
+    if not names:  # one tracker for the whole shot remembers an object that is hidden
+        yield pending[0]
+        yield from track_forwards(*pending[0], frames)
+        return
+    if resume is None:
+        _add_new_objects(pending, names, device)
+    for _, second in groupby(frames, key=lambda frame: math.ceil(frame.time)):
+        earlier_count = len(pending)
+        searched, mask = pending[-1]
+        prompt = Prompt(searched.index, mask.copy())  # the next search may extend the mask
+        pending += track_forwards(searched, mask, second)
+        _add_new_objects(pending, names, device)
+        yield from pending[:earlier_count]
+        del pending[:earlier_count]
+        on_prompt(prompt)
+    yield from pending
 
 
 def _add_new_objects(pending: list[_Tracked], names: Collection[str], device: torch.device) -> None:
@@ -125,7 +127,8 @@ def _add_new_objects(pending: list[_Tracked], names: Collection[str], device: to
     earlier.reverse()
     backwards = track(frame, new, (earlier_frame for earlier_frame, _ in earlier), device)
     for (_, earlier_mask), (_, tracked) in zip(earlier, backwards, strict=True):
-        if _count_uncovered(tracked, earlier_mask) <= tolerance:  # nothing had appeared yet
+        # The new objects are absent from this frame, or its mask covers them already.
+        if _count_uncovered(tracked, earlier_mask) <= tolerance:
             break
         earlier_mask |= tracked
 

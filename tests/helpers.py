@@ -1,0 +1,69 @@
+"""Small shots, and a fast engine that stylizes them."""
+
+from collections.abc import Iterable
+from fractions import Fraction
+from typing import Any
+
+import numpy as np
+
+from vidstyle.config.settings import Settings
+from vidstyle.engine import Engine
+from vidstyle.temporal.driver import EndKeyframe, StylizedFrame
+from vidstyle.types import Frame, ImageArray
+
+SIZE = 64, 96
+RED = 250, 10, 10
+
+
+def random_blocks(seed: int, size: tuple[int, int] = SIZE, block_size: int = 8) -> Any:
+    """Returns randomly coloured squares, (H, W, 3) uint8."""
+    height, width = size
+    small = (height // block_size + 1, width // block_size + 1, 3)
+    colors = (255 * np.random.default_rng(seed).random(small)).astype(np.uint8)
+    return np.kron(colors, np.ones((block_size, block_size, 1), np.uint8))[:height, :width]
+
+
+STYLE = random_blocks(1, block_size=4)
+PANORAMA = random_blocks(0, (64, 160), 4)
+
+
+def to_frames(images: list[Any]) -> list[Frame]:
+    return [
+        Frame(index, Fraction(index, 24), np.ascontiguousarray(image))
+        for index, image in enumerate(images)
+    ]
+
+
+def panning(count: int, speed: int = 2) -> list[Frame]:
+    """Returns a pan to the right by `speed` pixels per frame."""
+    return to_frames([PANORAMA[:, speed * index : speed * index + 96] for index in range(count)])
+
+
+def make_engine(*styles: ImageArray, **sections: dict[str, Any]) -> Engine:
+    """Returns a fast engine: few steps and shallow layers."""
+    few_steps = {"optimize": {"first_iterations": 3, "iterations": 2}}
+    shallow = {"style": {"layers": ["relu1_1", "relu2_1"]}, "content": {"layers": ["relu2_1"]}}
+    return Engine(styles or [STYLE], Settings.from_mapping(few_steps, shallow, sections))
+
+
+def stack_images(results: Iterable[StylizedFrame]) -> Any:
+    return np.stack([result.image for result in results]).astype(int)
+
+
+def stylize_loop(engine: Engine, frames: list[Frame], **options: Any) -> list[StylizedFrame]:
+    """Stylizes a shot that blends into its first frame, as a job with `temporal.loop` does."""
+    end = EndKeyframe(frames[0], lambda: first.image)
+    results = engine.stylize_shot(frames, end=end, **options)
+    first: StylizedFrame = next(results)
+    return [first, *results]
+
+
+def changing_square(side: int) -> list[np.ndarray]:
+    images = [random_blocks(0, (96, 128), 16) for _ in range(4)]
+    for index, image in enumerate(images):
+        image[:side, :side] = random_blocks(index + 1, (side, side))
+    return images
+
+
+def dissolve(first, second, weights):
+    return to_frames([((1 - w) * first + w * second).astype(np.uint8) for w in weights])

@@ -1,0 +1,49 @@
+"""Small tensors, and an image stylizer that takes few steps."""
+
+import torch
+
+from vidstyle.config.settings import Settings
+from vidstyle.nst.color_transfer import ColorTransfer, ShotColors
+from vidstyle.nst.image_stylizer import ImageStylizer
+from vidstyle.nst.inputs import StyleBlend
+from vidstyle.nst.losses import relative_error
+from vidstyle.nst.skin import FaceTone, SkinDetector
+from vidstyle.nst.style_bank import StyleBank
+from vidstyle.nst.weights import load_vgg
+
+
+def smooth_noise(seed, size=(32, 48), cell_size=8):
+    """Returns bicubically upsampled noise, (1, 3, H, W) in [0, 1]."""
+    generator = torch.Generator().manual_seed(seed)
+    noise = torch.rand((1, 3, size[0] // cell_size, size[1] // cell_size), generator=generator)
+    return torch.nn.functional.interpolate(noise, size, mode="bicubic").clamp(0, 1)
+
+
+CONTENT = smooth_noise(0)
+
+STYLE = smooth_noise(1, (48, 64), cell_size=4)
+
+SINGLE_STYLE = StyleBlend((1.0,))
+
+
+def make_stylizer(*styles, reference_frame=CONTENT, **sections):
+    settings = Settings.from_mapping({"optimize": {"first_iterations": 4}}, sections)
+    bank = StyleBank(styles, settings, load_vgg())
+    return ImageStylizer(bank, settings, ShotColors(styles, settings, reference_frame, FaceTone()))
+
+
+def content_error(network, image, other, layer):
+    """Returns the relative error between the activations of two images."""
+    return float(relative_error(network(image, [layer])[layer], network(other, [layer])[layer]))
+
+
+def transfer_colors(style, frame):
+    """Returns a frame after the colour transfer that is fitted to it, without a known face."""
+    skin = SkinDetector(frame, FaceTone())
+    return ColorTransfer(style, frame, skin).apply(frame, skin)
+
+
+def stripes(size):
+    """Returns black and white vertical stripes, 4 pixels wide."""
+    columns = torch.arange(size) // 4 % 2
+    return columns.float().repeat(1, 3, size, 1)
