@@ -163,6 +163,27 @@ def test_masks_that_are_numbered_unlike_the_frames_are_paired_in_order(numbers, 
     assert not caplog.messages
 
 
+@pytest.mark.parametrize("missing", [[5], [5, 6, 12]])
+def test_masks_with_the_gaps_of_their_frames_are_paired_in_order(missing, tmp_path):
+    numbers = [number for number in range(1, 21) if number not in missing]
+    source = write_bars(tmp_path / "in", {f"{number:04}": number for number in numbers})
+    masks = write_bars(tmp_path / "masks", {f"mask_{number:04}": number for number in numbers})
+    assert not find_unmasked_frames(source, masks)
+
+
+def test_names_of_video_frames_overrule_a_count_that_fits_by_chance(tmp_path):
+    source = make_clip(tmp_path / "in.mkv", [*map(draw_bar, range(20))], **LOSSLESS)
+    masks = write_bars(tmp_path / "masks", {f"frame_{n:06}": n for n in range(3, 13)})
+    assert find_unmasked_frames(source, masks, end="10f") == [0, 1, 2]
+
+
+def test_two_masks_per_frame_are_refused(tmp_path):
+    source = write_bars(tmp_path / "in", {number: number for number in range(4)})
+    masks = write_bars(tmp_path / "masks", {f"{n}_{part}": n for n in range(4) for part in "ab"})
+    with pytest.raises(UsageError, match="has 8 images, which do not fit the frames; give 4 masks"):
+        find_unmasked_frames(source, masks)
+
+
 def test_single_mask_in_a_directory_applies_to_every_frame(tmp_path):
     source = write_bars(tmp_path / "in", dict.fromkeys(range(3), 5))
     assert not find_unmasked_frames(source, write_bars(tmp_path / "masks", {"mask": 5}))

@@ -167,3 +167,20 @@ def test_endless_source_streams_without_the_light(source, fps, monkeypatch):
     stylizer = Stylizer(STYLE, fast_settings(flow={"estimator": "none"}), follow_light=False)
     first = next(stylizer.video(film(), fps=fps))
     assert first[:8].any() == (source != "letterbox")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("leader_frames", [3, 30])
+def test_picture_after_a_black_leader_is_like_the_picture_alone_without_the_light(leader_frames):
+    boxed = np.pad(PHOTO, ((8, 8), (0, 0), (0, 0)))
+    video = stylize([0 * boxed] * leader_frames + [boxed] * 2, follow_light=False)
+    np.testing.assert_array_equal(video[leader_frames:], stylize([boxed] * 2))
+
+
+@pytest.mark.parametrize(("level", "gain", "ringing"), [(0, 1, 5), (16, 0.27, 0)])
+def test_bars_are_found_with_ringing_and_beside_a_dark_scene(level, gain, ringing):
+    image = np.full((94, 96, 3), level, np.uint8)
+    image[14:80] += ringing
+    image[20:74] = gain * (130 + PHOTO // 8)
+    (frame,) = next(split_shots([Frame(0, Fraction(0), image)])).frames
+    assert frame.active_area == (slice(20, 74), slice(0, 96))

@@ -6,7 +6,7 @@ The rules are those of the table under "Masks" in docs/recipes.md.
 from __future__ import annotations
 
 from bisect import bisect_right
-from itertools import pairwise
+from itertools import product
 from typing import NamedTuple
 
 from vidstyle.errors import UsageError
@@ -36,11 +36,15 @@ def pair_masks(masks: Source, source: Source) -> Pairing:
         return _pair_video(masks, source)
     named = find_named_frames(masks.names, source.input_names)
     by_name = {number: position for position, number in enumerate(named) if number is not None}
-    is_named = len(by_name) in (len(named), len(source.input_names))
+    is_unique = len(by_name) == len(named) - named.count(None)
+    is_named = is_unique and len(by_name) in (len(named), len(source.input_names))
     if masks.info.frames == 1 and not is_named:
         return Pairing([0] * source.info.frames)
-    # The frames of a video have only made-up names, which a count that fits overrules.
-    by_count = None if is_named and source.info.kind != "video" else _pair_by_count(masks, source)
+    # Other programs number a video's frames from 1, and vidstyle renumbers them under `--fps`.
+    is_renumbered = source.info.kind == "video" and (
+        named[0] in (0, 1) or masks.names == source.names
+    )
+    by_count = _pair_by_count(masks, source) if is_renumbered or not is_named else None
     if not (by_count or is_named):
         counts = " or ".join(map(str, sorted(_list_layouts(source))))
         raise UsageError(
@@ -74,19 +78,17 @@ def _pair_video(masks: Source, source: Source) -> Pairing:
 def _pair_by_count(masks: Source, source: Source) -> Pairing | None:
     """Pairs an image sequence whose count fits the input, or returns None.
 
-    The count includes the gaps in the numbers of the file names. One mask may be left over.
+    The count is tried with the gaps in the numbers of the file names, and then without the gaps.
+    One mask may be left over.
     """
-    numbers = parse_numbers(masks.names)
-    if len({later - number for number, later in pairwise(numbers)}) <= 1:  # no gaps
-        numbers = [*range(masks.info.frames)]
-    positions = {number - numbers[0]: position for position, number in enumerate(numbers)}
-    count = max(positions) + 1
+    in_order = range(masks.info.frames)
     layouts = _list_layouts(source)
-    slots = layouts.get(count) or layouts.get(count - 1)
-    if slots is None:
-        return None
-    doubt = "" if count in layouts else "has one mask too many; leaving out the last"
-    return Pairing([*map(positions.get, slots)], doubt)
+    for spare, numbers in product((0, 1), (parse_numbers(masks.names) or in_order, in_order)):
+        if slots := layouts.get(numbers[-1] + 1 - numbers[0] - spare):
+            positions = {number - numbers[0]: position for position, number in enumerate(numbers)}
+            doubt = "has one mask too many; leaving out the last" if spare else ""
+            return Pairing([*map(positions.get, slots)], doubt)
+    return None
 
 
 def _list_layouts(source: Source) -> dict[int, list[int]]:

@@ -19,7 +19,10 @@ STABLE_BAR_FRAMES = 32
 _LINE_SAMPLES = 128
 """Fewest pixels of a long row or column from which the line's levels are measured."""
 _MAX_BAR_RANGE_LEVELS = 2
-"""Largest difference between the median levels of two lines of the bars, in 8-bit levels."""
+"""Largest difference between the median levels of two lines of the bars, in 8-bit levels, apart
+from ringing."""
+_MAX_RINGING_FRACTION = 1 / 16
+"""Fraction of the scene's level at the edge of the bars that compression can add to the bars."""
 _MIN_EDGE_RATIO = 2
 """Factor by which the scene at the edge of the bars is brighter than bars that are dark grey."""
 _MIN_ACTIVE_FRACTION = 1 / 8
@@ -91,10 +94,11 @@ def _find_active_lines(levels: ImageUint8) -> slice:
     is_scene = medians > max(MAX_BLACK_LEVEL, _MIN_EDGE_RATIO * int(medians[0]))
     thickness = int(np.argmax(is_scene))
     inside = thickness - _BLEED_PX
+    ringing = _MAX_RINGING_FRACTION * medians[thickness : thickness + _BLEED_PX + 1].max()
     are_bars = (
         inside > 0
         and count - 2 * thickness >= _MIN_ACTIVE_PX
-        and np.ptp(medians[:inside]) <= _MAX_BAR_RANGE_LEVELS
+        and np.ptp(medians[:inside]) <= _MAX_BAR_RANGE_LEVELS + ringing
         and darker_peaks[:inside].max() <= MAX_BLACK_LEVEL
         and quartiles[inside - 1] <= MAX_BLACK_LEVEL  # a round object on black has no sharp edge
     )

@@ -12,10 +12,10 @@ import numpy as np
 from vidstyle.config.settings import FLOW_ESTIMATORS, Settings
 from vidstyle.progress import timed
 from vidstyle.shots.bars import STABLE_BAR_FRAMES
-from vidstyle.shots.black import MAX_BLACK_LEVEL
+from vidstyle.shots.black import MAX_BLACK_LEVEL, is_black
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.light import MIN_MEASURED_HIGHLIGHT, estimate_light, measure_frames
-from vidstyle.types import WHOLE_IMAGE, FloatArray, Frame, Region
+from vidstyle.types import WHOLE_IMAGE, FloatArray, Frame, Region, Shot
 
 MAX_HELD_FRAMES = 180
 """Most frames of a shot's start that are held in memory, whatever the frame rate."""
@@ -95,6 +95,22 @@ def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
     reference = start + _choose_reference(statistics["contrast"][start:], fps)
     area = areas[: reference + STABLE_BAR_FRAMES][-1]  # a fade-in reveals the bars late
     return ShotScan(first.index, first.index + reference, area, light, opacity)
+
+
+def find_shots(frames: Iterable[Frame], settings: Settings) -> Iterator[Shot]:
+    """Splits a video into the shots to scan, by `split_shots`.
+
+    Without `method.follow_light`, a black leader is a shot by itself. The leader could otherwise
+    outlast the scan, and the colours of the whole shot would be fitted to black.
+    """
+
+    def end_leader(frames: Iterable[Frame]) -> Iterator[Frame]:
+        has_begun = False
+        for frame in frames:
+            has_begun = has_begun or not is_black(frame.rgb)
+            yield replace(frame, section=frame.section + has_begun)
+
+    return split_shots(frames if settings.method.follow_light else end_leader(frames))
 
 
 def scan_uncut(frames: Iterable[Frame], settings: Settings) -> ShotScan:
