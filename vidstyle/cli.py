@@ -55,14 +55,13 @@ _SHORT_HELP_FLAGS = (
     "--style-scale",
     "--style-weight",
     "--content-weight",
+    "--select",
     "--start",
     "--end",
 )
 """Flags of the settings that `--help` lists. `--help-all` lists every setting."""
 _PREVIEW_PRESETS = "balanced,bold,broad-strokes,mosaic,own-colors"
 """The presets that `--preview` compares, unless `--preset` lists others."""
-_INTERRUPTED_MESSAGE = "Interrupted. To resume, run the same command without --fresh."
-"""Message that is printed after Ctrl-C or SIGTERM."""
 
 
 def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
@@ -139,6 +138,9 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
         UsageError: a flag is unknown, INPUT is missing, or a flag with several values has
             consumed INPUT or STYLE.
     """
+    for word in argv[:1]:
+        if not os.path.exists(word) and difflib.get_close_matches(word, ["studio"], cutoff=0.8):
+            raise UsageError(f"{word}: no such file or command; did you mean vidstyle studio?")
     parser = build_parser()
     arguments, unknown = parser.parse_known_intermixed_args(expand_bare_flags(argv))
     if unknown:
@@ -184,8 +186,10 @@ class _Terminated(KeyboardInterrupt):
 
 
 @contextmanager
-def _interrupt_on_signals() -> Iterator[None]:
+def _interrupt_on_signals(message: str) -> Iterator[None]:
     """Raises KeyboardInterrupt on the first Ctrl-C or SIGTERM, and exits at once on the second.
+
+    `message` is printed before that exit.
 
     A second exception would break the cleanup, whereas a workspace survives a kill. Without a
     handler, process 1 of a container ignores SIGTERM.
@@ -195,7 +199,7 @@ def _interrupt_on_signals() -> Iterator[None]:
     def interrupt(number: int, _: object) -> None:
         nonlocal is_interrupted
         if is_interrupted:
-            line = ("\n" if os.isatty(2) else "") + _INTERRUPTED_MESSAGE + "\n"
+            line = ("\n" if os.isatty(2) else "") + message + "\n"
             os.write(2, line.encode())  # `sys.stderr` is not reentrant
             os._exit(128 + number)
         is_interrupted = True
@@ -212,7 +216,6 @@ def _interrupt_on_signals() -> Iterator[None]:
             signal.signal(number, handler)
 
 
-@_interrupt_on_signals()
 def main(argv: Sequence[str] | None = None) -> int:
     """Runs the `vidstyle` command, and prints an expected error as one line on stderr.
 
@@ -224,6 +227,14 @@ def main(argv: Sequence[str] | None = None) -> int:
         or 143 after SIGTERM.
     """
     argv = sys.argv[1:] if argv is None else list(argv)
+    without_fresh = " without --fresh" if "--fresh" in argv else ""
+    interrupted_message = f"Interrupted. To resume, run the same command{without_fresh}."
+    with _interrupt_on_signals(interrupted_message):
+        return _run_command(argv, interrupted_message)
+
+
+def _run_command(argv: list[str], interrupted_message: str) -> int:
+    """Runs a command line, and returns the exit code of `main`."""
     configure_runtime()
     if not argv or "--help-all" in argv:
         build_parser(full_help=bool(argv)).print_help()
@@ -244,7 +255,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     except KeyboardInterrupt as interrupt:
         if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
             signal.signal(signal.SIGINT, lambda *_: None)  # or the message could appear twice
-        print_message(_INTERRUPTED_MESSAGE)
+        print_message(interrupted_message)
         return 128 + (signal.SIGTERM if isinstance(interrupt, _Terminated) else signal.SIGINT)
     except VidstyleError as error:
         print_message(f"error: {error}")

@@ -1,4 +1,4 @@
-"""Terminal output: the progress bar and log messages."""
+"""The progress of a job as a bar and a line of text, and log messages in the terminal."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import logging
 import math
 import sys
 import time
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -13,11 +14,22 @@ from tqdm.auto import tqdm
 
 from vidstyle.progress import Progress, Step
 
-_LATER_FRAME_COST = 0.02
-"""Average time to stylize a later frame of a shot, as a fraction of the first frame's time."""
-_MIN_COST_FOR_ESTIMATE = 0.2
-"""Completed work before the remaining time is shown, as a fraction of the first frame's cost.
-Any earlier, the elapsed time is mostly model loading."""
+_GUESSED_FIRST_FRAME_SECONDS = 20
+"""Time that the bar allows for the first frame until that time can be measured. Guesses set only
+the pace of the bar, and are never shown."""
+_GUESSED_LATER_FRAME_COST = 0.04
+"""Time that the bar allows for each later frame until that time can be measured, as a fraction of
+the first frame's time."""
+_GUESSED_FRAMES = 100
+"""Number of frames that the bar assumes until the job's length is known."""
+_MIN_MEASURED_FRACTION = 0.2
+"""Fraction of the first frame's optimiser steps from which the time of the others is estimated."""
+_MIN_MEASURED_FRAMES = 4
+"""Number of frames of a stage from which the time of the stage's other frames is estimated."""
+_MIN_MEASURED_SECONDS = 2
+"""Time for which a stage must have run until the stage's remaining time is estimated."""
+_FINISHING_SECONDS = 1.0
+"""Time that is allowed for the end of a job, in which the last chunk is encoded and joined."""
 _LINE_INTERVAL_SECONDS = 30
 """Seconds between two plain progress lines, which replace the bar if stderr is redirected."""
 
@@ -30,11 +42,6 @@ def format_duration(seconds: float) -> str:
     if minutes < 60:
         return f"{minutes} min"
     return f"{minutes // 60} h {minutes % 60} min"
-
-
-def video_cost(frames: float) -> float:
-    """Estimates the time to stylize a video's first `frames` frames, with the first frame as 1."""
-    return min(frames, 1) + _LATER_FRAME_COST * max(frames - 1, 0)
 
 
 def print_message(text: str) -> None:
@@ -79,7 +86,147 @@ def _can_redraw() -> bool:
     return sys.stderr.isatty() or type(sys.stderr).__module__.startswith("ipykernel")
 
 
-class ProgressBar(Progress):
+@dataclass
+class _Pace:
+    """Measures the time per frame of one kind of work."""
+
+    position: int = 0
+    """Number of frames that the work has reached."""
+    frames: int = 0
+    """Number of frames that have been measured."""
+    seconds: float = 0.0
+    """Time that the measured frames have taken."""
+
+    def advance(self, position: int, seconds: float) -> None:
+        """Records that the work has taken `seconds` more, and has reached `position`."""
+        self.frames += max(position - self.position, 0)
+        self.seconds += seconds
+        self.position = max(position, self.position)
+
+    def seconds_until(self, position: int) -> float:
+        """Estimates the time until the work reaches `position`."""
+        return max(position - self.position, 0) * self.seconds / max(self.frames, 1)
+
+
+class ProgressMeter(Progress):
+    """Turns the events of a job into one `fraction` for all stages, and a line of `text`.
+
+    The fraction moves with the clock, at the pace that would reach 1 when the job is expected to
+    end. A new estimate changes only that pace, so the fraction neither jumps nor falls. The text
+    names a remaining time only if that time is measured. Subclasses display both in `show`.
+    """
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        """Returns to the state before a job."""
+        self.text = "starting"
+        self._motion = 0.0, time.monotonic(), math.inf  # a fraction, its time, the seconds left
+        self._source_name, self._total = "", _GUESSED_FRAMES
+        self._stage_name, self._stage, self._stage_time = "", _Pace(), 0.0
+        self._first_frame_seconds: float = _GUESSED_FIRST_FRAME_SECONDS
+        self._first_frame_fraction = 0.0
+        self._first_step_time: float | None = None
+        self._frame_time: float | None = None
+        # A keyframe is optimised ahead of its interval, and takes as long as many other frames.
+        self._frames, self._keyframes, self._optimized_count = _Pace(), _Pace(), 0
+
+    @property
+    def fraction(self) -> float:
+        """The completed fraction of the job at this moment, in [0, 1]."""
+        fraction, since, remaining = self._motion
+        elapsed = time.monotonic() - since
+        return fraction + (1 - fraction) * elapsed / (elapsed + remaining)
+
+    def show(self) -> None:
+        """Called after every event, to display `fraction` and `text`."""
+
+    def start(self, source: Path, total: int, done: int) -> None:
+        """Begins to count the stylized frames."""
+        self._source_name, self._total = source.name, total
+        self._frames = _Pace(done)
+        if done:
+            print_message(f"Resuming: {done} of {total} frames are already stylized.")
+        self._update(self._describe_stylization(), min_fraction=done / total)
+
+    def step(self, step: Step) -> None:
+        """Measures the first frame by its steps, and notes how far the keyframes have got."""
+        self._optimized_count = max(self._optimized_count, step.frame + 1)
+        if self._first_step_time is None:  # the time before has gone into loading the network
+            self._first_step_time = time.monotonic()
+        elif self._frame_time is None and step.fraction >= _MIN_MEASURED_FRACTION:
+            self._first_frame_fraction = step.fraction
+            self._first_frame_seconds = (time.monotonic() - self._first_step_time) / step.fraction
+        self._update(self._describe_stylization())
+
+    def frame(self, index: int, file: Path) -> None:
+        """Counts a stylized frame, and the time since the frame before."""
+        now, done = time.monotonic(), self._frames.position + 1
+        if self._frame_time is None:  # the first frame's time says little about the other frames
+            self._frames, self._keyframes = _Pace(done), _Pace(done)
+            self._first_frame_fraction = 1
+        else:
+            seconds = now - self._frame_time
+            has_keyframe = self._optimized_count > self._keyframes.position
+            self._keyframes.advance(max(self._optimized_count, done), seconds * has_keyframe)
+            self._frames.advance(done, seconds * (not has_keyframe))
+        self._frame_time, self._stage_name = now, ""
+        self._update(self._describe_stylization())
+
+    def stage(self, name: str, fraction: float = 0.0) -> None:
+        """Shows the text `name`, and raises the job's fraction to at least `fraction`."""
+        self._update(name, min_fraction=fraction)
+
+    def stage_frames(self, name: str, done: int, total: int) -> None:
+        """Shows the frames of a stage, and the stage's remaining time once that is measured."""
+        now = time.monotonic()
+        if name != self._stage_name:
+            self._stage_name, self._stage = name, _Pace(done)
+        stage = self._stage
+        # The time before the first frame has gone into loading a model, or into seeking.
+        stage.advance(done, now - self._stage_time if stage.frames else 0)
+        self._total, self._stage_time = total, now
+        text, seconds = f"{name}: {done} of {total} frames", stage.seconds_until(total)
+        if stage.frames >= _MIN_MEASURED_FRAMES and stage.seconds >= _MIN_MEASURED_SECONDS:
+            text += f", about {format_duration(seconds)} of {name} left"
+        guess = _GUESSED_LATER_FRAME_COST * _GUESSED_FIRST_FRAME_SECONDS * (total - done)
+        self._update(text, seconds if stage.seconds else guess)
+
+    def close(self) -> None:
+        """Prepares for the next job."""
+        self.reset()
+
+    def estimate_stylization(self) -> float:
+        """Returns the seconds that stylization still needs, guessed if they are not measured."""
+        if self._frames.frames >= _MIN_MEASURED_FRAMES and self._frame_time is not None:
+            seconds = sum(
+                pace.seconds_until(self._total) for pace in (self._frames, self._keyframes)
+            )
+            return max(seconds - (time.monotonic() - self._frame_time), 0)
+        later_frames = self._total - max(self._frames.position, 1)
+        cost = 1 - self._first_frame_fraction + _GUESSED_LATER_FRAME_COST * later_frames
+        return cost * self._first_frame_seconds
+
+    def _describe_stylization(self) -> str:
+        """Returns the text during stylization, with the remaining time if that is measured."""
+        if self._total == 1:
+            text, is_measured = f"stylizing {self._source_name}", self._first_frame_fraction > 0
+        else:
+            text = f"{self._source_name}: {self._frames.position} of {self._total} frames"
+            is_measured = self._frames.frames >= _MIN_MEASURED_FRAMES
+        seconds = self.estimate_stylization() + _FINISHING_SECONDS
+        return f"{text}, about {format_duration(seconds)} left" if is_measured else text
+
+    def _update(self, text: str, stage_seconds: float = 0.0, min_fraction: float = 0.0) -> None:
+        """Sets the text and the pace of the fraction, given the time left in the current stage."""
+        remaining = stage_seconds + self.estimate_stylization() + _FINISHING_SECONDS
+        self._motion = max(self.fraction, min_fraction), time.monotonic(), remaining
+        self.text = text
+        self.show()
+
+
+class ProgressBar(ProgressMeter):
     """Shows a job's progress and its estimated remaining time, in a terminal or a notebook.
 
     Example: `vidstyle.stylize(..., progress=vidstyle.ProgressBar())`.
@@ -88,58 +235,20 @@ class ProgressBar(Progress):
     """
 
     def __init__(self) -> None:
-        self.stylized_fraction = 0.0
-        """Completed fraction of the stylization, in [0, 1], without stages such as encoding."""
+        super().__init__()
         self._last_line_time = -math.inf
         self._bar: tqdm[Any] | None = None
-        self._source_name = ""
-        self._total_frames = 1
-        self._done_frames = 0
-        self._position = 0.0
-        self._second_frame_time: float | None = None
-        self._resumed_cost = 0.0
-        self._start_time = time.monotonic()
 
-    def start(self, source: Path, total: int, done: int) -> None:
-        """Resets the bar and the time estimate."""
-        self._source_name = source.name
-        self._total_frames = total
-        self._done_frames = done
-        self._position = 0.0
-        self._second_frame_time = None
-        self._resumed_cost = video_cost(done)
-        self._start_time = time.monotonic()
-        if done:
-            print_message(f"Resuming: {done} of {total} frames are already stylized.")
-        self._show_stylization(done)
-
-    def step(self, step: Step) -> None:
-        """Advances the bar by the completed fraction of the frame that is being optimised.
-
-        A keyframe that is stylized ahead of its turn counts as the next unfinished frame.
-        """
-        self._show_stylization(min(step.frame, self._done_frames) + step.fraction)
-
-    def frame(self, index: int, file: Path) -> None:
-        """Advances the bar to the next frame."""
-        self._done_frames += 1
-        if self._done_frames == 2:
-            self._second_frame_time = time.monotonic()
-        self._show_stylization(self._done_frames)
-
-    def stage(self, name: str, fraction: float = 0.0) -> None:
-        """Redraws the bar with the label `name` and the completed `fraction`, in [0, 1].
-
-        Every update goes through this method, including the updates during stylization.
-        """
+    def show(self) -> None:
+        """Redraws the bar."""
         if not _can_redraw():
             if time.monotonic() - self._last_line_time >= _LINE_INTERVAL_SECONDS:
                 self._last_line_time = time.monotonic()
-                print_message(f"{fraction:4.0%} {name}")
+                print_message(f"{self.fraction:4.0%} {self.text}")
             return
         if self._bar is None:
             self._bar = tqdm(
-                desc=name,
+                desc=self.text,
                 total=1,
                 leave=False,
                 dynamic_ncols=True,
@@ -148,37 +257,12 @@ class ProgressBar(Progress):
                 mininterval=0,
                 miniters=0,
             )
-        self._bar.set_description_str(name, refresh=False)
-        self._bar.update(fraction - self._bar.n)
+        self._bar.set_description_str(self.text, refresh=False)
+        self._bar.update(self.fraction - self._bar.n)
 
     def close(self) -> None:
         """Removes the bar."""
+        super().close()
         if self._bar is not None:
             self._bar.close()
             self._bar = None
-
-    def _show_stylization(self, position: float) -> None:
-        """Shows how many frames are done, and the remaining time.
-
-        `position` is a fractional number of frames. Keyframes are stylized ahead of the saved
-        frames, so `position` can decrease between calls; the bar never moves back.
-        """
-        self._position = max(self._position, position)
-        if self._total_frames == 1:
-            text = f"stylizing {self._source_name}"
-        else:
-            text = f"{self._source_name}: {int(self._position)} of {self._total_frames} frames"
-        done_cost = video_cost(self._position)
-        total_cost = video_cost(self._total_frames)
-        cost_of_this_run = done_cost - self._resumed_cost
-        if cost_of_this_run > _MIN_COST_FOR_ESTIMATE:
-            elapsed = time.monotonic() - self._start_time
-            remaining = elapsed / cost_of_this_run * (total_cost - done_cost)
-            if self._second_frame_time is not None and self._position >= 3:
-                # Later frames cost more than assumed if each is a keyframe, or after many cuts.
-                # The rate omits the second frame, whose time includes the next keyframe.
-                rate = (time.monotonic() - self._second_frame_time) / (self._position - 2)
-                remaining = max(remaining, rate * (self._total_frames - self._position))
-            text += f", about {format_duration(remaining)} left"
-        self.stylized_fraction = done_cost / total_cost
-        self.stage(text, self.stylized_fraction)

@@ -76,6 +76,10 @@ class Progress:
         `fraction` is the completed fraction of the stage, in [0, 1].
         """
 
+    def stage_frames(self, name: str, done: int, total: int) -> None:
+        """Called during a stage that works frame by frame, such as "tracking". Calls `stage`."""
+        self.stage(name, done / total)
+
     def close(self) -> None:
         """Called when the job has ended or failed."""
 

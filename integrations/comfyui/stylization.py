@@ -66,21 +66,21 @@ class NodeProgress(vidstyle.ProgressBar):
         super().__init__()
         self._callback = callback
 
-    def stage(self, name: str, fraction: float = 0.0) -> None:
-        """Calls back in every stage, so that ComfyUI can cancel at any time."""
-        super().stage(name, fraction)
-        self._callback(self.stylized_fraction, None)
+    def show(self) -> None:
+        """Calls back after every event, so that ComfyUI can cancel at any time."""
+        super().show()
+        self._callback(self.fraction, None)
 
     def step(self, step: Step) -> None:
         """Forwards the intermediate image, unless only a tile is being optimised."""
         super().step(step)
         if step.image:
-            self._callback(self.stylized_fraction, to_tensor(step.image()))
+            self._callback(self.fraction, to_tensor(step.image()))
 
     def frame(self, index: int, file: Path) -> None:
         """Forwards the completed frame."""
         super().frame(index, file)
-        self._callback(self.stylized_fraction, to_tensor(read_image(file)))
+        self._callback(self.fraction, to_tensor(read_image(file)))
 
 
 @contextmanager

@@ -164,8 +164,8 @@ def test_mask_video_supports_random_access(
     caplog.set_level("WARNING", "vidstyle")  # an earlier test may have run the command with -q
     discs = [SCENE.on_disc(4 * t) for t in range(4)]
     (tmp_path / "masks").mkdir()
-    for t, disc in enumerate(discs):
-        write_mask(tmp_path / "masks" / f"{t}.png", disc)
+    for t in range(100):
+        write_mask(tmp_path / "masks" / f"{t}.png", discs[min(t, 3)])
     images = [np.repeat(disc[..., None], 3, axis=2).astype(np.uint8) * 255 for disc in discs]
     video, half_rate = (
         make_clip(tmp_path / "masks.mp4", images, rate=24),
@@ -176,13 +176,15 @@ def test_mask_video_supports_random_access(
         ((masks_at(schedule, frame(t))[0] > 0.5) == discs[t // 2 * 2]).mean() > 0.99
         for t in range(4)
     ] == [True] * 4
-    warnings = {
-        video: "ends 96 frames before the input",
-        tmp_path / "masks": "has 4 images, but the input has 100 frames",
-    }
-    for path, warning in warnings.items():
+    Job(
+        make_blank_clip(SIZE),
+        (),
+        Path("out"),
+        Settings.from_mapping({"mask": {"paths": [str(video)]}}),
+    ).check_inputs()
+    assert "ends 96 frames before the input" in caplog.messages[-1]
+    for path in video, tmp_path / "masks":
         schedule = make_schedule(1, mask={"paths": [str(path)]})
-        assert warning in caplog.messages[-1]
         for t in (0, 1, 1, 3, 2, 5):
             assert ((masks_at(schedule, frame(t))[0] > 0.5) == discs[min(t, 3)]).mean() > 0.99, (
                 path.name,
@@ -233,7 +235,7 @@ def test_label_map_selects_all_labels(kind: str, tmp_path: Path) -> None:
 
 
 def test_start_of_a_fade_is_not_a_label_map(tmp_path: Path) -> None:
-    for level in (1, 255):
-        Image.fromarray(level * np.eye(*SIZE, dtype=np.uint8)).save(tmp_path / f"{level}.png")
+    for t, level in enumerate([1] + [255] * 99):
+        Image.fromarray(level * np.eye(*SIZE, dtype=np.uint8)).save(tmp_path / f"{t}.png")
     schedule = make_schedule(1, mask={"paths": [str(tmp_path)]}, run={"end": "1f"})
     assert masks_at(schedule, frame(0)).max() < 0.01

@@ -90,7 +90,9 @@ def test_help_is_short_and_help_all_has_every_setting(capsys, monkeypatch):
     monkeypatch.setenv("COLUMNS", "100")
     with pytest.raises(SystemExit):
         cli.main(["--help"])
-    assert len(capsys.readouterr().out.splitlines()) <= 40
+    text = capsys.readouterr().out
+    assert len(text.splitlines()) <= 40
+    assert "--select" in text
     cli.main(["--help-all"])
     text = capsys.readouterr().out
     assert all(info.flag in text for info in flag_table())
@@ -237,10 +239,21 @@ def test_verbose_logs_device_model_shots_and_stage_times(files, capsys):
     assert "info: " not in capsys.readouterr().err
 
 
-def test_interrupted_job_explains_how_to_resume(files, capsys, monkeypatch):
+@pytest.mark.parametrize(("flags", "advice"), [([], ""), (["--fresh"], " without --fresh")])
+def test_interrupted_job_explains_how_to_resume(flags, advice, files, capsys, monkeypatch):
     def interrupt(*_, **__):
         raise KeyboardInterrupt
 
     monkeypatch.setattr("vidstyle.pipeline.run.stylize", interrupt)
-    assert cli.main(["clip.mp4", "style.jpg", "-o", "a.mp4"]) == 130
-    assert "To resume, run the same command" in capsys.readouterr().err
+    assert cli.main(["clip.mp4", "style.jpg", "-o", "a.mp4", *flags]) == 130
+    assert f"To resume, run the same command{advice}." in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("word", "suggests"),
+    [("studoi", True), ("Studio", True), ("studio.mp4", False), ("studios", False)],
+)
+def test_misspelt_studio_is_suggested(word, suggests, files, capsys):
+    Path("studios").mkdir()
+    assert cli.main([word, "clip.mp4"]) == 2
+    assert ("did you mean vidstyle studio?" in capsys.readouterr().err) == suggests

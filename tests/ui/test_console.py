@@ -1,9 +1,11 @@
 """Tests of the progress bar and of log output."""
 
 import logging
+import re
 from pathlib import Path
 from types import SimpleNamespace
 
+import numpy as np
 import pytest
 
 from vidstyle import console
@@ -45,67 +47,115 @@ def clock(monkeypatch):
     return clock
 
 
-def test_remaining_time_is_extrapolated_from_the_first_frame(terminal, capsys, clock):
-    bar = console.ProgressBar()
-    bar.start(Path("clip.mp4"), 101, 0)
-    clock.now = 30.0
-    bar.step(Step(0, 0.5, None))  # 60 s for this frame, and a fraction of that for each later one
-    remaining = console.format_duration(30 + 100 * 60 * console._LATER_FRAME_COST)
-    assert f"0 of 101 frames, about {remaining} left" in capsys.readouterr().err
+class Recording(console.ProgressMeter):
+    """Plays the events of a job on a fake clock, and records what the meter shows."""
+
+    def __init__(self, clock):
+        super().__init__()
+        self.clock = clock
+        self.shown = []
+
+    def show(self):
+        self.shown.append((self.clock.now, self.fraction, self.text))
+
+    def after(self, seconds, event, *arguments):
+        self.clock.now += seconds
+        event(*arguments)
+
+    def play(self, count, keyframe_seconds, frame_seconds, tracking_seconds=0):
+        """Loading takes 10 s, and the first frame 25 s. Each interval has up to 24 frames."""
+        self.stage("starting")
+        for index in range(count if tracking_seconds else 0):
+            seconds = tracking_seconds + 15 * (index == 1)  # the models are loaded
+            self.after(seconds, self.stage_frames, "tracking", index, count)
+        self.after(3, self.start, Path("clip.mp4"), count, 0)
+        for index in range(count):
+            self.after(0.01, self.stage_frames, "scanning", index, count)
+        self.clock.now += 7
+        for step in range(1, 26):
+            self.after(1, self.step, Step(0, step / 25, None))
+        self.frame(0, Path("0.png"))
+        for index in range(1, count):
+            if index % 24 == 1 and keyframe_seconds:
+                self.after(keyframe_seconds, self.step, Step(min(index + 23, count - 1), 1, None))
+            self.after(frame_seconds, self.step, Step(index, 1, None))
+            self.frame(index, Path(f"{index}.png"))
+        for index in range(count):
+            self.after(1 / count, self.stage_frames, "encoding", index, count)
+        self.stage("joining the chunks")
+        return self.shown
 
 
-@pytest.mark.parametrize(("keyframe_seconds", "frame_seconds"), [(8, 0.3), (0, 10)])
-def test_remaining_time_is_right_soon_after_the_first_frame(
-    terminal, clock, monkeypatch, keyframe_seconds, frame_seconds
-):
-    """The second frame waits for the keyframe of its interval, unless there are no keyframes."""
-    estimates = []
-    monkeypatch.setattr(console, "format_duration", estimates.append)
-    durations = [25] + 4 * ([keyframe_seconds + frame_seconds] + 23 * [frame_seconds])
-    bar = console.ProgressBar()
-    bar.start(Path("clip.mp4"), len(durations), 0)
-    for index in range(4):
-        clock.now += durations[index]
-        bar.frame(index, Path(f"{index}.png"))
-    bar.close()
-    assert 1 / 1.5 < estimates[-1] / sum(durations[4:]) < 1.5
+JOBS = [(25, 8, 0.3), (97, 8, 0.3), (97, 0, 10), (961, 8, 1), (49, 8, 0.3, 2)]
+"""The arguments of `Recording.play`."""
 
 
-def test_bar_advances_while_a_keyframe_is_optimized_and_never_goes_back(terminal, capsys):
-    bar = console.ProgressBar()
-    bar.start(Path("clip.mp4"), 101, 0)
-    bar.step(Step(0, 1.0, None))
-    bar.frame(0, Path("0.png"))
-    bar.step(Step(20, 0.5, None))
-    bar.step(Step(1, 0.1, None))
-    bar.close()
-    assert bar.stylized_fraction == console.video_cost(1.5) / console.video_cost(101)
+@pytest.mark.parametrize("job", JOBS, ids=str)
+def test_one_bar_moves_from_the_start_to_the_end_without_a_jump(job, clock):
+    times, fractions, _ = zip(*Recording(clock).play(*job), strict=True)
+    assert np.diff(fractions).min() >= 0
+    assert fractions[np.searchsorted(times, 3)] > 0.01
+    assert (np.diff(fractions) <= np.diff(times) * max(0.012, 3 / times[-1])).all()
+    # Without keyframes, the later frames take ten times as long as the bar has guessed.
+    assert np.abs(fractions - np.divide(times, times[-1])).max() < (0.25 if job[1] else 0.5)
+    assert fractions[-1] > 0.95
+
+
+@pytest.mark.parametrize("job", JOBS, ids=str)
+def test_time_is_shown_only_once_it_is_about_right(job, clock, monkeypatch):
+    monkeypatch.setattr(console, "format_duration", lambda seconds: f"{seconds:.1f}")
+    shown = Recording(clock).play(*job)
+    counts = []
+    for now, _, text in shown:
+        if match := re.fullmatch(r"clip.mp4: (\d+) of .* about (.*) left", text):
+            counts.append(int(match[1]))
+            assert float(match[2]) == pytest.approx(shown[-1][0] - now, rel=0.25, abs=2)
+    assert counts[0] == 5
+
+
+def test_tracking_shows_its_frames_and_its_own_time(clock):
+    texts = [text for *_, text in Recording(clock).play(49, 8, 0.3, tracking_seconds=2)]
+    assert "tracking: 3 of 49 frames" in texts
+    assert "tracking: 20 of 49 frames, about 55 s of tracking left" in texts
+
+
+def test_bar_moves_between_events_and_starts_anew_for_the_next_job(clock):
+    meter = console.ProgressMeter()
+    meter.stage("starting")
+    clock.now = 2.0
+    assert 0 < meter.fraction < 0.1
+    meter.close()
+    assert meter.fraction == 0
 
 
 def test_remaining_time_of_a_resumed_job_ignores_earlier_frames(terminal, capsys, clock):
     bar = console.ProgressBar()
     bar.start(Path("clip.mp4"), 100, 60)
     assert "Resuming: 60 of 100 frames are already stylized." in capsys.readouterr().err
-    clock.now = 20.0
+    assert bar.fraction == 0.6
     for index in range(60, 70):
+        clock.now += 2
         bar.frame(index, Path(f"{index}.png"))
-    assert "70 of 100 frames, about 60 s left" in capsys.readouterr().err
+    assert "70 of 100 frames, about 61 s left" in capsys.readouterr().err
 
 
 def test_single_image_shows_progress_and_remaining_time(terminal, capsys, clock):
     bar = console.ProgressBar()
     bar.start(Path("photo.jpg"), 1, 0)
-    clock.now = 10.0
+    clock.now = 5.0
+    bar.step(Step(0, 0.01, None))
+    assert "left" not in capsys.readouterr().err
+    clock.now = 15.0
     bar.step(Step(0, 0.5, None))
     output = capsys.readouterr().err
-    assert "50%" in output
-    assert "stylizing photo.jpg, about 10 s left" in output
+    assert 0.3 < bar.fraction < 0.6
+    assert "stylizing photo.jpg, about 11 s left" in output
 
 
 def test_redirected_progress_is_plain_lines_at_intervals(capsys, clock):
     bar = console.ProgressBar()
     for clock.now in (0, 10, 30, 40):
-        bar.stage("encoding", clock.now / 100)
+        bar.stage("encoding", clock.now / 40)
     console.print_message("warning: late")
     bar.close()
-    assert capsys.readouterr().err == "  0% encoding\n 30% encoding\nwarning: late\n"
+    assert capsys.readouterr().err == "  0% encoding\n 75% encoding\nwarning: late\n"

@@ -80,7 +80,7 @@ def test_sigterm_handler_survives_the_start_of_ray(monkeypatch):
         return nullcontext()
 
     monkeypatch.setitem(sys.modules, "ray", SimpleNamespace(is_initialized=bool, init=init))
-    with cli._interrupt_on_signals(), _connect_ray(), pytest.raises(KeyboardInterrupt):
+    with cli._interrupt_on_signals(""), _connect_ray(), pytest.raises(KeyboardInterrupt):
         signal.raise_signal(signal.SIGTERM)
 
 

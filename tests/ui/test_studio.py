@@ -31,6 +31,7 @@ from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
 from vidstyle.studio.state import Studio
 from vidstyle.studio.tasks import FramePreview, VideoJob
 from vidstyle.studio.view import draw_selection, render
+from vidstyle.tracking import named
 
 pytestmark = pytest.mark.slow
 
@@ -79,7 +80,7 @@ def wait_until(condition, seconds=120):
 
 def wait_for_preview(studio):
     def is_tracking_other_frames():
-        return studio.preview.result and studio.preview.status[0].startswith("tracking")
+        return studio.preview.result and studio.preview.text.startswith("tracking")
 
     wait_until(lambda: studio.future.done() or is_tracking_other_frames())
     assert studio.video_job.error == ""
@@ -146,6 +147,18 @@ def test_result_of_a_range_stays_until_the_next_replaces_it(studio):
     studio.start()
     wait_for_job(studio)
     assert len(read_frames(studio.result)) == 3
+
+
+def test_result_keeps_the_name_of_its_style(studio):
+    run_job(studio, last_frame=1)
+    studio.add_styles([str(bundled_styles()[0])])
+    wait_for_preview(studio)
+    assert studio.result.name == "clip.a style.mp4"
+    assert properties_of(studio, "download")["label"] == "Download result: A style"
+    assert properties_of(studio, "result")["label"] == "Result: A style"
+    run_job(studio)
+    assert studio.result.name == "clip.starry-night.mp4"
+    assert properties_of(studio, "download")["label"] == "Download result: Starry night"
 
 
 def test_draft_preset_can_be_chosen(monkeypatch):
@@ -288,13 +301,13 @@ def test_status_says_rendering_until_a_preview_without_steps_is_shown(
     selecting, tmp_path, monkeypatch
 ):
     stages = {}
-    show = FramePreview.show
+    show = FramePreview.show_frame
 
     def record_stage(preview, *images):
-        stages.setdefault(preview, preview.status[0])
+        stages.setdefault(preview, preview.text)
         show(preview, *images)
 
-    monkeypatch.setattr(FramePreview, "show", record_stage)
+    monkeypatch.setattr(FramePreview, "show_frame", record_stage)
     cv2.imwrite(str(tmp_path / "frame_000001.png"), 255 - SCENE.frame(1))
     selecting.add_keyframes([str(tmp_path / "frame_000001.png")])
     wait_until(lambda: selecting.preview in stages)
@@ -327,11 +340,11 @@ def test_tracking_bar_only_advances(studio, tmp_path, sam):
     selection = studio.parameters.selection.with_stroke(1, [disc_center(1)], "auto")
     job = VideoJob(replace(studio.parameters, selection=selection))
     statuses = []
-    job.stage = lambda *status: statuses.append(status)
+    job.show = lambda: statuses.append((job.text.split(",")[0], job.fraction))
     job.track()
-    _, fractions = zip(*statuses, strict=True)
+    texts, fractions = zip(*statuses, strict=True)
     assert list(fractions) == sorted(fractions)
-    assert set(fractions) == {1 / 3, 2 / 3, 1}
+    assert [*dict.fromkeys(texts)] == [f"tracking: {count} of 3 frames" for count in (1, 2, 3)]
 
 
 def test_all_people_are_selected_by_name(studio):
@@ -354,10 +367,14 @@ def run_job(studio, **fields):
 
 def test_people_are_tracked_once_for_all_styles(studio, searches, tmp_path):
     studio.open(str(write_video(tmp_path / "upload" / "people.mkv", [draw("ann")] * 9)))
-    assert run_job(studio, select_people=True) == ""
+    studio.update(select_people=True)
+    wait_for_preview(studio)
+    assert "Tracking the people comes on top" in properties_of(studio, "status")["value"]
+    assert run_job(studio) == ""
     assert not properties_of(studio, "select")["visible"]  # a click would replace the people
     studio.update(scale=2)
     wait_for_preview(studio)
+    assert "Tracking" not in properties_of(studio, "status")["value"]
     searches.clear()
     assert run_job(studio) == ""
     assert not searches
@@ -370,13 +387,23 @@ def test_people_are_tracked_once_for_all_styles(studio, searches, tmp_path):
 def test_clip_without_people_is_named_in_the_words_of_the_page(studio, searches):
     studio.update(select_people=True)
     wait_for_preview(studio)
-    assert "No person was found in this frame" in properties_of(studio, "status")["value"]
-    assert "No person was found in these frames. Untick" in run_job(studio, mask_mode="only")
+    warning = '<p role="alert">No person found in {}. Such frames are stylized whole.</p>'
+    assert warning.format("this frame") in properties_of(studio, "status")["value"]
+    assert "so nothing would be stylized. Untick" in run_job(studio, mask_mode="only")
     assert not properties_of(studio, "download")["visible"]
-    assert run_job(studio, mask_mode="exclude") == "No person was found in these frames."
+    assert properties_of(studio, "start")["value"] == "Stylize video"
+    assert run_job(studio, mask_mode="exclude") == warning.format("these frames")
     assert properties_of(studio, "download")["visible"]
     studio.open(str(studio.parameters.source.info.path))
     assert not properties_of(studio, "download")["visible"]
+
+
+def test_status_says_that_people_are_being_searched(studio, searches):
+    wait_for_preview(studio)
+    with pause_worker(named, "detect") as wait_for_search:
+        studio.update(select_people=True)
+        wait_for_search()
+        assert "searching for people" in properties_of(studio, "status")["value"]
 
 
 def test_displayed_command_names_the_preset(studio, monkeypatch):
@@ -384,7 +411,7 @@ def test_displayed_command_names_the_preset(studio, monkeypatch):
     monkeypatch.setattr(parameters, "preset_values", preset_values)
     studio.parameters = replace(studio.parameters, preset="draft", scale=2)
     command = properties_of(studio, "command")["value"]
-    assert command.endswith("-o clip.stylized.mp4 --preset draft --style-scale 2.0")
+    assert command.endswith("-o 'clip.a style.mp4' --preset draft --style-scale 2.0")
 
 
 def test_absent_object_can_be_selected_again(studio, tmp_path, sam):
@@ -430,7 +457,7 @@ def test_displayed_command_reproduces_job(studio, fields):
     arguments = cli.parse(words[1:])
     assert words[0] == "vidstyle"
     assert cli.settings_of(arguments) == studio.parameters.job.settings
-    assert (str(arguments.source), arguments.output) == ("clip.mp4", "clip.stylized.mp4")
+    assert (str(arguments.source), arguments.output) == ("clip.mp4", "clip.a style.mp4")
     assert list(map(str, arguments.styles)) == studio.parameters.styles
 
 
@@ -519,14 +546,14 @@ def test_stopped_job_resumes(studio):
 
 
 def test_stop_cancels_encoding(studio, monkeypatch):
-    stage = VideoJob.stage
+    stage_frames = VideoJob.stage_frames
 
-    def stop(job, name, fraction=0.0):
+    def stop(job, name, *counts, **total):
         if name == "encoding":
             studio.stop()
-        stage(job, name, fraction)
+        stage_frames(job, name, *counts, **total)
 
-    monkeypatch.setattr(VideoJob, "stage", stop)
+    monkeypatch.setattr(VideoJob, "stage_frames", stop)
     studio.start()
     wait_until(lambda: not studio.is_running)
     studio._executor.submit(int).result()
@@ -537,7 +564,7 @@ def test_stop_cancels_encoding(studio, monkeypatch):
 def test_file_names_are_html_escaped(studio):
     shut_down(studio)
     studio.future = Future()
-    studio.task.status = "<img src=x>: frame 1", 0.5
+    studio.task.text = "<img src=x>: frame 1"
     assert "&lt;img" in properties_of(studio, "status")["value"]
     assert "<img" not in properties_of(studio, "status")["value"]
 
@@ -683,3 +710,4 @@ def test_out_of_memory_is_reported_in_one_line(studio, monkeypatch):
     wait_until(lambda: not studio.is_running)
     assert studio.video_job.error.startswith("out of memory; close other programs")
     assert "lower output size" in studio.video_job.error
+    assert properties_of(studio, "start")["value"] == "Resume"

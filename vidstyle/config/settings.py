@@ -367,9 +367,8 @@ class MaskSettings(_Section):
     select: tuple[Annotated[Pixel | str, PlainValidator(Pixel.parse)], ...] = _setting(
         (),
         "--select",
-        "stylize and track objects, instead of using --mask: all of a class, such as person, dog "
-        "or car, or the one at the pixel X,Y of the frame at --start, at the input's size. Repeat "
-        "the flag for more",
+        "stylize all objects of a class, such as person or dog, or the one at pixel X,Y of the "
+        "first frame; --mask-invert spares them. Can be repeated",
     )
     invert: bool = _setting(
         False,

@@ -82,7 +82,7 @@ class ChunkEncoder:
         self._current_chunk = None
         frame_count = self._inputs.source.info.frames
         for chunk in self._chunks.ranges:
-            self.encode(chunk, lambda index: progress.stage("encoding", index / frame_count))
+            self.encode(chunk, partial(progress.stage_frames, "encoding", total=frame_count))
 
     def encode(self, chunk: range, on_frame: Callable[[int], object] = ignore_progress) -> None:
         """Encodes a chunk on the calling thread, if the chunk is not encoded and has all frames.

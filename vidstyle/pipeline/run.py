@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import ExitStack, closing
-from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -126,9 +125,8 @@ def _complete_chunks(inputs: JobInputs, chunks: ChunkStore, progress: Progress) 
         if finished_count < frame_count:
             chunks.check_disk_space()
             scans = scan_shots(inputs.job, inputs.source, workspace, progress)
-            first_scan = next(scans)  # a long scan must not enter the estimate of the time left
             progress.start(inputs.job.source, frame_count, finished_count)
-            stylize_shots(inputs, chain([first_scan], scans), encoder, progress.frame)
+            stylize_shots(inputs, scans, encoder, progress.frame)
             encoder.encode_ready_chunks(progress)
     chunks.discard_damaged()
     if chunks.open_chunks():

@@ -59,7 +59,7 @@ def scan_shots(
 
     def report(frames: Iterable[Frame]) -> Iterator[Frame]:
         for frame in frames:
-            progress.stage(f"scanning {info.path.name}", frame.index / info.frames)
+            progress.stage_frames("scanning", frame.index, info.frames)
             yield frame
 
     # Cuts depend on the frames before them, so a missing scan needs the video from its start.

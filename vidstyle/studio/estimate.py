@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from vidstyle.config.settings import Settings
-from vidstyle.console import video_cost
 from vidstyle.media.source import scale_size
 from vidstyle.nst.schedule import plan_image
 from vidstyle.ops.resize import size_of
@@ -13,6 +12,8 @@ from vidstyle.types import MediaInfo
 
 _PRUNING_SPEEDUP = 2.3
 """Assumed time to stylize one image with the full network, relative to the pruned network."""
+_LATER_FRAME_COST = 0.02
+"""Average time to optimise a later frame of a shot, as a fraction of the first frame's time."""
 _FRAME_HANDLING_COST = 0.055
 """Time to decode, analyse, warp and encode a frame of the preview's size, as a fraction of the
 preview's time. Check a change with `python -m benchmarks.estimate`."""
@@ -39,4 +40,4 @@ def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) 
     scale = max(optimized_sides) / preview_side
     if preview_settings(settings) != settings:
         scale *= _PRUNING_SPEEDUP * max(settings.optimize.first_iterations / MAX_PREVIEW_STEPS, 1)
-    return scale * video_cost(info.frames) + handling_cost
+    return scale * (1 + _LATER_FRAME_COST * (info.frames - 1)) + handling_cost

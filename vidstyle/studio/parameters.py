@@ -10,9 +10,11 @@ from typing import Any
 
 from vidstyle.config.loading import preset_values
 from vidstyle.config.settings import Settings
+from vidstyle.media.images import shorten_name
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import Source
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.masks import MaskDirectory, tracked_masks_path
 from vidstyle.pipeline.preview import preview_settings
 from vidstyle.studio.selection import Selection
 from vidstyle.types import Frame
@@ -72,6 +74,25 @@ class Parameters:
         """The unstylized frame that is being previewed, downscaled to `PREVIEW_SIDE_PX`."""
         return _read_preview_frame(self.source, self.frame)
 
+    @property
+    def style_name(self) -> str:
+        """The names of the selected style images, for the label and the file name of a result."""
+        return "+".join(Path(path).stem for path in self.styles) or "keyframes"
+
+    @property
+    def people_job(self) -> Job:
+        """The job whose workspace keeps the masks of the people in the chosen range."""
+        job = self.job
+        output = job.source.with_name(f"people-{self.frames.start}-{self.frames.stop}")
+        # With `invert`, a clip without people is no error.
+        return Job(job.source, (), output, job.settings.override({"mask": {"invert": True}}))
+
+    @property
+    def has_untracked_people(self) -> bool:
+        """Whether all people are selected, and have not been tracked through the chosen range."""
+        masks = MaskDirectory(tracked_masks_path(self.people_job) / "0")
+        return self.select_people and not masks.file(len(self.frames) - 1).exists()
+
     @cached_property
     def preview_job(self) -> Job:
         """The job that stylizes the previewed frame, without colour post-processing.
@@ -95,7 +116,7 @@ class Parameters:
         if len(self.frames) < info.frames:
             run.update(start=f"{self.frames.start}f", end=f"{self.frames.stop}f")
         return self._create_job(
-            f"{info.path.stem}.stylized.{extension}",
+            shorten_name(f"{info.path.stem}.{self.style_name}") + f".{extension}",
             self.selection.directory,
             color={"strength": self.strength, "preserve": self.preserve_color},
             run=run,

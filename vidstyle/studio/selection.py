@@ -124,10 +124,9 @@ class Selection:
         return set().union(*(tracked.masks.absent for tracked in self.objects))
 
     @property
-    def tracked_fraction(self) -> float:
-        """The fraction of the objects' masks that is written, in [0, 1]. Requires an object."""
-        counts = [len(os.listdir(tracked.masks.path)) for tracked in self.objects]
-        return fmean(counts) / self.source.info.frames
+    def tracked_count(self) -> int:
+        """The number of frames that have a mask, averaged over the objects. Requires an object."""
+        return round(fmean(len(os.listdir(tracked.masks.path)) for tracked in self.objects))
 
     def mask(self, index: int) -> Mask | None:
         """Returns the union of the objects' masks in a frame, (H, W) in [0, 1].

@@ -43,6 +43,7 @@ class Studio:
         task: the task that was submitted last.
         future: the future of `task`, which is done when no task is running or queued.
         result: the output of the last job that was completed for the open input.
+        result_style: the `Parameters.style_name` of `result`.
     """
 
     def __init__(self, styles: Sequence[Path], device: str = "auto") -> None:
@@ -58,6 +59,7 @@ class Studio:
         self._executor = ThreadPoolExecutor(1)
         self.future = self._executor.submit(lambda: None)
         self.result: Path | None = None
+        self.result_style = ""
 
     @property
     def is_running(self) -> bool:
@@ -199,6 +201,7 @@ class Studio:
             return
         self._show_preview(self.parameters)
         self.video_job.error = "Stopped. Completed frames are kept."
+        self.video_job.can_resume = True
 
     def _show_preview(self, parameters: Parameters) -> None:
         """Displays a preview of the parameters, reusing a cached preview that has an equal job."""
@@ -229,15 +232,19 @@ class Studio:
     def _run(self, task: FramePreview | VideoJob) -> None:
         """Runs a task in the worker thread, and records its output or error for the page."""
         try:
+            task.reset()
             task.stage("starting")
             with translate_memory_errors():
                 task.run()
-            self.result = self.video_job.output or self.result
+            if (job := self.video_job).output:
+                self.result, self.result_style = job.output, job.parameters.style_name
         except CancelledError:
             pass  # the task may have been submitted again, which resets `is_cancelled`
         except Exception as error:
             if not task.is_cancelled:  # errors of cancelled tasks are irrelevant
                 self.video_job.error = format_error(error)
+                is_refused = isinstance(error, UsageError)
+                self.video_job.can_resume = task is self.video_job and not is_refused
 
 
 def format_error(error: Exception) -> str:

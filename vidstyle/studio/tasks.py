@@ -5,11 +5,12 @@ from __future__ import annotations
 import hashlib
 from concurrent.futures import CancelledError
 from dataclasses import replace
+from itertools import chain
 from pathlib import Path
 
 from PIL import Image
 
-from vidstyle.console import ProgressBar
+from vidstyle.console import ProgressMeter
 from vidstyle.errors import UsageError
 from vidstyle.media.images import read_image
 from vidstyle.media.masks import read_masks
@@ -23,12 +24,13 @@ from vidstyle.studio.selection import make_directory
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import Frame, ImageArray, to_uint8
 
+_GUESSED_PREVIEW_SECONDS = 20
+"""Time that the bar allows for a preview. The optimiser's steps move the bar further."""
 
-class Task(ProgressBar):
+
+class Task(ProgressMeter):
     """A background task of the studio, which records its progress for the page to display."""
 
-    status = ("starting", 0.0)
-    """The current stage and its completed fraction, in [0, 1]."""
     images: tuple[Image.Image, Image.Image] | None = None
     """The content frame and its latest stylized version, for the before/after slider."""
     warning = ""
@@ -41,29 +43,30 @@ class Task(ProgressBar):
         super().__init__()
         self.parameters = parameters
 
-    def stage(self, name: str, fraction: float = 0.0) -> None:
-        """Records the current stage and its completed fraction, in [0, 1], in `status`.
-
-        Raises:
-            CancelledError: the task is cancelled. Every progress event leads to this check.
-        """
+    def show(self) -> None:
+        """Raises CancelledError if the task is cancelled. The page polls the progress itself."""
         if self.is_cancelled:
             raise CancelledError
-        self.status = name, fraction
 
-    def show(self, frame: Frame, stylized: ImageArray) -> None:
+    def show_frame(self, frame: Frame, stylized: ImageArray) -> None:
         """Composites a stylized image over its content frame, and stores the pair in `images`."""
         image = self._inputs.composite_frame(stylized, frame, self.parameters.job.settings)
         self.images = Image.fromarray(frame.rgb), Image.fromarray(to_uint8(image))
+
+    def describe_empty_selection(self) -> str:
+        """Says what becomes of frames in which nothing is selected."""
+        if self.parameters.mask_mode == "only":
+            return "Such frames stay as filmed."
+        return "Such frames are stylized whole."
 
     def track(self, until: int | None = None) -> None:
         """Tracks the selected objects up to frame `until`, or through all frames by default."""
         selection = self.parameters.selection
         if not selection.objects:
             return
-        self.stage("tracking the selection", selection.tracked_fraction)
-        for _ in selection.track(until):
-            self.stage("tracking the selection", selection.tracked_fraction)
+        total = self.parameters.source.info.frames
+        for _ in chain([None], selection.track(until)):
+            self.stage_frames("tracking", selection.tracked_count, total)
 
 
 class FramePreview(Task):
@@ -77,26 +80,32 @@ class FramePreview(Task):
         if self.result is None:
             parameters = self.parameters
             self.track(until=parameters.frame)
-            self.stage("rendering preview")  # a user keyframe or a black frame reports no steps
+            self.stage("searching for people" if parameters.select_people else "rendering preview")
             self._inputs = JobInputs(parameters.preview_job, self.step, PREVIEW_SIDE_PX)
             # Searching first keeps the search out of the time from which the job is estimated.
             masks = self._inputs.schedule.at(parameters.content).masks
             if parameters.select_people and masks is not None and not masks[0].std():
-                self.warning = "No person was found in this frame."
+                self.warning = f"No person found in this frame. {self.describe_empty_selection()}"
+            self.stage("rendering preview")  # a user keyframe or a black frame reports no steps
             self.result = self._inputs.stylize_frame(parameters.frame)
         self.composite()  # an earlier run may have overwritten `images` with older parameters
+        self.reset()  # the rest of the tracking has its own bar
         self.track()
+
+    def estimate_stylization(self) -> float:
+        """Returns the seconds that the bar allows for the preview, whatever the video's length."""
+        return 0 if self.result else _GUESSED_PREVIEW_SECONDS
 
     def composite(self) -> None:
         """Updates `images` from `result`, with the current strength and colour preservation."""
         if self.result:
-            self.show(self.result.frame, self.result.image)
+            self.show_frame(self.result.frame, self.result.image)
 
     def step(self, step: Step) -> None:
         """Reports an optimiser step, and shows the step's intermediate image if it has one."""
         self.stage("rendering preview", step.fraction)
         if step.image:
-            self.show(self.parameters.content, step.image())
+            self.show_frame(self.parameters.content, step.image())
 
 
 class VideoJob(Task):
@@ -104,6 +113,8 @@ class VideoJob(Task):
 
     error = ""
     """Message that says why the job or the preview failed or was stopped. Empty otherwise."""
+    can_resume = False
+    """Whether the job was stopped or has failed in a way that another attempt can get past."""
     output: Path | None = None
     """Path of the stylized file. None until the job is complete."""
 
@@ -133,16 +144,16 @@ class VideoJob(Task):
         Raises:
             UsageError: only the people are to be stylized, and there are none.
         """
-        job, frames = self.parameters.job, self.parameters.frames
-        output = job.source.with_name(f"people-{frames.start}-{frames.stop}")
-        # With `invert`, a clip without people is no error.
-        tracking = Job(job.source, (), output, job.settings.override({"mask": {"invert": True}}))
+        job, tracking = self.parameters.job, self.parameters.people_job
         track_masks(tracking, self)
         directory = tracked_masks_path(tracking) / "0"
         if not any(mask.any() for mask in read_masks(directory)):
-            self.warning = "No person was found in these frames."
             if not job.settings.mask.invert:
-                raise UsageError(f"{self.warning} Untick “Select all people”.")
+                raise UsageError(
+                    "No person found in these frames, so nothing would be stylized. "
+                    "Untick “Select all people”."
+                )
+            self.warning = f"No person found in these frames. {self.describe_empty_selection()}"
         mask = {"select": [], "paths": [str(directory)]}
         return replace(job, settings=job.settings.override({"mask": mask}))
 
@@ -150,4 +161,4 @@ class VideoJob(Task):
         """Reports a saved frame, and shows the frame on the page, composited at preview size."""
         super().frame(index, file)
         frame = next(frame for frame in self._frames if frame.index == index)
-        self.show(frame, read_image(file))
+        self.show_frame(frame, read_image(file))

@@ -75,6 +75,7 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
     result = studio.result
     video = result if result and result.suffix == ".mp4" else None
     is_video_current = video and studio.video_job.output
+    declare(_Dropzone, "open", on_upload=studio.open, value=None, file_types=["video", "image"])
     declare(
         gr.ImageSlider,
         "preview",
@@ -169,10 +170,9 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
         "result",
         value=video,
         visible=bool(video),
-        label="Result",
+        label=f"Result: {_format_style(studio.result_style)}",
         autoplay=True,
     )
-    declare(_Dropzone, "open", on_upload=studio.open, value=None, file_types=["video", "image"])
 
 
 def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
@@ -204,6 +204,7 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
             maximum=4,
             step=0.1,
             label="Style weight",
+            info="How far the strokes may change the shapes.",
         )
         control(
             _Slider,
@@ -219,6 +220,7 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
             maximum=1,
             step=0.05,
             label="Strength",
+            info="Mixes the finished picture with the original.",
         )
         control(
             _Slider,
@@ -246,7 +248,7 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
         gr.Button,
         "start",
         on_click=studio.start,
-        value="Resume" if video_job.error else f"Stylize {info.kind}",
+        value="Resume" if video_job.can_resume else f"Stylize {info.kind}",
         visible=not (video_job.output or studio.is_running),
         variant="primary",
     )
@@ -254,7 +256,7 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
     declare(
         gr.DownloadButton,
         "download",
-        label="Download result",
+        label=f"Download result: {_format_style(studio.result_style)}",
         value=studio.result,
         visible=bool(studio.result),
         variant="primary",
@@ -289,8 +291,11 @@ def draw_selection(selection: Selection, frame: Frame) -> Image.Image:
 
 def _style_choices(studio: Studio) -> list[tuple[str, str]]:
     """Returns (label, path) for each style image on offer."""
-    paths = studio.available_styles
-    return [(Path(path).stem.replace("-", " ").capitalize(), path) for path in paths]
+    return [(_format_style(Path(path).stem), path) for path in studio.available_styles]
+
+
+def _format_style(name: str) -> str:
+    return name.replace("-", " ").capitalize()
 
 
 def _select_label(selection: Selection) -> str:
@@ -329,20 +334,22 @@ def _brush_html(selection: Selection, frame: Frame) -> str:
 
 
 def _status_html(studio: Studio) -> str:
-    """Returns an error message, or a progress bar and the estimated duration of the job."""
-    video_job = studio.video_job
-    if video_job.error or video_job.output:
-        return html.escape(video_job.error or video_job.warning)
+    """Returns a progress bar, the estimated duration of the job, and any error or warning."""
+    video_job, task = studio.video_job, studio.task
+    has_ended = video_job.error or video_job.output
     status = ""
-    if not studio.future.done():
-        stage, fraction = studio.task.status
-        status = f'<progress value="{fraction}"></progress>{html.escape(stage)}<br>'
-    seconds = None if studio.is_running else studio.estimate_seconds()
+    if not (has_ended or studio.future.done()):
+        status = f'<progress value="{task.fraction}"></progress>{html.escape(task.text)}<br>'
+    seconds = None if has_ended or studio.is_running else studio.estimate_seconds()
     if seconds is not None:
         status += f"Stylizing will take about {format_duration(seconds)}. "
-        if studio.parameters.select_people:
-            status += "Tracking the people comes on top, once per clip and range. "
-    return status + html.escape(studio.task.warning)
+        if studio.parameters.has_untracked_people:
+            status += (
+                "Tracking the people comes on top, once per clip and range, and can take longer."
+            )
+    if warning := video_job.error or task.warning:
+        status += f'<p role="alert">{html.escape(warning)}</p>'
+    return status
 
 
 @cache
