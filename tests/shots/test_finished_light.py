@@ -107,6 +107,18 @@ def test_dip_to_black_under_lettering_is_like_the_dip_alone(opacity):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("speed_px", [5, 6, 7])
+def test_background_of_credits_stays_steady_across_a_gap(speed_px):
+    """The amount of text changes the frame's mean as a fade would."""
+    roll = np.zeros((600, 192, 3), np.uint8)
+    for top in 25, 50, 75, 200, 225, 250, 275:
+        cv2.putText(roll, f"Name {top}", (40, top), 0, 0.6, (255, 255, 255), 1, cv2.LINE_AA)
+    images = np.stack([roll[speed_px * index :][:108] for index in range(180 // speed_px)])
+    background = means(stylize(images, fps=24)[:, :, :24])
+    assert np.ptp(background) < 12
+
+
+@pytest.mark.slow
 def test_light_that_is_never_white_gives_no_colors_outside_the_style():
     colors = np.repeat(0.2 + 0.8 * np.eye(3), 8, axis=0)
     first, plain = (image.mean(axis=(0, 1)) for image in (stylize(light(colors))[0], STYLE))

@@ -295,10 +295,11 @@ def _integrate_steps(statistics: FrameStatistics) -> FloatArray:
         scene_mean = means[start]
         for last, index in pairwise(indices):
             limit = means[index] - scene_mean
-            if log_light[last].max() < np.log(_MIN_TRACKED_LIGHT):
-                log_light[index] = limit
-                continue
             unlimited = log_light[last] + surfaces[index] - surfaces[last]
+            if log_light[last].max() < np.log(_MIN_TRACKED_LIGHT):
+                # The mean alone leads no further than full light, since more content raises it too.
+                log_light[index] = np.minimum(limit, np.maximum(unlimited, 0))
+                continue
             log_light[index] = unlimited.clip(np.minimum(limit, 0), np.maximum(limit, 0))
             unexplained = limit - log_light[index]
             tolerated = unexplained.clip(-_MAX_SCENE_LOG_CHANGE, _MAX_SCENE_LOG_CHANGE)
