@@ -73,6 +73,7 @@ def scan_shots(
             logger.info("%s: shot %d starts at frame %d", info.path.name, shot.index + 1, number)
             scan = scan_shot(shot.frames, job.settings)
             workspace.save_scan(start, to_arrays(scan))
+            progress.stage(f"{info.path.name}: preparing shot {shot.index + 1}")
         yield scan
         start = scan.frames.stop
 

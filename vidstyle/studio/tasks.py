@@ -125,7 +125,7 @@ class VideoJob(Task):
         digest = hashlib.sha256(repr(job.fingerprint).encode()).hexdigest()
         path = job.source.parent / digest[:12] / job.output
         self._inputs = JobInputs(job, None, PREVIEW_SIDE_PX)
-        self._frames = self._inputs.source.frames()
+        self._content_frames = self._inputs.source.frames()
         output = stylize(
             job.source,
             job.styles,
@@ -160,5 +160,5 @@ class VideoJob(Task):
     def frame(self, index: int, file: Path) -> None:
         """Reports a saved frame, and shows the frame on the page, composited at preview size."""
         super().frame(index, file)
-        frame = next(frame for frame in self._frames if frame.index == index)
+        frame = next(frame for frame in self._content_frames if frame.index == index)
         self.show_frame(frame, read_image(file))

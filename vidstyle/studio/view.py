@@ -204,7 +204,7 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
             maximum=4,
             step=0.1,
             label="Style weight",
-            info="How far the strokes may change the shapes.",
+            info="Lets the strokes change shapes.",
         )
         control(
             _Slider,
@@ -220,7 +220,7 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
             maximum=1,
             step=0.05,
             label="Strength",
-            info="Mixes the finished picture with the original.",
+            info="Fades the result to the original.",
         )
         control(
             _Slider,
