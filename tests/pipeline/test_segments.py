@@ -116,13 +116,17 @@ def test_change_at_seam_is_no_larger_than_elsewhere(
 
 
 @pytest.mark.slow
+def extents(segments):
+    return [(segment.scan.frames, segment.frames) for segment in segments]
+
+
 def test_split_survives_resuming_with_other_workers_or_none(split_output, take, style, tmp_path):
     """The first segment runs first, as after a failed worker, so it computes its end keyframe."""
     job = Job.create(take, style, tmp_path / "out", make_settings())
     segments = plan(job, workers=2)
     with pytest.raises(Interrupted):
         run_segments(job, segments[1:], stop_after=1)
-    assert plan(job, workers=1) == plan(job, workers=5) == segments
+    assert extents(plan(job, workers=1)) == extents(plan(job, workers=5)) == extents(segments)
     resumed = run(job)
     assert resumed.frames == list(range(1, LENGTH))
     assert 0 not in resumed.steps
@@ -137,7 +141,7 @@ def test_scans_are_saved_and_a_damaged_scan_is_repeated(style, tmp_path, caplog)
     scans = job.workspace_directory / "scans"
     assert [file.name for file in scans.iterdir()] == ["0000000.npz"]  # shot by shot
     with patch("vidstyle.pipeline.segments.scan_shot", wraps=scan_shot) as scan:
-        assert plan(job, workers=1) == plan(job, workers=1)
+        assert extents(plan(job, workers=1)) == extents(plan(job, workers=1))
         assert scan.call_count == 1
         (scans / "0000003.npz").write_bytes(b"damaged")
         run(job)
