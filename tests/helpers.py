@@ -8,6 +8,7 @@ import numpy as np
 
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
+from vidstyle.shots.scan import scan_uncut
 from vidstyle.temporal.driver import EndKeyframe, StylizedFrame
 from vidstyle.types import Frame, ImageArray
 
@@ -52,7 +53,7 @@ def stack_images(results: Iterable[StylizedFrame]) -> Any:
 
 def stylize_loop(engine: Engine, frames: list[Frame], **options: Any) -> list[StylizedFrame]:
     """Stylizes a shot that blends into its first frame, as a job with `temporal.loop` does."""
-    end = EndKeyframe(frames[0], lambda: first.image)
+    end = EndKeyframe(frames[0], lambda: first.image, scan_uncut(frames, engine.settings))
     results = engine.stylize_shot(frames, end=end, **options)
     first: StylizedFrame = next(results)
     return [first, *results]

@@ -155,17 +155,23 @@ class ProgressMeter(Progress):
         self._optimized_count = max(self._optimized_count, step.frame + 1)
         if self._first_step_time is None:  # the time before has gone into loading the network
             self._first_step_time = time.monotonic()
+            # The frames of a black leader have only been copied, and say nothing about the pace.
+            self._frames, self._frame_time = _Pace(self._frames.position), None
         elif self._frame_time is None and step.fraction >= _MIN_MEASURED_FRACTION:
             self._first_frame_fraction = step.fraction
             self._first_frame_seconds = (time.monotonic() - self._first_step_time) / step.fraction
         self._update(self._describe_stylization())
 
     def frame(self, index: int, file: Path) -> None:
+        """Counts a saved frame."""
+        self.count_frame()
+
+    def count_frame(self) -> None:
         """Counts a stylized frame, and the time since the frame before."""
         now, done = time.monotonic(), self._frames.position + 1
         if self._frame_time is None:  # the first frame's time says little about the other frames
             self._frames, self._keyframes = _Pace(done), _Pace(done)
-            self._first_frame_fraction = 1
+            self._first_frame_fraction = float(self._first_step_time is not None)
         else:
             seconds = now - self._frame_time
             has_keyframe = self._optimized_count > self._keyframes.position
@@ -175,13 +181,14 @@ class ProgressMeter(Progress):
         self._update(self._describe_stylization())
 
     def stage(self, name: str, fraction: float = 0.0) -> None:
-        """Shows the text `name`, and raises the job's fraction to at least `fraction`."""
+        """Shows the text `name`. A stage with a `fraction`, such as a preview, is the whole job."""
         self._update(name, min_fraction=fraction)
 
     def stage_frames(self, name: str, done: int, total: int) -> None:
         """Shows the frames of a stage, and the stage's remaining time once that is measured."""
         now = time.monotonic()
-        if name != self._stage_name:
+        # After a jump, as in a resumed job, the frames before say nothing about the pace.
+        if name != self._stage_name or done - self._stage.position not in (0, 1):
             self._stage_name, self._stage = name, _Pace(done)
         stage = self._stage
         # The time before the first frame has gone into loading a model, or into seeking.
@@ -199,14 +206,18 @@ class ProgressMeter(Progress):
 
     def estimate_stylization(self) -> float:
         """Returns the seconds that stylization still needs, guessed if they are not measured."""
-        if self._frames.frames >= _MIN_MEASURED_FRAMES and self._frame_time is not None:
-            seconds = sum(
-                pace.seconds_until(self._total) for pace in (self._frames, self._keyframes)
-            )
-            return max(seconds - (time.monotonic() - self._frame_time), 0)
+        measured = sum(pace.seconds_until(self._total) for pace in (self._frames, self._keyframes))
+        if self._is_pace_measured() and self._frame_time is not None:
+            waited = time.monotonic() - self._frame_time
+            return max(measured - waited, (waited - measured) / 2)  # a cut makes a frame overdue
         later_frames = self._total - max(self._frames.position, 1)
         cost = 1 - self._first_frame_fraction + _GUESSED_LATER_FRAME_COST * later_frames
-        return cost * self._first_frame_seconds
+        return max(cost * self._first_frame_seconds, measured)
+
+    def _is_pace_measured(self) -> bool:
+        """Returns whether enough frames after the first are done to estimate the remaining time."""
+        seconds = self._frames.seconds + self._keyframes.seconds
+        return self._frames.frames >= _MIN_MEASURED_FRAMES and seconds >= _MIN_MEASURED_SECONDS
 
     def _describe_stylization(self) -> str:
         """Returns the text during stylization, with the remaining time if that is measured."""
@@ -214,7 +225,7 @@ class ProgressMeter(Progress):
             text, is_measured = f"stylizing {self._source_name}", self._first_frame_fraction > 0
         else:
             text = f"{self._source_name}: {self._frames.position} of {self._total} frames"
-            is_measured = self._frames.frames >= _MIN_MEASURED_FRAMES
+            is_measured = self._is_pace_measured()
         seconds = self.estimate_stylization() + _FINISHING_SECONDS
         return f"{text}, about {format_duration(seconds)} left" if is_measured else text
 

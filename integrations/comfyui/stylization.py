@@ -172,7 +172,10 @@ def stylize_images(
     with closing(NodeProgress(on_progress)) as progress:
         progress.start(Path("images"), len(images), 0)
         frames = map(_to_rgb, images)
-        results = [*stylizer.video(frames, fps=fps, mask=masks, on_step=progress.step)]
+        results = []
+        for result in stylizer.video(frames, fps=fps, mask=masks, on_step=progress.step):
+            results.append(result)
+            progress.count_frame()
     on_progress(1.0, results[-1][None])
     return torch.stack([result.permute(1, 2, 0) for result in results])
 

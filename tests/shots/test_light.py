@@ -326,7 +326,7 @@ def test_job_resumes_exactly_and_segments_meet_while_the_light_changes():
 
     seam = 24
     second = [*engine.stylize_shot(frames[seam:], shot_frames=frames)]
-    end = EndKeyframe(frames[seam], lambda: second[0].image)
+    end = EndKeyframe(frames[seam], lambda: second[0].image, scan_shot(frames, engine.settings))
     joined = stack_images(
         [*engine.stylize_shot(frames[:seam], end=end, shot_frames=frames), *second]
     )

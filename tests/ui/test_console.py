@@ -70,7 +70,7 @@ class Recording(console.ProgressMeter):
             self.after(seconds, self.stage_frames, "tracking", index, count)
         self.after(3, self.start, Path("clip.mp4"), count, 0)
         for index in range(count):
-            self.after(0.01, self.stage_frames, "scanning", index, count)
+            self.after(0.01, self.stage, f"scanning frame {index}")
         self.clock.now += 7
         for step in range(1, 26):
             self.after(1, self.step, Step(0, step / 25, None))
@@ -117,6 +117,39 @@ def test_tracking_shows_its_frames_and_its_own_time(clock):
     texts = [text for *_, text in Recording(clock).play(49, 8, 0.3, tracking_seconds=2)]
     assert "tracking: 3 of 49 frames" in texts
     assert "tracking: 20 of 49 frames, about 55 s of tracking left" in texts
+
+
+def test_black_leader_gives_no_estimate(clock):
+    meter = Recording(clock)
+    meter.start(Path("clip.mp4"), 100, 0)
+    for index in range(20):
+        meter.after(0.01, meter.frame, index, Path())
+    for step in range(1, 26):
+        meter.after(1, meter.step, Step(20, step / 25, None))
+    meter.frame(20, Path())
+    assert not any("left" in text for *_, text in meter.shown)
+    assert meter.fraction < 0.4
+
+
+@pytest.mark.parametrize("skipped", [[0, 200, 500], range(600)], ids=["resumed", "second object"])
+def test_time_of_tracking_is_measured_on_the_frames_that_are_being_tracked(skipped, clock):
+    meter = Recording(clock)
+    for index in skipped:
+        meter.after(0.1, meter.stage_frames, "tracking", index, 600)
+    for index in range(500, 511):
+        meter.after(2, meter.stage_frames, "tracking", index, 600)
+    assert meter.text == "tracking: 510 of 600 frames, about 162 s of tracking left"
+
+
+def test_overdue_frame_after_a_cut_raises_the_time(clock):
+    meter = Recording(clock)
+    meter.start(Path("clip.mp4"), 24, 0)
+    meter.step(Step(0, 1, None))
+    for index in range(18):
+        meter.after(0.5, meter.frame, index, Path())
+    for step in range(1, 21):
+        meter.after(1, meter.step, Step(18, step / 25, None))
+    assert meter.text.endswith("about 10 s left")
 
 
 def test_bar_moves_between_events_and_starts_anew_for_the_next_job(clock):

@@ -104,7 +104,7 @@ class _Submission:
                 lock.callback(self._cancel)
                 self._chunks.prepare()
                 if self._chunks.open_chunks():
-                    track_masks(on_local_device(self.job), Progress())
+                    track_masks(on_local_device(self.job), progress)
                 self._submit_ready_chunks()
                 if find_gaps(workspace, range(self.frame_count)):
                     self._chunks.check_disk_space()

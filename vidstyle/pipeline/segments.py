@@ -59,7 +59,7 @@ def scan_shots(
 
     def report(frames: Iterable[Frame]) -> Iterator[Frame]:
         for frame in frames:
-            progress.stage_frames("scanning", frame.index, info.frames)
+            progress.stage(f"scanning {info.path.name}, at frame {info.number + frame.index}")
             yield frame
 
     # Cuts depend on the frames before them, so a missing scan needs the video from its start.
@@ -73,7 +73,7 @@ def scan_shots(
             logger.info("%s: shot %d starts at frame %d", info.path.name, shot.index + 1, number)
             scan = scan_shot(shot.frames, job.settings)
             workspace.save_scan(start, to_arrays(scan))
-            progress.stage(f"{info.path.name}: preparing shot {shot.index + 1}")
+            progress.stage(f"analysing {info.path.name}")
         yield scan
         start = scan.frames.stop
 

@@ -67,8 +67,8 @@ class EndKeyframe(NamedTuple):
     read_image: Callable[[], ImageArray]
     """Returns the end keyframe's stylized image, (H, W, 3). The function is called only after all
     earlier intervals have been yielded."""
-    scan: ShotScan | None = None
-    """The scan of the end keyframe's shot, if that is another shot, as at the end of most loops."""
+    scan: ShotScan
+    """The scan of the end keyframe's shot, which is another shot at the end of most loops."""
 
 
 def stylize_shot(
@@ -79,7 +79,13 @@ def stylize_shot(
     end: EndKeyframe | None = None,
     shot_frames: Iterable[Frame] | None = None,
 ) -> Iterator[StylizedFrame]:
-    """Lazily stylizes the frames of one shot. `Engine.stylize_shot` describes the arguments.
+    """Lazily stylizes the frames of one shot. Black frames at the start are passed through.
+
+    Args:
+        scan: the result of `scan_shot` for the whole shot.
+        checkpoint: the checkpoint of the keyframe before `frames`, from which to resume.
+        end: the keyframe that the last frames blend into.
+        shot_frames: the shot's frames from its start, if `frames` are only a segment of the shot.
 
     Raises:
         UsageError: a side of the frames is shorter than `MIN_SIDE_PX`.
@@ -151,7 +157,7 @@ def _append_end_keyframe(
     """
     if end is None:
         return scenes, None
-    end_scan = (end.scan or scan)._replace(active_area=scan.active_area)
+    end_scan = end.scan._replace(active_area=scan.active_area)
     (scene,) = extract_scenes([end.frame], end_scan, context.user_keyframes)
     if scene.is_black:
         return scenes, None
