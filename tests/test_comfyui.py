@@ -45,19 +45,23 @@ def test_another_strength_reuses_the_stylized_frames(tmp_path, options, monkeypa
     assert half.read_bytes() != full.read_bytes()
 
 
+def has_saved_frame(root):
+    return any(root.glob("*/*.vidstyle/frames/[0-9]*.png"))
+
+
 @pytest.mark.slow
 def test_cancelled_job_resumes(tmp_path, options):
     video = make_clip(tmp_path / "video.mp4", 3)
     fractions = []
 
     def cancel(fraction, image):
-        if fraction > 0.97:  # after the first frame, which dominates the cost
+        if has_saved_frame(tmp_path):
             raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
         stylize(video, "out.mp4", tmp_path, cancel, **options)
     stylize(video, "out.mp4", tmp_path, lambda fraction, _: fractions.append(fraction), **options)
-    assert not [fraction for fraction in fractions if 0 < fraction < 0.8]
+    assert next(fraction for fraction in fractions if fraction > 0.1) >= 1 / 3
 
 
 @pytest.mark.parametrize("as_video", [True, False])
@@ -87,7 +91,7 @@ def test_job_resumes_on_cpu_after_running_out_of_memory(tmp_path, options):
     arguments = make_clip(tmp_path / "video.mp4", 3), "out.mp4", tmp_path
 
     def fill_gpu(fraction, image):
-        if fraction > 0.97:
+        if has_saved_frame(tmp_path):
             raise torch.OutOfMemoryError
 
     with pytest.raises(OutOfMemoryError, match=r"set device to cpu .* lower output size"):

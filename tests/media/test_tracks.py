@@ -239,13 +239,11 @@ def test_bitmap_subtitle_on_screen_at_the_start_is_kept(tmp_path: Path) -> None:
     assert not read_packets(convert(original, tmp_path / "b.mkv", start="0.8"), "subtitle")
 
 
-def make_audio_clip(
-    path: Path, layout: str, codec: str = "ac3", rate: int = 48000, **options: str
-) -> Path:
-    """Writes 25 frames with a second of a tone at 1000 Hz. `options` are the audio encoder's."""
+def make_audio_clip(path: Path, layout: str, codec: str = "ac3", rate: int = 48000) -> Path:
+    """Writes 25 frames with a second of a tone at 1000 Hz."""
     with av.open(str(path), "w") as container:
         video = container.add_stream("libx264", rate=25, width=64, height=48, options={"bf": "0"})
-        audio = container.add_stream(codec, rate=rate, layout=layout, options=options)
+        audio = container.add_stream(codec, rate=rate, layout=layout)
         tone = 0.2 * np.sin(2000 * np.pi * np.arange(rate, dtype=np.float32) / rate)
         sound = av.AudioFrame.from_ndarray(np.tile(tone, (audio.channels, 1)), "fltp", layout)
         sound.sample_rate, sound.pts = rate, 0
@@ -285,20 +283,23 @@ def test_audio_that_changes_midway_keeps_its_length_and_pitch(
 
 
 @pytest.mark.parametrize(
-    ("second", "run", "is_transcoded"),
+    ("change", "run", "is_transcoded"),
     [
-        ({}, {}, False),
-        ({"profile": "aac_ltp", "strict": "experimental"}, {}, True),
-        ({"rate": 32000}, {"start": "1.2"}, True),
-        ({"rate": 32000}, {"end": "0.8"}, False),
+        ("nothing", {}, False),
+        ("profile", {}, True),
+        ("rate", {"start": "1.2"}, True),
+        ("rate", {"end": "0.8"}, False),
     ],
     ids=str,
 )
 def test_audio_that_changes_is_transcoded_with_a_warning(
-    tmp_path: Path, second: Any, run: Any, is_transcoded: bool, caplog: pytest.LogCaptureFixture
+    tmp_path: Path, change: str, run: Any, is_transcoded: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     first = make_audio_clip(tmp_path / "first.ts", "stereo", "aac").read_bytes()
-    later = make_audio_clip(tmp_path / "second.ts", "stereo", "aac", **second).read_bytes()
+    rate = 32000 if change == "rate" else 48000
+    later = make_audio_clip(tmp_path / "second.ts", "stereo", "aac", rate).read_bytes()
+    if change == "profile":  # FFmpeg encodes only AAC-LC, so the ADTS headers are made to say Main
+        later = later.replace(b"\xff\xf1\x4c\x80", b"\xff\xf1\x0c\x80")
     (tmp_path / "in.ts").write_bytes(first + later)
     output = convert(tmp_path / "in.ts", tmp_path / "a.mp4", **run)
     _, last_packet = read_packets(output, "audio")[-2]
