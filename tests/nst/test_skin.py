@@ -55,8 +55,8 @@ def measure_lab(image):
 
 
 def fit_colors(style, image):
-    stylizer, reference = Stylizer(read_sample_style(style)), image / np.float32(255)
-    return stylizer._fit_colors(reference, stylizer._measure_faces(reference))
+    engine, reference = Engine([read_sample_style(style)], Settings()), image / np.float32(255)
+    return engine._fit_colors(reference, engine._measure_faces(reference))
 
 
 def transfer_colors(style, image):
