@@ -92,7 +92,7 @@ def assert_like_fresh_shot(last, fresh):
     assert np.abs((last - fresh).mean(axis=(0, 1))).max() < 15
 
 
-@pytest.mark.parametrize("seed", [1, 2, 4, 5, 6, 9, 11, 14, 15, 19, 23])
+@pytest.mark.parametrize("seed", range(24))
 def test_background_does_not_jump(transfer_colors, seed):
     """The seeds cover every background, subject and light."""
     lights = LIGHTS if seed % 2 else ("steady",)
@@ -101,7 +101,7 @@ def test_background_does_not_jump(transfer_colors, seed):
     assert_no_jump(images, transfer_colors(images))
 
 
-@pytest.mark.parametrize("seed", [100, 102, 103, 105, 106, 109, 112])
+@pytest.mark.parametrize("seed", range(100, 116))
 def test_colors_two_seconds_after_a_change_are_those_of_a_fresh_shot(transfer_colors, seed):
     subjects = "none", "enters", "walks"
     shot = GeneratedShot.draw(seed, subject=subjects, light=LIGHTS, camera=CAMERAS)
@@ -110,7 +110,7 @@ def test_colors_two_seconds_after_a_change_are_those_of_a_fresh_shot(transfer_co
     assert_like_fresh_shot(last / final_gain(shot), fresh)
 
 
-@pytest.mark.parametrize("seed", range(200, 203))
+@pytest.mark.parametrize("seed", range(200, 206))
 def test_scenery_keeps_its_colors_while_an_object_passes(transfer_colors, seed):
     """The object covers up to 45 % of the frame, and takes the whole shot to cross it."""
     random = np.random.default_rng(seed)
@@ -122,7 +122,7 @@ def test_scenery_keeps_its_colors_while_an_object_passes(transfer_colors, seed):
     assert np.abs((video - video[0]).mean(axis=(1, 2))).max() < 1
 
 
-@pytest.mark.parametrize("seed", [300, 301, 302, 303, 304, 310])
+@pytest.mark.parametrize("seed", range(300, 312))
 def test_fades_start_and_end_in_black(transfer_colors, seed):
     random = np.random.default_rng(seed)
     subjects = "walks", "glint", "title changes"
