@@ -54,7 +54,7 @@ def stylize_golden_case(name: str, device: str, weights: Path | None = None) -> 
     from vidstyle import Stylizer
 
     photo, style, count = GOLDEN_CASES[name]
-    keywords = {"size": 96, "device": device, "weights": weights}
+    keywords = {"size": 96, "device": device, "weights": weights, "bfloat16": False}
     stylizer = Stylizer(SAMPLES / "styles" / style, **keywords)
     return np.vstack([*stylizer.video(render_video(read_image(SAMPLES / photo), count))])
 

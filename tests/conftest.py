@@ -26,6 +26,7 @@ os.environ.update(
 )
 if platform.machine() in ("x86_64", "AMD64"):
     # L-BFGS amplifies rounding errors, which differ between processors with and without AVX-512.
+    # Without AVX-512 there is no bfloat16 either, so only tests that ask for it leave float32.
     os.environ.update(ATEN_CPU_CAPABILITY="avx2", MKL_CBWR="AVX2", ONEDNN_MAX_CPU_ISA="AVX2")
 
 

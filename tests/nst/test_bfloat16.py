@@ -70,8 +70,8 @@ def test_jobs_share_the_bfloat16_network(network, monkeypatch):
 
 
 @pytest.mark.parametrize("preset", presets())
-def test_every_preset_stays_in_float32(preset):
-    assert not Settings.preset(preset).optimize.bfloat16
+def test_every_preset_allows_bfloat16(preset):
+    assert Settings.preset(preset).optimize.bfloat16
 
 
 @pytest.mark.parametrize("name", ["gram", "histogram"])

@@ -218,7 +218,7 @@ APPLIED = {
     "iterations": 3,
     "first_iterations": 8,
     "network_width": "pruned",
-    "bfloat16": True,
+    "bfloat16": False,
     "init": Path("other.png"),
     "tv_weight": 9,
     "preserve_color": 1,

@@ -501,9 +501,9 @@ class OptimizeSettings(_Section):
         "after a shot's first frame)",
     )
     bfloat16: bool = _setting(
-        False,
+        True,
         "--bfloat16",
-        "run VGG in bfloat16, which may be faster, if the CPU supports AVX-512 BF16. Individual "
+        "run VGG in bfloat16, which is faster, if the CPU supports AVX-512 BF16. Individual "
         "strokes then differ from the float32 result; other CPUs and all GPUs use float32",
     )
     init: PathText = _setting(
