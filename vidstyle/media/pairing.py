@@ -1,4 +1,4 @@
-"""Pairs the masks in a video or a directory with the frames of an input.
+"""Pairs mask videos and mask directories with the frames of an input.
 
 The rules are those of the table under "Masks" in docs/recipes.md.
 """
