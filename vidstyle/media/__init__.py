@@ -9,13 +9,13 @@ Input:
 - `timeline`: which input frame is shown when, after trimming and frame rate conversion.
 - `decode`: video decoding with FFmpeg.
 - `masks`: mask files, synchronised with the frames of the input.
+- `pairing`: the rules by which masks belong to frames.
 - `arrays`: images and masks that callers pass in memory, as arrays, tensors or Pillow images.
 
 Output:
 
 - `encode`: validation of output paths, and writing in chunks (runs of consecutive frames).
 - `video`: encoding of video chunks, and joining of the chunks without re-encoding.
-- `pairing`: the rules by which masks belong to frames.
 - `animation`: writing of animated GIF, WebP and PNG files.
 - `tracks`: copying of audio, subtitles and metadata from the source video to the output.
 

@@ -1,6 +1,6 @@
 """Pairs mask videos and mask directories with the frames of an input.
 
-The rules are those of the table under "Masks" in docs/recipes.md.
+The table under "Multiple styles" in docs/recipes.md lists the rules.
 """
 
 from __future__ import annotations

@@ -116,3 +116,8 @@ def blend_images(start: npt.NDArray[Any], end: npt.NDArray[Any], alpha: Mask) ->
     if start.dtype == np.uint8:
         return cv2.blendLinear(start, end, 1 - alpha, alpha)  # blendLinear darkens floats slightly
     return start + (alpha if start.ndim == 2 else alpha[..., None]) * (end - start)
+
+
+def max_channel(image: np.ndarray) -> np.ndarray:
+    """Returns each pixel's largest channel, (H, W), much faster than `image.max(axis=2)`."""
+    return np.maximum.reduce(cv2.split(image))

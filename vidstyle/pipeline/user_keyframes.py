@@ -138,6 +138,8 @@ def find_keyframe_files(paths: Iterable[str], source: Source) -> Iterator[tuple[
                 f"--keyframes: {path} does not exist; create it with --export-keyframes"
             )
         files += frame_files(path).values()
+    if not files:
+        return
     numbers = find_named_frames((file.name for file in files), source.input_names)
     for number, file in zip(numbers, files, strict=True):
         if number is None:

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 import cv2
 import numpy as np
 
+from vidstyle.ops.filters import max_channel
 from vidstyle.shots.black import MAX_BLACK_LEVEL
 from vidstyle.types import ImageUint8, Region
 
@@ -46,7 +47,7 @@ def measure_lines(image: ImageUint8) -> LineLevels:
 
     def measure(lines: ImageUint8) -> ImageUint8:
         samples = lines[:, :: max(lines.shape[1] // _LINE_SAMPLES, 1)]
-        ordered = np.sort(np.maximum.reduce(cv2.split(samples)), kind="stable")
+        ordered = np.sort(max_channel(samples), kind="stable")
         last = ordered.shape[1] - 1
         levels = ordered.T[[last // 2, 3 * last // 4, last]]
         strip = np.ones((1, int(_MIN_ACTIVE_FRACTION * len(lines)) | 1))

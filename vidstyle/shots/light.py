@@ -21,10 +21,10 @@ import numpy as np
 import numpy.typing as npt
 
 from vidstyle.flow.estimators import DIS_MIN_SIDE_PX
-from vidstyle.ops.filters import gaussian_blur
+from vidstyle.ops.filters import gaussian_blur, max_channel
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.warp import out_of_view_mask, sample
-from vidstyle.shots.black import is_black, measure_highlight
+from vidstyle.shots.black import is_black_highlight, measure_highlight
 from vidstyle.shots.cuts import MAX_BLANK_STD
 from vidstyle.types import FloatArray, Frame, ImageUint8
 
@@ -177,7 +177,8 @@ def _measure_each_frame(frames: Iterable[Frame]) -> Iterator[tuple[Any, ...]]:
         contrast, background = measure_contrast(thumbnail), np.median(thumbnail)
         deviation = np.abs(thumbnail - np.median(thumbnail, axis=(0, 1))).mean()
         highlight = measure_highlight(image)
-        yield *steps, mean, contrast, background, deviation, highlight, is_black(image)
+        is_black = is_black_highlight(highlight)
+        yield *steps, mean, contrast, background, deviation, highlight, is_black
         previous, earlier = frame, thumbnail
 
 
@@ -213,14 +214,14 @@ def _measure_step(thumbnail: FloatArray, previous: FloatArray) -> tuple[Any, Any
     # Warping only one thumbnail would blur that thumbnail alone, which looks like a gain.
     after, before = sample(thumbnail, -half_flow), sample(previous, half_flow)
     is_lit = ~(out_of_view_mask(half_flow) | out_of_view_mask(-half_flow))
-    for values in map(_max_channel, (after, before)):
+    for values in map(max_channel, (after, before)):
         is_lit &= values > _MIN_LIT_FRACTION * values.mean()
     if not is_lit.any():
         return 0, 0
 
     # The median alone would miss slow fades, in which a codec updates only a few blocks per frame.
     gain = np.median((after / before)[is_lit], axis=0)
-    change = _max_channel(np.abs(after - gain * before) / np.maximum(gain, 1))
+    change = max_channel(np.abs(after - gain * before) / np.maximum(gain, 1))
     is_same = (is_lit & (change < _MAX_SURFACE_CHANGE_LEVELS)).astype(np.float32)
     if is_same.sum() < _MIN_MATCHING_FRACTION * is_lit.sum():
         return 0, 0
@@ -230,11 +231,6 @@ def _measure_step(thumbnail: FloatArray, previous: FloatArray) -> tuple[Any, Any
     cell_steps = np.full(_CELLS, step.mean())
     cell_steps[is_measured] = np.log(after[is_measured] / before[is_measured]).mean(axis=1)
     return step, cell_steps
-
-
-def _max_channel(image: FloatArray) -> FloatArray:
-    """Returns each pixel's largest channel, (h, w), much faster than `image.max(axis=2)`."""
-    return np.maximum.reduce(cv2.split(image))
 
 
 def _estimate_log_light(statistics: FrameStatistics, fps: float) -> FloatArray:

@@ -90,8 +90,10 @@ class Parameters:
     @property
     def has_untracked_people(self) -> bool:
         """Whether all people are selected, and have not been tracked through the chosen range."""
+        if not self.select_people:
+            return False
         masks = MaskDirectory(tracked_masks_path(self.people_job) / "0")
-        return self.select_people and not masks.file(len(self.frames) - 1).exists()
+        return not masks.file(len(self.frames) - 1).exists()
 
     @cached_property
     def preview_job(self) -> Job:
