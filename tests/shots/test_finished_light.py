@@ -189,10 +189,21 @@ def test_picture_after_a_black_leader_is_like_the_picture_alone_without_the_ligh
     np.testing.assert_array_equal(video[leader_frames:], stylize([boxed] * 2))
 
 
-@pytest.mark.parametrize(("level", "gain", "ringing"), [(0, 1, 5), (16, 0.27, 0)])
+@pytest.mark.parametrize(
+    ("level", "gain", "ringing"), [(0, 1, [5]), (16, 1, [0, 0, 10]), (16, 0.27, 0), (16, 0.2, 0)]
+)
 def test_bars_are_found_with_ringing_and_beside_a_dark_scene(level, gain, ringing):
     image = np.full((94, 96, 3), level, np.uint8)
-    image[14:80] += ringing
+    image[14:80] += np.resize(np.uint8(ringing), (96, 1))
     image[20:74] = gain * (130 + PHOTO // 8)
     (frame,) = next(split_shots([Frame(0, Fraction(0), image)])).frames
     assert frame.active_area == (slice(20, 74), slice(0, 96))
+
+
+@pytest.mark.parametrize(("edge_level", "top"), [(20, 20), (9, 20), (8, 0)])
+def test_bars_end_at_a_sharp_edge_even_if_the_scene_there_counts_as_black(edge_level, top):
+    """The scene grows brighter from its top and bottom to its middle."""
+    levels = np.interp(range(54), (0, 26, 53), (edge_level, 60, edge_level))
+    image = np.pad(np.uint8(levels[:, None, None] * np.ones((96, 3))), ((20, 20), (0, 0), (0, 0)))
+    (frame,) = next(split_shots([Frame(0, Fraction(0), image)])).frames
+    assert len(image[frame.active_area]) == len(image) - 2 * top

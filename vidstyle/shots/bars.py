@@ -24,8 +24,9 @@ _MAX_BAR_RANGE_LEVELS = 2
 from ringing."""
 _MAX_RINGING_FRACTION = 1 / 16
 """Fraction of the scene's level at the edge of the bars that compression can add to the bars."""
-_MIN_EDGE_RATIO = 2
-"""Factor by which the scene at the edge of the bars is brighter than bars that are dark grey."""
+_MIN_EDGE_LEVELS = 9
+"""Smallest step of the median level from the bars to the scene, in 8-bit levels. With 8, some
+dim frames of real clips pass as letterboxed."""
 _MIN_ACTIVE_FRACTION = 1 / 8
 """Smallest fraction of the rows or columns that a strip of scenery covers. A thinner strip is
 lettering, or an object on black."""
@@ -92,15 +93,19 @@ def _find_active_lines(levels: ImageUint8) -> slice:
     # Pair each line with its mirror image on the opposite side.
     medians, quartiles, _ = np.maximum(levels, levels[:, ::-1])
     darker_peaks = np.minimum(levels[2], levels[2, ::-1])
-    is_scene = medians > max(MAX_BLACK_LEVEL, _MIN_EDGE_RATIO * int(medians[0]))
-    thickness = int(np.argmax(is_scene))
+    first_lit = int(np.argmax(medians > MAX_BLACK_LEVEL))
+    # The scene beside the bars can count as black too, so the bars end at the sharpest edge.
+    steps = np.diff(medians[: first_lit + _BLEED_PX].astype(int), prepend=medians[0])
+    thickness = int(np.argmax(steps))
     inside = thickness - _BLEED_PX
     ringing = _MAX_RINGING_FRACTION * medians[thickness : thickness + _BLEED_PX + 1].max()
     are_bars = (
         inside > 0
         and count - 2 * thickness >= _MIN_ACTIVE_PX
+        and steps[thickness] >= _MIN_EDGE_LEVELS
         and np.ptp(medians[:inside]) <= _MAX_BAR_RANGE_LEVELS + ringing
-        and darker_peaks[:inside].max() <= MAX_BLACK_LEVEL
-        and quartiles[inside - 1] <= MAX_BLACK_LEVEL  # a round object on black has no sharp edge
+        and darker_peaks[:inside].max() <= MAX_BLACK_LEVEL + ringing
+        # A round object on black has no straight edge.
+        and quartiles[inside - 1] <= MAX_BLACK_LEVEL + ringing
     )
     return slice(thickness, count - thickness) if are_bars else slice(0, count)
