@@ -88,11 +88,19 @@ def test_prevailing_light_is_shown_at_full_brightness(fps, lamp_fraction, dim_le
 
 
 @pytest.mark.slow
-def test_repeated_flashes_do_not_darken_a_shot(steady_mean):
-    is_flash = np.arange(48) % 12 == 5
-    levels = means(stylize(light(np.where(is_flash, 1, 0.4)))) / steady_mean
+@pytest.mark.parametrize(("fps", "first_flash_seconds"), [(12, 0.4), (24, 0), (60, 0.9)])
+def test_repeated_flashes_do_not_darken_a_shot(fps, first_flash_seconds, steady_mean):
+    """A flash lasts a twelfth of a second, and comes once a second."""
+    is_flash = (np.arange(4 * fps) - round(first_flash_seconds * fps)) % fps < fps // 12
+    levels = means(stylize(light(np.where(is_flash, 1, 0.4)), fps)) / steady_mean
     assert levels[~is_flash] == pytest.approx(1, abs=0.1)
     assert levels[is_flash].min() > 1.15
+
+
+@pytest.mark.slow
+def test_strobe_light_is_shown_as_filmed(steady_mean):
+    gains = np.resize([1, 0.3], 40)
+    assert means(stylize(light(gains), 24)) / steady_mean == pytest.approx(gains, abs=0.08)
 
 
 @pytest.mark.slow
