@@ -171,6 +171,15 @@ def test_masks_with_the_gaps_of_their_frames_are_paired_in_order(missing, tmp_pa
     assert not find_unmasked_frames(source, masks)
 
 
+@pytest.mark.parametrize("first_number", [0, 1])
+def test_masks_of_a_range_of_a_video_may_be_numbered_from_0_or_1(first_number, tmp_path, caplog):
+    source = make_clip(tmp_path / "in.mkv", [*map(draw_bar, range(20))], **LOSSLESS)
+    shown = {f"frame_{number + first_number:06}": number for number in range(5, 15)}
+    masks = write_bars(tmp_path / "masks", shown)
+    assert not find_unmasked_frames(source, masks, start="5f", end="15f")
+    assert not caplog.messages
+
+
 def test_names_of_video_frames_overrule_a_count_that_fits_by_chance(tmp_path):
     source = make_clip(tmp_path / "in.mkv", [*map(draw_bar, range(20))], **LOSSLESS)
     masks = write_bars(tmp_path / "masks", {f"frame_{n:06}": n for n in range(3, 13)})

@@ -42,7 +42,7 @@ def pair_masks(masks: Source, source: Source) -> Pairing:
         return Pairing([0] * source.info.frames)
     # Other programs number a video's frames from 1, and vidstyle renumbers them under `--fps`.
     is_renumbered = source.info.kind == "video" and (
-        named[0] in (0, 1) or masks.names == source.names
+        named[0] in (0, 1, source.numbers[0] + 1) or masks.names == source.names
     )
     by_count = _pair_by_count(masks, source) if is_renumbered or not is_named else None
     if not (by_count or is_named):
