@@ -38,11 +38,11 @@ def extract_revision(revision: str, directory: Path) -> None:
         files.extractall(directory, filter="data")
 
 
-def stylize(checkout: Path, argv: list[str], output: Path) -> None:
-    """Runs the vidstyle of a checkout, and writes the frames without loss."""
+def stylize(checkout: Path, argv: list[str], output: Path) -> bool:
+    """Runs the vidstyle of a checkout, with lossless output. Returns whether the job succeeded."""
     # -P keeps the package in the current directory from being imported instead.
     command = [sys.executable, "-P", "-m", "vidstyle", *argv, "-o", output, "--codec", "ffv1", "-y"]
-    subprocess.run(command, env=os.environ | {"PYTHONPATH": str(checkout)}, check=True)
+    return not subprocess.run(command, env=os.environ | {"PYTHONPATH": str(checkout)}).returncode
 
 
 def compare(clip: Path, run: RunSettings, old: Path, new: Path) -> tuple[str, str]:
@@ -83,15 +83,20 @@ def main(argv: list[str] | None = None) -> None:
     clips = [path for path in paths if path.suffix.lower() in VIDEO_SUFFIXES]
     if not clips:
         parser.error(f"{arguments.directory} has no videos; put REVISION and DIRECTORY first")
+    if not arguments.output.parent.is_dir():
+        parser.error(f"{arguments.output.parent} is not a directory; create it, or change -o")
     page = f"<!doctype html><meta charset=utf-8><h1>Since {html.escape(arguments.revision)}</h1>"
     with TemporaryDirectory() as name:
         checkout, old, new = Path(name), Path(name, "old.mkv"), Path(name, "new.mkv")
         extract_revision(arguments.revision, checkout)
         for clip in clips:
             job = [str(clip), str(arguments.style), "--quiet", *flags]
-            stylize(checkout, job, old)
-            stylize(ROOT, job, new)
-            summary, figures = compare(clip, cli.settings_of(cli.parse(job)).run, old, new)
+            versions = {"the revision": (checkout, old), "the working tree": (ROOT, new)}
+            failed = [key for key, (root, path) in versions.items() if not stylize(root, job, path)]
+            if failed:  # the job has printed its own error
+                summary, figures = f"FAILED with {' and '.join(failed)}", ""
+            else:
+                summary, figures = compare(clip, cli.settings_of(cli.parse(job)).run, old, new)
             print(f"{clip.name}: {summary}", flush=True)
             page += f"<h2>{html.escape(clip.name)}: {summary}</h2>{figures}"
             arguments.output.write_text(page, "utf-8")
@@ -101,5 +106,5 @@ def main(argv: list[str] | None = None) -> None:
 if __name__ == "__main__":
     try:
         main()
-    except subprocess.CalledProcessError as error:  # the command has printed its own error
+    except subprocess.CalledProcessError as error:  # git has printed its own error
         sys.exit(error.returncode)

@@ -29,3 +29,19 @@ def test_changed_result_is_listed_and_shown(is_changed, tmp_path, monkeypatch, c
     summary = "clip.mp4: differs by" if is_changed else "clip.mp4: identical"
     assert capsys.readouterr().out.startswith(summary)
     assert (tmp_path / "page.html").read_text("utf-8").count("<img") == 3 * is_changed
+
+
+@pytest.mark.slow
+def test_clip_that_only_the_revision_fails_on_does_not_end_the_comparison(
+    tmp_path, monkeypatch, capsys
+):
+    def write_broken_package(_, directory):
+        (directory / "vidstyle.py").write_text("raise SystemExit(1)", "utf-8")
+
+    monkeypatch.setattr(compare, "extract_revision", write_broken_package)
+    for name in "ab":
+        make_clip(tmp_path / f"{name}.mp4", 3)
+    compare.main(["old", str(tmp_path), "-o", str(tmp_path / "page.html"), "--style-weight", "0"])
+    for text in capsys.readouterr().out, (tmp_path / "page.html").read_text("utf-8"):
+        assert text.count("FAILED with the revision") == 2
+        assert "working tree" not in text
