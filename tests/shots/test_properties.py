@@ -134,9 +134,8 @@ def test_fades_start_and_end_in_black(transfer_colors, seed):
     video = transfer_colors((gains[:, None, None, None] * images).round().astype(np.uint8))
     assert not video[[0, -2, -1]].any()
     brightness = video.mean(axis=(1, 2, 3)) / transfer_colors(images).mean(axis=(1, 2, 3))
-    if shot.subject != "glint":  # a known limit: a blinking highlight can delay a fade
-        assert np.all(brightness < gains + 0.1)
     assert brightness[gains == 1].min() > 0.85
+    assert np.all(brightness < gains + 0.1)
 
 
 @pytest.mark.parametrize("level", [2, 8, 16])
