@@ -52,7 +52,8 @@ from vidstyle.media.timeline import exact_rate
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.paths import PathLike, is_path
 from vidstyle.progress import StepCallback
-from vidstyle.shots.scan import ShotScan, find_shots, read_opening, scan_shot
+from vidstyle.shots.cuts import split_shots
+from vidstyle.shots.scan import ShotScan, cut_after_leader, read_opening, scan_shot
 from vidstyle.temporal.composite import composite
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.tracking.named import track_selection
@@ -237,9 +238,9 @@ class Stylizer:
         stylize_shot = partial(
             engine.stylize_shot, schedule=schedule, user_keyframes=user_keyframes, on_step=on_step
         )
-        shots: Iterable[Iterator[Frame]] = (
-            shot.frames for shot in find_shots(frames, self._settings)
-        )
+        if not self._settings.method.follow_light:
+            frames = cut_after_leader(frames)
+        shots: Iterable[Iterator[Frame]] = (shot.frames for shot in split_shots(frames))
         if not self._settings.temporal.weight:  # independent frames need not wait for each other
             shots = (iter([frame]) for frame in frames)
         for shot in shots:

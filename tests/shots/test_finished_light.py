@@ -8,9 +8,10 @@ import numpy as np
 import pytest
 
 from benchmarks.styles import SAMPLES
-from tests.clips import read_frames
-from tests.pipeline.helpers import fast_settings
+from tests.clips import make_clip, read_frames
+from tests.pipeline.helpers import fast_settings, read_stack
 from vidstyle import Stylizer
+from vidstyle import stylize as stylize_file
 from vidstyle.media.images import read_style
 from vidstyle.ops.resize import resize
 from vidstyle.shots.cuts import split_shots
@@ -195,6 +196,25 @@ def test_picture_after_a_black_leader_is_like_the_picture_alone_without_the_ligh
     boxed = np.pad(PHOTO, ((8, 8), (0, 0), (0, 0)))
     video = stylize([0 * boxed] * leader_frames + [boxed] * 2, follow_light=False)
     np.testing.assert_array_equal(video[leader_frames:], stylize([boxed] * 2))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("is_file", "leader_frames"), [(True, 3), (True, 30), (False, 1), (False, 6), (False, 7)]
+)
+def test_fade_in_does_not_flash_without_the_light(is_file, leader_frames, tmp_path):
+    """In a stream, a leader of over half a second has colours of its own."""
+    images = light(np.r_[np.zeros(leader_frames - 1), np.linspace(0, 1, 20)[:13] * 0.6])
+    if is_file:
+        clip = make_clip(tmp_path / "in.avi", [*images], rate=12, codec="ffv1", pix_fmt="bgr0")
+        settings = fast_settings(method={"follow_light": False})
+        video = read_stack(stylize_file(clip, SAMPLES / "style.jpg", f"{tmp_path}/out/", settings))
+    else:
+        video = stylize(images, follow_light=False)
+    levels = means(video)
+    if not is_file and leader_frames > 6:
+        levels = levels[leader_frames:]
+    assert np.diff(levels).min() > -4
 
 
 @pytest.mark.parametrize(

@@ -350,8 +350,8 @@ class MethodSettings(_Section):
     follow_light: bool = _setting(
         True,
         "--follow-light",
-        "keep fades, black frames, lamps and flashes as filmed, for which each shot is read whole "
-        "before it is stylized",
+        "show fades, black frames, lamps and flashes in the result, for which each shot is read "
+        "whole before it is stylized",
     )
 
 

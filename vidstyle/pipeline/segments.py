@@ -26,7 +26,7 @@ from vidstyle.pipeline.saving import FrameCallback, save_frames
 from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
 from vidstyle.progress import Progress, timed_iterator
 from vidstyle.shots.cuts import split_shots
-from vidstyle.shots.scan import ShotScan, find_shots, scan_shot
+from vidstyle.shots.scan import ShotScan, scan_shot
 from vidstyle.temporal.driver import Checkpoint, EndKeyframe, StylizedFrame
 from vidstyle.temporal.intervals import END_BLEND_FRAMES
 from vidstyle.types import Frame, ImageArray
@@ -63,7 +63,7 @@ def scan_shots(
             yield frame
 
     # Cuts depend on the frames before them, so a missing scan needs the video from its start.
-    shots = find_shots(report(source.frames()), job.settings)
+    shots = split_shots(report(source.frames()))
     start = 0
     while start < info.frames:
         scan = from_arrays(ShotScan, workspace.load_scan(start))

@@ -12,15 +12,18 @@ import numpy as np
 from vidstyle.config.settings import FLOW_ESTIMATORS, Settings
 from vidstyle.progress import timed
 from vidstyle.shots.bars import STABLE_BAR_FRAMES
-from vidstyle.shots.black import MAX_BLACK_LEVEL, is_black
+from vidstyle.shots.black import MAX_BLACK_LEVEL, measure_highlight
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.light import MIN_MEASURED_HIGHLIGHT, estimate_light, measure_frames
-from vidstyle.types import WHOLE_IMAGE, FloatArray, Frame, Region, Shot
+from vidstyle.types import WHOLE_IMAGE, FloatArray, Frame, Region
 
 MAX_HELD_FRAMES = 180
 """Most frames of a shot's start that are held in memory, whatever the frame rate."""
 _OPENING_SECONDS = 1
-"""Time at the start of a shot that is scanned if the light is not followed."""
+"""Time at the start of a shot that is scanned in a source that may be endless."""
+_MAX_LEADER_RISE_LEVELS = 2
+"""Rise of the highlights, in 8-bit levels, that ends a black leader. Colours that are fitted to the
+leader would turn the first frames of a fade-in into a flash."""
 _STAGE_RISE_SECONDS = 1.0
 """Time in which the stylization fades in over a subject on black, after a shot's black leader."""
 _REFERENCE_SECONDS = 1, 3
@@ -62,8 +65,7 @@ class ShotScan(NamedTuple):
 def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
     """Reads all frames of a shot, and returns the shot's extent, bars, light and reference frame.
 
-    A still image has a light and an opacity of 1. So has any shot without `method.follow_light`,
-    whose bars and reference frame then depend only on the frames of `read_opening`.
+    A still image has a light and an opacity of 1. So has any shot without `method.follow_light`.
 
     Args:
         frames: one or more frames from `split_shots`, which has found their bars.
@@ -82,12 +84,11 @@ def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
         areas.append(frame.active_area if crops_bars else WHOLE_IMAGE)
         return replace(frame, active_area=areas[-1])
 
-    measured = frames if settings.method.follow_light else read_opening(frames)
-    statistics = measure_frames(map(record, measured))
+    statistics = measure_frames(map(record, frames))
     fps = (len(statistics) - 1) / seconds if seconds > 0 else 1
     start = int(np.argmin(statistics["is_black"]))
     if first.is_still or not settings.method.follow_light:
-        light = np.ones((len(statistics) + sum(1 for _ in frames), 3), np.float32)
+        light = np.ones((len(statistics), 3), np.float32)
         opacity = light[:, 0]
     else:
         light = estimate_light(statistics, fps)
@@ -97,20 +98,20 @@ def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
     return ShotScan(first.index, first.index + reference, area, light, opacity)
 
 
-def find_shots(frames: Iterable[Frame], settings: Settings) -> Iterator[Shot]:
-    """Splits a video into the shots to scan, by `split_shots`.
+def cut_after_leader(frames: Iterator[Frame]) -> Iterator[Frame]:
+    """Yields one or more frames, and marks a cut after a black leader of over half a second.
 
-    Without `method.follow_light`, a black leader is a shot by itself. The leader could otherwise
-    outlast the scan, and the colours of the whole shot would be fitted to black.
+    If only a shot's opening is scanned, the shot's colours would otherwise be fitted to the leader.
     """
-
-    def end_leader(frames: Iterable[Frame]) -> Iterator[Frame]:
-        has_begun = False
-        for frame in frames:
-            has_begun = has_begun or not is_black(frame.rgb)
-            yield replace(frame, section=frame.section + has_begun)
-
-    return split_shots(frames if settings.method.follow_light else end_leader(frames))
+    first = next(frames)
+    max_level = min(measure_highlight(first.rgb) + _MAX_LEADER_RISE_LEVELS, MAX_BLACK_LEVEL)
+    for frame in chain([first], frames):
+        if measure_highlight(frame.rgb) > max_level:
+            is_cut = frame.time - first.time > _OPENING_SECONDS / 2
+            for later in chain([frame], frames):
+                yield replace(later, section=later.section + is_cut)
+        else:
+            yield frame
 
 
 def scan_uncut(frames: Iterable[Frame], settings: Settings) -> ShotScan:
