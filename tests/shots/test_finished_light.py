@@ -199,6 +199,14 @@ def test_picture_after_a_black_leader_is_like_the_picture_alone_without_the_ligh
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("levels", [[0] + [4] * 15, [0] * 8 + [12] * 15, [0, 3] * 3 + [6] * 12])
+def test_uneven_leader_does_not_wash_out_a_stream(levels, steady_mean):
+    leader = [np.full_like(PHOTO, level) for level in levels]
+    video = stylize([*leader, PHOTO, PHOTO], follow_light=False)
+    assert means(video[-2:]) == pytest.approx(steady_mean, abs=5)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("is_file", "leader_frames"), [(True, 3), (True, 30), (False, 1), (False, 6), (False, 7)]
 )

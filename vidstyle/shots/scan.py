@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from itertools import chain, islice
+from math import inf
 from typing import NamedTuple
 
 import numpy as np
@@ -12,7 +13,7 @@ import numpy as np
 from vidstyle.config.settings import FLOW_ESTIMATORS, Settings
 from vidstyle.progress import timed
 from vidstyle.shots.bars import STABLE_BAR_FRAMES
-from vidstyle.shots.black import MAX_BLACK_LEVEL, measure_highlight
+from vidstyle.shots.black import MAX_BLACK_LEVEL, is_black_highlight, measure_highlight
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.light import MIN_MEASURED_HIGHLIGHT, estimate_light, measure_frames
 from vidstyle.types import WHOLE_IMAGE, FloatArray, Frame, Region
@@ -22,8 +23,8 @@ MAX_HELD_FRAMES = 180
 _OPENING_SECONDS = 1
 """Time at the start of a shot that is scanned in a source that may be endless."""
 _MAX_LEADER_RISE_LEVELS = 2
-"""Rise of the highlights, in 8-bit levels, that ends a black leader. Colours that are fitted to the
-leader would turn the first frames of a fade-in into a flash."""
+"""Rise of the highlights, in 8-bit levels, that ends a steady part of a black leader. Colours that
+are fitted to the leader would turn the first frames of a fade-in into a flash."""
 _STAGE_RISE_SECONDS = 1.0
 """Time in which the stylization fades in over a subject on black, after a shot's black leader."""
 _REFERENCE_SECONDS = 1, 3
@@ -98,20 +99,20 @@ def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
     return ShotScan(first.index, first.index + reference, area, light, opacity)
 
 
-def cut_after_leader(frames: Iterator[Frame]) -> Iterator[Frame]:
-    """Yields one or more frames, and marks a cut after a black leader of over half a second.
+def cut_after_leader(frames: Iterable[Frame]) -> Iterator[Frame]:
+    """Yields the frames, with a cut after each steady part of a black leader of over half a second.
 
     If only a shot's opening is scanned, the shot's colours would otherwise be fitted to the leader.
     """
-    first = next(frames)
-    max_level = min(measure_highlight(first.rgb) + _MAX_LEADER_RISE_LEVELS, MAX_BLACK_LEVEL)
-    for frame in chain([first], frames):
-        if measure_highlight(frame.rgb) > max_level:
-            is_cut = frame.time - first.time > _OPENING_SECONDS / 2
-            for later in chain([frame], frames):
-                yield replace(later, section=later.section + is_cut)
-        else:
-            yield frame
+    cuts = 0
+    part_start, max_level = inf, -inf
+    for frame in frames:
+        if max_level < inf and (level := measure_highlight(frame.rgb)) > max_level:
+            cuts += frame.time - part_start > _OPENING_SECONDS / 2
+            part_start = float(frame.time)
+            steady_level = min(level + _MAX_LEADER_RISE_LEVELS, MAX_BLACK_LEVEL)
+            max_level = steady_level if is_black_highlight(level) else inf
+        yield replace(frame, section=frame.section + cuts)
 
 
 def scan_uncut(frames: Iterable[Frame], settings: Settings) -> ShotScan:
