@@ -72,7 +72,7 @@ def test_image_and_video_with_a_cut_match_the_command(monkeypatch):
     np.testing.assert_array_equal(stylizer(PHOTO), read_stack(Path("out.png"))[0])
     shots = []
     monkeypatch.setattr(
-        "vidstyle.shots.scan.split_shots",
+        "vidstyle.stylizer.split_shots",
         lambda frames: (shots.append(shot.first) or shot for shot in split_shots(frames)),
     )
     np.testing.assert_array_equal(list(stylizer.video(iter(FRAMES))), read_stack(Path("out")))
