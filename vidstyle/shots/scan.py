@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from itertools import chain, islice
-from math import inf
 from typing import NamedTuple
 
 import numpy as np
@@ -100,18 +99,25 @@ def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
 
 
 def cut_after_leader(frames: Iterable[Frame]) -> Iterator[Frame]:
-    """Yields the frames, with a cut after each steady part of a black leader of over half a second.
+    """Yields the frames of a video, with cuts in `Frame.section` that set a black leader apart.
 
-    If only a shot's opening is scanned, the shot's colours would otherwise be fitted to the leader.
+    A cut follows each part of the leader that keeps a steady level for over half a second. If only
+    a shot's opening is scanned, the shot's colours would otherwise be fitted to the leader.
     """
+    frames = iter(frames)
     cuts = 0
-    part_start, max_level = inf, -inf
+    part_start, max_level = None, 0.0
     for frame in frames:
-        if max_level < inf and (level := measure_highlight(frame.rgb)) > max_level:
-            cuts += frame.time - part_start > _OPENING_SECONDS / 2
+        level = measure_highlight(frame.rgb)
+        if part_start is None or level > max_level:
+            if part_start is not None and frame.time - part_start > _OPENING_SECONDS / 2:
+                cuts += 1
             part_start = float(frame.time)
-            steady_level = min(level + _MAX_LEADER_RISE_LEVELS, MAX_BLACK_LEVEL)
-            max_level = steady_level if is_black_highlight(level) else inf
+            max_level = min(level + _MAX_LEADER_RISE_LEVELS, MAX_BLACK_LEVEL)
+        yield replace(frame, section=frame.section + cuts)
+        if not is_black_highlight(level):
+            break
+    for frame in frames:
         yield replace(frame, section=frame.section + cuts)
 
 
