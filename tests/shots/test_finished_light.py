@@ -101,7 +101,10 @@ def test_repeated_flashes_do_not_darken_a_shot(fps, first_flash_seconds, steady_
 @pytest.mark.slow
 def test_strobe_light_is_shown_as_filmed(steady_mean):
     gains = np.resize([1, 0.3], 40)
-    assert means(stylize(light(gains), 24)) / steady_mean == pytest.approx(gains, abs=0.08)
+    video = stylize(light(gains), 24)
+    assert means(video) / steady_mean == pytest.approx(gains, abs=0.08)
+    channels = video.mean(axis=(1, 2))
+    assert channels / channels[0] == pytest.approx(np.outer(gains, (1, 1, 1)), abs=0.08)
 
 
 @pytest.mark.slow

@@ -29,6 +29,7 @@ from vidstyle.temporal.driver import Checkpoint, EndKeyframe
 from vidstyle.types import Frame
 
 SIZE = 36, 64
+RATES = 12, 24, 60
 WHITE, BLUE = (1, 1, 1), (0.3, 0.4, 1)
 CHANGES = {
     "dip": ((0, 0.5, 0.5, 1), (1, 0.4, 0.4, 1)),
@@ -154,6 +155,14 @@ def test_flash_exceeds_full_light_and_a_lamp_is_full_light(fps, seconds, full_ga
     times = 0, 1.49, 1.495, 1.49 + seconds, 1.495 + seconds, 13
     frames, gains = film("clip.mp4", fps, times, (0.4, 0.4, 1, 1, 0.4, 0.4))
     assert scan_light(frames) == pytest.approx(gains / full_gain, rel=0.08)
+
+
+@pytest.mark.parametrize("fps", RATES)
+@pytest.mark.parametrize("start", [0, 0.5, 0.9])
+def test_flash_at_the_start_of_a_shot_is_not_the_full_light(fps, start):
+    times = start - 0.002, start - 0.001, start + 0.15, start + 0.151, 2
+    frames, _ = film("clip.mp4", fps, times, (0.45, 1, 1, 0.45, 0.45))
+    assert scan_light(frames)[-1] == pytest.approx(WHITE, rel=0.05)
 
 
 @pytest.mark.parametrize("fade_seconds", [0.01, 0.3])
