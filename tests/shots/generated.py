@@ -56,11 +56,6 @@ class GeneratedShot:
             frames.append(image * self._light(progress))
         return np.stack(frames).clip(0, 255).round().astype(np.uint8)
 
-    def true_light(self) -> np.ndarray:
-        """Returns the gain on each frame and colour channel, (LENGTH, 3)."""
-        progress = np.interp(range(LENGTH), (CHANGE_START, CHANGE_END), (0, 1))
-        return np.stack([np.ones(3) * self._light(fraction) for fraction in progress])
-
     def _make_scene(self, random: np.random.Generator) -> np.ndarray:
         scene = procedural_image(*SIZE, int(random.integers(1000))).astype(float)
         gain, offset = {"black": (0, 0), "grey": (0, 16), "night": (0.25, 2), "lit": (1, 0)}[

@@ -11,7 +11,6 @@ from vidstyle.config.settings import Settings
 from vidstyle.nst.skin import FaceTone
 from vidstyle.ops.convert import to_tensor
 from vidstyle.shots.cuts import split_shots
-from vidstyle.shots.light import expose_light
 from vidstyle.shots.scan import scan_shot
 from vidstyle.shots.scene import extract_scenes
 from vidstyle.shots.state import analyze_shot
@@ -27,8 +26,10 @@ def test_colors_follow_a_walk_into_daylight_and_resume():
     engine = make_engine()
     results = list(engine.stylize_shot(frames))
     means = stack_images(results).mean(axis=(1, 2, 3))
-    gain = expose_light(0.4 + 0.6 * weights[:, None]).max()  # the daylight does not prevail
-    assert means[-1] == pytest.approx(gain * stylize_still(engine, PHOTO).mean(), abs=20)
+    # A light of 0.65 prevails, so the daylight has a gain of 2 − 0.65, on a curve that keeps white.
+    still = stylize_still(engine, PHOTO).astype(float)
+    assert means[0] == pytest.approx(0.4 / 0.65 * still.mean(), abs=10)
+    assert means[-1] == pytest.approx((1.35 * still / (1 + 0.35 * still / 255)).mean(), abs=20)
     assert np.abs(np.diff(means)).max() < 20
     index = next(index for index in range(76, 109) if results[index].checkpoint)
     resumed = engine.stylize_shot(

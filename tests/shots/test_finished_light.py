@@ -20,13 +20,14 @@ from vidstyle.types import Frame
 SIZE = 54, 96
 PHOTO = resize(read_frames(SAMPLES / "clip.mp4")[0], SIZE, "area")
 STYLE = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), (64, 80))
+BRIGHT_STYLE = resize(read_style(SAMPLES / "styles" / "great-wave.jpg"), (64, 80))
 LAMP = np.s_[8:14, 70:78]
 SCENERY = np.s_[:, 18:36]
 """Rows of all frames that neither the lamp nor any lettering reaches."""
 
 
-def stylize(images, fps=12, keyframes=None, **keywords):
-    stylizer = Stylizer(STYLE, fast_settings(flow={"estimator": "none"}), **keywords)
+def stylize(images, fps=12, keyframes=None, style=STYLE, **keywords):
+    stylizer = Stylizer(style, fast_settings(flow={"estimator": "none"}), **keywords)
     return np.stack([*stylizer.video(images, fps=fps, keyframes=keyframes)]).astype(float)
 
 
@@ -96,6 +97,40 @@ def test_repeated_flashes_do_not_darken_a_shot(fps, first_flash_seconds, steady_
     levels = means(stylize(light(np.where(is_flash, 1, 0.4)), fps)) / steady_mean
     assert levels[~is_flash] == pytest.approx(1, abs=0.1)
     assert levels[is_flash].min() > 1.15
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("fps", "dtype"), [(12, np.uint8), (30, np.uint16)])
+def test_highlights_do_not_clip_before_a_dimming(fps, dtype):
+    white = np.iinfo(dtype).max
+    images = light(np.where(np.arange(8 * fps) < fps // 2, 1, 0.3)).astype(dtype)
+    video = stylize(images * dtype(white // 255), fps, style=BRIGHT_STYLE) / white
+    assert (video[0].max(axis=2) > 0.995).mean() < 0.03
+    assert video[0].mean() > 1.08 * video[-1].mean()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("dtype", [np.uint8, np.uint16])
+def test_user_keyframe_in_a_flash_is_shown_as_painted(dtype):
+    scale = dtype(np.iinfo(dtype).max // 255)
+    images = light(np.where(np.isin(range(36), range(20, 23)), 1, 0.4)).astype(dtype)
+    painted = images[21].copy()
+    painted[LAMP] = 255, 128, 20
+    video = stylize(images * scale, keyframes={21: painted * scale}) / scale
+    assert video[21] == pytest.approx(painted, abs=1)
+    assert video[[20, 22], 10, 74] == pytest.approx(np.array([[255, 128, 20]] * 2), abs=20)
+    assert video[24, 10, 74, 0] > 235  # the white of a channel is not dimmed to grey
+    assert video[24].mean() < 0.85 * video[21].mean()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fps", [12, 30])
+@pytest.mark.parametrize(("white_seconds", "is_red"), [(1.2, True), (0.3, False)])
+def test_red_light_is_shown_after_white_light_that_outlasts_a_flash(fps, white_seconds, is_red):
+    """Without lasting white light, the style's colours are fitted to the red, as in a club."""
+    is_white = np.arange(7 * fps) < white_seconds * fps
+    last = stylize(light(np.where(is_white[:, None], 1, (1, 0.15, 0.15))), fps)[-1]
+    assert (last[..., 0].sum() / last.sum() > 0.6) == is_red
 
 
 @pytest.mark.slow
@@ -246,3 +281,15 @@ def test_bars_end_at_a_sharp_edge_even_if_the_scene_there_counts_as_black(edge_l
     image = np.pad(np.uint8(levels[:, None, None] * np.ones((96, 3))), ((20, 20), (0, 0), (0, 0)))
     (frame,) = next(split_shots([Frame(0, Fraction(0), image)])).frames
     assert len(image[frame.active_area]) == len(image) - 2 * top
+
+
+@pytest.mark.parametrize(("scene_level", "is_found"), [(120, True), (48, True), (47, False)])
+@pytest.mark.parametrize("kind", ["two black levels", "soft edge"])
+def test_uneven_bars_are_found_beside_a_bright_scene(kind, scene_level, is_found):
+    if kind == "soft edge":
+        top = np.interp(range(80), (20, 30), (0, scene_level))
+    else:
+        top = np.repeat([0, 16, scene_level], [12, 13, 55])
+    image = np.uint8(np.r_[top, top[::-1]][:, None, None] * np.ones((96, 3)))
+    (frame,) = next(split_shots([Frame(0, Fraction(0), image)])).frames
+    assert (100 <= len(image[frame.active_area]) <= 120) == is_found

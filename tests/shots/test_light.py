@@ -21,7 +21,7 @@ from vidstyle import Settings, Stylizer, UsageError, stylize
 from vidstyle.nst.skin import FaceTone
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
-from vidstyle.shots.light import estimate_light, expose_light, measure_frames
+from vidstyle.shots.light import estimate_light, measure_frames
 from vidstyle.shots.scan import scan_shot, scan_uncut
 from vidstyle.shots.scene import extract_scenes
 from vidstyle.shots.state import analyze_shot
@@ -274,8 +274,10 @@ def test_fade_from_white_is_no_dimming():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("change", "dtype"), [("lamp", np.uint16), ("blue", np.uint8)])
-def test_result_follows_the_light(change, dtype):
+@pytest.mark.parametrize(
+    ("change", "prevailing", "dtype"), [("lamp", 0.9, np.uint16), ("blue", 1, np.uint8)]
+)
+def test_result_follows_the_light(change, prevailing, dtype):
     def stylize_means(frames):
         scale = np.iinfo(dtype).max // 255
         frames = [Frame(f.index, f.time, scale * f.image.astype(dtype)) for f in frames]
@@ -284,7 +286,7 @@ def test_result_follows_the_light(change, dtype):
     times, gains = plan_change(change, 1)
     frames, gains = film("clip.mp4", 12, times, gains)
     plain, _ = film("clip.mp4", 12, (0, times[-1]), (1, 1))
-    shown = expose_light(gains)
+    shown = np.minimum(gains / prevailing, 1)
     assert stylize_means(frames) / stylize_means(plain) == pytest.approx(shown, abs=0.1)
 
 

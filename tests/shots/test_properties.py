@@ -27,7 +27,6 @@ from vidstyle.media.images import read_style
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.shots.cuts import split_shots
-from vidstyle.shots.light import expose_light
 from vidstyle.temporal import driver
 from vidstyle.temporal.driver import StylizedFrame
 
@@ -35,6 +34,14 @@ pytestmark = pytest.mark.slow
 
 STYLE = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), (64, 80))
 MAX_STEP_LEVELS = 8
+FINAL_GAINS = {
+    "steady": 1,
+    "dims": 0.4 / 0.454,
+    "switched off": 0.35 / 0.5,
+    "switched on": 1,
+    "tinted": (1, 0.7, 0.4),
+}
+"""The light on a generated shot's last frame, over the prevailing light of docs/how-it-works.md."""
 
 
 @pytest.fixture(scope="module")
@@ -82,11 +89,6 @@ def assert_no_jump(images, video):
     assert measure_steps(video[CORNER])[is_calm].max() <= MAX_STEP_LEVELS
 
 
-def final_gain(shot):
-    """Returns the gain with which the true light on a generated shot's last frame is shown."""
-    return expose_light(shot.true_light())[-1]
-
-
 def assert_like_fresh_shot(last, fresh):
     assert 0.75 < last.std(axis=(0, 1)).mean() / fresh.std(axis=(0, 1)).mean() < 1.33
     assert np.abs((last - fresh).mean(axis=(0, 1))).max() < 15
@@ -107,7 +109,7 @@ def test_colors_two_seconds_after_a_change_are_those_of_a_fresh_shot(transfer_co
     shot = GeneratedShot.draw(seed, subject=subjects, light=LIGHTS, camera=CAMERAS)
     images = shot.render()
     last, fresh = transfer_colors(images)[-1], transfer_colors(images[-1:])[0]
-    assert_like_fresh_shot(last / final_gain(shot), fresh)
+    assert_like_fresh_shot(last / FINAL_GAINS[shot.light], fresh)
 
 
 @pytest.mark.parametrize("seed", range(200, 206))
@@ -175,7 +177,7 @@ def test_stylized_frames_catch_up_gradually(stylize, change):
     shot = GeneratedShot(1, **change)
     images = shot.render()
     video = stylize(images)
-    assert_like_fresh_shot(video[-1] / final_gain(shot), stylize(images[-1:])[0])
+    assert_like_fresh_shot(video[-1] / FINAL_GAINS[shot.light], stylize(images[-1:])[0])
     assert measure_steps(video)[measure_steps(images) < 1].max() <= MAX_STEP_LEVELS
 
 

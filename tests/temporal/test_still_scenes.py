@@ -11,7 +11,6 @@ from vidstyle.media.images import read_style
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.shots.color_reference import ColorReference
-from vidstyle.shots.light import expose_light
 from vidstyle.shots.noise import measure_noise
 from vidstyle.temporal.driver import Checkpoint
 
@@ -69,8 +68,9 @@ def test_title_on_black_fades_with_its_ground(stylize, top):
     title[top : top + 4, 40:90:2] = 255
     gains = [1, 0.75, 0.5, 0.25, 0]
     means = stylize([np.uint8(gain * title) for gain in gains]).mean(axis=(1, 2, 3))
-    shown = expose_light(np.array(gains)[:, None]).ravel()  # no light prevails in this short shot
-    assert means / means[0] == pytest.approx(shown / shown[0], abs=0.05)
+    # The prevailing light lies between the first two frames, so the first frame is compressed.
+    assert means[1:] / means[1] == pytest.approx([1, 2 / 3, 1 / 3, 0], abs=0.05)
+    assert 1.15 < means[0] / means[1] < 4 / 3
 
 
 @pytest.mark.slow

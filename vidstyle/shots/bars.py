@@ -1,11 +1,13 @@
 """Detects letterbox and pillarbox bars, which must stay black in the stylized video.
 
 The active area is the part of a frame between the bars. A line is a row or a column. Bars are flat,
-and end in a sharp edge. A fade dims all lines alike, and so gives dark scenery no such edge.
+and end in a sharp edge. A fade dims all lines alike, and so gives dark scenery no such edge. Beside
+a bright scene, bars may also have several black levels, or a soft edge.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 
 import cv2
@@ -27,6 +29,10 @@ _MAX_RINGING_FRACTION = 1 / 16
 _MIN_EDGE_LEVELS = 9
 """Smallest step of the median level from the bars to the scene, in 8-bit levels. With 8, some
 dim frames of real clips pass as letterboxed."""
+_MIN_BRIGHT_LEVEL = 2 * MAX_BLACK_LEVEL
+"""Median level that a line near the bars must reach for the scene to count as bright."""
+_MAX_SOFT_EDGE_FRACTION = 1 / 16
+"""Fraction of the rows or columns within which a bright scene must reach `_MIN_BRIGHT_LEVEL`."""
 _MIN_ACTIVE_FRACTION = 1 / 8
 """Smallest fraction of the rows or columns that a strip of scenery covers. A thinner strip is
 lettering, or an object on black."""
@@ -96,16 +102,22 @@ def _find_active_lines(levels: ImageUint8) -> slice:
     first_lit = int(np.argmax(medians > MAX_BLACK_LEVEL))
     # The scene beside the bars can count as black too, so the bars end at the sharpest edge.
     steps = np.diff(medians[: first_lit + _BLEED_PX].astype(int), prepend=medians[0])
-    thickness = int(np.argmax(steps))
-    inside = thickness - _BLEED_PX
-    ringing = _MAX_RINGING_FRACTION * medians[thickness : thickness + _BLEED_PX + 1].max()
-    are_bars = (
-        inside > 0
-        and count - 2 * thickness >= _MIN_ACTIVE_PX
-        and steps[thickness] >= _MIN_EDGE_LEVELS
-        and np.ptp(medians[:inside]) <= _MAX_BAR_RANGE_LEVELS + ringing
-        and darker_peaks[:inside].max() <= MAX_BLACK_LEVEL + ringing
-        # A round object on black has no straight edge.
-        and quartiles[inside - 1] <= MAX_BLACK_LEVEL + ringing
-    )
-    return slice(thickness, count - thickness) if are_bars else slice(0, count)
+    sharpest = int(np.argmax(steps))
+    near_scene = medians[first_lit:][: math.ceil(_MAX_SOFT_EDGE_FRACTION * count)]
+    for thickness in sharpest, first_lit:
+        inside = thickness - _BLEED_PX
+        if inside <= 0 or count - 2 * thickness < _MIN_ACTIVE_PX:
+            continue
+        ringing = _MAX_RINGING_FRACTION * medians[thickness : thickness + _BLEED_PX + 1].max()
+        # A round object on black has no straight edge, which shows in the quartile.
+        level = max(darker_peaks[:inside].max(), quartiles[inside - 1])
+        is_flat = np.ptp(medians[:inside]) <= _MAX_BAR_RANGE_LEVELS + ringing
+        is_crisp = is_flat and steps[thickness] >= _MIN_EDGE_LEVELS
+        is_beside_bright_scene = (
+            thickness == first_lit
+            and near_scene.max() >= _MIN_BRIGHT_LEVEL
+            and np.median(steps[:inside]) <= 0  # a dark ceiling brightens from line to line
+        )
+        if level <= MAX_BLACK_LEVEL + ringing and (is_crisp or is_beside_bright_scene):
+            return slice(thickness, count - thickness)
+    return slice(0, count)

@@ -72,8 +72,6 @@ steps unreliable, and their errors would add up."""
 _WHITE_CHANNEL_RATIOS = 0.25, 0.35
 """Ratios of a frame's weakest to its strongest colour channel up to which the frame is in coloured
 light, and from which the frame may be in white light."""
-_WHITE_QUANTILE = 0.75
-"""Quantile of the channel ratios over a shot by which the shot counts as being in white light."""
 _MAX_SCENE_LOG_CHANGE = 0.15
 """Log change of a frame's mean, apart from the light, beyond which the frame shows new content."""
 _MIN_EPISODE_LOG_DISTANCE = 0.03
@@ -98,8 +96,8 @@ _MIN_FADE_FRAMES = 3
 _PREVAILING_QUANTILES = np.linspace(0.4, 0.7, 61)
 """Quantiles of the light over a shot whose mean is the prevailing light. With a single quantile,
 one more bright frame could change the brightness of the whole shot."""
-_MAX_GAIN = 1.5
-"""Gain on the stylized scene that a light far above the prevailing light approaches."""
+_MAX_GAIN = 2.0
+"""Gain on the stylized scene's shadows that a light far above the prevailing light approaches."""
 
 
 def measure_frames(frames: Iterable[Frame]) -> FrameStatistics:
@@ -141,9 +139,10 @@ def estimate_light(statistics: FrameStatistics, fps: float) -> FloatArray:
 def expose_light(light: FloatArray) -> FloatArray:
     """Returns the gain with which the light on each frame of a shot, (T, 3), is shown.
 
-    The light that prevails in the shot gets a gain of 1, even if that light is dim, so that a brief
-    lamp does not darken the rest of the shot. Less light is shown in proportion, and more light is
-    compressed to below `_MAX_GAIN`.
+    The prevailing light gets a gain of 1, so that a brief lamp does not darken the rest of the shot.
+    Each frame counts in proportion to its light, so a dim light prevails only if it fills nearly
+    the whole shot. Less light is shown in proportion, and more light is compressed to below
+    `_MAX_GAIN`.
     """
     peaks = light.max(axis=1, keepdims=True).astype(float)
     if not peaks.any():
@@ -235,10 +234,10 @@ def _measure_step(thumbnail: FloatArray, previous: FloatArray) -> tuple[Any, Any
 
 def _estimate_log_light(statistics: FrameStatistics, fps: float) -> FloatArray:
     """Returns the logarithm of the light, (T, 3), on consecutive frames, not all of them black."""
-    log_light = _integrate_steps(statistics)
-    window = np.ones((2 * round(_MAX_FLASH_SECONDS * fps / 2) + 1, 1))
+    flash = np.ones((2 * round(_MAX_FLASH_SECONDS * fps / 2) + 1, 1))
+    log_light = _integrate_steps(*_tie_channels(statistics, flash))
     visible = log_light[~statistics["is_black"]]
-    lasting = cv2.erode(visible, window).max(axis=0)
+    lasting = cv2.erode(visible, flash).max(axis=0)
     full = np.maximum(lasting, np.quantile(visible, _FULL_LIGHT_QUANTILE, axis=0))
     # A fade can begin or end with the shot, so that its full light is seen only briefly.
     ends = np.maximum(full, visible[[0, -1]].max(axis=0))
@@ -277,13 +276,15 @@ def _rate_episode(statistics: FrameStatistics, log_light: FloatArray) -> float:
     return float(coverage * np.interp(np.abs(log_light).max(), _EPISODE_LOG_DEPTHS, (0, 1)))
 
 
-def _integrate_steps(statistics: FrameStatistics) -> FloatArray:
+def _integrate_steps(steps: FloatArray, means: FloatArray) -> FloatArray:
     """Adds up the steps of the log light, outwards from a bright frame, and returns (T, 3).
 
     The light never moves further than the frame's mean does. The limit stops the drift of the sum,
     and leaves out automatic exposure, which changes the surfaces but not the mean.
+
+    Args:
+        steps, means: the result of `_tie_channels`.
     """
-    steps, means = _tie_channels(statistics["step"], statistics["mean"])
     surfaces = steps.cumsum(axis=0)
     start = np.argsort(surfaces.sum(axis=1))[round(_FULL_LIGHT_QUANTILE * (len(surfaces) - 1))]
     log_light = np.zeros_like(surfaces)
@@ -303,20 +304,21 @@ def _integrate_steps(statistics: FrameStatistics) -> FloatArray:
     return log_light
 
 
-def _tie_channels(steps: FloatArray, means: FloatArray) -> tuple[FloatArray, FloatArray]:
-    """Gives all colour channels the same light, as far as a shot is seldom in white light.
+def _tie_channels(statistics: FrameStatistics, flash: FloatArray) -> tuple[FloatArray, FloatArray]:
+    """Gives all colour channels the same light, unless white light outlasts a flash in the shot.
 
     In a club, each channel has its full light at another time. The white that these would add up to
     never occurs, and dividing by the light would give colours that the scene does not have.
 
     Args:
-        steps, means: the fields "step" and "mean" of `FrameStatistics`, each (T, 3).
+        flash: an erosion kernel, (N, 1), with as many rows as the longest flash has frames.
 
     Returns:
         The steps and the logarithms of the means, each (T, 3).
     """
-    channel_ratio = np.quantile(means.min(axis=1) / means.max(axis=1), _WHITE_QUANTILE)
-    weight = np.interp(channel_ratio, _WHITE_CHANNEL_RATIOS, (1, 0))
+    steps, means = statistics["step"], statistics["mean"]
+    channel_ratios = means.min(axis=1) / means.max(axis=1)
+    weight = np.interp(cv2.erode(channel_ratios, flash).max(), _WHITE_CHANNEL_RATIOS, (1, 0))
     grey_steps = np.average(steps, axis=1, weights=means, keepdims=True)
     grey_means = means.mean(axis=1, keepdims=True)
     log_means = np.log(means) + weight * np.log(grey_means / means)

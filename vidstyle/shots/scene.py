@@ -51,13 +51,15 @@ class SceneFrame(Frame):
 
         No surface reflects more light than falls on it, so a pixel that is brighter than `gain`
         shines by itself, like a lamp or a subtitle. Such a pixel has its own level as its gain.
+        A gain above 1 brightens the shadows most, and keeps white, so that no highlight clips.
 
         Args:
             stylized: the stylized scene, (H, W, 3) in [0, 255], at the size of `image`.
         """
         image = self.original.image.copy()
         active = image[self.active_area]
-        factors: Any = self.gain.astype(float) * (np.iinfo(image.dtype).max / 255)
+        stylized = _brighten(stylized, np.maximum(self.gain, 1), white=255)
+        factors: Any = np.minimum(self.gain, 1, dtype=float) * (np.iinfo(image.dtype).max / 255)
         depth = cv2.CV_8U if image.dtype == np.uint8 else cv2.CV_16U
         reflected = cv2.multiply(stylized, tuple(factors), dtype=depth)
         emitted = cv2.multiply(stylized, active, scale=1 / 255, dtype=depth)
@@ -74,7 +76,9 @@ class SceneFrame(Frame):
             image[self.active_area] / np.float32(np.iinfo(image.dtype).max)
             for image in (finished, self.original.image)
         )
-        return _divide_light(painting, self.gain) * (self.gain / np.maximum(levels, self.gain))
+        dimming = np.minimum(self.gain, 1)
+        scene = _divide_light(painting, dimming) * (dimming / np.maximum(levels, dimming))
+        return _brighten(scene, 1 / np.maximum(self.gain, 1), white=1)
 
 
 def extract_scenes(
@@ -126,3 +130,14 @@ def _divide_light(image: npt.NDArray[Any], light: FloatArray) -> npt.NDArray[Any
     divisors = np.maximum(light, _MIN_CHANNEL_LIGHT * light.max())
     grey_weights = (1 - light / divisors) / light.sum()
     return cv2.transform(image, np.diag(1 / divisors) + grey_weights[:, None])
+
+
+def _brighten(image: npt.NDArray[Any], gain: FloatArray, white: float) -> npt.NDArray[Any]:
+    """Multiplies the shadows of an image, (H, W, 3), by a gain, (3,), and keeps the level `white`.
+
+    The curve is g·x / (1 + (g − 1)·x) for x in [0, 1], so the gain 1 / g undoes the gain g.
+    """
+    if all(gain == 1):
+        return image
+    levels = np.clip(image / np.float32(white), 0, 1)
+    return gain * image / (1 + (gain - 1) * levels)
