@@ -49,12 +49,14 @@ MAX_GPU_DIFFERENCE = 6.0
 """A guess, since GPUs round more. With a single optimiser step, the cases are off by 6.2 to 14."""
 
 
-def stylize_golden_case(name: str, device: str, weights: Path | None = None) -> np.ndarray:
+def stylize_golden_case(
+    name: str, device: str, weights: Path | None = None, bfloat16: bool = False
+) -> np.ndarray:
     """Returns the frames of a case one below the other, as the golden file has them."""
     from vidstyle import Stylizer
 
     photo, style, count = GOLDEN_CASES[name]
-    keywords = {"size": 96, "device": device, "weights": weights, "bfloat16": False}
+    keywords = {"size": 96, "device": device, "weights": weights, "bfloat16": bfloat16}
     stylizer = Stylizer(SAMPLES / "styles" / style, **keywords)
     return np.vstack([*stylizer.video(render_video(read_image(SAMPLES / photo), count))])
 

@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 import torch
 
+from benchmarks import report
 from tests.nst.helpers import CONTENT, SINGLE_STYLE, STYLE, make_stylizer, smooth_noise
 from tests.pipeline.helpers import (
     Interrupted,
@@ -100,6 +101,15 @@ def test_image_is_nearly_the_one_of_float32(monkeypatch):
     rounded = make_stylizer(STYLE, optimize={"bfloat16": True}).stylize(CONTENT, SINGLE_STYLE)
     assert rounded.dtype == torch.float32
     assert 0 < (rounded - exact).abs().mean() < 0.25 * (exact - CONTENT).abs().mean()
+
+
+@pytest.mark.slow
+def test_result_matches_golden_file(monkeypatch):
+    """The golden file is in float32. Rounding moves strokes by 3.2 levels, lost steps by 6."""
+    pretend_cpu(monkeypatch, True)
+    name = "photo_starry-night"
+    result = report.stylize_golden_case(name, "cpu", bfloat16=True)
+    assert 0.5 < report.golden_difference(name, result) < 4.5
 
 
 @pytest.mark.slow
