@@ -103,11 +103,15 @@ def test_directory_of_masks_is_paired_by_number(timing, run, masked, spare, tmp_
 
 @pytest.mark.parametrize("fps", [12, 50])
 def test_one_mask_per_stylized_frame_is_paired_in_order(fps, tmp_path, caplog):
-    """The masks have the names of vidstyle's own output frames, which are no input numbers."""
+    """The names of vidstyle's own output frames are refused, since they fit the input's too."""
     video, run = record(tmp_path, "variable rate"), {"start": "7f", "end": "30f", "fps": fps}
     source = create_job(video, run=run).open_source()
     stems = (name.removesuffix(".png") for name in source.names)
-    masks = write_bars(tmp_path / "masks", dict(zip(stems, source.numbers, strict=True)))
+    named = write_bars(tmp_path / "named", dict(zip(stems, source.numbers, strict=True)))
+    with pytest.raises(UsageError, match="in two different ways"):
+        find_unmasked_frames(video, named, **run)
+    shown = {f"mask_{index}": number for index, number in enumerate(source.numbers, 1)}
+    masks = write_bars(tmp_path / "masks", shown)
     assert not find_unmasked_frames(video, masks, **run)
     assert not caplog.messages
 
@@ -136,10 +140,8 @@ def test_masks_that_fill_the_duration_are_paired_by_time(run, tmp_path, caplog):
     [
         ("frames", "{:04}", [0, 1, 9, 10, 19]),
         ("frames", "{:04}_mask", [*range(12, 20)]),
-        ("frames", "{:04}", [*range(1, 20)]),
-        ("frames", "mask_{}", [9, 10]),
-        ("video", "{}", [9, 10]),
-        ("video", "frame_{:06}", [0, 1, 9, 10, 19]),
+        ("frames", "{:04}", [*range(2, 20)]),
+        ("video", "frame_{:06}", [1, 9, 10, 19]),
     ],
 )
 @pytest.mark.parametrize("run", [{}, {"end": "12f"}, {"start": "2f"}], ids=str)
@@ -171,37 +173,63 @@ def test_masks_with_the_gaps_of_their_frames_are_paired_in_order(missing, tmp_pa
     assert not find_unmasked_frames(source, masks)
 
 
-@pytest.mark.parametrize("first_number", [0, 1])
-def test_masks_of_a_range_of_a_video_may_be_numbered_from_0_or_1(first_number, tmp_path, caplog):
+@pytest.mark.parametrize(("name", "offset"), [("frame_{:06}", 0), ("{:04}", 1), ("mask_{}", -4)])
+def test_masks_of_a_range_of_a_video_are_paired_in_order(name, offset, tmp_path, caplog):
     source = make_clip(tmp_path / "in.mkv", [*map(draw_bar, range(20))], **LOSSLESS)
-    shown = {f"frame_{number + first_number:06}": number for number in range(5, 15)}
-    masks = write_bars(tmp_path / "masks", shown)
+    masks = write_bars(tmp_path / "masks", {name.format(n + offset): n for n in range(5, 15)})
     assert not find_unmasked_frames(source, masks, start="5f", end="15f")
     assert not caplog.messages
 
 
-def test_names_of_video_frames_overrule_a_count_that_fits_by_chance(tmp_path):
+@pytest.mark.parametrize("run", [{}, {"start": "1f"}, {"end": "19f"}, {"fps": 12}], ids=str)
+def test_complete_set_that_ffmpeg_numbered_from_1_is_paired_in_order(run, tmp_path, caplog):
     source = make_clip(tmp_path / "in.mkv", [*map(draw_bar, range(20))], **LOSSLESS)
-    masks = write_bars(tmp_path / "masks", {f"frame_{n:06}": n for n in range(3, 13)})
-    assert find_unmasked_frames(source, masks, end="10f") == [0, 1, 2]
+    masks = write_bars(tmp_path / "masks", {f"frame_{n + 1:06}": n for n in range(20)})
+    assert not find_unmasked_frames(source, masks, **run)
+    assert not caplog.messages
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "numbers", "run", "problem"),
+    [
+        ("frames", "{:04}", range(8), {"start": "5f", "end": "13f"}, "two different ways"),
+        ("frames", "{:04}", range(9), {"start": "5f", "end": "13f"}, "two different ways"),
+        ("video", "frame_{:06}", range(6, 16), {"start": "5f", "end": "15f"}, "two different ways"),
+        ("video", "frame_{:06}", range(3, 13), {"end": "10f"}, "two different ways"),
+        ("video", "frame_{:06}", range(1, 16), {"end": "10f"}, "from 0 or from 1"),
+        ("video", "frame_{:06}", [4, 5, 9], {}, "from 0 or from 1"),
+        ("frames", "{:04}", range(1, 16), {"end": "10f"}, "from 0 or from 1"),
+        ("video", "{}", [*range(9), *range(11, 20)], {"start": "2f"}, "gaps"),
+        ("frames", "mask_{}", [*range(9), *range(11, 20)], {}, "gaps"),
+    ],
+)
+def test_ambiguous_masks_are_refused(kind, name, numbers, run, problem, tmp_path):
+    if kind == "frames":
+        source = write_bars(tmp_path / "in", {f"{number:04}": number for number in range(20)})
+    else:
+        source = make_clip(tmp_path / "in.mkv", [*map(draw_bar, range(20))], **LOSSLESS)
+    masks = write_bars(tmp_path / "masks", {name.format(number): number for number in numbers})
+    with pytest.raises(UsageError, match=rf"{problem}.*; give .*20 masks named mask_1\.png"):
+        find_unmasked_frames(source, masks, **run)
 
 
 def test_two_masks_per_frame_are_refused(tmp_path):
     source = write_bars(tmp_path / "in", {number: number for number in range(4)})
     masks = write_bars(tmp_path / "masks", {f"{n}_{part}": n for n in range(4) for part in "ab"})
-    with pytest.raises(UsageError, match="has 8 images, which do not fit the frames; give 4 masks"):
+    with pytest.raises(UsageError, match="the 8 images .* do not fit the frames; give 4 masks"):
         find_unmasked_frames(source, masks)
 
 
-def test_single_mask_in_a_directory_applies_to_every_frame(tmp_path):
+@pytest.mark.parametrize("name", ["mask", "0", "2"])
+def test_single_mask_in_a_directory_applies_to_every_frame(name, tmp_path):
     source = write_bars(tmp_path / "in", dict.fromkeys(range(3), 5))
-    assert not find_unmasked_frames(source, write_bars(tmp_path / "masks", {"mask": 5}))
+    assert not find_unmasked_frames(source, write_bars(tmp_path / "masks", {name: 5}))
 
 
 @pytest.mark.parametrize("count", [2, 24, 47, 50, 59, 62])
 def test_masks_that_fit_no_rule_are_refused(count, tmp_path):
     masks = write_bars(tmp_path / "masks", {number: number for number in range(count)})
-    with pytest.raises(UsageError, match=r"give 48 or 60 masks, or .* such as frame_000000\.png"):
+    with pytest.raises(UsageError, match=r"give 48 masks .* start with frame_000000\.png"):
         find_unmasked_frames(record(tmp_path, "dropped frames"), masks)
 
 

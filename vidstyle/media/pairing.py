@@ -1,12 +1,14 @@
 """Pairs mask videos and mask directories with the frames of an input.
 
-The table under "Multiple styles" in docs/recipes.md lists the rules.
+The table under "Multiple styles" in docs/recipes.md lists the rules. No rule overrules another:
+masks that fit two rules with different results are refused.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
-from itertools import product
+from collections.abc import Iterable
+from itertools import pairwise
 from typing import NamedTuple
 
 from vidstyle.errors import UsageError
@@ -30,33 +32,34 @@ def pair_masks(masks: Source, source: Source) -> Pairing:
         masks: a whole mask input: an image, a video or an image sequence.
 
     Raises:
-        UsageError: neither the names nor the count of an image sequence fits the frames.
+        UsageError: an image sequence fits the frames in no way, or in two different ways.
     """
-    if masks.info.kind != "frames":
+    if masks.info.kind != "frames" or masks.info.frames == 1:
         return _pair_video(masks, source)
-    named = find_named_frames(masks.names, source.input_names)
-    by_name = {number: position for position, number in enumerate(named) if number is not None}
-    is_unique = len(by_name) == len(named) - named.count(None)
-    is_named = is_unique and len(by_name) in (len(named), len(source.input_names))
-    if masks.info.frames == 1 and not is_named:
-        return Pairing([0] * source.info.frames)
-    # Other programs number a video's frames from 1, and vidstyle renumbers them under `--fps`.
-    is_renumbered = source.info.kind == "video" and (
-        named[0] in (0, 1, source.numbers[0] + 1) or masks.names == source.names
+    frames = find_named_frames(masks.names, source.input_names)
+    numbers = parse_numbers(masks.names)
+    steps = {following - number for number, following in pairwise(numbers)}
+    has_gaps = len(steps) > 1 and numbers != parse_numbers(source.input_names)
+    by_name = _pair_by_name(frames, source)
+    by_count = [] if has_gaps else _pair_by_count(masks.info.frames, source)
+    # FFmpeg numbers frames from 1, so its file for frame 0 can have the name of frame 1.
+    is_video = source.info.kind == "video"
+    may_count_from_1 = frames[0] != 0 if is_video else numbers[:1] == frames[:1] == [1]
+    pairings = by_name + by_count
+    if not pairings:
+        problem = "have gaps in their numbers" if has_gaps else "do not fit the frames"
+    elif any(pairing.masks != pairings[0].masks for pairing in pairings):
+        problem = "fit the frames in two different ways"
+    elif may_count_from_1 and not by_count:
+        problem = "may be numbered from 0 or from 1"
+    else:
+        return pairings[0]
+    counts = " or ".join(map(str, sorted({len(source.numbers), len(source.input_names)})))
+    raise UsageError(
+        f"--mask: the {masks.info.frames} images in {masks.info.path} {problem}; "
+        f"give {counts} masks named mask_1.png, mask_2.png and so on, "
+        f"or name each like its frame, and start with {source.input_names[0]}"
     )
-    by_count = _pair_by_count(masks, source) if is_renumbered or not is_named else None
-    if not (by_count or is_named):
-        counts = " or ".join(map(str, sorted(_list_layouts(source))))
-        raise UsageError(
-            f"--mask: {masks.info.path} has {len(named)} images, which do not fit the frames; "
-            f"give {counts} masks, or name each like its frame, such as {source.names[0]}"
-        )
-    pairing = by_count or Pairing([*map(by_name.get, source.numbers)])
-    pairs = zip(source.numbers, pairing.masks, strict=True)
-    if missing := {number for number, mask in pairs if mask is None}:
-        doubt = f"has no mask for {format_frames(missing)}, where nothing is selected"
-        return pairing._replace(doubt=doubt)
-    return pairing
 
 
 def _pair_video(masks: Source, source: Source) -> Pairing:
@@ -75,30 +78,33 @@ def _pair_video(masks: Source, source: Source) -> Pairing:
     return Pairing([min(number, count - 1) for number in numbers], doubt if is_short else "")
 
 
-def _pair_by_count(masks: Source, source: Source) -> Pairing | None:
-    """Pairs an image sequence whose count fits the input, or returns None.
+def _pair_by_name(frames: list[int | None], source: Source) -> list[Pairing]:
+    """Returns the pairing by name, if every mask has its own frame or every frame its own mask.
 
-    The count is tried with the gaps in the numbers of the file names, and then without the gaps.
-    One mask may be left over.
+    Args:
+        frames: the number of the frame after which each mask is named, or None for another name.
     """
-    in_order = range(masks.info.frames)
-    layouts = _list_layouts(source)
-    for spare, numbers in product((0, 1), (parse_numbers(masks.names) or in_order, in_order)):
-        if slots := layouts.get(numbers[-1] + 1 - numbers[0] - spare):
-            positions = {number - numbers[0]: position for position, number in enumerate(numbers)}
-            doubt = "has one mask too many; leaving out the last" if spare else ""
-            return Pairing([*map(positions.get, slots)], doubt)
-    return None
+    positions = {frame: position for position, frame in enumerate(frames) if frame is not None}
+    is_unique = len(positions) == len(frames) - frames.count(None)
+    if not is_unique or len(positions) not in (len(frames), len(source.input_names)):
+        return []
+    missing = set(source.numbers).difference(positions)
+    doubt = f"has no mask for {format_frames(missing)}, where nothing is selected"
+    return [Pairing([*map(positions.get, source.numbers)], doubt if missing else "")]
 
 
-def _list_layouts(source: Source) -> dict[int, list[int]]:
-    """Maps each count of masks that fits a source to the position of each selected frame's mask."""
+def _pair_by_count(count: int, source: Source) -> list[Pairing]:
+    """Returns every pairing in order that uses up `count` masks, or else all masks but the last."""
     times, numbers, input_range = source.input_times, source.numbers, source.input_range
+    layouts: list[tuple[int, Iterable[int]]] = [
+        (len(source.input_names), numbers),
+        (len(input_range), [number - input_range.start for number in numbers]),
+        (len(numbers), range(len(numbers))),
+    ]
     # FFmpeg extracts a video at a constant rate, and repeats frames to fill the gaps.
     slots = [round((time - times[0]) * source.input_rate) for time in times]
-    return {  # a later entry replaces an earlier entry with the same count
-        slots[-1]: [min(slots[number], slots[-1] - 1) for number in numbers],
-        len(input_range): [number - input_range.start for number in numbers],
-        len(numbers): [*range(len(numbers))],
-        len(source.input_names): numbers,
-    }
+    if slots[-1] not in dict(layouts):
+        layouts.append((slots[-1], [min(slots[number], slots[-1] - 1) for number in numbers]))
+    has_spare = count not in dict(layouts)
+    doubt = "has one mask too many; leaving out the last" if has_spare else ""
+    return [Pairing([*masks], doubt) for length, masks in layouts if length == count - has_spare]
