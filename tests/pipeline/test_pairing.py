@@ -216,7 +216,7 @@ def test_ambiguous_masks_are_refused(kind, name, numbers, run, problem, tmp_path
 def test_two_masks_per_frame_are_refused(tmp_path):
     source = write_bars(tmp_path / "in", {number: number for number in range(4)})
     masks = write_bars(tmp_path / "masks", {f"{n}_{part}": n for n in range(4) for part in "ab"})
-    with pytest.raises(UsageError, match="the 8 images .* do not fit the frames; give 4 masks"):
+    with pytest.raises(UsageError, match=r"the 8 images .* do not fit the frames; give 4 masks"):
         find_unmasked_frames(source, masks)
 
 

@@ -139,10 +139,10 @@ def estimate_light(statistics: FrameStatistics, fps: float) -> FloatArray:
 def expose_light(light: FloatArray) -> FloatArray:
     """Returns the gain with which the light on each frame of a shot, (T, 3), is shown.
 
-    The prevailing light gets a gain of 1, so that a brief lamp does not darken the rest of the shot.
-    Each frame counts in proportion to its light, so a dim light prevails only if it fills nearly
-    the whole shot. Less light is shown in proportion, and more light is compressed to below
-    `_MAX_GAIN`.
+    The prevailing light gets a gain of 1, so that a brief lamp does not darken the rest of the
+    shot. Each frame counts in proportion to its light, so a dim light prevails only if that light
+    fills nearly the whole shot. Less light is shown in proportion, and more light is compressed to
+    below `_MAX_GAIN`.
     """
     peaks = light.max(axis=1, keepdims=True).astype(float)
     if not peaks.any():
