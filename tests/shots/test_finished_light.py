@@ -293,3 +293,10 @@ def test_uneven_bars_are_found_beside_a_bright_scene(kind, scene_level, is_found
     image = np.uint8(np.r_[top, top[::-1]][:, None, None] * np.ones((96, 3)))
     (frame,) = next(split_shots([Frame(0, Fraction(0), image)])).frames
     assert (100 <= len(image[frame.active_area]) <= 120) == is_found
+
+
+def test_inner_bars_with_a_soft_edge_are_found_inside_outer_bars():
+    top = np.interp(range(90), (11, 12, 28, 38), (0, 16, 16, 120))
+    image = np.uint8(np.r_[top, top[::-1]][:, None, None] * np.ones((96, 3)))
+    (frame,) = next(split_shots([Frame(0, Fraction(0), image)])).frames
+    assert 28 <= frame.active_area[0].start <= 38

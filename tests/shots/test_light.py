@@ -245,6 +245,20 @@ def test_light_of_one_color_leaves_the_scene_its_brightness():
     assert last.restore(last.image) == pytest.approx(frames[-1].image, abs=1)
 
 
+@pytest.mark.parametrize("fps", [12, 60])
+@pytest.mark.parametrize(
+    ("start", "seconds", "gain", "is_tied"),
+    [(3, 0.1, 1, True), (0, 0.8, 1, True), (6, 2, 0.05, True), (0, 1.2, 1, False)],
+)
+def test_club_has_one_light_for_all_channels_unless_white_lasts(fps, start, seconds, gain, is_tied):
+    times = np.arange(8 * fps) / fps
+    gains = 0.15 + 0.85 * np.eye(3)[times.astype(int) % 3]
+    gains[(start <= times) & (times < start + seconds)] = gain
+    images = np.uint8(gains[:, None, None] * read_footage("clip.mp4")[0])
+    light = estimate_light(measure_frames(to_frames(images)), fps)
+    assert (np.ptp(light, axis=1).max() < 0.01) == is_tied
+
+
 def test_automatic_exposure_is_no_change_of_light():
     """The camera pans to a place that is three times as bright, and keeps the frame's mean."""
     panorama = np.tile(read_footage("clip.mp4")[0], (1, 3, 1)) * np.geomspace(1, 3, 192)[:, None]

@@ -7,7 +7,6 @@ masks that fit two rules with different results are refused.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -40,6 +39,8 @@ def pair_masks(masks: Source, source: Source) -> Pairing:
     numbers = parse_numbers(masks.names)
     steps = {following - number for number, following in pairwise(numbers)}
     has_gaps = len(steps) > 1 and numbers != parse_numbers(source.input_names)
+    if numbers and len(numbers) < len(source.input_names):  # a part may lack its first masks
+        has_gaps |= numbers[0] not in (0, 1, source.numbers[0], source.numbers[0] + 1)
     by_name = _pair_by_name(frames, source)
     by_count = [] if has_gaps else _pair_by_count(masks.info.frames, source)
     # FFmpeg numbers frames from 1, so its file for frame 0 can have the name of frame 1.
@@ -58,7 +59,7 @@ def pair_masks(masks: Source, source: Source) -> Pairing:
     raise UsageError(
         f"--mask: the {masks.info.frames} images in {masks.info.path} {problem}; "
         f"give {counts} masks named mask_1.png, mask_2.png and so on, "
-        f"or name each like its frame, and start with {source.input_names[0]}"
+        f"or name each like its frame and start with {source.input_names[0]}, or give a mask video"
     )
 
 
@@ -96,11 +97,11 @@ def _pair_by_name(frames: list[int | None], source: Source) -> list[Pairing]:
 def _pair_by_count(count: int, source: Source) -> list[Pairing]:
     """Returns every pairing in order that uses up `count` masks, or else all masks but the last."""
     times, numbers, input_range = source.input_times, source.numbers, source.input_range
-    layouts: list[tuple[int, Iterable[int]]] = [
-        (len(source.input_names), numbers),
-        (len(input_range), [number - input_range.start for number in numbers]),
-        (len(numbers), range(len(numbers))),
-    ]
+    of_range = {  # a range that keeps its count under `--fps` has the masks of its input frames
+        len(numbers): [*range(len(numbers))],
+        len(input_range): [number - input_range.start for number in numbers],
+    }
+    layouts = [(len(source.input_names), numbers), *of_range.items()]
     # FFmpeg extracts a video at a constant rate, and repeats frames to fill the gaps.
     slots = [round((time - times[0]) * source.input_rate) for time in times]
     if slots[-1] not in dict(layouts):

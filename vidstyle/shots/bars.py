@@ -104,7 +104,10 @@ def _find_active_lines(levels: ImageUint8) -> slice:
     steps = np.diff(medians[: first_lit + _BLEED_PX].astype(int), prepend=medians[0])
     sharpest = int(np.argmax(steps))
     near_scene = medians[first_lit:][: math.ceil(_MAX_SOFT_EDGE_FRACTION * count)]
-    for thickness in sharpest, first_lit:
+    # The sharpest edge may lead only from an outer bar to an inner bar of another black.
+    beyond = steps[sharpest:first_lit]
+    has_inner_bar = len(beyond) > 2 * _BLEED_PX and not np.median(beyond)
+    for thickness in (first_lit, sharpest) if has_inner_bar else (sharpest, first_lit):
         inside = thickness - _BLEED_PX
         if inside <= 0 or count - 2 * thickness < _MIN_ACTIVE_PX:
             continue

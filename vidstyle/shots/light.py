@@ -19,6 +19,7 @@ from typing import Any
 import cv2
 import numpy as np
 import numpy.typing as npt
+from numpy.lib.stride_tricks import sliding_window_view
 
 from vidstyle.flow.estimators import DIS_MIN_SIDE_PX
 from vidstyle.ops.filters import gaussian_blur, max_channel
@@ -234,10 +235,10 @@ def _measure_step(thumbnail: FloatArray, previous: FloatArray) -> tuple[Any, Any
 
 def _estimate_log_light(statistics: FrameStatistics, fps: float) -> FloatArray:
     """Returns the logarithm of the light, (T, 3), on consecutive frames, not all of them black."""
-    flash = np.ones((2 * round(_MAX_FLASH_SECONDS * fps / 2) + 1, 1))
-    log_light = _integrate_steps(*_tie_channels(statistics, flash))
+    flash_frames = 2 * round(_MAX_FLASH_SECONDS * fps / 2) + 1
+    log_light = _integrate_steps(*_tie_channels(statistics, flash_frames))
     visible = log_light[~statistics["is_black"]]
-    lasting = cv2.erode(visible, flash).max(axis=0)
+    lasting = cv2.erode(visible, np.ones((flash_frames, 1))).max(axis=0)
     full = np.maximum(lasting, np.quantile(visible, _FULL_LIGHT_QUANTILE, axis=0))
     # A fade can begin or end with the shot, so that its full light is seen only briefly.
     ends = np.maximum(full, visible[[0, -1]].max(axis=0))
@@ -304,21 +305,23 @@ def _integrate_steps(steps: FloatArray, means: FloatArray) -> FloatArray:
     return log_light
 
 
-def _tie_channels(statistics: FrameStatistics, flash: FloatArray) -> tuple[FloatArray, FloatArray]:
-    """Gives all colour channels the same light, unless white light outlasts a flash in the shot.
+def _tie_channels(statistics: FrameStatistics, flash_frames: int) -> tuple[FloatArray, FloatArray]:
+    """Gives all colour channels the same light, unless the shot has lasting white light.
 
     In a club, each channel has its full light at another time. The white that these would add up to
     never occurs, and dividing by the light would give colours that the scene does not have.
 
     Args:
-        flash: an erosion kernel, (N, 1), with as many rows as the longest flash has frames.
+        flash_frames: the length of the longest flash. White light counts as lasting if it lasts
+            that long, or for a quarter of the shot.
 
     Returns:
         The steps and the logarithms of the means, each (T, 3).
     """
     steps, means = statistics["step"], statistics["mean"]
-    channel_ratios = means.min(axis=1) / means.max(axis=1)
-    weight = np.interp(cv2.erode(channel_ratios, flash).max(), _WHITE_CHANNEL_RATIOS, (1, 0))
+    ratios = (means.min(axis=1) / means.max(axis=1))[~statistics["is_black"]]
+    windows = sliding_window_view(ratios, min(flash_frames, len(ratios) // 4 + 1))
+    weight = np.interp(windows.min(axis=1).max(), _WHITE_CHANNEL_RATIOS, (1, 0))
     grey_steps = np.average(steps, axis=1, weights=means, keepdims=True)
     grey_means = means.mean(axis=1, keepdims=True)
     log_means = np.log(means) + weight * np.log(grey_means / means)
