@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from fractions import Fraction
 from pathlib import Path
-from typing import Annotated, Any, Literal, Self
+from typing import Annotated, Any, Literal, NamedTuple, Self
 
 from pydantic import (
     AfterValidator,
@@ -218,7 +218,8 @@ class StyleSettings(_Section):
     weight: Weight = _setting(
         1.0,
         "--style-weight",
-        "weight of the style loss: 0.3 is subtle, 3 is very strong",
+        "strength of the style: 0 is the input, 0.3 subtle, 3 loose and 10 abstract; more changes "
+        "little. Large faces stay intact",
     )
     loss: Literal["nearest", "gram", "gatys", "histogram"] = _setting(
         "nearest",
@@ -236,9 +237,9 @@ class StyleSettings(_Section):
     scale: float = _setting(
         1.0,
         "--style-scale",
-        "stroke size, as a factor: 2 doubles the size, 0.5 halves it",
-        gt=0,
-        le=8,
+        "stroke size, as a factor from 0.25 to 4: 2 doubles the size, 0.5 halves it",
+        ge=0.25,
+        le=4,
     )
     blend: tuple[Weight, ...] | None = _setting(
         None,
@@ -275,14 +276,6 @@ class StyleSettings(_Section):
         entries = schedule_entries(self.schedule) if self.schedule else []
         return [to_path(name) for _, name in entries]
 
-    @property
-    def amount(self) -> float:
-        """Strength of the style effects outside the loss, in [0, 1]: the style weight, capped at 1.
-
-        Colour transfer, patch replacement and contour smoothing fade with a lower style weight.
-        """
-        return min(self.weight, 1.0)
-
 
 class ContentSettings(_Section):
     """The content loss."""
@@ -290,21 +283,14 @@ class ContentSettings(_Section):
     weight: Weight = _setting(
         1.0,
         "--content-weight",
-        "weight of the content loss: 2 for faces, 0 for texture synthesis",
+        "protection of the content, from 0 to about 4: below 1, faces dissolve too; 2 keeps small "
+        "faces better; 0 synthesises a texture",
     )
     layers: Layers = _setting(
         ("relu2_1", "relu3_1", "relu4_2"),
         "--content-layers",
         "VGG layers of the content loss",
     )
-
-    @property
-    def amount(self) -> float:
-        """Strength of content protection outside the loss: the content weight, capped at 1.
-
-        The protection of faces and the re-added content detail fade with a lower content weight.
-        """
-        return min(self.weight, 1.0)
 
 
 class MethodSettings(_Section):
@@ -642,7 +628,7 @@ class RunSettings(_Section):
     seed: int = _setting(
         0,
         "--seed",
-        "random seed for --init noise",
+        "random seed: another seed gives other strokes",
         ge=0,
         lt=2**63,
     )
@@ -656,6 +642,23 @@ class RunSettings(_Section):
 
 
 # Settings -----------------------------------------------------------------------------------------
+
+
+class Balance(NamedTuple):
+    """The effect of the style weight and the content weight outside the loss, each in [0, 1].
+
+    With a few optimiser steps from the content image, the weights of the loss terms change little.
+    The balance of style and content therefore comes mostly from these three factors.
+    """
+
+    style: float
+    """Strength of colour transfer, patches and contour smoothing. A style weight below 1 lowers the
+    strength, and returns the input's detail that the strokes would replace."""
+    faces: float
+    """Fraction of the usual protection that faces get. A content weight below 1 lowers it."""
+    objects: float
+    """Fraction of the usual protection and detail that all but faces get. The fraction is the
+    content weight over the style weight, where a style weight below 1 counts as 1."""
 
 
 class Settings(_Section):
@@ -744,6 +747,12 @@ class Settings(_Section):
         settings = self.from_mapping({section: dict(fields) for section, fields in self}, values)
         settings._files = self._files
         return settings
+
+    @property
+    def balance(self) -> Balance:
+        """The strength of the style, and the protection of the content, outside the loss."""
+        style, content = self.style.weight, self.content.weight
+        return Balance(min(style, 1), min(content, 1), min(content / max(style, 1), 1))
 
     @property
     def input_paths(self) -> list[Path]:

@@ -182,7 +182,7 @@ class ShotColors:
     ) -> None:
         self.reference_frame = reference_frame
         self.detect_skin = SkinDetector(reference_frame, face)
-        self._amount = settings.style.amount
+        self._amount = settings.balance.style
         self.transfers = []
         if settings.method.color_transfer and self._amount:
             self.transfers = [

@@ -28,7 +28,8 @@ from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.atlas import Atlas
 from vidstyle.ops.contours import smooth_along_contours
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.resize import low_pass, resize, size_of
+from vidstyle.ops.filters import dilate
+from vidstyle.ops.resize import blur, low_pass, resize, size_of
 from vidstyle.ops.tiling import crop, update_tiles
 from vidstyle.progress import ProgressCallback, ignore_progress, sub_progress, timed
 from vidstyle.types import Region, Size
@@ -40,6 +41,8 @@ _CONTENT_DETAIL_WEIGHT = 0.5
 _SPARED_DETAIL_PX = 4
 """Blur scale, in working-resolution pixels, at which `measure_flatness` tells the flat new pixels,
 which get large strokes, from texture."""
+_ABSTRACTION_PX = 6
+"""Size, in working-resolution pixels, of the detail that unprotected new pixels lose."""
 _INITIAL_NOISE_STD = 0.15
 """Standard deviation of the Gaussian noise around mid-grey for `--init noise`, in RGB units."""
 
@@ -102,8 +105,10 @@ class ImageStylizer:
         """
         schedule = plan_image(self.settings, size_of(frame))
         content = self._colors.apply(frame, blend)
-        initial = self._initialize(content, schedule.coarse[0].size, blend)
-        initial = resize(initial, schedule.coarse[-1].size)
+        size = schedule.coarse[-1].size
+        initial = resize(self._initialize(content, schedule.coarse[0].size, blend), size)
+        if self.settings.optimize.init == "content":  # a weak style must not start from a blur
+            initial = torch.lerp(resize(content, size), initial, self.settings.balance.style)
         ones = torch.ones_like(initial[:, :1])
         masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones)
         saliency = self._saliency.estimate(frame, ones, self._colors.detect_skin)
@@ -141,7 +146,9 @@ class ImageStylizer:
         filled = resize(content, size)
         if self.settings.method.color_transfer:
             filled = inpaint_colors(filled, initial, reinitialize)
-        initial = torch.lerp(initial, low_pass(filled, schedule.coarse[0].size), reinitialize)
+        blurred = low_pass(filled, schedule.coarse[0].size)
+        filled = torch.lerp(filled, blurred, self.settings.balance.style)
+        initial = torch.lerp(initial, filled, reinitialize)
         saliency = self._saliency.estimate(frame, masks.update, self._colors.detect_skin)
         inputs = StylizationInputs(blend, content, warped, *masks, *saliency)
         return self._run(schedule, initial, inputs, progress)
@@ -181,6 +188,11 @@ class ImageStylizer:
         if inpaint:
             colors = inpaint_colors(colors, resize(warped, size_of(small)), masks.update)
         skin = self._colors.detect_skin(small)
+        # A fast subject would otherwise be a photograph in an abstract scene.
+        balance = self.settings.balance
+        faces = dilate(skin, _ABSTRACTION_PX)  # eyes and lips lack the colour of skin
+        kept = (balance.faces * faces).clamp_min(balance.objects)
+        colors = torch.lerp(blur(colors, _ABSTRACTION_PX), colors, kept)
         weight = self.settings.content.weight * masks.reinitialize
         saliency = Saliency(weight, foreground=skin, faces=skin, people=skin, skin=skin)
         inputs = StylizationInputs(blend, colors, warped, *masks, *saliency)
@@ -193,6 +205,7 @@ class ImageStylizer:
         inputs = inputs.transform(cache(atlas.pack))  # several masks are the same tensor
         # Only the luminance needs the full resolution.
         detail = atlas.pack(frame.mean(1, keepdim=True)) - atlas.pack(small.mean(1, keepdim=True))
+        detail *= atlas.pack(kept)
         inputs = inputs._replace(
             content=(inputs.content + self._colors.contrast_gain * detail).clamp(0, 1)
         )
@@ -213,7 +226,8 @@ class ImageStylizer:
         """
         size = size_of(inputs.content)
         is_plain = (1 - inputs.skin) * measure_flatness(inputs.content, _SPARED_DETAIL_PX)
-        inputs = inputs.resize(size)._replace(foreground=1 - is_plain)
+        foreground = torch.lerp(inputs.skin, 1 - is_plain, self.settings.balance.objects)
+        inputs = inputs.resize(size)._replace(foreground=foreground)
         start = torch.lerp(inputs.warped, inputs.content, inputs.reinitialize_mask).clamp(0, 1)
         patches = plan_large_strokes(level, size)
         rebuilt = self._runner.replace_patches(patches, start, inputs, on_cpu=True)
@@ -281,7 +295,9 @@ class ImageStylizer:
         old, new = (
             source - low_pass(source, size_of(image)) for source in (inputs.warped, inputs.content)
         )
-        new = _CONTENT_DETAIL_WEIGHT * self.settings.content.amount * new.mean(dim=1)
+        balance = self.settings.balance
+        detail = _CONTENT_DETAIL_WEIGHT * inputs.faces.clamp_min(balance.objects) * new.mean(dim=1)
+        new = torch.lerp(new, detail, balance.style)
         image = resize(image, level.size) + torch.lerp(old, new, inputs.reinitialize_mask)
         image = torch.lerp(inputs.warped, image.clamp(0, 1), inputs.update_mask)
         image = (image + self._runner.sample_strokes(level, image, inputs)).clamp(0, 1)
@@ -292,7 +308,7 @@ class ImageStylizer:
         self, image: torch.Tensor, inputs: StylizationInputs, subject: torch.Tensor
     ) -> torch.Tensor:
         """Smooths `image` along the contours of the content image, within the mask `subject`."""
-        subject = resize(self.settings.style.amount * subject, size_of(image), "bilinear")
+        subject = resize(self.settings.balance.style * subject, size_of(image), "bilinear")
 
         def smooth(tile: Region, *_: object) -> torch.Tensor:
             arrays = (

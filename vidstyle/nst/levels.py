@@ -132,7 +132,7 @@ class LevelRunner:
         strokes = torch.zeros(1, 3, *level.size)
         if level.stroke_blend is None or not self.settings.method.patches:
             return strokes
-        amount = self.settings.style.amount * _spare_subjects(level.stroke_blend, inputs)
+        amount = self.settings.balance.style * _spare_subjects(level.stroke_blend, inputs)
         # Independent strokes add up in variance.
         masks = inputs.blend.weight_maps(image).sqrt() * amount * inputs.reinitialize_mask
         for style, mask in zip(self.bank.scaled(level.size), masks[:, None], strict=True):
@@ -175,12 +175,13 @@ class LevelRunner:
                     parts,
                     level.patch_px,
                     level.patch_search,
+                    self.settings.run.seed,
                     "cpu" if on_cpu else self.bank.network.device,
                 )
                 after = torch.lerp(guide, matched, _spare_subjects(blend, tile))
                 # Faces keep the rare colours that the colour transfer has left them.
                 after = torch.lerp(style.gamut.clamp(after), after, tile.faces)
-                result += self.settings.style.amount * mask * (after - before)
+                result += self.settings.balance.style * mask * (after - before)
             return result
 
         return update_tiles(image, inputs.reinitialize_mask, update)
@@ -203,7 +204,7 @@ class LevelRunner:
         optimize = OPTIMIZERS[self.settings.optimize.optimizer]
         max_step = math.inf
         if level.is_pruned:  # a subtle style has no strokes to hide specks in
-            max_step = level.max_pruned_step * (self.settings.style.amount or 1)
+            max_step = level.max_pruned_step * (self.settings.balance.style or 1)
         image = tile.upload(tile.initial)
         image = optimize(objective, image, level.steps, on_step, level.step_blur_px, max_step)
         return image.clamp(0, 1).cpu()
@@ -226,7 +227,7 @@ class LevelRunner:
     def _add_content_detail(self, image: torch.Tensor, inputs: StylizationInputs) -> torch.Tensor:
         """Adds the content's detail to the reinitialised region, except on faces, which have it."""
         detail = luminance_detail(inputs.content, _GUIDE_DETAIL_PX)
-        weight = _GUIDE_DETAIL_WEIGHT * self.settings.content.amount
+        weight = _GUIDE_DETAIL_WEIGHT * self.settings.balance.objects
         return (image + weight * inputs.reinitialize_mask * (1 - inputs.faces) * detail).clamp(0, 1)
 
 

@@ -17,10 +17,12 @@ import torch
 from vidstyle.nst.schedule import PatchSearch
 from vidstyle.nst.style_bank import ScaledStyle
 from vidstyle.ops.patches import PatchGrid, Poses
-from vidstyle.ops.resize import blur
+from vidstyle.ops.resize import blur, fit_size, resize, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
 from vidstyle.types import FloatArray
 
+_MIN_PATCH_PX = 4
+"""Smallest side of a patch, in pixels, whatever the style scale."""
 _SAMPLE_COUNT = 512
 """Number of patches from which the image's patch distribution and the PCA basis are estimated."""
 _PCA_COMPONENTS = 32
@@ -43,6 +45,7 @@ def match_patches(
     style_weights: torch.Tensor,
     patch_size: int,
     search: PatchSearch,
+    seed: int = 0,
     device: torch.device | str = "cpu",
 ) -> torch.Tensor:
     """Rebuilds an image from similar style patches, rotated along the given contours.
@@ -54,31 +57,40 @@ def match_patches(
             the mask is 0, patches are not replaced.
         style: the style from which patches are cut.
         style_weights: sampling weights for the style's patches, (1, 1, h, w) of any size.
-        patch_size: the side of a patch in pixels, an even number.
+        patch_size: the side of a patch at a style scale of 1, an even number of pixels.
         search: the number of candidate patches, their overlap and the number of passes.
+        seed: the seed of the random candidates and positions.
         device: the device that runs the search.
 
     Returns:
         The rebuilt image, (1, 3, H, W), not clamped.
     """
-    generator = torch.Generator().manual_seed(0)
+    generator = torch.Generator().manual_seed(seed)
     sources = Poses.draw(style.angles, style_weights, search.candidates, generator)
     sources.angles[::2] += math.pi  # an orientation has no sign
-    candidates = sources.cut(style.enlarged, patch_size)
+    side = max(2 * round(style.scale * patch_size / 2), _MIN_PATCH_PX)
+
+    def cut_keys(poses: Poses, pixels: torch.Tensor) -> torch.Tensor:
+        """Cuts patches at `patch_size` samples a side, so that large patches cost no more."""
+        size = fit_size(size_of(pixels), round(max(size_of(pixels)) * patch_size / side), 1)
+        return poses.cut(resize(pixels, size, "bilinear"), patch_size, side / patch_size)
+
+    candidates = cut_keys(sources, style.enlarged)
     axes = principal_axes(candidates[:_SAMPLE_COUNT])
     targets = (candidates @ axes).to(device)
     std = float(targets.var(dim=0).sum().sqrt()) + _MIN_STD
 
-    grid = PatchGrid(angles, mask, math.ceil(patch_size / search.overlap), generator)
-    ramp = torch.hann_window(patch_size + 2, periodic=False)[1:-1].square()
-    coverage = grid.paste(image.new_ones(len(grid.indices), patch_size**2), ramp)
+    grid = PatchGrid(angles, mask, math.ceil(side / search.overlap), generator)
+    steepness = 2 * max(side / patch_size, 1)  # wider seams would blur large patches
+    ramp = torch.hann_window(side + 2, periodic=False)[1:-1] ** steepness
+    coverage = grid.paste(image.new_ones(len(grid.indices), side**2), ramp)
     matched = image
     for _ in range(search.iterations):
-        samples = Poses.draw(angles, mask, _SAMPLE_COUNT, generator).cut(matched, patch_size)
+        samples = cut_keys(Poses.draw(angles, mask, _SAMPLE_COUNT, generator), matched)
         transport = SinkhornTransport((samples @ axes).to(device), targets, _RELATIVE_SIGMA * std)
-        queries = grid.poses.cut(matched, patch_size) @ axes
+        queries = cut_keys(grid.poses, matched) @ axes
         best = transport.hard_assignment(queries.to(device)).cpu()
-        patches = sources.align(best, grid.poses).cut(style.enlarged, patch_size)
+        patches = sources.align(best, grid.poses).cut(style.enlarged, side)
         matched = torch.where(coverage > 0, grid.paste(patches, ramp) / coverage, image)
     return matched - _LOW_FREQUENCY_WEIGHT * blur(matched - image, _LOW_PASS_PX)
 

@@ -316,6 +316,10 @@ def _plan(settings: Settings, size: Size, budget: _Budget) -> Schedule:
 
 def _plan_coarse(settings: Settings, working_size: Size, budget: _Budget) -> list[Level]:
     pyramid = _pyramid_sizes(working_size)
+    # An abstract image takes its forms from the patches, and on the smallest level its layout too.
+    abstraction = 1 - settings.balance.objects
+    patches = _COARSE_PATCHES._replace(amount=max(_COARSE_PATCHES.amount, abstraction))
+    layout_patches = patches._replace(amount=abstraction) if abstraction else None
     levels: list[Level] = []
     for size in pyramid if settings.method.coarse_to_fine else [working_size]:
         steps = budget.working_steps if size == working_size else budget.pyramid_steps
@@ -328,8 +332,7 @@ def _plan_coarse(settings: Settings, working_size: Size, budget: _Budget) -> lis
             is_pruned=max(size) > budget.max_unpruned_scale * settings.run.working_size,
             style_layers=settings.style.layers if settings.style.weight else (),
             content_layers=settings.content.layers if settings.content.weight else (),
-            # The smallest level gets no patches, so that the image keeps its layout.
-            patch_blend=None if size == pyramid[0] else _COARSE_PATCHES,
+            patch_blend=layout_patches if size == pyramid[0] else patches,
             patch_search=budget.search,
             # One patch size for all coarse levels gives longer strokes on the smaller levels.
             patch_px=_choose_patch_px(working_size),

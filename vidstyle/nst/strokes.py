@@ -67,12 +67,13 @@ class StrokeSampler:
     Args:
         style: the style image, (1, 3, h, w) in [0, 1], already scaled for images of `size`.
         size: the size of the images that get the strokes, (height, width).
+        seed: the seed of the random candidates and offsets.
     """
 
-    def __init__(self, style: torch.Tensor, size: Size) -> None:
+    def __init__(self, style: torch.Tensor, size: Size, seed: int = 0) -> None:
         self._size = size
         self._cell_px = max(round(math.sqrt(math.prod(size)) / _CELLS_PER_SIDE), _MIN_CELL_PX)
-        generator = torch.Generator().manual_seed(0)
+        generator = torch.Generator().manual_seed(seed)
         pixels = to_array(style, np.float32)
         coherence = to_tensor(np.linalg.norm(orientation_field(pixels), axis=2))
         weights = coherence**_COHERENCE_EXPONENT + 1e-6  # the style may be a flat colour

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import NamedTuple
 
+import cv2
 import numpy as np
 import torch
 
@@ -19,7 +20,8 @@ from vidstyle.nst.strokes import StrokeSampler
 from vidstyle.nst.vgg import VGG, Features, copy_to_bfloat16
 from vidstyle.ops.color import Gamut
 from vidstyle.ops.contours import contour_angles
-from vidstyle.ops.convert import to_array
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.patches import enlarge
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.types import FloatArray, Size
@@ -27,6 +29,11 @@ from vidstyle.types import FloatArray, Size
 _MAX_STYLE_PIXELS = 1 << 20
 """Largest area of a scaled style, in pixels. The limit bounds memory: the shallow layers need half
 a kilobyte per pixel."""
+_BANDS = 4
+"""Number of bands of rows, and of columns, that are kept of a style that is too large once scaled.
+A single crop would lose some of the style's colours."""
+_GRAIN_SIGMA_PX = 0.3
+"""Sigma, in pixels at a style scale of 1, of the blur that removes an enlarged style's grain."""
 _SAMPLED_POSITIONS = 1 << 12
 """Approximate number of positions per layer at which a style's activations are kept. The pruned
 network keeps a quarter as many."""
@@ -46,10 +53,13 @@ class ScaledStyle:
 
     Attributes:
         gamut: the range of the style's colours, without outliers.
+        scale: the setting `style.scale`, with which patches grow like the strokes that they hold.
     """
 
-    def __init__(self, image: torch.Tensor, size: Size) -> None:
+    def __init__(self, image: torch.Tensor, size: Size, settings: Settings) -> None:
         self._size = size
+        self._seed = settings.run.seed
+        self.scale = settings.style.scale
         self.image = image
         self.gamut = Gamut(image)
 
@@ -66,7 +76,7 @@ class ScaledStyle:
     @cached_property
     def strokes(self) -> StrokeSampler:
         """The sampler that copies this style's brush texture in large patches."""
-        return StrokeSampler(self.image, self._size)
+        return StrokeSampler(self.image, self._size, self._seed)
 
 
 class StyleFeatures(NamedTuple):
@@ -107,7 +117,7 @@ class StyleBank:
             for name in sorted(names - network.convolutions.keys()):
                 raise UsageError(f"{flag}: VGG-16 has no {name}; use {name[:-1]}3")
         self._last_layer = max(settings.style.layers + settings.content.layers)
-        self._scale = settings.style.scale
+        self._settings = settings
         self._statistic = STYLE_LOSSES[settings.style.loss].statistic
         self._scaled: dict[Size, list[ScaledStyle]] = {}
         self._features: dict[object, list[StyleFeatures]] = {}
@@ -126,7 +136,8 @@ class StyleBank:
         """Returns each style, scaled for stylizing an image of `size`, (height, width).
 
         A style with more pixels than the image is shrunk to the image's area. The `style.scale`
-        setting is then applied, up to about a million pixels.
+        setting is then applied. If that gives over a million pixels, only bands of the style are
+        kept.
         """
         styles = self._scaled.get(size)
         if styles is None:
@@ -134,7 +145,8 @@ class StyleBank:
                 self._scaled.clear()
                 self._features.clear()
             images = [self._scale_to(image, size) for image in self.images]
-            styles = self._scaled[size] = [ScaledStyle(image, size) for image in images]
+            styles = [ScaledStyle(image, size, self._settings) for image in images]
+            self._scaled[size] = styles
         return styles
 
     def features(self, network: VGG, size: Size, layers: tuple[str, ...]) -> list[StyleFeatures]:
@@ -160,9 +172,39 @@ class StyleBank:
         height, width = size_of(style)
         equal_area_scale = (size[0] * size[1] / (height * width)) ** 0.5
         max_scale = (_MAX_STYLE_PIXELS / (height * width)) ** 0.5
-        scale = min(min(equal_area_scale, 1.0) * self._scale, max_scale)
+        scale = min(equal_area_scale, 1.0, max_scale) * self._settings.style.scale
+        if scale > max_scale:
+            style = _crop_bands(style, max_scale / scale)
+            height, width = size_of(style)
         scaled_size = max(16, round(height * scale)), max(16, round(width * scale))
-        return resize(style, scaled_size).clamp(0, 1)
+        style = resize(style, scaled_size).clamp(0, 1)
+        return _sharpen_strokes(style, self._settings.style.scale)
+
+
+def _crop_bands(style: torch.Tensor, fraction: float) -> torch.Tensor:
+    """Keeps a fraction of the rows and columns of a style, (1, 3, H, W), in evenly spaced bands."""
+    rows, columns = (
+        (torch.arange(side) * _BANDS / side).frac().sub(0.5).abs() <= fraction / 2
+        for side in size_of(style)
+    )
+    return style[:, :, rows][..., columns]
+
+
+def _sharpen_strokes(style: torch.Tensor, scale: float) -> torch.Tensor:
+    """Turns the blurred strokes of a style, (1, 3, H, W), enlarged by `scale`, into crisp dabs.
+
+    This is a shock filter (Osher & Rudin 1990): bright strokes are dilated, and dark strokes are
+    eroded. Below a scale of 2, the style is returned unchanged.
+    """
+    steps = int(scale / 2)
+    if not steps:
+        return style
+    pixels = gaussian_blur(to_array(style, np.float32), _GRAIN_SIGMA_PX * scale)
+    is_bright = high_pass(pixels.mean(axis=2), scale)[..., None] > 0
+    cross = cv2.getStructuringElement(cv2.MORPH_CROSS, (3, 3))
+    for _ in range(steps):
+        pixels = np.where(is_bright, cv2.dilate(pixels, cross), cv2.erode(pixels, cross))
+    return to_tensor(gaussian_blur(pixels, 2 * _GRAIN_SIGMA_PX))
 
 
 def _subsample(features: Features, positions: int) -> Features:

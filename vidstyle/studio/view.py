@@ -200,18 +200,18 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
         control(
             _Slider,
             "weight",
-            minimum=0.2,
-            maximum=4,
+            minimum=0.1,
+            maximum=10,
             step=0.1,
             label="Style weight",
-            info="Lets the strokes change shapes.",
+            info="From the input to an abstract painting.",
         )
         control(
             _Slider,
             "scale",
-            minimum=0.3,
-            maximum=3,
-            step=0.1,
+            minimum=0.25,
+            maximum=4,
+            step=0.05,
             label="Style scale",
         )
         control(
