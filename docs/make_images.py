@@ -4,6 +4,7 @@ Names such as `flicker styles` select a subset. Results are kept in `.gallery/` 
 delete that directory after a change to the stylization.
 """
 
+import math
 import re
 import shlex
 import subprocess
@@ -22,8 +23,7 @@ RESULTS = ROOT / ".gallery"
 GALLERY_ENTRY = re.compile(r"!\[[^\]]*\]\(images/(\S+)\)\n\n```bash\n(.*?)```", re.DOTALL)
 """Matches the file name of a gallery image and the commands that produce it."""
 VIDEO_SIZE = (640, 360)
-STILL_WIDTH_PX = 420
-STILL_COLUMNS = 3
+SHEET_WIDTH_PX = 1260
 GAP_PX = 4
 MAX_ANIMATION_FRAMES = 20
 """Most frames in the animation of one result. WebP has no motion compensation, so each frame takes
@@ -103,12 +103,14 @@ def write_animation(commands: list[str], path: Path) -> None:
 def write_sheet(commands: list[str], path: Path) -> None:
     """Shows a photo and its results."""
     tiles = []
+    columns = math.ceil(math.sqrt(len(commands) + 1)) if len(commands) > 2 else 3
+    width = SHEET_WIDTH_PX // columns
     for command in commands:
         (result,), source, _, _ = run(command)
-        size = STILL_WIDTH_PX, round(STILL_WIDTH_PX * result.height / result.width)
+        size = width, round(width * result.height / result.width)
         tiles.append(make_tile(result, size, label_of(command)))
     content = make_tile(read_frames(source)[0], size, "content")
-    join([content, *tiles], STILL_COLUMNS).save(path, quality=82)
+    join([content, *tiles], columns).save(path, quality=82)
 
 
 def main() -> None:

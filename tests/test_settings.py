@@ -17,7 +17,8 @@ from vidstyle.errors import UsageError
     [
         ({"style": {"wieght": 1}}, "unknown setting style.wieght; did you mean style.weight?"),
         ({"scale": 2}, "unknown setting scale; did you mean style.scale?"),
-        ({"style": {"scale": 0}}, "--style-scale: must be greater than 0, not 0"),
+        ({"style": {"scale": 0}}, "--style-scale: must be at least 0.25, not 0"),
+        ({"style": {"scale": 4.1}}, "--style-scale: must be at most 4, not 4.1"),
         ({"style": {"layers": ["conv4_1"]}}, "--style-layers: must be 'relu1_1', "),
         ({"style": {"schedule": "a.jpg, 3s: b.jpg"}}, "'a.jpg' is not of the form TIME: IMAGE"),
         ({"style": {"schedule": "1s: a.jpg"}}, "the first style of a schedule must start at 0s"),
@@ -70,7 +71,7 @@ def test_settings_file_encoding_is_detected(encoding, tmp_path):
 
 def test_error_in_a_settings_file_names_the_file(tmp_path):
     (tmp_path / "custom.toml").write_text("[style]\nscale = -1")
-    with pytest.raises(UsageError, match=r"custom\.toml: style\.scale: must be greater than 0"):
+    with pytest.raises(UsageError, match=r"custom\.toml: style\.scale: must be at least 0.25"):
         Settings.preset(str(tmp_path / "custom.toml"))
 
 

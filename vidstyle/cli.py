@@ -60,7 +60,7 @@ _SHORT_HELP_FLAGS = (
     "--end",
 )
 """Flags of the settings that `--help` lists. `--help-all` lists every setting."""
-_PREVIEW_PRESETS = "balanced,bold,broad-strokes,mosaic,own-colors"
+_PREVIEW_PRESETS = "balanced,bold,broad-strokes,small-strokes,own-colors"
 """The presets that `--preview` compares, unless `--preset` lists others."""
 
 

@@ -18,7 +18,7 @@ from vidstyle.progress import ProgressCallback
 
 from .stylization import INPUT_LABELS, stylize, stylize_images
 
-PRESETS = ["balanced", "draft", "fine", "bold", "broad-strokes", "mosaic"]
+PRESETS = ["balanced", "draft", "fine", "bold", "broad-strokes", "small-strokes"]
 SEARCH_ALIASES = ["style transfer", "stylize", "painting", "artistic style", "vidstyle"]
 
 _PREVIEW_SIDE_PX = 512
