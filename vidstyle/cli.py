@@ -9,7 +9,6 @@ from __future__ import annotations
 import argparse
 import ctypes
 import difflib
-import io
 import logging
 import os
 import platform
@@ -18,7 +17,7 @@ import sys
 import time
 import warnings
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from importlib.metadata import version
 from importlib.util import find_spec
@@ -200,7 +199,8 @@ def _interrupt_on_signals(message: str) -> Iterator[None]:
         nonlocal is_interrupted
         if is_interrupted:
             line = ("\n" if os.isatty(2) else "") + message + "\n"
-            os.write(2, line.encode())  # `sys.stderr` is not reentrant
+            with suppress(OSError):
+                os.write(2, line.encode())  # `sys.stderr` is not reentrant
             os._exit(128 + number)
         is_interrupted = True
         raise _Terminated if number == signal.SIGTERM else KeyboardInterrupt
@@ -255,7 +255,8 @@ def _run_command(argv: list[str], interrupted_message: str) -> int:
     except KeyboardInterrupt as interrupt:
         if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
             signal.signal(signal.SIGINT, lambda *_: None)  # or the message could appear twice
-        print_message(interrupted_message)
+        notes = getattr(interrupt, "__notes__", None)  # of work that cannot be resumed
+        print_message(f"Interrupted. {notes[0]}" if notes else interrupted_message)
         return 128 + (signal.SIGTERM if isinstance(interrupt, _Terminated) else signal.SIGINT)
     except VidstyleError as error:
         print_message(f"error: {error}")
@@ -271,10 +272,7 @@ def _run_command(argv: list[str], interrupted_message: str) -> int:
 
 
 def configure_runtime() -> None:
-    """Configures output, OpenMP, MKL and the allocators. Must run before torch is imported."""
-    for stream in (sys.stdout, sys.stderr):
-        if isinstance(stream, io.TextIOWrapper):  # the locale may not encode a file name
-            stream.reconfigure(errors="backslashreplace")
+    """Configures warnings, OpenMP, MKL and the allocators. Must run before torch is imported."""
     warnings.filterwarnings("ignore", module="PIL")  # `media.diagnostics` logs Pillow's warnings
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")  # idle threads sleep instead of spinning
     os.environ.setdefault("MKL_CBWR", "AUTO")  # reproducible results

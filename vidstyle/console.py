@@ -6,6 +6,8 @@ import logging
 import math
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -34,6 +36,13 @@ _LINE_INTERVAL_SECONDS = 30
 """Seconds between two plain progress lines, which replace the bar if stderr is redirected."""
 
 
+@contextmanager
+def suppress_print_errors() -> Iterator[None]:
+    """Lets a job go on if stderr is broken (OSError), closed (ValueError) or None."""
+    with suppress(OSError, ValueError, AttributeError):
+        yield
+
+
 def format_duration(seconds: float) -> str:
     """Formats a duration as `85 s`, `3 min` or `2 h 5 min`."""
     if seconds < 180:  # rounding to minutes would be off by up to a third
@@ -44,6 +53,7 @@ def format_duration(seconds: float) -> str:
     return f"{minutes // 60} h {minutes % 60} min"
 
 
+@suppress_print_errors()
 def print_message(text: str) -> None:
     """Prints `text` to stderr as one line, above the progress bar.
 
@@ -250,6 +260,7 @@ class ProgressBar(ProgressMeter):
         self._last_line_time = -math.inf
         self._bar: tqdm[Any] | None = None
 
+    @suppress_print_errors()
     def show(self) -> None:
         """Redraws the bar."""
         if not _can_redraw():

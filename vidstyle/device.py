@@ -36,9 +36,21 @@ def resolve_device(name: str) -> torch.device:
     try:
         return torch.empty(0, device=name).device
     except (RuntimeError, AssertionError, ImportError) as error:
-        raise UsageError(
-            f"--device: {name} is not available; this machine has {' and '.join(available)}"
-        ) from error
+        reason = f"this machine has {' and '.join(available)}"
+        if name.startswith("cuda") and not torch.backends.cuda.is_built():
+            reason += ", and this build of torch has no CUDA (see pytorch.org/get-started)"
+        raise UsageError(f"--device: {name} is not available; {reason}") from error
+
+
+@contextmanager
+def suggest_cpu(device: torch.device) -> Iterator[None]:
+    """Adds a note to an exception of the block that names `--device cpu`, if `device` is a GPU."""
+    try:
+        yield
+    except Exception as error:
+        if device.type != "cpu":
+            error.add_note(f"vidstyle ran on {device}. If that is the cause, use --device cpu.")
+        raise
 
 
 def has_native_bfloat16(device: torch.device) -> bool:

@@ -15,7 +15,7 @@ from typing import Self
 import torch
 
 from vidstyle.config.settings import Settings
-from vidstyle.device import resolve_device
+from vidstyle.device import resolve_device, suggest_cpu
 from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator
 from vidstyle.media.images import MAX_INIT_PIXELS, read_style
 from vidstyle.nst.color_transfer import ShotColors
@@ -107,7 +107,6 @@ class Engine:
         if not (settings.style.weight or user_keyframes or settings.optimize.init != "content"):
             yield from (StylizedFrame(frame, frame.image) for frame in frames)
             return
-        self.load_networks()
         context = ShotContext(
             settings,
             self._measure_faces,
@@ -118,14 +117,16 @@ class Engine:
             user_keyframes or {},
             on_step,
         )
-        if not settings.temporal.weight:
-            for frame in frames:
-                yield from driver.stylize_shot([frame], scan_uncut([frame], settings), context)
-            return
-        if scan is None:
-            frames, shot_frames = [*frames], shot_frames and [*shot_frames]
-            scan = scan_uncut(shot_frames or frames, settings)
-        yield from driver.stylize_shot(frames, scan, context, checkpoint, end, shot_frames)
+        with suggest_cpu(self.device):
+            self.load_networks()
+            if not settings.temporal.weight:
+                for frame in frames:
+                    yield from driver.stylize_shot([frame], scan_uncut([frame], settings), context)
+                return
+            if scan is None:
+                frames, shot_frames = [*frames], shot_frames and [*shot_frames]
+                scan = scan_uncut(shot_frames or frames, settings)
+            yield from driver.stylize_shot(frames, scan, context, checkpoint, end, shot_frames)
 
     def load_networks(self) -> None:
         """Loads the networks on the calling thread, where Ctrl-C stops a download.

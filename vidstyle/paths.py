@@ -1,17 +1,23 @@
-"""Converts the path arguments of the command and the Python API, and hashes and flushes files."""
+"""Converts path arguments, and identifies, hashes, flushes and deletes files."""
 
 from __future__ import annotations
 
 import hashlib
 import os
+import time
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeGuard
+from typing import TypeGuard, TypeVar
 
 from vidstyle.errors import UsageError
 
 PathLike = str | os.PathLike[str]
 """A file system path, as a string or as an object such as `pathlib.Path`."""
+Result = TypeVar("Result")
+
+_RETRY_DELAYS_SECONDS = 0.05, 0.1, 0.25, 0.5, 1
+"""Pauses between the attempts to change a file that a virus scanner or a sync client holds open."""
 
 
 def is_path(value: object) -> TypeGuard[PathLike]:
@@ -47,6 +53,39 @@ def to_path(name: PathLike, keyword: str | None = None) -> Path:
     )
 
 
+def identify_file(path: Path) -> object:
+    """Returns a value that all links to a file and all spellings of the file's path share."""
+    target = os.path.realpath(path)
+    with suppress(OSError):
+        status = os.stat(target)
+        return status.st_dev, status.st_ino or target  # some network drives have no inodes
+    return target
+
+
+def retry_while_open(change: Callable[[Path], Result], path: Path) -> Result:
+    """Returns `change(path)`, which Windows refuses while another program holds the file open.
+
+    Raises:
+        PermissionError: the change is still refused after two seconds. The `strerror` says what to
+            close.
+    """
+    for seconds in _RETRY_DELAYS_SECONDS:
+        with suppress(PermissionError):
+            return change(path)
+        time.sleep(seconds)
+    try:
+        return change(path)
+    except PermissionError as error:
+        advice = f"{path.name} is open in another program, or read-only; close that program"
+        raise PermissionError(error.errno, advice, path) from None
+
+
+def delete_spent_file(path: Path) -> None:
+    """Deletes a file that is no longer needed, unless another program holds the file open."""
+    with suppress(FileNotFoundError, PermissionError):
+        path.unlink()
+
+
 def hash_file(path: Path) -> str:
     """Returns the SHA-256 digest of a file's content, in hexadecimal digits."""
     with path.open("rb") as stream:
@@ -54,13 +93,13 @@ def hash_file(path: Path) -> str:
 
 
 def flush_to_disk(path: Path) -> None:
-    """Waits until a file's content, or a directory's list of names, would survive a power failure.
+    """Waits until the system has sent a file's content, or a directory's names, to the drive.
 
     Raises:
         OSError: the file cannot be written, for example because a network disk is full.
     """
     if not path.is_dir():
-        with path.open("r+b") as file:
+        with retry_while_open(lambda path: path.open("r+b"), path) as file:
             os.fsync(file.fileno())
         return
     with suppress(OSError):  # Windows and some network file systems cannot flush a directory

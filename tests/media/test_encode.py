@@ -16,6 +16,7 @@ import pytest
 
 from tests.clips import make_clip, moving, quadrants, read_frames, read_times
 from tests.media.helpers import convert, matches_frame, mean_abs_error, read, write_frames
+from tests.pipeline.helpers import make_symlink
 from tests.scenes import procedural_image
 from vidstyle.config.settings import EncodeSettings, RunSettings
 from vidstyle.errors import MediaError, UsageError
@@ -345,7 +346,7 @@ def test_inputs_are_never_overwritten(tmp_path: Path) -> None:
     """Links stand in for A.mp4 and a.mp4 on a case-insensitive file system."""
     video = tmp_path / "a.mp4"
     video.touch()
-    (tmp_path / "link.mp4").symlink_to(video)
+    make_symlink((tmp_path / "link.mp4"), video)
     (tmp_path / "twin.mp4").hardlink_to(video)
     check_no_overlap([tmp_path / "b.mp4"], [video])
     for output in (video, tmp_path / "link.mp4", tmp_path / "twin.mp4"):

@@ -1,11 +1,13 @@
 """Tests for downloading and reading VGG weights."""
 
 import errno
+import hashlib
 import os
 import re
 import socket
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -13,8 +15,15 @@ import torch
 from safetensors.torch import load_file, save_file
 
 from tests.conftest import configure_hub
-from tests.pipeline.helpers import Interrupted, Recorder, fast_settings, make_style, make_video
-from vidstyle import Settings, Stylizer, stylize
+from tests.pipeline.helpers import (
+    Interrupted,
+    Recorder,
+    fast_settings,
+    make_style,
+    make_symlink,
+    make_video,
+)
+from vidstyle import Settings, Stylizer, cli, stylize
 from vidstyle.errors import UsageError, WeightsError
 from vidstyle.nst import weights
 from vidstyle.nst.weights import load_vgg, weights_file
@@ -49,10 +58,10 @@ def test_torchvision_and_caffe_weights_give_equal_features(
 
 def test_replaced_weights_are_read_again(vgg19_file, tmp_path):
     path = tmp_path / "vgg.safetensors"
-    path.symlink_to(vgg19_file)
+    make_symlink(path, vgg19_file)
     assert "relu3_4" in weights.load_vgg(path).convolutions
     path.unlink()
-    path.symlink_to(weights.weights_file())
+    make_symlink(path, weights.weights_file())
     assert "relu3_4" not in weights.load_vgg(path).convolutions
 
 
@@ -101,7 +110,8 @@ def download_errors(empty_cache, monkeypatch):
             raise errors[repository]
         return repository
 
-    monkeypatch.setattr("huggingface_hub.get_hf_file_metadata", lambda url, timeout: None)
+    metadata = SimpleNamespace(etag=None)
+    monkeypatch.setattr("huggingface_hub.get_hf_file_metadata", lambda url, timeout: metadata)
     monkeypatch.setattr("huggingface_hub.hf_hub_download", download)
     return errors
 
@@ -179,6 +189,43 @@ def test_failed_download_names_its_cause_in_one_line(error, cause, download_erro
         weights_file(model="prefer-vgg19")
     assert "\n" not in str(raised.value)
     assert not caplog.records
+
+
+@pytest.mark.usefixtures("empty_cache")
+@pytest.mark.parametrize("received", [b"weights", b"wei\0\0ts"])
+def test_download_is_verified(received, tmp_path, monkeypatch):
+    file = tmp_path / "model.safetensors"
+    file.write_bytes(received)
+    metadata = SimpleNamespace(etag=hashlib.sha256(b"weights").hexdigest())
+    monkeypatch.setattr("huggingface_hub.get_hf_file_metadata", lambda url, timeout: metadata)
+    monkeypatch.setattr("huggingface_hub.hf_hub_download", lambda *_, **__: file)
+    if received == b"weights":
+        assert weights_file() == file
+        return
+    with pytest.raises(WeightsError, match="arrived damaged, and was deleted"):
+        weights_file()
+    assert not file.exists()
+
+
+@pytest.mark.parametrize("damage", ["truncated", "zeros"])
+def test_damaged_cache_says_what_to_delete(damage, tmp_path, monkeypatch):
+    intact = weights_file()
+    data = bytearray(intact.read_bytes())
+    data[10**7 : None if damage == "truncated" else 10**7 + 4096] = bytes(4096)
+    file = tmp_path.joinpath(*intact.parts[-4:])
+    file.parent.mkdir(parents=True)
+    file.write_bytes(data)
+    configure_hub(monkeypatch, str(tmp_path), offline=True)
+    with pytest.raises(WeightsError, match=re.escape(f"delete {file.parents[2]} to")) as raised:
+        load_vgg()
+    assert "--weights" not in str(raised.value)
+
+
+def test_interrupted_download_is_not_said_to_resume(download_errors, tmp_path, capsys):
+    download_errors["timm/vgg16.tv_in1k"] = KeyboardInterrupt()
+    style = str(make_style(tmp_path / "style.png"))
+    assert cli.main([style, style, "-o", str(tmp_path / "out.png"), "-q"]) == 130
+    assert capsys.readouterr().err == "Interrupted. The next run downloads the model again.\n"
 
 
 def test_offline_mode_is_named():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from fractions import Fraction
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -9,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import cv2
 import numpy as np
 import numpy.typing as npt
+import pytest
 
 from tests.clips import make_clip, moving
 from tests.scenes import Scene, procedural_image
@@ -100,3 +102,11 @@ class Recorder(Progress):
 
     def close(self) -> None:
         self.is_closed = True
+
+
+def make_symlink(link: Path, target: Path | str) -> None:
+    """Creates a symbolic link, or skips the test: Windows needs a privilege, and Wine has none."""
+    with suppress(OSError):
+        link.symlink_to(target)
+    if not link.is_symlink():
+        pytest.skip("cannot create symbolic links")

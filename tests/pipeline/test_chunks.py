@@ -179,7 +179,7 @@ def test_stylized_job_resumes_identically_from_a_kill_beside_the_encoder(
     directory = tmp_path / "job"
     directory.mkdir()
     lock, kills, threads = threading.Lock(), [], set()
-    temporary_files = shutil.ignore_patterns(".*.part.*", ".encoding-*")  # they are being written
+    temporary_files = shutil.ignore_patterns(".*")  # they are being written
 
     def copy_first(operation):
         def run(path, *arguments, **options):

@@ -15,7 +15,7 @@ import torch
 from PIL import Image
 
 import vidstyle
-from tests.pipeline.helpers import read_stack
+from tests.pipeline.helpers import make_symlink, read_stack
 from tests.scenes import procedural_image
 from vidstyle import (
     BatchError,
@@ -492,7 +492,7 @@ def test_every_path_argument_is_read_alike(path, tmp_path, monkeypatch):
     for variable in ("HOME", "USERPROFILE"):
         monkeypatch.setenv(variable, str(tmp_path))
     Path("a.toml").write_text("run.size = 32")
-    Path("vgg.safetensors").symlink_to(weights.weights_file())
+    make_symlink(Path("vgg.safetensors"), weights.weights_file())
     Path("frames/backward_2_1.flo").touch()
     names = {"mask": "mask.png", "init": "other.png", "weights": "vgg.safetensors"}
     names |= dict.fromkeys(("flow", "keyframes", "workspace"), "frames")

@@ -10,6 +10,7 @@ import pytest
 from PIL import Image
 
 from tests.clips import moving
+from tests.pipeline.helpers import make_symlink
 from vidstyle import cli
 from vidstyle.config.settings import RunSettings
 from vidstyle.media.images import write_image
@@ -122,7 +123,7 @@ def test_unreadable_settings_file(capfd):
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs symbolic links")
 def test_output_that_links_to_itself():
-    Path("out.mp4").symlink_to("out.mp4")
+    make_symlink(Path("out.mp4"), "out.mp4")
     assert run("photo.png") == 0
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from tests.clips import make_clip
 from tests.media.helpers import convert
-from tests.pipeline.helpers import fast_settings, make_style, make_video
+from tests.pipeline.helpers import fast_settings, make_style, make_symlink, make_video
 from vidstyle import Settings, cli, stylize, stylize_batch
 from vidstyle.errors import UsageError
 from vidstyle.media import decode
@@ -25,8 +25,6 @@ def files(tmp_path, monkeypatch):
         Path(name).parent.mkdir(parents=True, exist_ok=True)
         make_style(Path(f"{name}.png"))
     make_video(Path("clip.mkv"))
-    Path("link").symlink_to("shot")
-    Path("out/000.png").symlink_to("../shot/001.png")
     Path("hard.png").hardlink_to("mask.png")
     Path("custom.toml").touch()
     Path("toml").mkdir()
@@ -66,6 +64,10 @@ def contents():
     ],
 )
 def test_input_is_never_overwritten(command, overwrite, capsys):
+    if "link/" in command:
+        make_symlink(Path("link"), "shot")
+    if command.endswith("--batch -o out"):
+        make_symlink(Path("out/000.png"), "../shot/001.png")
     before = contents()
     assert cli.main([*command.split(), *overwrite]) == 2
     assert "is also an input" in capsys.readouterr().err

@@ -75,13 +75,16 @@ def test_scan_is_reduced_while_it_is_read(case, monkeypatch):
         "studio {}",
     ],
 )
-@pytest.mark.skipif(sys.platform == "win32", reason="needs mkfifo")
 def test_streams_are_refused_before_any_work(command, stream, capsys):
-    os.mkfifo("fifo.png")
+    if stream == "fifo.png":
+        if sys.platform == "win32":
+            pytest.skip("needs mkfifo")
+        os.mkfifo(stream)
+    before = sorted(os.listdir())
     assert cli.main(command.format(stream).split()) == 2
     (line,) = capsys.readouterr().err.splitlines()
     assert f"{stream}: pipes, devices and URLs are not supported" in line
-    assert sorted(os.listdir()) == ["a.png", "fifo.png"]
+    assert sorted(os.listdir()) == before
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs POSIX signals")

@@ -107,7 +107,7 @@ def test_workspace_flag_moves_frames_and_masks_and_cleans_up(monkeypatch, sam):
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems restrict file names")
 @pytest.mark.parametrize(
     "stem",
-    [os.fsdecode(b"caf\xe9"), "映" * 83, "a\nb", "100%s {0} [a]: 'b'", "a%d"],
+    ["caf\udce9", "映" * 83, "a\nb", "100%s {0} [a]: 'b'", "a%d"],
     ids=["latin-1", "long", "line break", "format", "pattern"],
 )
 def test_any_file_name_can_be_read_and_written(stem, capsys):

@@ -490,7 +490,8 @@ class OptimizeSettings(_Section):
         True,
         "--bfloat16",
         "run VGG in bfloat16, which is faster, if the CPU supports AVX-512 BF16. Individual "
-        "strokes then differ from the float32 result; other CPUs and all GPUs use float32",
+        "strokes then differ from the float32 result; other CPUs use float32, and GPUs the default "
+        "of torch, which is TF32 in the convolutions of recent NVIDIA cards",
     )
     init: PathText = _setting(
         "content",

@@ -12,7 +12,6 @@ import logging
 import os
 import shutil
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from fractions import Fraction
 from pathlib import Path
@@ -52,7 +51,15 @@ from vidstyle.media.video import (
     has_variable_rate,
     join_video_chunks,
 )
-from vidstyle.paths import PathLike, expand_path, flush_to_disk, to_path
+from vidstyle.paths import (
+    PathLike,
+    delete_spent_file,
+    expand_path,
+    flush_to_disk,
+    identify_file,
+    retry_while_open,
+    to_path,
+)
 from vidstyle.types import Frame, MediaInfo, MediaKind
 
 logger = logging.getLogger(__name__)
@@ -154,7 +161,7 @@ def _warn_about_losses(path: Path, info: MediaInfo) -> None:
 def check_parent_writable(path: Path) -> None:
     """Raises UsageError unless the nearest existing ancestor of `path` is a writable directory."""
     check_not_stream(path)
-    directory = next(parent for parent in path.parents or [Path()] if parent.exists())
+    directory = next(filter(Path.exists, path.parents), path.parent)  # a drive can be missing
     if not (directory.is_dir() and os.access(directory, os.W_OK)):
         raise UsageError(
             f"cannot write to {path}: {directory} is not a writable directory; choose another path"
@@ -176,24 +183,15 @@ def check_no_overlap(outputs: Iterable[Path], inputs: Iterable[Path]) -> None:
         outputs: every path that the job writes or deletes, such as the result of `written_paths`.
         inputs: the files, directories of frames and numbered sequences that the job reads.
     """
-    read = {_identity(file) for path in inputs for file in (path, *existing_frames(path))}
+    read = {identify_file(file) for path in inputs for file in (path, *existing_frames(path))}
     written = set()
     for output in outputs:
-        if _identity(output) in read:
+        if identify_file(output) in read:
             raise UsageError(f"{output} is also an input of this job; choose another name")
         target = os.path.realpath(output)
         if target in written:
             raise UsageError(f"{output} is also the output; choose another name")
         written.add(target)
-
-
-def _identity(path: Path) -> object:
-    """Returns a value that all links to a file and all spellings of its path share."""
-    target = os.path.realpath(path)
-    with suppress(OSError):
-        status = Path(target).stat()
-        return status.st_dev, status.st_ino or target  # some network drives have no inodes
-    return target
 
 
 def _check_video(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
@@ -203,8 +201,9 @@ def _check_video(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
     """
     one_frame = replace(info, frames=1, duration=1 / info.rate)
     black = Frame(0, info.start, np.zeros((*info.size, 3), np.uint8))
+    scratch = TemporaryDirectory(ignore_cleanup_errors=True)  # after an error, PyAV holds the file
     try:
-        with capture_ffmpeg_log(av.logging.ERROR) as log, TemporaryDirectory() as directory:
+        with capture_ffmpeg_log(av.logging.ERROR) as log, scratch as directory:
             chunk = Path(directory, "chunk")
             encode_video_chunk(chunk, path, [black], one_frame, encode)
             join_video_chunks(Path(os.devnull), path, [chunk], [info.start], info)
@@ -290,8 +289,12 @@ def join_chunks(
                 if file.exists():
                     _move_file(file, target)
         flush_to_disk(targets[0].parent)
-    except OSError as error:
-        raise MediaError(f"cannot write to {output}: {error}") from error
+    except (OSError, MediaError) as error:
+        cause = error.__cause__ or error
+        raise MediaError(
+            f"cannot write to {output}: {getattr(cause, 'strerror', None) or cause}; "
+            "the frames are kept, so then run the same command again, without --fresh"
+        ) from cause
     if output_kind(output) == "frames":
         warn_about_stale_frames(output, targets)
 
@@ -311,11 +314,11 @@ def _move_file(file: Path, target: Path) -> None:
     """Moves a file, also to another disk. After a crash, at least one complete copy exists."""
     target.parent.mkdir(parents=True, exist_ok=True)
     try:
-        file.replace(target)
+        retry_while_open(file.replace, target)
     except OSError as error:
         if error.errno != errno.EXDEV:
             raise
         with atomic_write(target) as temporary:
             shutil.copyfile(file, temporary)
             flush_to_disk(temporary)
-        file.unlink()
+        delete_spent_file(file)

@@ -23,6 +23,7 @@ from vidstyle.media.color import to_rgb
 from vidstyle.media.diagnostics import collect_diagnostics
 from vidstyle.media.exr import read_exr, read_exr_size, write_exr
 from vidstyle.ops.resize import resize, size_of
+from vidstyle.paths import delete_spent_file, retry_while_open
 from vidstyle.types import Frame, ImageArray, ImageUint8, Size, to_uint8, to_uint16
 
 with suppress(ImportError):  # optional dependency
@@ -404,11 +405,11 @@ def atomic_write(path: Path) -> Iterator[Path]:
     try:
         target.parent.mkdir(parents=True, exist_ok=True)
         yield temporary
-        temporary.replace(target)
+        retry_while_open(temporary.replace, target)
     except (av.FFmpegError, OSError) as error:
-        raise MediaError(f"cannot write to {path}: {error}") from error
+        raise MediaError(f"cannot write to {path}: {error.strerror or error}") from error
     finally:
-        temporary.unlink(missing_ok=True)
+        delete_spent_file(temporary)
 
 
 def write_image(path: Path, image: ImageArray, **metadata: Any) -> None:

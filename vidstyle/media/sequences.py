@@ -5,9 +5,11 @@ from __future__ import annotations
 import logging
 import os
 import re
+import sys
 from collections.abc import Iterable
 from itertools import accumulate, groupby, pairwise
 from pathlib import Path
+from unicodedata import normalize
 
 from vidstyle.errors import UsageError
 from vidstyle.media.images import (
@@ -16,9 +18,12 @@ from vidstyle.media.images import (
     stack_alpha,
     write_image,
 )
+from vidstyle.paths import identify_file
 from vidstyle.types import Frame, MediaInfo
 
 logger = logging.getLogger(__name__)
+_FRAME_PATTERN = "frame_%06d.png"
+"""Pattern of the file names of a video's frames."""
 _STREAM_NAME = re.compile(r"(-|pipe:\d*|/dev/std(in|out|err))(/|$)|[a-zA-Z][a-zA-Z0-9+]+:/")
 """Pattern of the names that denote a standard stream, a pipe or a URL instead of a file.
 
@@ -27,7 +32,15 @@ The pattern expects a single slash after a URL's scheme, because `Path` collapse
 
 
 def check_not_stream(path: Path) -> None:
-    """Raises UsageError for `-`, a URL, a pipe or a device, since a job must seek and resume."""
+    """Raises UsageError for `-`, a URL, a pipe or a device, since a job must seek and resume.
+
+    On Windows, a name with a character that no file can have is refused too.
+    """
+    if sys.platform == "win32" and re.search('[<>"|?*]', str(path).removeprefix(path.drive)):
+        raise UsageError(
+            f'{path}: Windows allows none of <>"|?* in a name; give a directory instead of a '
+            "wildcard, and put no backslash before a closing quote"
+        )
     is_special = path.exists() and not (path.is_file() or path.is_dir())
     if is_special or _STREAM_NAME.match(path.as_posix()):
         name = re.sub(r"^(\w\w+:)/", r"\1//", path.as_posix())
@@ -131,13 +144,16 @@ def warn_about_gaps(files: list[Path]) -> None:
 
 
 def _numbered_files(path: Path) -> dict[int, Path]:
-    """Maps frame numbers, in ascending order, to the files that match a pattern."""
-    prefix, suffix = re.split("%[0-9]*d", path.name)
+    """Maps frame numbers, in ascending order, to the files that a pattern names.
+
+    The file system decides whether a name in another letter case or Unicode form is the same file.
+    """
+    prefix, suffix = re.split("%[0-9]*d", normalize("NFC", path.name))
     files = {}
     for file in path.parent.glob("*"):
-        digits = file.name.removeprefix(prefix).removesuffix(suffix)
-        if digits.isdecimal() and path.name % int(digits) == file.name:
-            files[int(digits)] = file
+        digits = normalize("NFC", file.name)[len(prefix) : -len(suffix) or None]
+        if digits.isdecimal() and os.path.lexists(named := path.with_name(path.name % int(digits))):
+            files[int(digits)] = named
     return dict(sorted(files.items()))
 
 
@@ -169,7 +185,7 @@ def written_paths(output: Path, source: Path) -> list[Path]:
     target = Path(os.path.realpath(output))  # `new/..` exists only once `new` has been created
     if not target.is_dir():
         return [output, *existing_frames(target)]
-    names = {file.name for file in target.glob("frame_[0-9]*[0-9].png")}
+    names = {file.name for file in existing_frames(target / _FRAME_PATTERN)}
     for file in existing_frames(source) or [source]:
         if file.suffix.lower() in READABLE_SUFFIXES:
             names.add(_with_writable_suffix(file).name)
@@ -183,7 +199,8 @@ def _with_writable_suffix(file: Path) -> Path:
 
 def warn_about_stale_frames(path: Path, written: Iterable[Path]) -> None:
     """Logs a warning if a directory or a numbered sequence has images that are not in `written`."""
-    if stale := sorted(set(existing_frames(path)).difference(written)):
+    own = set(map(identify_file, written))
+    if stale := [file for file in existing_frames(path) if identify_file(file) not in own]:
         logger.warning(
             "%s also has images that are not from this job (%d, from %s on); move or delete them",
             path,
@@ -194,7 +211,7 @@ def warn_about_stale_frames(path: Path, written: Iterable[Path]) -> None:
 
 def frame_name(number: int) -> str:
     """Returns the file name for a numbered frame of a video, such as `frame_000012.png`."""
-    return f"frame_{number:06d}.png"
+    return _FRAME_PATTERN % number
 
 
 def write_sequence_chunk(

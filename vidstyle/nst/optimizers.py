@@ -162,7 +162,8 @@ def _build_preconditioner(image: torch.Tensor, blur_sigma: float) -> Preconditio
 
     def blur(values: torch.Tensor) -> torch.Tensor:
         # On a CPU, a depthwise convolution is three times as fast in the channels-last layout.
-        values = values.contiguous(memory_format=torch.channels_last)
+        if values.is_cpu:  # on MPS, that layout breaks some kernels
+            values = values.contiguous(memory_format=torch.channels_last)
         values = functional.conv2d(values, taps, padding=(0, radius), groups=3)
         return functional.conv2d(values, taps.mT, padding=(radius, 0), groups=3).contiguous()
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import logging
+import re
 from copy import deepcopy
 from functools import cache
 from pathlib import Path
+from zlib import crc32
 
 import torch
 from safetensors import safe_open
@@ -14,7 +16,7 @@ from vidstyle.config.settings import VGG_LAYERS
 from vidstyle.device import default_torch_state
 from vidstyle.errors import UsageError, WeightsError
 from vidstyle.nst.vgg import VGG, Convolutions, block_of
-from vidstyle.paths import PathLike, to_path
+from vidstyle.paths import PathLike, hash_file, to_path
 
 logger = logging.getLogger(__name__)
 
@@ -26,6 +28,9 @@ HUB_MODELS = {
 HUB_FILE = "model.safetensors"
 """Name of the weights file in each repository of `HUB_MODELS`."""
 
+_CHECKSUMS = {HUB_MODELS["vgg16"][1]: 63181254397, HUB_MODELS["vgg19"][1]: None}
+"""Revision, which names a download's directory → the sum of the CRC-32 of the convolutions'
+tensors, if known. Hashing the whole file in every run would take a second."""
 _NAMES = {"vgg19": "VGG-19", "vgg16": "VGG-16"}
 """The spelling of each model's name in messages."""
 _LAYERS = {
@@ -132,8 +137,8 @@ def _download(model: str) -> Path:
 def download_file(repository: str, name: str, revision: str) -> Path:
     """Returns the path of a repository's file in the Hugging Face cache.
 
-    A file that is not cached is downloaded, with a progress bar. Errors of `huggingface_hub` and of
-    its HTTP client are passed on.
+    A file that is not cached is downloaded, with a progress bar, and verified. Errors of
+    `huggingface_hub` and of its HTTP client are passed on.
     """
     import huggingface_hub as hub  # slow to import
 
@@ -142,8 +147,17 @@ def download_file(repository: str, name: str, revision: str) -> Path:
         return Path(cached)
     # Without a connection, this request fails at once, whereas the download would be retried.
     url = hub.hf_hub_url(repository, name, revision=revision)
-    hub.get_hf_file_metadata(url, timeout=hub.constants.HF_HUB_ETAG_TIMEOUT)
-    return Path(hub.hf_hub_download(repository, name, revision=revision))
+    etag = hub.get_hf_file_metadata(url, timeout=hub.constants.HF_HUB_ETAG_TIMEOUT).etag or ""
+    try:
+        path = Path(hub.hf_hub_download(repository, name, revision=revision))
+    except KeyboardInterrupt as interrupt:
+        interrupt.add_note("The next run downloads the model again.")
+        raise
+    if re.fullmatch("[0-9a-f]{64}", etag) and hash_file(path) != etag:  # a large file's SHA-256
+        path.resolve().unlink()  # the cache may hold a link to the file
+        path.unlink(missing_ok=True)
+        raise OSError("the file arrived damaged, and was deleted")
+    return path
 
 
 def describe_failure(error: BaseException | None) -> str:
@@ -184,6 +198,9 @@ def _load_file(path: Path, device: torch.device, *_version: float) -> tuple[str,
     """
     try:
         state = _read_state(path)
+        checksum = _CHECKSUMS.get(path.parent.name)
+        if checksum and checksum != sum(crc32(values.numpy().data) for values in state.values()):
+            raise ValueError("wrong checksum")
         model = "vgg19" if "features.34.weight" in state else "vgg16"
         convolutions: Convolutions = {}
         for index, layer in enumerate(_LAYERS[model]):
@@ -192,6 +209,10 @@ def _load_file(path: Path, device: torch.device, *_version: float) -> tuple[str,
             convolutions[layer] = state[f"{key}.weight"].float(), state[f"{key}.bias"].float()
         convolutions["relu1_1"] = _fold_normalization(*convolutions["relu1_1"], model)
     except Exception as error:  # damaged files raise errors of many kinds
+        if path.parent.name in _CHECKSUMS:
+            raise WeightsError(
+                f"the downloaded model is damaged; delete {path.parents[2]} to download it again"
+            ) from error
         raise WeightsError(
             f"--weights: {path} is damaged, or not the weights of VGG-19 or VGG-16 "
             "(.safetensors, .pth); give another file"

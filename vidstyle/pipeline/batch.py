@@ -15,7 +15,7 @@ from vidstyle.media.encode import check_no_overlap, output_kind, output_path
 from vidstyle.media.images import READABLE_SUFFIXES, is_animated, read_image_size
 from vidstyle.media.sequences import check_not_stream, list_images
 from vidstyle.media.source import VIDEO_SUFFIXES
-from vidstyle.paths import PathLike, to_path
+from vidstyle.paths import PathLike, identify_file, to_path
 from vidstyle.pipeline.job import Job, check_workers
 from vidstyle.pipeline.run import stylize
 from vidstyle.progress import Progress
@@ -128,7 +128,7 @@ def _list_inputs(directory: Path, output_directory: Path) -> dict[Path, Path]:
     if not directory.is_dir():
         raise UsageError(f"{directory}: not a directory; a batch needs a directory of inputs")
     if (
-        output_directory.resolve() == directory.resolve()
+        identify_file(output_directory) == identify_file(directory)
         or output_kind(output_directory) != "frames"
         or output_directory.is_file()
     ):
@@ -137,7 +137,7 @@ def _list_inputs(directory: Path, output_directory: Path) -> dict[Path, Path]:
             "such as stylized/"
         )
     inputs: dict[Path, Path] = {}
-    for source, output in _walk(directory, output_directory, {output_directory.resolve()}):
+    for source, output in _walk(directory, output_directory, {identify_file(output_directory)}):
         if output in inputs:
             raise UsageError(
                 f"{inputs[output]} and {source} would both be written to {output}; rename one"
@@ -152,16 +152,16 @@ def _list_inputs(directory: Path, output_directory: Path) -> dict[Path, Path]:
 
 
 def _walk(
-    directory: Path, output: Path, excluded: set[Path], is_frames: bool = False
+    directory: Path, output: Path, excluded: set[object], is_frames: bool = False
 ) -> Iterator[tuple[Path, Path]]:
     """Yields (input, output) for each input in a directory tree, sorted by name.
 
     Args:
         output: the output directory that corresponds to `directory`.
-        excluded: resolved paths of directories that are not entered.
+        excluded: the `identify_file` of each directory that is not entered.
         is_frames: whether the images in `directory` are the frames of one input.
     """
-    excluded = excluded | {directory.resolve()}  # a symbolic link may lead back here
+    excluded = excluded | {identify_file(directory)}  # a symbolic link may lead back here
     if is_frames:
         yield directory, output.with_name(output.name.replace(".", "_"))
     suffixes = VIDEO_SUFFIXES if is_frames else VIDEO_SUFFIXES | READABLE_SUFFIXES
@@ -170,7 +170,7 @@ def _walk(
     for path in entries:
         if path.is_file() and path.suffix.lower() in suffixes:
             yield path, _output_path(path, output)
-        elif path.is_dir() and path.suffix != ".vidstyle" and path.resolve() not in excluded:
+        elif path.is_dir() and path.suffix != ".vidstyle" and identify_file(path) not in excluded:
             images = list_images(path)
             if images and all({file.name, file.stem} & names for file in images):
                 logger.warning("skipping %s as an earlier output; if it is not, run it alone", path)

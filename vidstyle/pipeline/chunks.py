@@ -17,9 +17,10 @@ import zlib
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from fractions import Fraction
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from secrets import token_hex
 from typing import NamedTuple
 
 from tqdm import tqdm
@@ -27,7 +28,7 @@ from tqdm import tqdm
 from vidstyle.errors import UsageError
 from vidstyle.media.encode import final_path, join_chunks, output_kind
 from vidstyle.media.video import MIN_CHUNK_FRAMES, estimate_video_bytes
-from vidstyle.paths import flush_to_disk, hash_file
+from vidstyle.paths import delete_spent_file, flush_to_disk, hash_file, retry_while_open
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace, read_file, translate_disk_errors
 from vidstyle.progress import timed
@@ -38,8 +39,6 @@ logger = logging.getLogger(__name__)
 MAX_BACKLOG_FRAMES = 32
 """Number of frames that may be stylized while a chunk is being encoded. After that many frames,
 stylization waits for the encoder, which bounds the temporary disk space."""
-_STAGING_PREFIX = ".encoding-"
-"""Start of the name of the temporary directory into which a chunk is encoded."""
 
 
 class ChunkRecord(NamedTuple):
@@ -116,8 +115,8 @@ class ChunkStore:
         with translate_disk_errors(self.workspace.chunk_directory):
             for chunk in outdated:
                 self._discard(chunk)
-            for directory in self.workspace.chunk_directory.glob(f"{_STAGING_PREFIX}*"):
-                shutil.rmtree(directory)
+            for directory in self.workspace.chunk_directory.glob(".*/"):  # left by a killed `store`
+                shutil.rmtree(directory, ignore_errors=True)
             self.discard_damaged()
             self._delete_frames(self.workspace.encoded_chunks())  # a killed run leaves frames
 
@@ -135,15 +134,20 @@ class ChunkStore:
         record_file = self.workspace.record_file(chunk)
         with translate_disk_errors(directory):
             directory.mkdir(exist_ok=True)
-            with TemporaryDirectory(prefix=_STAGING_PREFIX, dir=directory) as staging:
-                files = write(Path(staging), record_file.stem)
+            # On Windows, the files of a `TemporaryDirectory` stay private once they are moved out.
+            staging = directory / f".{token_hex(3)}"
+            staging.mkdir()
+            try:
+                files = write(staging, record_file.stem)
                 digests = {file.name: hash_file(file) for file in files}
                 record = ChunkRecord(self._job.chunk_settings, digests)
-                staged_record = Path(staging, record_file.name)
+                staged_record = staging / record_file.name
                 staged_record.write_text(record.to_json(), "utf-8", newline="\n")
                 for file in [*files, staged_record]:
                     flush_to_disk(file)
-                    file.replace(directory / file.name)
+                    retry_while_open(file.replace, directory / file.name)
+            finally:
+                shutil.rmtree(staging, ignore_errors=True)
             flush_to_disk(directory)
             self._delete_frames([chunk])
 
@@ -260,7 +264,7 @@ class ChunkStore:
     def _discard(self, chunk: range) -> None:
         """Deletes a chunk's files and record, so that the chunk no longer counts as encoded."""
         for file in [*self._list_files(chunk), self.workspace.record_file(chunk)]:
-            file.unlink(missing_ok=True)
+            retry_while_open(partial(Path.unlink, missing_ok=True), file)
 
     def _delete_frames(self, chunks: list[range]) -> None:
         """Deletes the frames of encoded chunks, and the checkpoints that no open chunk needs."""
@@ -272,7 +276,7 @@ class ChunkStore:
             end_keyframes.add(0)
         for index in self.workspace.saved_frames() - end_keyframes:
             if self.chunk_of(index) in chunks:
-                self.workspace.frame_file(index).unlink(missing_ok=True)
+                delete_spent_file(self.workspace.frame_file(index))
         checkpoints = self.workspace.find_checkpoints(range(self._info.frames))
         needed = set()
         # An open chunk needs its own checkpoints, and the last checkpoint before its start.
@@ -280,4 +284,4 @@ class ChunkStore:
             first, stop = (bisect_left(checkpoints, index) for index in (chunk.start, chunk.stop))
             needed.update(checkpoints[max(first - 1, 0) : stop])
         for index in set(checkpoints) - needed:
-            self.workspace.checkpoint_file(index).unlink(missing_ok=True)
+            delete_spent_file(self.workspace.checkpoint_file(index))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import logging
 import os
+import sys
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -45,6 +46,10 @@ logger = logging.getLogger(__name__)
 _HASHED_WEIGHTS_BYTES = 2**20
 """Number of bytes at the start of the weights file that are hashed for the job's fingerprint.
 Hashing the whole file would take a second."""
+_CHUNK_NAME = "0000000-0000249.json"
+"""The longest name of a chunk's file, unless the chunk has frames with the input's names."""
+_MAX_WINDOWS_PATH_CHARACTERS = 259 - len("/chunks/.abcdef/.part")
+"""Length that Windows leaves for the path of a workspace plus the name of a chunk's file."""
 
 
 @dataclass(frozen=True)
@@ -101,7 +106,7 @@ class Job:
         stem = self.output.absolute()
         if self.settings.run.workspace is not None:
             # Outputs of the same name in different directories must not share a workspace.
-            output = Path(os.path.realpath(self.output))
+            output = Path(os.path.normcase(os.path.realpath(self.output)))
             digest = hashlib.sha256(bytes(output)).hexdigest()
             stem = self.settings.run.workspace.absolute() / f"{digest[:8]}-{output.name}"
         return stem.parent / f"{shorten_name(stem.name)}.vidstyle"
@@ -131,6 +136,13 @@ class Job:
         info = self.check_inputs()
         check_no_overlap(self.outputs, self.inputs)
         check_output(self.output, self.settings.encode, overwrite, info)
+        names = [file.name for file in existing_frames(self.source)]
+        longest = str(self.workspace_directory / max([_CHUNK_NAME, *names], key=len))
+        if sys.platform == "win32" and len(longest) > _MAX_WINDOWS_PATH_CHARACTERS:
+            raise UsageError(
+                f"{self.workspace_directory}: the path is too long for Windows; "
+                "choose a shorter output, or a short directory with --workspace"
+            )
         directory = self.settings.run.workspace
         try:
             if directory is not None:

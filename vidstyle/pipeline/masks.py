@@ -13,7 +13,7 @@ import numpy as np
 import torch
 
 from vidstyle.config.settings import Settings
-from vidstyle.device import resolve_device
+from vidstyle.device import resolve_device, suggest_cpu
 from vidstyle.errors import UsageError
 from vidstyle.media.images import read_image, write_image
 from vidstyle.media.masks import MaskSequence
@@ -80,7 +80,8 @@ def track_masks(job: Job, progress: Progress) -> None:
         masks = MaskDirectory(tracked_masks_path(job) / str(number))
         if all(masks.file(index).exists() for index in indices):
             continue
-        shot_starts = _track_shots(source, settings, select, masks, progress)
+        with suggest_cpu(resolve_device(settings.run.device)):
+            shot_starts = _track_shots(source, settings, select, masks, progress)
         is_present = (_read_mask(masks.file(index)).any() for index in indices)
         # A class may come and go, so only the object of a pixel or a mask is reported as absent.
         presence = [any(is_present)] if settings.mask.names else [*is_present]

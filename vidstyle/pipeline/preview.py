@@ -13,7 +13,7 @@ from PIL import Image, ImageDraw
 
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
-from vidstyle.media.encode import check_file, check_no_overlap, output_kind
+from vidstyle.media.encode import check_file, check_no_overlap, check_parent_writable, output_kind
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import existing_frames
 from vidstyle.ops.resize import size_of
@@ -68,6 +68,7 @@ def preview(
     for job in jobs.values():
         info = job.check_inputs()
         check_no_overlap(job.outputs, job.inputs)
+    check_parent_writable(sheet)
     check_file(sheet, overwrite)
 
     from vidstyle.pipeline.inputs import JobInputs  # after validation: torch takes seconds to load

@@ -7,6 +7,7 @@ from concurrent.futures import Future, wait
 from pathlib import Path
 
 from vidstyle.concurrency import TaskQueue, thread_count
+from vidstyle.paths import delete_spent_file
 from vidstyle.pipeline.checkpoints import to_arrays
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import timed
@@ -75,4 +76,4 @@ def save_frames(
                 wait([last])  # leaving the queue would cancel the pending frames
     # No run needs the last frame's checkpoint: the next frame is finished, or begins a segment.
     if last is not None:
-        workspace.checkpoint_file(last.result()).unlink(missing_ok=True)
+        delete_spent_file(workspace.checkpoint_file(last.result()))

@@ -27,6 +27,7 @@ import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from fnmatch import fnmatch
+from functools import partial
 from io import BytesIO
 from pathlib import Path
 from typing import Any, Self
@@ -38,7 +39,7 @@ from PIL.PngImagePlugin import PngImageFile
 
 from vidstyle.errors import MediaError, UsageError, WorkspaceError
 from vidstyle.media.images import atomic_write, write_with_opencv
-from vidstyle.paths import flush_to_disk
+from vidstyle.paths import delete_spent_file, flush_to_disk, retry_while_open
 from vidstyle.types import ImageArray
 
 logger = logging.getLogger(__name__)
@@ -154,7 +155,7 @@ class Workspace:
     def remove(self) -> None:
         """Deletes the workspace, which this process must have locked."""
         # Delete the manifest first, so that the remains of an interrupted deletion are not reused.
-        (self.directory / "job.json").unlink(missing_ok=True)
+        retry_while_open(partial(Path.unlink, missing_ok=True), self.directory / "job.json")
         self._lock.release()  # Windows cannot delete a locked file
         shutil.rmtree(self.directory, ignore_errors=True)
 
@@ -249,7 +250,7 @@ class Workspace:
         write_arrays(path, arrays)
         with translate_disk_errors(path):
             for earlier in self.find_checkpoints(range(max(segment_start, chunk_start), index)):
-                self.checkpoint_file(earlier).unlink(missing_ok=True)
+                delete_spent_file(self.checkpoint_file(earlier))
 
     # Shots and segments -----------------------------------------------------------------------
 
