@@ -136,8 +136,8 @@ class StyleBank:
         """Returns each style, scaled for stylizing an image of `size`, (height, width).
 
         A style with more pixels than the image is shrunk to the image's area. The `style.scale`
-        setting is then applied. If that gives over a million pixels, only bands of the style are
-        kept.
+        setting is then applied. To bound memory, only bands are kept of a style that then exceeds
+        both the image's area and a quarter of `_MAX_STYLE_PIXELS`.
         """
         styles = self._scaled.get(size)
         if styles is None:
@@ -173,6 +173,7 @@ class StyleBank:
         equal_area_scale = (size[0] * size[1] / (height * width)) ** 0.5
         max_scale = (_MAX_STYLE_PIXELS / (height * width)) ** 0.5
         scale = min(equal_area_scale, 1.0, max_scale) * self._settings.style.scale
+        max_scale = min(max(equal_area_scale, max_scale / 2), max_scale)
         if scale > max_scale:
             style = _crop_bands(style, max_scale / scale)
             height, width = size_of(style)
