@@ -88,6 +88,7 @@ def run_command(argv: list[str]) -> dict[str, float]:
     import torch
 
     figures = {"CPU time (s)": time.process_time()}
+    figures["calling thread's share of the CPU time"] = time.thread_time() / time.process_time()
     for stage, seconds in re.findall(r"time for (.+?): ([\d.]+) s", log.getvalue()):
         figures[f"{stage} (s)"] = float(seconds)
     if sys.platform == "linux":  # there, `ru_maxrss` includes the parent's peak

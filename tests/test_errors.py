@@ -90,7 +90,7 @@ def nan_features(self, image, layers, call=VGG.__call__):
 )
 def test_failed_job_keeps_completed_frames(tmp_path, monkeypatch, fault, message):
     class FailAfterFirstShot(Recorder):
-        def frame(self, index, file):
+        def frame(self, index, image):
             if index == FRAMES - 1:
                 monkeypatch.setattr(VGG, "__call__", fault)
 

@@ -8,13 +8,23 @@ from __future__ import annotations
 import os
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
-from contextvars import copy_context
+from concurrent.futures import CancelledError, Future, ThreadPoolExecutor
+from contextvars import ContextVar, copy_context
 from itertools import repeat
+from threading import Event
 from typing import Any, Generic, Self, TypeVar
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
+
+_is_abandoned = ContextVar("is_abandoned", default=Event())  # noqa: B039 (the default is never set)
+"""The event that is set once the `TaskQueue` of the current task is closed."""
+
+
+def stop_if_abandoned() -> None:
+    """Raises CancelledError in a task whose `TaskQueue` is closed, so that Ctrl-C need not wait."""
+    if _is_abandoned.get().is_set():
+        raise CancelledError
 
 
 def thread_count() -> int:
@@ -37,6 +47,7 @@ class TaskQueue(Generic[Result]):
     def __init__(self, threads: int) -> None:
         self._executor = ThreadPoolExecutor(threads)
         self._futures: deque[Future[Result]] = deque()
+        self._is_closed = Event()
 
     def __enter__(self) -> Self:
         return self
@@ -45,7 +56,8 @@ class TaskQueue(Generic[Result]):
         self.close()
 
     def close(self) -> None:
-        """Cancels the tasks that have not started, and waits for the running tasks."""
+        """Cancels pending tasks, and waits until running tasks end or call `stop_if_abandoned`."""
+        self._is_closed.set()
         self._executor.shutdown(cancel_futures=True)
 
     def submit(self, function: Callable[..., Result], *arguments: Any) -> Future[Result]:
@@ -53,7 +65,9 @@ class TaskQueue(Generic[Result]):
 
         The function sees the caller's context variables, such as the timers of `progress.timed`.
         """
-        future = self._executor.submit(copy_context().run, function, *arguments)
+        context = copy_context()
+        context.run(_is_abandoned.set, self._is_closed)
+        future = self._executor.submit(context.run, function, *arguments)
         self._futures.append(future)
         return future
 

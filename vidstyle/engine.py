@@ -7,7 +7,7 @@ result. The engine is internal: it neither validates nor converts its inputs.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterable, Mapping, Sequence
 from copy import copy
 from functools import cached_property
 from typing import Self
@@ -81,7 +81,8 @@ class Engine:
         checkpoint: Checkpoint | None = None,
         end: EndKeyframe | None = None,
         shot_frames: Iterable[Frame] | None = None,
-    ) -> Iterator[StylizedFrame]:
+        runs_ahead: bool = False,
+    ) -> Generator[StylizedFrame]:
         """Lazily stylizes the frames of one shot, and yields a result per frame, in order.
 
         Black frames at the start of the shot are passed through. With a temporal weight of 0, each
@@ -98,6 +99,8 @@ class Engine:
             end: the keyframe that the last frames blend into, such as the first frame of a loop.
             shot_frames: the shot's frames from its start, if `frames` are only a segment of the
                 shot. The colour transfer depends on frames outside the segment.
+            runs_ahead: whether a thread stylizes keyframes ahead, on a CPU. The thread works
+                between two results too, so `default_torch_state` must span the whole shot.
 
         Raises:
             UsageError: the frames are too small to stylize.
@@ -116,6 +119,7 @@ class Engine:
             (schedule or StyleSchedule(settings, len(self.styles))).at,
             user_keyframes or {},
             on_step,
+            runs_ahead and self.device.type == "cpu",  # MPS must not be used from two threads
         )
         with suggest_cpu(self.device):
             self.load_networks()

@@ -53,32 +53,28 @@ class Progress:
     """Receives the progress events of a job.
 
     This base class ignores all events. Subclass `Progress`, override the methods for the events
-    that you need, and pass an instance to `vidstyle.stylize` as `progress`.
+    that you need, and pass an instance to `vidstyle.stylize` as `progress`. All methods are called
+    on the thread that runs the job. An exception in a method ends the job.
     """
 
     def start(self, source: Path, total: int, done: int) -> None:
         """Called before stylization. An earlier run has completed `done` of `total` frames."""
 
     def step(self, step: Step) -> None:
-        """Called after every optimiser step."""
+        """Called for every optimiser step. The steps of a later keyframe can arrive together."""
 
-    def frame(self, index: int, file: Path) -> None:
-        """Called when the frame with this zero-based index has been saved as a PNG `file`.
+    def frame(self, index: int, image: ImageArray | None) -> None:
+        """Called when the frame with this zero-based index has been stylized and saved.
 
-        Read the file during the call: the file is deleted once its chunk has been encoded, unless
-        `keep_workspace` is set. With `workers`, a worker may have deleted the file already.
-        Frames arrive out of order with `workers`.
+        `image` is the stylized frame, (H, W, 3) RGB, before masks and `strength` apply. With
+        `workers`, `image` is None, and the frames arrive out of order.
         """
 
-    def stage(self, name: str, fraction: float = 0.0) -> None:
-        """Called during a stage other than stylization, such as "encoding".
+    def stage(self, name: str, done: int = 0, total: int = 0) -> None:
+        """Called during a stage other than stylization, such as "tracking" or "encoding".
 
-        `fraction` is the completed fraction of the stage, in [0, 1].
+        The stage has completed `done` of `total` frames. A stage that counts none has a total of 0.
         """
-
-    def stage_frames(self, name: str, done: int, total: int) -> None:
-        """Called during a stage that works frame by frame, such as "tracking". Calls `stage`."""
-        self.stage(name, done / total)
 
     def close(self) -> None:
         """Called when the job has ended or failed."""

@@ -23,13 +23,12 @@ from vidstyle.config.flags import resolve_settings
 from vidstyle.device import default_torch_state, resolve_device
 from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
 from vidstyle.media.arrays import mask_reader, to_pixels
-from vidstyle.media.images import read_image
 from vidstyle.ops.convert import to_tensor
 from vidstyle.pipeline.job import Job
 from vidstyle.progress import ProgressCallback, Step
 from vidstyle.tracking.named import track_selection
 from vidstyle.tracking.segment import matte, refine_mask
-from vidstyle.types import BoolMask, Frame, Mask
+from vidstyle.types import BoolMask, Frame, ImageArray, Mask
 
 INPUT_LABELS = {
     "--preserve-color": "preserve colours",
@@ -66,21 +65,22 @@ class NodeProgress(vidstyle.ProgressBar):
         super().__init__()
         self._callback = callback
 
-    def show(self) -> None:
+    def _show(self, fraction: float, text: str) -> None:
         """Calls back after every event, so that ComfyUI can cancel at any time."""
-        super().show()
-        self._callback(self.fraction, None)
+        super()._show(fraction, text)
+        self._callback(fraction, None)
 
     def step(self, step: Step) -> None:
         """Forwards the intermediate image, unless only a tile is being optimised."""
         super().step(step)
         if step.image:
-            self._callback(self.fraction, to_tensor(step.image()))
+            self._callback(self._fraction, to_tensor(step.image()))
 
-    def frame(self, index: int, file: Path) -> None:
+    def frame(self, index: int, image: ImageArray | None) -> None:
         """Forwards the completed frame."""
-        super().frame(index, file)
-        self._callback(self.fraction, to_tensor(read_image(file)))
+        super().frame(index, image)
+        if image is not None:
+            self._callback(self._fraction, to_tensor(image))
 
 
 @contextmanager
@@ -174,8 +174,8 @@ def stylize_images(
         frames = map(_to_rgb, images)
         results = []
         for result in stylizer.video(frames, fps=fps, mask=masks, on_step=progress.step):
+            progress.frame(len(results), None)
             results.append(result)
-            progress.count_frame()
     on_progress(1.0, results[-1][None])
     return torch.stack([result.permute(1, 2, 0) for result in results])
 

@@ -95,7 +95,7 @@ class Recorder(Progress):
     def step(self, step: Step) -> None:
         self.steps.append(step.frame)
 
-    def frame(self, index: int, file: Path) -> None:
+    def frame(self, index: int, image: ImageArray | None) -> None:
         self.frames.append(index)
         if len(self.frames) == self._stop_after:
             raise Interrupted

@@ -374,9 +374,9 @@ def test_missing_frame_of_a_kept_workspace_is_recomputed(inputs, expected, tmp_p
 @pytest.mark.slow
 def test_chunk_that_is_damaged_during_the_run_is_not_joined(inputs, expected, tmp_path):
     class Damage(Recorder):
-        def frame(self, index, file):
+        def frame(self, index, image):
             if index == LENGTH - 1:
-                flip_bit(file.parents[1] / "chunks" / "0000000-0000007.mp4")
+                flip_bit(tmp_path / "out.mp4.vidstyle" / "chunks" / "0000000-0000007.mp4")
 
     with pytest.raises(WorkspaceError, match="damaged files were deleted"):
         stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=Damage())
@@ -386,9 +386,9 @@ def test_chunk_that_is_damaged_during_the_run_is_not_joined(inputs, expected, tm
 
 def test_frame_that_is_damaged_during_the_run_is_recomputed_by_the_next(tmp_path, caplog):
     class Damage(Recorder):
-        def frame(self, index, file):
+        def frame(self, index, image):
             if index == 1:
-                flip_bit(file)
+                flip_bit(tmp_path / "out.mp4.vidstyle" / "frames" / "0000001.png")
 
     arguments = make_clip(tmp_path / "in.mp4", 3), [], tmp_path / "out.mp4", NO_STYLE
     with pytest.raises(WorkspaceError, match="damaged files were deleted; run the same command"):

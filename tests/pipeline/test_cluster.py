@@ -35,17 +35,17 @@ pytestmark = pytest.mark.slow
 class NodeKiller(Recorder):
     """Kills a node after the first frame, and checks that the workspace is locked."""
 
-    def __init__(self, cluster: Any) -> None:
+    def __init__(self, cluster: Any, workspace: Path) -> None:
         super().__init__()
-        self._cluster = cluster
+        self._cluster, self._workspace = cluster, workspace
         self.has_killed = False
 
-    def frame(self, index: int, file: Path) -> None:
+    def frame(self, index: int, image: object) -> None:
         if not self.has_killed:
             self.has_killed = True
             self._cluster.remove_node(next(iter(self._cluster.worker_nodes)), allow_graceful=False)
             with pytest.raises(WorkspaceError, match="in use"):
-                Workspace(file.parents[1]).clear()
+                Workspace(self._workspace).clear()
 
 
 @pytest.fixture(scope="module")
@@ -139,7 +139,7 @@ def test_parallel_batch_survives_killed_node_and_corrupt_input(
     write_png(inputs / "photo.png", procedural_image(32, 48, seed=1))
     (inputs / "broken.mp4").write_bytes(b"not a video")
 
-    killer = NodeKiller(cluster)
+    killer = NodeKiller(cluster, tmp_path / "out" / "frames.vidstyle")
     with pytest.raises(BatchError, match="1 of 3 failed"):
         stylize_batch(inputs, style, tmp_path / "out", fast_settings(), progress=killer, workers=2)
     assert killer.has_killed

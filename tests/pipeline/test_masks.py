@@ -126,8 +126,8 @@ def test_job_interrupted_before_its_first_frame_does_not_track_again(
 @pytest.mark.slow
 def test_interrupted_tracking_keeps_its_masks(tmp_path: Path) -> None:
     class Interrupt(Progress):
-        def stage(self, name: str, fraction: float = 0.0) -> None:
-            if fraction >= 0.4:
+        def stage(self, name: str, done: int = 0, total: int = 0) -> None:
+            if done / total >= 0.4:
                 raise KeyboardInterrupt
 
     video = make_video(tmp_path, (SCENE, range(0, 15, 3)))

@@ -55,9 +55,9 @@ def test_saving_overlaps_stylization_and_is_bounded_and_reported_in_order(store,
             assert index - len(reported) <= saving._MAX_PENDING_FRAMES
             yield stylized(index)
 
-    def on_frame(index, file):
+    def on_frame(index, image):
         assert threading.current_thread() is calling_thread
-        assert file.exists()
+        np.testing.assert_array_equal(store.read_frame(index), image)
         reported.append(index)
 
     calling_thread = threading.current_thread()

@@ -53,8 +53,8 @@ def engine():
 def transfer_colors(engine, monkeypatch):
     """Returns a function that runs the whole analysis, but replaces strokes by colour transfer."""
 
-    def render(interval, *_):
-        for frame in interval.frames:
+    def render(intervals, *_):
+        for frame in (frame for interval in intervals for frame in interval.frames):
             colors = frame.colors.with_face(frame.shot.faces.tone)
             image = colors.apply(to_tensor(frame.content.image), frame.blend, False)
             yield StylizedFrame(frame.source.original, frame.source.restore(to_array(image)))
@@ -64,7 +64,8 @@ def transfer_colors(engine, monkeypatch):
         results = [result.image for shot in shots for result in engine.stylize_shot(shot.frames)]
         return np.stack(results).astype(float)
 
-    monkeypatch.setattr(driver, "_render_interval", render)
+    monkeypatch.setattr(driver, "_add_keyframes", lambda intervals, *_, **__: intervals)
+    monkeypatch.setattr(driver, "_render_intervals", render)
     # These two take most of the time, and the shots have no faces and are shown without a palette.
     monkeypatch.setattr("vidstyle.engine.locate_faces", lambda *_: torch.zeros(1))
     grey = torch.full((1, 3, 2, 2, 2), 0.5)

@@ -22,9 +22,13 @@ def test_flash_is_not_mistaken_for_motion(monkeypatch: pytest.MonkeyPatch) -> No
     """
     frames = [Frame(t, Fraction(t, 24), image) for t, image in enumerate(islice(lamps(), 5))]
     analyses = []
-    monkeypatch.setattr(
-        driver, "_render_interval", lambda interval, *_: analyses.extend(interval.frames) or []
-    )
+
+    def record(intervals, *_, **__):
+        for interval in intervals:
+            analyses.extend(interval.frames)
+        yield from ()
+
+    monkeypatch.setattr(driver, "_add_keyframes", record)
     assert not [*Engine([procedural_image(40, 40)], Settings()).stylize_shot(frames)]
     assert len(analyses) == len(frames)
     for analysis in analyses:

@@ -188,8 +188,8 @@ def test_memory_does_not_grow_with_the_shot(searches):
 
 def test_killed_job_keeps_its_masks(searches, tmp_path, caplog):
     class Interrupt(Progress):
-        def stage(self, name, fraction=0.0):
-            if fraction > 0.55:
+        def stage(self, name, done=0, total=0):
+            if done / total > 0.55:
                 raise KeyboardInterrupt
 
     images = edit_film(4)

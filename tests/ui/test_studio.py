@@ -340,7 +340,7 @@ def test_tracking_bar_only_advances(studio, tmp_path, sam):
     selection = studio.parameters.selection.with_stroke(1, [disc_center(1)], "auto")
     job = VideoJob(replace(studio.parameters, selection=selection))
     statuses = []
-    job.show = lambda: statuses.append((job.text.split(",")[0], job.fraction))
+    job._show = lambda fraction, text: statuses.append((text.split(",")[0], fraction))
     job.track()
     texts, fractions = zip(*statuses, strict=True)
     assert list(fractions) == sorted(fractions)
@@ -546,14 +546,14 @@ def test_stopped_job_resumes(studio):
 
 
 def test_stop_cancels_encoding(studio, monkeypatch):
-    stage_frames = VideoJob.stage_frames
+    stage = VideoJob.stage
 
     def stop(job, name, *counts, **total):
         if name == "encoding":
             studio.stop()
-        stage_frames(job, name, *counts, **total)
+        stage(job, name, *counts, **total)
 
-    monkeypatch.setattr(VideoJob, "stage_frames", stop)
+    monkeypatch.setattr(VideoJob, "stage", stop)
     studio.start()
     wait_until(lambda: not studio.is_running)
     studio._executor.submit(int).result()

@@ -14,6 +14,7 @@ import math
 
 import torch
 
+from vidstyle.concurrency import stop_if_abandoned
 from vidstyle.nst.schedule import PatchSearch
 from vidstyle.nst.style_bank import ScaledStyle
 from vidstyle.ops.patches import PatchGrid, Poses
@@ -86,6 +87,7 @@ def match_patches(
     coverage = grid.paste(image.new_ones(len(grid.indices), side**2), ramp)
     matched = image
     for _ in range(search.iterations):
+        stop_if_abandoned()
         samples = cut_keys(Poses.draw(angles, mask, _SAMPLE_COUNT, generator), matched)
         transport = SinkhornTransport((samples @ axes).to(device), targets, _RELATIVE_SIGMA * std)
         queries = cut_keys(grid.poses, matched) @ axes

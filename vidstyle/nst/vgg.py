@@ -9,6 +9,7 @@ from functools import lru_cache
 import torch
 from torch.nn import functional
 
+from vidstyle.concurrency import stop_if_abandoned
 from vidstyle.errors import UsageError
 from vidstyle.ops.convolution import FrozenConvolution
 from vidstyle.types import Size
@@ -81,6 +82,7 @@ class VGG(torch.nn.Module):
         for name, convolution in self.convolutions.items():
             if len(features) == len(layers):
                 break
+            stop_if_abandoned()
             x = convolution(pool_before(name, x)).relu_()
             if name in layers:
                 # In an optimiser step, bfloat16 activations speed up the losses too.

@@ -164,7 +164,7 @@ class _Submission:
             ended, self.tasks = self._ray.wait(self.tasks, timeout=0.5)
             new_frames = workspace.finished_frames() - reported
             for index in sorted(new_frames):
-                progress.frame(index, workspace.frame_file(index))
+                progress.frame(index, None)
             reported |= new_frames
             for task in ended:
                 try:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable, Iterator
-from concurrent.futures import CancelledError
 from dataclasses import replace
 from functools import cached_property, partial
 from itertools import islice
@@ -13,7 +12,7 @@ from typing import Self
 
 import torch
 
-from vidstyle.concurrency import TaskQueue, parallel_map
+from vidstyle.concurrency import TaskQueue, parallel_map, stop_if_abandoned
 from vidstyle.errors import MediaError
 from vidstyle.media.encode import write_chunk
 from vidstyle.pipeline.chunks import MAX_BACKLOG_FRAMES, ChunkStore
@@ -44,13 +43,11 @@ class ChunkEncoder:
         self._background = TaskQueue[None](1)
         self._current_chunk: range | None = None
         self._backlog_frames = 0
-        self._is_cancelled = False
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._is_cancelled = True
         self._background.close()
 
     def advance(self, index: int) -> None:
@@ -82,7 +79,7 @@ class ChunkEncoder:
         self._current_chunk = None
         frame_count = self._inputs.source.info.frames
         for chunk in self._chunks.ranges:
-            self.encode(chunk, partial(progress.stage_frames, "encoding", total=frame_count))
+            self.encode(chunk, partial(progress.stage, "encoding", total=frame_count))
 
     def encode(self, chunk: range, on_frame: Callable[[int], object] = ignore_progress) -> None:
         """Encodes a chunk on the calling thread, if the chunk is not encoded and has all frames.
@@ -139,8 +136,7 @@ class ChunkEncoder:
 
         def report_frames() -> Iterator[Frame]:
             for frame in self._composite_frames(chunk):
-                if self._is_cancelled:
-                    raise CancelledError
+                stop_if_abandoned()
                 on_frame(frame.index)
                 yield frame
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable
 from dataclasses import replace
 from functools import cached_property
 from typing import Any
@@ -80,13 +80,14 @@ class JobInputs:
         style_count = len(self._engine.styles)
         return StyleSchedule(self.job.settings, style_count, masks, info.rate, info.start)
 
-    def stylize_shot(self, frames: Iterable[Frame], **options: Any) -> Iterator[StylizedFrame]:
+    def stylize_shot(self, frames: Iterable[Frame], **options: Any) -> Generator[StylizedFrame]:
         """Calls `Engine.stylize_shot` with the job's masks, user keyframes and step callback."""
         return self._engine.stylize_shot(
             frames,
             schedule=self.schedule,
             user_keyframes=self._keyframes,
             on_step=self._on_step,
+            runs_ahead=True,
             **options,
         )
 

@@ -129,7 +129,7 @@ def _track_shots(
     """Saves the missing masks of a selection, and returns the index of each shot's first frame."""
 
     def report(index: int) -> None:
-        progress.stage_frames("tracking", index, source.info.frames)
+        progress.stage("tracking", index, source.info.frames)
 
     device, names = resolve_device(settings.run.device), settings.mask.names
     shot_starts = []

@@ -76,7 +76,7 @@ def preview(
     cache = {}
     cells: list[tuple[ImageArray, str]] = []
     for name, job in jobs.items():
-        progress.stage(f"stylizing {name}", len(cells) / len(jobs))
+        progress.stage(f"stylizing {name}", len(cells), len(jobs))
         settings = job.settings
         preview_job = replace(job, settings=preview_settings(settings))
         inputs = JobInputs(preview_job, max_side=_MAX_THUMBNAIL_SIDE_PX)

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future, wait
-from pathlib import Path
 
 from vidstyle.concurrency import TaskQueue, thread_count
 from vidstyle.paths import delete_spent_file
 from vidstyle.pipeline.checkpoints import to_arrays
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import timed
-from vidstyle.temporal.driver import Checkpoint, StylizedFrame
+from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import ImageArray
 
-FrameCallback = Callable[[int, Path], object]
-"""A function that receives the index and the file of each saved frame."""
+FrameCallback = Callable[[int, ImageArray], object]
+"""A function that receives the index and the image, (H, W, 3), of each saved frame."""
+_Saved = tuple[int, ImageArray]
+"""The index and the image of a saved frame."""
 
 _MAX_PENDING_FRAMES = 32
 """Number of frames that may wait to be saved before stylization pauses. Frames arrive one keyframe
@@ -44,31 +45,30 @@ def save_frames(
         WorkspaceError: a frame or checkpoint cannot be saved.
     """
 
-    def save(
-        index: int, image: ImageArray, checkpoint: Checkpoint | None, previous: Future[int] | None
-    ) -> int:
+    def save(result: StylizedFrame, previous: Future[_Saved] | None) -> _Saved:
+        index = result.frame.index
         if index not in finished:
             with timed("saving"):
-                workspace.save_frame(index, image)
+                workspace.save_frame(index, result.image)
         if previous is not None:
             previous.result()  # a checkpoint implies that all earlier frames are on disk
-        if checkpoint is not None:
+        if result.checkpoint is not None:
             with timed("saving"):
-                workspace.save_checkpoint(index, to_arrays(checkpoint), segment_start)
-        return index
+                workspace.save_checkpoint(index, to_arrays(result.checkpoint), segment_start)
+        return index, result.image
 
-    def report(indices: Iterable[int]) -> None:
-        for index in indices:
+    def report(saved: Iterable[_Saved]) -> None:
+        for index, image in saved:
             if index not in finished:
-                on_frame(index, workspace.frame_file(index))
+                on_frame(index, image)
 
     finished = workspace.finished_frames()
-    last: Future[int] | None = None
-    with TaskQueue[int](thread_count()) as tasks:
+    last: Future[_Saved] | None = None
+    with TaskQueue[_Saved](thread_count()) as tasks:
         try:
             for result in frames:
                 max_pending = 0 if last is None else _MAX_PENDING_FRAMES
-                last = tasks.submit(save, result.frame.index, result.image, result.checkpoint, last)
+                last = tasks.submit(save, result, last)
                 report(tasks.results(max_pending))
             report(tasks.results())
         finally:
@@ -76,4 +76,4 @@ def save_frames(
                 wait([last])  # leaving the queue would cancel the pending frames
     # No run needs the last frame's checkpoint: the next frame is finished, or begins a segment.
     if last is not None:
-        delete_spent_file(workspace.checkpoint_file(last.result()))
+        delete_spent_file(workspace.checkpoint_file(last.result()[0]))

@@ -8,11 +8,10 @@ frame of the next segment. A frame is *unfinished* if it is neither saved nor en
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Generator, Iterable, Iterator
+from contextlib import closing, suppress
 from dataclasses import replace
 from itertools import dropwhile, islice, pairwise
-from pathlib import Path
 from typing import NamedTuple
 
 from vidstyle.config.settings import TemporalSettings
@@ -59,7 +58,7 @@ def scan_shots(
 
     def report(frames: Iterable[Frame]) -> Iterator[Frame]:
         for frame in frames:
-            progress.stage(f"scanning {info.path.name}, at frame {info.number + frame.index}")
+            progress.stage(f"scanning frame {info.number + frame.index}")
             yield frame
 
     # Cuts depend on the frames before them, so a missing scan needs the video from its start.
@@ -73,7 +72,7 @@ def scan_shots(
             logger.info("%s: shot %d starts at frame %d", info.path.name, shot.index + 1, number)
             scan = scan_shot(shot.frames, job.settings)
             workspace.save_scan(start, to_arrays(scan))
-            progress.stage(f"analysing {info.path.name}")
+            progress.stage("analysing the shot")
         yield scan
         start = scan.frames.stop
 
@@ -104,7 +103,7 @@ def stylize_segment(
     checkpoint before the range.
 
     Args:
-        on_frame: a function that receives the index and file of each saved frame, in order, on the
+        on_frame: a function that receives the index and image of each saved frame, in order, on the
             calling thread.
         decoded: the video's frames from some point before the segment. The segment's frames
             are taken from this iterator, since seeking in an MPEG stream decodes from the start.
@@ -113,8 +112,8 @@ def stylize_segment(
         WorkspaceError: a frame or a chunk cannot be saved.
     """
 
-    def report(index: int, file: Path) -> None:
-        on_frame(index, file)
+    def report(index: int, image: ImageArray) -> None:
+        on_frame(index, image)
         encoder.advance(index)
 
     workspace, first = encoder.workspace, segment.frames.start
@@ -126,7 +125,8 @@ def stylize_segment(
         else:
             frames = _decode(inputs, range(start, segment.frames.stop))
         results = _stylize(inputs, segment, workspace, frames, from_arrays(Checkpoint, arrays))
-        save_frames(islice(results, gap.stop - start), workspace, first, report)
+        with closing(results):  # ends the threads, even if a callback raises
+            save_frames(islice(results, gap.stop - start), workspace, first, report)
 
 
 def find_gaps(workspace: Workspace, frames: range) -> list[range]:
@@ -168,7 +168,7 @@ def _stylize(
     workspace: Workspace,
     frames: Iterator[Frame],
     checkpoint: Checkpoint | None = None,
-) -> Iterator[StylizedFrame]:
+) -> Generator[StylizedFrame]:
     """Lazily stylizes frames of a segment, with the colour transfer of the segment's whole shot."""
     scan = segment.scan
     shot_frames = None if segment.frames == scan.frames else _decode(inputs, scan.frames)

@@ -232,7 +232,7 @@ class Studio:
     def _run(self, task: FramePreview | VideoJob) -> None:
         """Runs a task in the worker thread, and records its output or error for the page."""
         try:
-            task.reset()
+            task.close()
             task.stage("starting")
             with translate_memory_errors():
                 task.run()

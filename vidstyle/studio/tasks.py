@@ -12,7 +12,6 @@ from PIL import Image
 
 from vidstyle.console import ProgressMeter
 from vidstyle.errors import UsageError
-from vidstyle.media.images import read_image
 from vidstyle.media.masks import read_masks
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
@@ -24,13 +23,14 @@ from vidstyle.studio.selection import make_directory
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import Frame, ImageArray, to_uint8
 
-_GUESSED_PREVIEW_SECONDS = 20
-"""Time that the bar allows for a preview. The optimiser's steps move the bar further."""
-
 
 class Task(ProgressMeter):
     """A background task of the studio, which records its progress for the page to display."""
 
+    fraction = 0.0
+    """The completed fraction of the task, in [0, 1]."""
+    text = "starting"
+    """The line that describes the task's progress."""
     images: tuple[Image.Image, Image.Image] | None = None
     """The content frame and its latest stylized version, for the before/after slider."""
     warning = ""
@@ -43,8 +43,9 @@ class Task(ProgressMeter):
         super().__init__()
         self.parameters = parameters
 
-    def show(self) -> None:
-        """Raises CancelledError if the task is cancelled. The page polls the progress itself."""
+    def _show(self, fraction: float, text: str) -> None:
+        """Records the progress for the page to poll. Raises CancelledError if cancelled."""
+        self.fraction, self.text = fraction, text
         if self.is_cancelled:
             raise CancelledError
 
@@ -66,7 +67,7 @@ class Task(ProgressMeter):
             return
         total = self.parameters.source.info.frames
         for _ in chain([None], selection.track(until)):
-            self.stage_frames("tracking", selection.tracked_count, total)
+            self.stage("tracking", selection.tracked_count, total)
 
 
 class FramePreview(Task):
@@ -89,12 +90,12 @@ class FramePreview(Task):
             self.stage("rendering preview")  # a user keyframe or a black frame reports no steps
             self.result = self._inputs.stylize_frame(parameters.frame)
         self.composite()  # an earlier run may have overwritten `images` with older parameters
-        self.reset()  # the rest of the tracking has its own bar
         self.track()
 
-    def estimate_stylization(self) -> float:
-        """Returns the seconds that the bar allows for the preview, whatever the video's length."""
-        return 0 if self.result else _GUESSED_PREVIEW_SECONDS
+    def stage(self, name: str, done: int = 0, total: int = 0) -> None:
+        """Gives each stage the whole bar, since a preview stylizes no video after its tracking."""
+        super().stage(name, done, total)
+        self.fraction = done / (total or 1)
 
     def composite(self) -> None:
         """Updates `images` from `result`, with the current strength and colour preservation."""
@@ -103,7 +104,7 @@ class FramePreview(Task):
 
     def step(self, step: Step) -> None:
         """Reports an optimiser step, and shows the step's intermediate image if it has one."""
-        self.stage("rendering preview", step.fraction)
+        self._show(step.fraction, "rendering preview")
         if step.image:
             self.show_frame(self.parameters.content, step.image())
 
@@ -157,8 +158,9 @@ class VideoJob(Task):
         mask = {"select": [], "paths": [str(directory)]}
         return replace(job, settings=job.settings.override({"mask": mask}))
 
-    def frame(self, index: int, file: Path) -> None:
+    def frame(self, index: int, image: ImageArray | None) -> None:
         """Reports a saved frame, and shows the frame on the page, composited at preview size."""
-        super().frame(index, file)
+        super().frame(index, image)
+        assert image is not None  # the studio has no workers
         frame = next(frame for frame in self._content_frames if frame.index == index)
-        self.show_frame(frame, read_image(file))
+        self.show_frame(frame, image)

@@ -35,3 +35,5 @@ class ShotContext:
     """The user's hand-painted keyframes by `Frame.index`, each (H, W, 3) at the frame's size."""
     on_step: StepCallback | None
     """Callback that receives the progress of the optimisation, or None."""
+    runs_ahead: bool
+    """Whether a thread may stylize later keyframes, one interval ahead of the other frames."""

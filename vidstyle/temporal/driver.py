@@ -7,9 +7,10 @@ and fills in the black and repeated frames.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache, partial
 from itertools import chain, dropwhile, islice, takewhile
 from typing import NamedTuple
@@ -18,6 +19,7 @@ from vidstyle.concurrency import map_ahead
 from vidstyle.errors import UsageError
 from vidstyle.nst.schedule import MIN_SIDE_PX
 from vidstyle.ops.resize import size_of
+from vidstyle.progress import Step, ignore_progress
 from vidstyle.shots.noise import NOISE_GAP_FRAMES
 from vidstyle.shots.scan import ShotScan
 from vidstyle.shots.scene import SceneFrame, extract_scenes
@@ -27,8 +29,17 @@ from vidstyle.temporal.analysis import FrameAnalysis, FrameContent, add_flow, de
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval, split_into_intervals
-from vidstyle.temporal.state import LoopState
+from vidstyle.temporal.state import Keyframe, LoopState
 from vidstyle.types import FloatArray, Frame, ImageArray
+
+_CACHED_STYLIZERS = 4
+"""Number of colour transfers whose `ImageStylizer` is kept. The keyframe thread can be at another
+colour transfer than the frames."""
+_RENDERED_AHEAD_FRAMES = 2
+"""Number of frames that may wait for their rendering while the next frame is stylized."""
+
+_Unrendered = tuple[FrameAnalysis, LoopState, bool]
+"""A frame, the state after the frame, and whether the frame is a keyframe."""
 
 
 class Checkpoint(NamedTuple):
@@ -65,8 +76,8 @@ class EndKeyframe(NamedTuple):
     frame: Frame
     """The unstylized input frame of the end keyframe."""
     read_image: Callable[[], ImageArray]
-    """Returns the end keyframe's stylized image, (H, W, 3). The function is called only after all
-    earlier intervals have been yielded."""
+    """Returns the end keyframe's stylized image, (H, W, 3). The function is called only after the
+    first interval has been yielded, and up to one interval before the end keyframe's interval."""
     scan: ShotScan
     """The scan of the end keyframe's shot, which is another shot at the end of most loops."""
 
@@ -117,14 +128,17 @@ def stylize_shot(
     with closing(_analyze_frames(scenes, shot, checkpoint, context)) as analyses:
         intervals = split_into_intervals(analyses, context, first_length, read_end)
 
-        # 4. Stylize one interval after the other, each from the checkpoint of the interval before.
-        get_stylizer = lru_cache(maxsize=1)(context.create_stylizer)
+        # 4. Stylize each interval: first its keyframe, then all frames. The first keyframe shows
+        # its intermediate images, and so is always stylized on this thread.
+        get_stylizer = lru_cache(_CACHED_STYLIZERS)(context.create_stylizer)
         optimizer = FrameOptimizer(context.settings, get_stylizer, context.on_step)
-        for interval in intervals:
-            for result in _render_interval(interval, checkpoint, optimizer):
-                checkpoint = result.checkpoint or checkpoint
-                yield result
-            del interval  # frees this interval's frames before more frames are read
+        here = islice(intervals, 1 if context.runs_ahead else None)
+        planned = _add_keyframes(here, checkpoint, optimizer)
+        checkpoint = yield from _render_intervals(planned, checkpoint, optimizer)
+
+        # 5. For the intervals that are left, a thread stylizes the keyframes one interval ahead.
+        with closing(_add_keyframes_ahead(intervals, checkpoint, optimizer)) as planned:
+            yield from _render_intervals(planned, checkpoint, optimizer)
 
 
 def _replay_shot(
@@ -193,33 +207,86 @@ def _look_ahead(scenes: Iterator[SceneFrame]) -> Iterator[list[SceneFrame]]:
         window = [*window[1:], *islice(scenes, 1)]
 
 
-def _render_interval(
-    interval: Interval, start: Checkpoint | None, optimizer: FrameOptimizer
-) -> Iterator[StylizedFrame]:
-    """Stylizes an interval by the method that applies, and yields the frames of `interval.shown`.
-
-    Black and repeated frames reuse the latest stylization. The keyframe carries a checkpoint.
+def _add_keyframes(
+    intervals: Iterable[Interval], start: Checkpoint | None, optimizer: FrameOptimizer
+) -> Iterator[tuple[Interval, Keyframe]]:
+    """Yields each interval with its stylized keyframe, which depends only on the keyframe before.
 
     Args:
-        start: the checkpoint of the previous interval. None at the start of a shot.
+        start: the checkpoint before the intervals. None at the start of a shot.
     """
-    is_ruder = optimizer.settings.temporal.keyframe_interval == 1
-    state = start.state if start else None
-    if start and not is_ruder:
-        interval = interval.mark_static_camera(start.content)
+    has_keyframes = optimizer.settings.temporal.keyframe_interval > 1
+    content, keyframe = (start.content, start.state.keyframe) if start else (None, None)
+    for interval in intervals:
+        if content and has_keyframes:
+            interval = interval.mark_static_camera(content)
+        last = interval.frames[-1]
+        if keyframe is None or last.given_keyframe is not None:
+            keyframe = Keyframe.without_history(optimizer.stylize(last))
+        elif has_keyframes and interval.changed:
+            keyframe = loop.stylize_keyframe(interval, keyframe, optimizer)
+        content = last.content
+        yield interval, keyframe
+        del interval  # frees this interval's frames before more frames are read
+
+
+def _add_keyframes_ahead(
+    intervals: Iterable[Interval], start: Checkpoint | None, optimizer: FrameOptimizer
+) -> Generator[tuple[Interval, Keyframe]]:
+    """Runs `_add_keyframes` one interval ahead on a thread, and reports its steps on this one."""
+    steps: deque[Step] = deque()
+    add = partial(_add_keyframes, start=start, optimizer=replace(optimizer, on_step=steps.append))
+    for pair in map_ahead(add, lambda pair: pair, intervals, count=1):
+        while steps:
+            (optimizer.on_step or ignore_progress)(steps.popleft())
+        yield pair
+
+
+def _render_intervals(
+    planned: Iterable[tuple[Interval, Keyframe]],
+    start: Checkpoint | None,
+    optimizer: FrameOptimizer,
+) -> Generator[StylizedFrame, None, Checkpoint | None]:
+    """Yields the frames of intervals, rendered in a pool, and returns the last checkpoint."""
+    for interval, keyframe in planned:
+        states = _stylize_interval(interval, keyframe, start.state if start else None, optimizer)
+        with closing(states):
+            for result in map_ahead(iter, _render, states, _RENDERED_AHEAD_FRAMES):
+                start = result.checkpoint or start
+                yield result
+        del interval  # frees this interval's frames before more frames are read
+    return start
+
+
+def _stylize_interval(
+    interval: Interval, keyframe: Keyframe, state: LoopState | None, optimizer: FrameOptimizer
+) -> Generator[_Unrendered]:
+    """Stylizes an interval by the method that applies, and yields the frames of `interval.shown`.
+
+    Black and repeated frames reuse the latest stylization.
+
+    Args:
+        state: the state after the previous interval. None at the start of a shot.
+    """
     last = interval.frames[-1]
     if state is None or last.given_keyframe is not None:
-        states = loop.approach_keyframe(interval, state, optimizer)
-    elif is_ruder:
+        states = loop.approach_keyframe(interval, state, keyframe, optimizer)
+    elif optimizer.settings.temporal.keyframe_interval == 1:
         states = ruder.stylize_frames(interval, state, optimizer)
     else:
-        states = loop.stylize_interval(interval, state, optimizer)
+        states = loop.stylize_interval(interval, state, keyframe, optimizer)
 
     changed = interval.changed
     for frame in interval.shown:
         if any(frame is other for other in changed):
             state = next(states)
         assert state is not None  # the first frame of a shot always counts as changed
-        image = frame.source.restore(state.previous.render(frame.content))
-        checkpoint = Checkpoint(frame.shot, frame.content, state) if frame is last else None
-        yield StylizedFrame(frame.source.original, image, checkpoint)
+        yield frame, state, frame is last
+
+
+def _render(unrendered: _Unrendered) -> StylizedFrame:
+    """Returns the output frame, with its bars and its light. A keyframe carries a checkpoint."""
+    frame, state, is_keyframe = unrendered
+    image = frame.source.restore(state.previous.render(frame.content))
+    checkpoint = Checkpoint(frame.shot, frame.content, state) if is_keyframe else None
+    return StylizedFrame(frame.source.original, image, checkpoint)

@@ -1,7 +1,7 @@
 """The default video method: reuse the stylized pixels that the flow carries, optimise the rest.
 
 The first frame of a shot is stylized like a still image. The other frames come in intervals of
-usually `--keyframe-interval` frames. For each interval (`stylize_interval`):
+usually `--keyframe-interval` frames. For each interval:
 
 1. The last frame is stylized ahead as a keyframe, starting from the previous keyframe
    (`stylize_keyframe`).
@@ -60,9 +60,9 @@ optimised under the temporal loss, and joins the new strokes to the old strokes.
 
 
 def stylize_interval(
-    interval: Interval, state: LoopState, optimizer: FrameOptimizer
+    interval: Interval, state: LoopState, end: Keyframe, optimizer: FrameOptimizer
 ) -> Iterator[LoopState]:
-    """Stylizes a keyframe interval: first the keyframe at its end, then each frame in order.
+    """Stylizes each frame of a keyframe interval in order, given `end` from `stylize_keyframe`.
 
     Args:
         state: the state after the previous interval.
@@ -71,7 +71,6 @@ def stylize_interval(
         The state after each frame of `interval.changed`.
     """
     start, previous = state.keyframe, state.previous
-    end = stylize_keyframe(interval, start, optimizer)
     with closing(warp_keyframes(interval.changed, start, end, _KEYFRAME_WEIGHT)) as references:
         for frame, keyframes in references:
             previous = stylize_frame(frame, previous, keyframes, optimizer)
@@ -133,13 +132,13 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
 
 
 def approach_keyframe(
-    interval: Interval, state: LoopState | None, optimizer: FrameOptimizer
+    interval: Interval, state: LoopState | None, end: Keyframe, optimizer: FrameOptimizer
 ) -> Iterator[LoopState]:
     """Stylizes an interval whose last frame is independent of the earlier frames.
 
     The last frame is either a given keyframe (hand-painted, or the start of a loop or of the next
     segment), or the shot's first clear frame, which is stylized like a still image.
-    That keyframe is shown unblended. The frames before it blend towards it, by `stylize_frame`.
+    That keyframe, `end`, is shown unblended. `stylize_frame` blends the other frames towards `end`.
 
     Args:
         state: the state after the previous interval. None at the start of a shot.
@@ -149,7 +148,6 @@ def approach_keyframe(
     """
     previous = state.previous if state else None
     start = Keyframe.without_history(previous) if previous else None
-    end = Keyframe.without_history(optimizer.stylize(interval.frames[-1]))
     weight = _GIVEN_KEYFRAME_DOMINANCE * optimizer.settings.temporal.weight
     with closing(warp_keyframes(interval.changed, start, end, weight)) as references:
         for frame, keyframes in islice(references, len(interval.changed) - 1):
