@@ -283,8 +283,8 @@ class ContentSettings(_Section):
     weight: Weight = _setting(
         1.0,
         "--content-weight",
-        "protection of the content, from 0 to about 4: below 1, faces dissolve too; 2 keeps small "
-        "faces better; 0 synthesises a texture",
+        "protection of the content, from 0 to about 4: below 1, faces dissolve too, and 0 keeps "
+        "only the layout; 2 keeps small faces a little better",
     )
     layers: Layers = _setting(
         ("relu2_1", "relu3_1", "relu4_2"),
@@ -365,7 +365,7 @@ class MaskSettings(_Section):
     feather: float = _setting(
         0.0,
         "--mask-feather",
-        "width of the feathered edge of a mask, in pixels",
+        "width of the feathered edge of a mask, in pixels; a narrower region fades away",
         ge=0,
         le=1000,
     )
@@ -410,8 +410,8 @@ class TemporalSettings(_Section):
     weight: Weight = _setting(
         1.0,
         "--temporal-weight",
-        "weight of the temporal loss, and of the previous frame relative to the keyframes: a "
-        "higher weight flickers less but is softer; 0 stylizes every frame independently",
+        "weight of the temporal loss, and of the previous frame relative to the keyframes: 0 "
+        "stylizes every frame independently; above 0, higher values flicker only slightly less",
     )
     keyframe_interval: int = _setting(
         24,
@@ -502,8 +502,7 @@ class OptimizeSettings(_Section):
     tv_weight: Weight = _setting(
         1.0,
         "--tv-weight",
-        "weight of the total variation loss: 0 leaves grain in flat regions, 3 smooths flat "
-        "regions",
+        "weight of the total variation loss, which smooths: 0 to 3 differ little, and 100 blurs",
     )
 
     @property
@@ -554,8 +553,8 @@ class EncodeSettings(_Section):
     crf: float | None = _setting(
         None,
         "--crf",
-        "constant rate factor of the video encoder; lower means higher quality (default: depends "
-        "on the codec)",
+        "constant rate factor of the video encoder, 0 to 51 for H.264; lower means higher quality "
+        "(default: depends on the codec)",
         affects_frames=False,
         ge=0,
     )
@@ -582,7 +581,7 @@ class RunSettings(_Section):
         384,
         "--working-size",
         "longer side in pixels of the working resolution, at which the large strokes are created: "
-        "smaller is faster and gives larger strokes",
+        "smaller is faster, but protects faces less",
         ge=32,
         le=4096,
     )
@@ -629,7 +628,7 @@ class RunSettings(_Section):
     seed: int = _setting(
         0,
         "--seed",
-        "random seed: another seed gives other strokes",
+        "random seed: another seed gives other strokes. Needs --patches or --init noise",
         ge=0,
         lt=2**63,
     )

@@ -39,11 +39,13 @@ class LossWeights(NamedTuple):
 
         The weight of the content term stays, since the content weight map includes that setting.
         """
+        # A weak style has little grain to smooth. A reconstruction has no style, but much grain.
+        smoothing = settings.optimize.tv_weight * (settings.balance.style or 1)
         return self._replace(
             style=self.style * settings.style.weight,
             nearest=self.nearest * settings.style.weight,
             temporal=self.temporal * settings.temporal.weight,
-            total_variation=self.total_variation * settings.optimize.tv_weight,
+            total_variation=self.total_variation * smoothing,
             edge=self.edge * settings.content.weight,
         )
 

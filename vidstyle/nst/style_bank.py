@@ -172,14 +172,17 @@ class StyleBank:
         height, width = size_of(style)
         equal_area_scale = (size[0] * size[1] / (height * width)) ** 0.5
         max_scale = (_MAX_STYLE_PIXELS / (height * width)) ** 0.5
-        scale = min(equal_area_scale, 1.0, max_scale) * self._settings.style.scale
+        stroke_scale = self._settings.style.scale
+        scale = min(equal_area_scale, 1.0, max_scale) * stroke_scale
         max_scale = min(max(equal_area_scale, max_scale / 2), max_scale)
         if scale > max_scale:
             style = _crop_bands(style, max_scale / scale)
             height, width = size_of(style)
         scaled_size = max(16, round(height * scale)), max(16, round(width * scale))
         style = resize(style, scaled_size).clamp(0, 1)
-        return _sharpen_strokes(style, self._settings.style.scale)
+        if self._settings.method.patches and stroke_scale > 1:
+            style = style.lerp(_sharpen_strokes(style, stroke_scale), min(stroke_scale - 1, 1))
+        return style
 
 
 def _crop_bands(style: torch.Tensor, fraction: float) -> torch.Tensor:
@@ -195,15 +198,12 @@ def _sharpen_strokes(style: torch.Tensor, scale: float) -> torch.Tensor:
     """Turns the blurred strokes of a style, (1, 3, H, W), enlarged by `scale`, into crisp dabs.
 
     This is a shock filter (Osher & Rudin 1990): bright strokes are dilated, and dark strokes are
-    eroded. Below a scale of 2, the style is returned unchanged.
+    eroded.
     """
-    steps = int(scale / 2)
-    if not steps:
-        return style
     pixels = gaussian_blur(to_array(style, np.float32), _GRAIN_SIGMA_PX * scale)
     is_bright = high_pass(pixels.mean(axis=2), scale)[..., None] > 0
     cross = cv2.getStructuringElement(cv2.MORPH_CROSS, (3, 3))
-    for _ in range(steps):
+    for _ in range(max(int(scale / 2), 1)):
         pixels = np.where(is_bright, cv2.dilate(pixels, cross), cv2.erode(pixels, cross))
     return to_tensor(gaussian_blur(pixels, 2 * _GRAIN_SIGMA_PX))
 
