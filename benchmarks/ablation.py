@@ -14,7 +14,7 @@ import numpy as np
 from PIL import Image
 
 from benchmarks.styles import add_caption, stack_rows
-from vidstyle import Settings, Stylizer
+from vidstyle import Stylizer
 from vidstyle.config.settings import MethodSettings
 
 
@@ -27,15 +27,15 @@ def main() -> None:
     parser.add_argument("--size", type=int, default=512, help="longer side in pixels")
     arguments = parser.parse_args()
     run = {"size": arguments.size, "working_size": min(3 * arguments.size // 4, 384)}
-    for_videos = "keep_black", "follow_light"
+    for_videos = "keep_bars", "follow_light"
     names = [name for name in MethodSettings.model_fields if name not in for_videos]
     variants = {"default": {}} | {f"no {name}": {name: False} for name in names}
     rows = []
     for content, style in zip(arguments.images[::2], arguments.images[1::2], strict=True):
         row = []
         for caption, method in variants.items():
-            settings = Settings.from_mapping({"run": run, "method": method})
-            row.append(add_caption(np.asarray(Stylizer(style, settings)(content)), caption))
+            result = Stylizer(style, **run, **method)(content)
+            row.append(add_caption(np.asarray(result), caption))
         rows.append(np.hstack(row))
     Image.fromarray(stack_rows(rows)).save(arguments.output, quality=92)
 

@@ -50,13 +50,21 @@ VIDEOS = {
 }
 SETTINGS = """\
 description = "Settings of every type"
-style = { loss = "gram", layers = ["relu1_1", "relu2_1"], scale = 1.5, blend = [1.0] }
-mask = { paths = ["../originals/rgb.png"], feather = 2.5, invert = true }
-flow.estimator = "farneback"
-optimize.init = "content"
-color = { preserve = 0.5, strength = 0.8 }
-encode = { codec = "libx264", crf = 20, pix_fmt = "yuv420p" }
-run = { size = 48, start = "1f", end = "0:00.2", fps = 12.5, device = "cpu", seed = 7 }
+style_loss = "gram"
+style_layers = ["relu1_1", "relu2_1"]
+style_scale = 1.5
+style_blend = [1.0]
+mask = ["../originals/rgb.png"]
+mask_invert = true
+flow = "farneback"
+init = "content"
+preserve_color = 0.5
+codec = "libx264"
+crf = 20
+size = 48
+start = "1f"
+end = "0:00.2"
+fps = 12.5
 """
 
 
@@ -128,7 +136,7 @@ def run_command(inputs: list[str], output: str, directory: Path, log: Path, time
     resource.setrlimit(resource.RLIMIT_DATA, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
     faulthandler.enable()
     faulthandler.dump_traceback_later(0.95 * timeout)  # shows where it hangs
-    unused_weights = ["--weights", "../originals/rgb.png"]  # saves their download
+    unused_weights = ["--model", "../originals/rgb.png"]  # saves their download
     code = cli.main([*inputs, "-o", output, "--quiet", "--style-weight", "0", *unused_weights])
     if code == 0:
         for _ in open_source(Path(output), RunSettings()).frames():

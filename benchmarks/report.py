@@ -50,13 +50,13 @@ MAX_GPU_DIFFERENCE = 6.0
 
 
 def stylize_golden_case(
-    name: str, device: str, weights: Path | None = None, bfloat16: bool = False
+    name: str, device: str, model: str = "vgg16", bfloat16: bool = False
 ) -> np.ndarray:
     """Returns the frames of a case one below the other, as the golden file has them."""
     from vidstyle import Stylizer
 
     photo, style, count = GOLDEN_CASES[name]
-    keywords = {"size": 96, "device": device, "weights": weights, "bfloat16": bfloat16}
+    keywords = {"size": 96, "device": device, "model": model, "bfloat16": bfloat16}
     stylizer = Stylizer(SAMPLES / "styles" / style, **keywords)
     return np.vstack([*stylizer.video(render_video(read_image(SAMPLES / photo), count))])
 
@@ -165,7 +165,7 @@ def main() -> int:
     tolerance = MAX_CPU_DIFFERENCE if device == "cpu" else MAX_GPU_DIFFERENCE
     differences = []
     for name in GOLDEN_CASES:
-        result = stylize_golden_case(name, device, run.weights)
+        result = stylize_golden_case(name, device, run.model)
         differences.append(golden_difference(name, result))
         verdict = "ok" if differences[-1] < tolerance else "FAILED"
         print(f"- {name}: {verdict}, off by {differences[-1]:.1f} of {tolerance:g} levels")

@@ -39,7 +39,7 @@ def main() -> None:
     parser.add_argument("-o", dest="output", type=Path, default=Path("styles.jpg"))
     arguments = parser.parse_args()
 
-    settings = Settings.preset(arguments.preset)
+    settings = Settings.load(arguments.preset)
     rows = []
     for path in arguments.images:
         image = read_style(path)

@@ -115,7 +115,7 @@ def render_strip(
     for index, image in enumerate(islice(images, arguments.frames)):
         small = resize(image, fit_size(image.shape[:2], arguments.size))
         frames.append(Frame(index, Fraction(index, 24), small))
-    settings = Settings.preset(arguments.preset)
+    settings = Settings.load(arguments.preset)
     first, *later = Engine([read_style(style)], settings).stylize_shot(frames)
     stylized = [first, *later]
 

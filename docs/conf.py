@@ -53,6 +53,7 @@ integrations/comfyui/README
 :caption: Reference
 docs/options
 docs/reference
+docs/stability
 docs/how-it-works
 docs/performance
 docs/limitations

@@ -9,9 +9,10 @@ from vidstyle.config.settings import Settings, flag_table
 HEADER = """\
 # Options
 
-Every flag below has a key in the TOML files that `--config FILE` reads: `--style-scale 2` is
-`scale = 2` under `[style]`. In Python, it is the keyword `style_scale`, or `Settings.style.scale`.
-Flags override `--config`, which overrides `--preset`, which overrides the defaults.
+Each flag below is also a keyword in Python, and a key in the TOML files that `--config FILE` reads:
+`--style-scale 2` is `style_scale=2`, or the line `style_scale = 2`. A path in such a file is
+relative to the file. Flags override `--config`, which overrides `--preset`, which overrides the
+defaults. Repeated presets apply in order: `--preset draft --preset bold` is a bold draft.
 Every boolean setting has a negation: `--no-loop` turns off `loop = true` from a preset or a file.
 For the flags that are not settings, such as `--batch` and `--workers`, run `vidstyle --help-all`.
 `--preview` compares presets, or [a directory of styles](recipes.md#choosing-a-style), on one frame.
@@ -27,9 +28,9 @@ def page() -> str:
             section = info.section
             summary = type(getattr(Settings(), section)).__doc__
             lines += [f"## {section}", "", f"{summary}", ""]
-            lines += ["| flag | key | default | description |", "|---|---|---|---|"]
+            lines += ["| flag | default | description |", "|---|---|---|"]
         default = format_default(info.default)
-        lines.append(f"| `{info.flag}` | `{info.key}` | {default} | {info.help} |")
+        lines.append(f"| `{info.flag}` | {default} | {info.help} |")
     lines += ["## Presets", "", "| preset | description |", "|---|---|"]
     lines += [f"| `{name}` | {description} |" for name, description in presets().items()]
     return "\n".join(lines).replace("|\n## ", "|\n\n## ") + "\n"

@@ -42,7 +42,7 @@ def panning(count: int, speed: int = 2) -> list[Frame]:
 
 def make_engine(*styles: ImageArray, **sections: dict[str, Any]) -> Engine:
     """Returns a fast engine: few steps and shallow layers."""
-    few_steps = {"optimize": {"first_iterations": 3, "iterations": 2}}
+    few_steps = {"optimize": {"iterations": 3, "keyframe_iterations": 2}}
     shallow = {"style": {"layers": ["relu1_1", "relu2_1"]}, "content": {"layers": ["relu2_1"]}}
     return Engine(styles or [STYLE], Settings.from_mapping(few_steps, shallow, sections))
 

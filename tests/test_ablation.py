@@ -10,7 +10,8 @@ from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES
 from tests.helpers import stack_images, to_frames
 from tests.nst.helpers import content_error
-from vidstyle import Settings, Stylizer, gram, gram_loss
+from vidstyle import Stylizer, gram, gram_loss
+from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.media.source import open_source
@@ -28,7 +29,7 @@ CLIPS = {
     "pan": [PHOTO[:, left : left + 64] for left in (0, 8)],
     "flicker": [PHOTO[:, :64], FACE, PHOTO[:, :64]],  # no keyframe shows the face
 }
-PRESETS = {"ruder": {"first_iterations": 10, "iterations": 10, "model": "vgg16"}, "balanced": {}}
+PRESETS = {"ruder": {"iterations": 10, "keyframe_iterations": 10, "model": "vgg16"}, "balanced": {}}
 
 
 @cache
@@ -89,7 +90,7 @@ def test_temporal_loss_keeps_the_strokes_beside_new_pixels(preset):
 def test_temporal_loss_lowers_the_warping_error_of_real_footage(monkeypatch):
     """Without keyframes, every step changes all pixels, so only this loss holds the strokes."""
     frames = [*islice(open_source(SAMPLES / "cockatoo.mp4").downscale(64).frames(), 6)]
-    stylizer = Stylizer(STYLE, keyframe_interval=1, iterations=6)
+    stylizer = Stylizer(STYLE, keyframe_interval=1, keyframe_iterations=6)
     errors = []
     for build_term in TERMS["temporal"], lambda tile: None:
         monkeypatch.setitem(TERMS, "temporal", build_term)
@@ -113,9 +114,9 @@ def test_occlusion_mask_frees_pixels_from_the_temporal_loss():
         flow[:24] *= current.index
         return flow
 
-    steps = {"first_iterations": 3, "iterations": 10}
+    steps = {"iterations": 3, "keyframe_iterations": 10}
     overrides = {"optimize": steps, "temporal": {"weight": 300}, "run": {"model": "vgg16"}}
-    engine = Engine([STYLE], Settings.preset("ruder", overrides))
+    engine = Engine([STYLE], Settings.load("ruder").override(overrides))
     engine.estimate_flow = estimate_flow
     first, last = stack_images(engine.stylize_shot(to_frames(CLIPS["pan"])))
     change = np.abs(last[:, :48] - first[:, 8:56])

@@ -11,6 +11,7 @@ import torch
 
 import vidstyle
 from tests.scenes import procedural_image
+from vidstyle import blocks
 
 LOSSES = {
     "content_loss": [(4, 5, 6), (4, 5, 6), (1, 5, 6)],
@@ -23,7 +24,7 @@ FUNCTIONS = {
     **LOSSES,
     "gram": [(4, 5, 6), (1, 3, 3)],
     "warp": [(3, 5, 6), (2, 5, 6)],
-    "occlusion_mask": [(2, 5, 6), (2, 5, 6)],
+    "non_occlusion_mask": [(2, 5, 6), (2, 5, 6)],
 }
 
 
@@ -36,8 +37,8 @@ def random_batches(shapes):
 
 @pytest.mark.parametrize("name", [*FUNCTIONS, "VGG", "pretrained_vgg"])
 def test_docstring_example(name):
-    names = {"torch": torch, "vidstyle": vidstyle}
-    test = doctest.DocTestParser().get_doctest(getattr(vidstyle, name).__doc__, names, name, "", 0)
+    names = {"torch": torch, "blocks": blocks}
+    test = doctest.DocTestParser().get_doctest(getattr(blocks, name).__doc__, names, name, "", 0)
     results = doctest.DocTestRunner(verbose=False).run(test)
     assert results.attempted
     assert not results.failed
@@ -45,7 +46,7 @@ def test_docstring_example(name):
 
 @pytest.mark.parametrize("name", FUNCTIONS)
 def test_samples_of_a_batch_are_independent(name):
-    function, batches = getattr(vidstyle, name), random_batches(FUNCTIONS[name])
+    function, batches = getattr(blocks, name), random_batches(FUNCTIONS[name])
     singles = [function(*(batch[i : i + 1] for batch in batches)) for i in range(2)]
     expected = torch.stack(singles).mean() if name in LOSSES else torch.cat(singles)
     torch.testing.assert_close(function(*batches), expected)
@@ -54,7 +55,7 @@ def test_samples_of_a_batch_are_independent(name):
 @pytest.mark.parametrize("name", [*LOSSES, "gram", "warp"])
 def test_gradient_matches_finite_differences(name):
     batches = [batch.requires_grad_() for batch in random_batches(FUNCTIONS[name])]
-    assert torch.autograd.gradcheck(getattr(vidstyle, name), batches, fast_mode=True)
+    assert torch.autograd.gradcheck(getattr(blocks, name), batches, fast_mode=True)
 
 
 def test_network_takes_batches_and_converts_without_changing_the_cached_one(network):
@@ -65,7 +66,7 @@ def test_network_takes_batches_and_converts_without_changing_the_cached_one(netw
         features = model(batch.requires_grad_(), ["relu1_2"])["relu1_2"]
         return features, *torch.autograd.grad(features.square().sum(), batch)
 
-    converted = vidstyle.pretrained_vgg().to(torch.float64)
+    converted = blocks.pretrained_vgg().to(torch.float64)
     singles = zip(*(run(converted, image) for image in images.split(1)), strict=True)
     for value, parts in zip(run(network, images.float()), singles, strict=True):
         expected = torch.cat(parts)
@@ -80,8 +81,8 @@ def test_network_refuses_an_8_bit_image(network):
 
 
 def test_unknown_model_and_layer_are_rejected(network):
-    with pytest.raises(vidstyle.UsageError, match="unknown model 'vgg11'"):
-        vidstyle.pretrained_vgg("vgg11")
+    with pytest.raises(vidstyle.WeightsError, match="vgg11: no such file; use vgg16"):
+        blocks.pretrained_vgg("vgg11")
     with pytest.raises(vidstyle.UsageError, match="conv1_1"):
         network(torch.zeros(1, 3, 16, 16), ["conv1_1"])
 
@@ -105,12 +106,12 @@ def test_documented_loop_moves_the_strokes_with_the_scene(tmp_path, monkeypatch)
 @pytest.mark.parametrize("dtype", [torch.float16, torch.bfloat16])
 def test_half_precision_keeps_positions_and_their_count(dtype):
     stripes = (torch.arange(3000) % 2).to(dtype).view(1, 1, 1, -1)
-    warped = vidstyle.warp(stripes, stripes.new_zeros(1, 2, 1, 3000))
+    warped = blocks.warp(stripes, stripes.new_zeros(1, 2, 1, 3000))
     torch.testing.assert_close(warped, stripes, atol=0.01, rtol=0)
-    assert vidstyle.gram(stripes.new_ones(1, 1, 256, 256)).item() == pytest.approx(1)
-    assert vidstyle.total_variation(stripes.new_ones(1, 3, 4, 4)).dtype == torch.float32
+    assert blocks.gram(stripes.new_ones(1, 1, 256, 256)).item() == pytest.approx(1)
+    assert blocks.total_variation(stripes.new_ones(1, 3, 4, 4)).dtype == torch.float32
 
 
 def test_warp_refuses_the_layout_of_grid_sample():
     with pytest.raises(vidstyle.UsageError, match=r"flow \(N, 2, h, w\)"):
-        vidstyle.warp(torch.zeros(1, 3, 4, 4), torch.zeros(1, 4, 4, 2))
+        blocks.warp(torch.zeros(1, 3, 4, 4), torch.zeros(1, 4, 4, 2))

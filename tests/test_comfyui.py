@@ -17,7 +17,7 @@ from vidstyle.progress import ignore_progress
 @pytest.fixture
 def options(tmp_path):
     preset = tmp_path / "fast.toml"
-    preset.write_text("optimize = { first_iterations = 2, iterations = 1 }\nrun.working_size = 32")
+    preset.write_text("iterations = 2\nkeyframe_iterations = 1\nworking_size = 32")
     return {"preset": str(preset), "style": torch.from_numpy(moving(0)[None] / 255).float()}
 
 

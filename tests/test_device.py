@@ -19,7 +19,8 @@ from torch.utils.backend_registration import _setup_privateuseone_for_python_bac
 from tests.helpers import make_engine, random_blocks, to_frames
 from tests.pipeline.helpers import stylize_still
 from tests.scenes import Scene, procedural_image
-from vidstyle import Settings, occlusion_mask, warp
+from vidstyle.blocks import non_occlusion_mask, warp
+from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.ops.resize import _MAX_SHRINK_FACTORS, resize
 from vidstyle.types import Frame
@@ -179,7 +180,7 @@ def stylize_video(device, loss):
             "run": {"device": device, "working_size": 48},
             "style": {"loss": loss, "layers": ["relu1_1", "relu3_1"]},
             "content": {"layers": ["relu2_2"]},
-            "optimize": {"first_iterations": 2, "iterations": 1},
+            "optimize": {"iterations": 2, "keyframe_iterations": 1},
         }
     )
     scene = Scene(size=(64, 96))
@@ -214,15 +215,14 @@ def test_resize_and_its_gradient_match_cpu_result(device, mode, size):
 
 def test_warp_and_occlusion_mask_match_cpu_result(device):
     flow = 0.1 * torch.rand(2, 2, 8, 8, generator=torch.Generator().manual_seed(0)) + 1
-    for function in (warp, occlusion_mask):
+    for function in (warp, non_occlusion_mask):
         result = function(flow.to(device), -flow.to(device))
         torch.testing.assert_close(result.cpu(), function(flow, -flow))
 
 
 def stylize_image(device, preset, content_size, style_size):
-    settings = Settings.preset(
-        preset,
-        {"run": {"device": device, "working_size": 32}, "optimize": {"first_iterations": 2}},
+    settings = Settings.load(preset).override(
+        {"run": {"device": device, "working_size": 32}, "optimize": {"iterations": 2}}
     )
     style = resize(procedural_image(40, 40, seed=3), style_size)
     content = resize(procedural_image(32, 48, seed=2), content_size)

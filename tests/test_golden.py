@@ -45,7 +45,7 @@ def test_report_prints_its_table_and_fails_on_a_wrong_result(monkeypatch, capsys
         return 255 - report.read_image(report.GOLDEN_DIRECTORY / f"{name}.png")
 
     monkeypatch.setattr(report, "stylize_golden_case", invert)
-    flags = "--presets draft --size 32 --end 2f --first-iterations 1"
+    flags = "--presets draft --size 32 --end 2f --iterations 1"
     monkeypatch.setattr(sys, "argv", ["report", *flags.split()])
     assert report.main() == 1
     output = capsys.readouterr().out

@@ -18,7 +18,7 @@ LEVELS = [
     {"shots"},
     {"temporal", "tracking"},
     {"engine"},
-    {"stylizer", "pipeline"},
+    {"stylizer", "pipeline", "blocks"},
     {"studio"},
     {"cli"},
     {"__init__", "__main__"},

@@ -11,9 +11,10 @@ from torch.nn import functional
 
 from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES
+from tests.api import create_stylizer
 from tests.pipeline.helpers import stylize_still
-from vidstyle import Settings, Stylizer, cli
-from vidstyle.config.settings import MethodSettings
+from vidstyle import cli
+from vidstyle.config.settings import MethodSettings, Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.ops.convert import to_tensor
@@ -25,7 +26,7 @@ PHOTO = resize(read_style(SAMPLES / "photo.jpg"), SIZE, "area")
 FACE = resize(read_style(SAMPLES / "face.jpg"), SIZE, "area")
 STYLE = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), SIZE, "area")
 ALL_OFF = {"method": dict.fromkeys(MethodSettings.model_fields, False)}
-ONE_STEP = {"optimize": {"first_iterations": 1}}
+ONE_STEP = {"optimize": {"iterations": 1}}
 
 
 def mean_difference(image, other):
@@ -49,11 +50,11 @@ def pans(request):
     videos = []
     for weight in (0.01, 1, 100):
         overrides = {
-            "optimize": {"first_iterations": 6, "iterations": 5},
+            "optimize": {"iterations": 6, "keyframe_iterations": 5},
             "temporal": {"weight": weight, "keyframe_interval": 1},
             "run": {"model": "vgg16"},
         }
-        engine = Engine([STYLE], Settings.preset(request.param, overrides))
+        engine = Engine([STYLE], Settings.load(request.param).override(overrides))
         videos.append([result.image for result in engine.stylize_shot(frames)])
     return frames, videos
 
@@ -83,11 +84,11 @@ def test_command_reconstructs_content_from_noise_without_style(tmp_path, monkeyp
     errors = {}
     for layer in ("relu1_1", "relu4_2"):
         command = f"photo.png -o {layer}.png --preset reconstruction --content-layers {layer}"
-        assert cli.main(f"{command} --model vgg16 --first-iterations 100".split()) == 0
+        assert cli.main(f"{command} --model vgg16 --iterations 100".split()) == 0
         errors[layer] = mean_difference(read_style(tmp_path / f"{layer}.png"), PHOTO)
     assert errors["relu1_1"] < 5
     assert errors["relu4_2"] > 2 * errors["relu1_1"]
-    command = "photo.png -o flags.png --init noise --style-weight 0 --first-iterations 60"
+    command = "photo.png -o flags.png --init noise --style-weight 0 --iterations 60"
     assert cli.main(command.split()) == 0
     error = mean_difference(read_style(tmp_path / "flags.png"), PHOTO)
     assert 0 < error < 0.5 * mean_difference(PHOTO, 128)  # 128 is the mean of the initial noise
@@ -105,28 +106,28 @@ def test_style_with_zero_weight_pastes_nothing():
 
 @pytest.mark.parametrize("preset", ["gatys", "ruder"])
 def test_published_presets_disable_every_addition(preset):
-    assert Settings.preset(preset).method == Settings.from_mapping(ALL_OFF).method
+    assert Settings.load(preset).method == Settings.from_mapping(ALL_OFF).method
 
 
-@pytest.mark.parametrize("keep_black", [True, False])
+@pytest.mark.parametrize("keep_bars", [True, False])
 @pytest.mark.parametrize("follow_light", [True, False])
-def test_bars_and_black_frames_each_have_a_switch(keep_black, follow_light):
+def test_bars_and_black_frames_each_have_a_switch(keep_bars, follow_light):
     letterboxed = np.pad(PHOTO, ((8, 8), (0, 0), (0, 0)))
     images = [0 * letterboxed, letterboxed, letterboxed, 0 * letterboxed]
     frames = [Frame(i, Fraction(i, 24), image) for i, image in enumerate(images)]
     overrides = {
-        "method": {"keep_black": keep_black, "follow_light": follow_light},
+        "method": {"keep_bars": keep_bars, "follow_light": follow_light},
         "style": {"layers": ["relu1_1"]},
         "content": {"layers": ["relu1_1"]},
     }
     engine = Engine([STYLE], Settings.from_mapping(ONE_STEP, overrides))
     first, lit, _, last = (result.image for result in engine.stylize_shot(frames))
     assert [not image.any() for image in (first, last)] == 2 * [follow_light]
-    assert (not lit[:4].any()) == keep_black
+    assert (not lit[:4].any()) == keep_bars
 
 
 def test_only_content_and_style_terms_remain_without_additions():
-    overrides = {"style": {"loss": "gatys"}, "optimize": {"first_iterations": 3, "tv_weight": 0}}
+    overrides = {"style": {"loss": "gatys"}, "optimize": {"iterations": 3, "tv_weight": 0}}
     losses = record_losses(Settings.from_mapping(ALL_OFF, overrides))
     assert len(losses) == 3  # one stage at one size
     assert all(set(terms) == {"content", "style", "out_of_range"} for terms in losses)
@@ -164,7 +165,7 @@ def textbook_losses(network, image):
 
 
 def test_gatys_losses_are_proportional_to_textbook_losses(network):
-    settings = Settings.preset("gatys", ONE_STEP)
+    settings = Settings.load("gatys").override(ONE_STEP)
     noise = np.random.default_rng(0).integers(0, 256, (*SIZE, 3), np.uint8)
     scales = []
     for image in (FACE, noise, 255 - PHOTO):
@@ -204,8 +205,8 @@ def test_stylizer_works_with_gradients_disabled(context):
     frames = [np.roll(PHOTO, 4 * i, axis=1) for i in range(2)]
     images = []
     with context():
-        for result in Stylizer(STYLE, settings).video(frames):
+        for result in create_stylizer(STYLE, settings).video(frames):
             assert not torch.is_grad_enabled()  # the caller's mode is restored between frames
             images.append(result)
-    expected = list(Stylizer(STYLE, settings).video(frames))
+    expected = list(create_stylizer(STYLE, settings).video(frames))
     np.testing.assert_array_equal(images, expected)

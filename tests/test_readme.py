@@ -17,10 +17,14 @@ from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
 
 ROOT = Path(__file__).parent.parent
-FAST_FLAGS = shlex.split(
-    "--style-layers relu1_1 --content-layers relu1_1 --first-iterations 3 --iterations 1 "
-    "--working-size 32 --size 64 --overwrite"
-)
+FAST_SETTINGS = """
+style_layers = "relu1_1"
+content_layers = "relu1_1"
+iterations = 3
+keyframe_iterations = 1
+working_size = 32
+"""
+FAST_FLAGS = ["--config", "fast.toml", "--size", "64", "--overwrite"]
 HARDWARE_FLAGS = {"--workers", "--device"}
 """Flags that need a cluster or a GPU."""
 MIN_CHANGE_LEVELS = 5
@@ -93,7 +97,7 @@ def check_outputs(argv):
         (sheet,) = read_stack(Path(f"{source.stem}.preview.png"))
         assert sheet.std() > MIN_CHANGE_LEVELS, argv
         return
-    run = cli.settings_of(arguments, arguments.preset).run
+    run = cli.settings_of(arguments).run
     output = Path(arguments.export_keyframes or arguments.output)
     if arguments.batch:
         source, output = source / "a.mp4", output / "a.mp4"
@@ -113,6 +117,7 @@ def test_every_command_on_a_page_runs(page, tmp_path, monkeypatch, sam, detector
         (tmp_path / f"{number}").mkdir()
         monkeypatch.chdir(tmp_path / f"{number}")
         make_inputs(argv)
+        Path("fast.toml").write_text(FAST_SETTINGS)
         assert cli.main([*argv, *FAST_FLAGS]) == 0, argv
         check_outputs([*argv, *FAST_FLAGS])
 
@@ -124,7 +129,7 @@ def test_gallery_commands_pass_validation(tmp_path, monkeypatch):
     for argv in documented_commands("docs/gallery.md"):
         make_inputs(argv)
         arguments = cli.parse(argv)
-        settings = cli.settings_of(arguments, arguments.preset)
+        settings = cli.settings_of(arguments)
         Job.create(arguments.source, arguments.styles, arguments.output, settings).check()
 
 

@@ -15,21 +15,21 @@ from vidstyle.errors import UsageError
 @pytest.mark.parametrize(
     ("values", "expected"),
     [
-        ({"style": {"wieght": 1}}, "unknown setting style.wieght; did you mean style.weight?"),
-        ({"scale": 2}, "unknown setting scale; did you mean style.scale?"),
-        ({"style": {"scale": 0}}, "--style-scale: must be at least 0.25, not 0"),
-        ({"style": {"scale": 4.1}}, "--style-scale: must be at most 4, not 4.1"),
-        ({"style": {"layers": ["conv4_1"]}}, "--style-layers: must be 'relu1_1', "),
-        ({"style": {"schedule": "a.jpg, 3s: b.jpg"}}, "'a.jpg' is not of the form TIME: IMAGE"),
-        ({"style": {"schedule": "1s: a.jpg"}}, "the first style of a schedule must start at 0s"),
-        ({"color": {"preserve": 1.5}}, "--preserve-color: must be at most 1, not 1.5"),
-        ({"color": {"preserve": -1}}, "--preserve-color: must be at least 0, not -1"),
-        ({"run": {"start": "later"}}, "'later' is not a time"),
+        ({"style_wieght": 1}, "unknown setting style_wieght; did you mean style_weight?"),
+        ({"scale": 2}, "unknown setting scale; did you mean style_scale?"),
+        ({"style_scale": 0}, "--style-scale: must be at least 0.25, not 0"),
+        ({"style_scale": 4.1}, "--style-scale: must be at most 4, not 4.1"),
+        ({"style_layers": ["conv4_1"]}, "--style-layers: must be 'relu1_1', "),
+        ({"style_schedule": "a.jpg, 3s: b.jpg"}, "'a.jpg' is not of the form TIME: IMAGE"),
+        ({"style_schedule": "1s: a.jpg"}, "the first style of a schedule must start at 0s"),
+        ({"preserve_color": 1.5}, "--preserve-color: must be at most 1, not 1.5"),
+        ({"preserve_color": -1}, "--preserve-color: must be at least 0, not -1"),
+        ({"start": "later"}, "'later' is not a time"),
     ],
 )
 def test_invalid_settings_give_a_one_line_error(values, expected):
     with pytest.raises(UsageError) as caught:
-        Settings.from_mapping(values)
+        Settings.load(**values)
     message = str(caught.value)
     assert expected in message
     assert "\n" not in message
@@ -64,20 +64,20 @@ def test_frame_values_omit_settings_that_do_not_affect_the_frames():
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_settings_file_encoding_is_detected(encoding, tmp_path):
-    text = "# für später\r\n[style]\r\nscale = 2\r\n"
+    text = "# für später\r\nstyle_scale = 2\r\n"
     (tmp_path / "custom.toml").write_bytes(text.encode(encoding))
-    assert Settings.preset(str(tmp_path / "custom.toml")).style.scale == 2
+    assert Settings.load(str(tmp_path / "custom.toml")).style.scale == 2
 
 
 def test_error_in_a_settings_file_names_the_file(tmp_path):
-    (tmp_path / "custom.toml").write_text("[style]\nscale = -1")
-    with pytest.raises(UsageError, match=r"custom\.toml: style\.scale: must be at least 0.25"):
-        Settings.preset(str(tmp_path / "custom.toml"))
+    (tmp_path / "custom.toml").write_text("style_scale = -1")
+    with pytest.raises(UsageError, match=r"custom\.toml: style_scale: must be at least 0.25"):
+        Settings.load(str(tmp_path / "custom.toml"))
 
 
 def test_every_preset_is_valid_and_has_a_description():
     assert all(presets().values())
-    same_as_defaults = [name for name in presets() if Settings.preset(name) == Settings()]
+    same_as_defaults = [name for name in presets() if Settings.load(name) == Settings()]
     assert same_as_defaults == ["balanced"]
 
 

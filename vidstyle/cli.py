@@ -21,6 +21,7 @@ from contextlib import closing, contextmanager, suppress
 from functools import partial
 from importlib.metadata import version
 from importlib.util import find_spec
+from itertools import product
 from pathlib import Path
 
 from vidstyle._version import __version__
@@ -59,6 +60,41 @@ _SHORT_HELP_FLAGS = (
     "--end",
 )
 """Flags of the settings that `--help` lists. `--help-all` lists every setting."""
+_EXPORT_FLAGS = [
+    "--export-keyframes",
+    "--source",
+    "--styles",
+    "--preset",
+    "--config",
+    "--size",
+    "--start",
+    "--end",
+    "--fps",
+    "--cuts",
+    "--overwrite",
+    "--quiet",
+    "--verbose",
+]
+"""The flags that apply to `--export-keyframes`. INPUT and STYLE count as flags here."""
+_FLAGS_WITHOUT_PREVIEW = [
+    "--batch",
+    "--workers",
+    "--fresh",
+    "--keep-workspace",
+    "--workspace",
+    "--codec",
+    "--codec-profile",
+    "--crf",
+    "--pix-fmt",
+    "--loop",
+    "--cuts",
+    "--flow",
+    "--temporal-weight",
+    "--keyframe-interval",
+    "--keyframe-iterations",
+    "--frame-iterations",
+]
+"""The flags that do not apply to `--preview`."""
 _PREVIEW_PRESETS = "balanced,bold,broad-strokes,small-strokes,own-colors"
 """The presets that `--preview` compares, unless `--preset` lists others."""
 
@@ -97,8 +133,9 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
         help="export frames to paint over by hand and pass to --keyframes",
     )
     add_boolean("--batch", help="stylize every video and image in the directory INPUT")
-    add("--preset", metavar="NAME", help=f"built-in settings: {', '.join(presets())}")
-    add("--config", metavar="FILE", help="TOML settings file, in the format of a preset")
+    add_list = partial(add, action="append", default=[])
+    add_list("--preset", metavar="NAME", help=f"settings, applied in order: {', '.join(presets())}")
+    add_list("--config", metavar="FILE", help="TOML settings file, in the format of a preset")
     add_setting_flags(parser, None if full_help else _SHORT_HELP_FLAGS)
     add_boolean("--fresh", help="discard the frames of an earlier run instead of resuming")
     add_boolean(
@@ -134,8 +171,8 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
     """Parses a command line without the program name. Settings are validated by `settings_of`.
 
     Raises:
-        UsageError: a flag is unknown, INPUT is missing, or a flag with several values has
-            consumed INPUT or STYLE.
+        UsageError: a flag is unknown or would be ignored, INPUT is missing, or a flag with several
+            values has consumed INPUT or STYLE.
     """
     for word in argv[:1]:
         if not os.path.exists(word) and difflib.get_close_matches(word, ["studio"], cutoff=0.8):
@@ -149,6 +186,8 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
         closest = flags[difflib.get_close_matches(_sort_words(unknown[0]), flags, cutoff=0)[0]]
         raise UsageError(f"unknown flag {unknown[0]}; did you mean {closest}? See --help-all")
     _check_files_not_taken(arguments)
+    given = [name for name, value in vars(arguments).items() if value != parser.get_default(name)]
+    _check_flags_apply([f"--{name.replace('_', '-')}" for name in given])
     if arguments.source is None:
         raise UsageError(f"no input given; use {parser.usage}")
     return arguments
@@ -166,18 +205,24 @@ def _check_files_not_taken(arguments: argparse.Namespace) -> None:
             raise UsageError(f"{info.flag} took {file} as a value; put INPUT and STYLE first")
 
 
+def _check_flags_apply(flags: list[str]) -> None:
+    """Raises UsageError if `--export-keyframes` or `--preview` would ignore one of the flags."""
+    for flag in flags:
+        if "--export-keyframes" in flags and flag not in _EXPORT_FLAGS:
+            raise UsageError(f"--export-keyframes stylizes nothing; run it without {flag}")
+        if "--preview" in flags and flag in _FLAGS_WITHOUT_PREVIEW:
+            raise UsageError(f"--preview stylizes a single frame; run it without {flag}")
+
+
 def _sort_words(flag: str) -> str:
     """Sorts the words of a flag, so that `--invert-mask` matches `--mask-invert`."""
     return "-".join(sorted(flag.split("-")))
 
 
-def settings_of(arguments: argparse.Namespace, preset: str | None = None) -> Settings:
-    """Merges the defaults, `preset`, `--config` and the flags, in increasing precedence.
-
-    Raises:
-        UsageError: a value is invalid, or the preset or settings file cannot be read.
-    """
-    return Settings.load(filter(None, [preset, arguments.config]), flag_values(arguments))
+def settings_of(arguments: argparse.Namespace, presets: Sequence[str] = ()) -> Settings:
+    """Merges `presets` or else `--preset`, then `--config`, then the flags, over the defaults."""
+    names = [*(presets or arguments.preset), *arguments.config]
+    return Settings.load(names, **flag_values(arguments))
 
 
 class _Terminated(KeyboardInterrupt):
@@ -287,11 +332,10 @@ def _dispatch(arguments: argparse.Namespace, progress: Progress) -> str:
     """Runs the action that the flags select, and returns a summary for the user."""
     if arguments.preview:
         return _run_preview(arguments, progress)
-    settings = settings_of(arguments, arguments.preset)
     if arguments.export_keyframes:
-        return _run_keyframe_export(arguments, settings)
+        return _run_keyframe_export(arguments)
     if arguments.output:
-        return _run_stylization(arguments, settings, progress)
+        return _run_stylization(arguments, progress)
     raise UsageError(
         "no output given; use -o, as in vidstyle clip.mp4 style.jpg -o out.mp4, or --preview"
     )
@@ -343,7 +387,7 @@ def _run_studio(argv: Sequence[str]) -> None:
     studio.main(arguments.source, arguments.styles, arguments.device, arguments.host)
 
 
-def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress: Progress) -> str:
+def _run_stylization(arguments: argparse.Namespace, progress: Progress) -> str:
     """Stylizes one input, or with `--batch` a directory of inputs, and returns a summary."""
     from vidstyle.pipeline.batch import stylize_batch
     from vidstyle.pipeline.run import stylize
@@ -354,12 +398,13 @@ def _run_stylization(arguments: argparse.Namespace, settings: Settings, progress
         arguments.source,
         arguments.styles,
         arguments.output,
-        settings,
+        preset=arguments.preset + arguments.config,
         overwrite=arguments.overwrite,
         fresh=arguments.fresh,
         keep_workspace=arguments.keep_workspace,
         workers=arguments.workers,
         progress=progress,
+        **flag_values(arguments),
     )
     written = arguments.output
     if isinstance(result, list):  # a batch skips complete outputs
@@ -372,20 +417,18 @@ def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
     from vidstyle.pipeline.preview import preview
 
     default = "balanced" if any(map(Path.is_dir, arguments.styles)) else _PREVIEW_PRESETS
-    names = (arguments.preset or default).split(",")
-    variants = {name: settings_of(arguments, name) for name in names}
+    choices = product(*(names.split(",") for names in arguments.preset or [default]))
+    variants = {" + ".join(names): settings_of(arguments, names) for names in choices}
     sheet = Path(arguments.output or f"{arguments.source.stem}.preview.png")
     overwrite = arguments.overwrite or not arguments.output
     preview(arguments.source, arguments.styles, variants, sheet, progress, overwrite)
     return f"Wrote {sheet}. To apply a tile: vidstyle INPUT STYLE --preset NAME -o FILE"
 
 
-def _run_keyframe_export(arguments: argparse.Namespace, settings: Settings) -> str:
+def _run_keyframe_export(arguments: argparse.Namespace) -> str:
     """Exports frames for the user to paint over, and returns instructions for the next step."""
     from vidstyle.pipeline.user_keyframes import export_keyframes
 
-    if arguments.output:
-        raise UsageError("--export-keyframes stylizes nothing; run it without -o")
-    directory = arguments.export_keyframes
+    directory, settings = arguments.export_keyframes, settings_of(arguments)
     export_keyframes(arguments.source, directory, settings, arguments.overwrite, arguments.styles)
     return f"Paint over one or more of the images in {directory}, then add --keyframes {directory}"

@@ -50,10 +50,6 @@ class Engine:
 
     Args:
         styles: any number of style images, each (H, W, 3).
-
-    Raises:
-        UsageError: the device or the flow estimator is not available.
-        MediaError: the initial image of `optimize.init` cannot be read.
     """
 
     def __init__(self, styles: Sequence[ImageArray], settings: Settings) -> None:
@@ -101,10 +97,6 @@ class Engine:
                 shot. The colour transfer depends on frames outside the segment.
             runs_ahead: whether a thread stylizes keyframes ahead, on a CPU. The thread works
                 between two results too, so `default_torch_state` must span the whole shot.
-
-        Raises:
-            UsageError: the frames are too small to stylize.
-            WeightsError: the model cannot be loaded.
         """
         settings = self.settings
         if not (settings.style.weight or user_keyframes or settings.optimize.init != "content"):
@@ -133,11 +125,7 @@ class Engine:
             yield from driver.stylize_shot(frames, scan, context, checkpoint, end, shot_frames)
 
     def load_networks(self) -> None:
-        """Loads the networks on the calling thread, where Ctrl-C stops a download.
-
-        Raises:
-            WeightsError: the model cannot be loaded.
-        """
+        """Loads the networks on the calling thread, where Ctrl-C stops a download."""
         _ = self._style_bank, self._cpu_network
 
     def recolor_styles(self, frames: Iterable[Frame]) -> Self:
@@ -174,14 +162,13 @@ class Engine:
     @cached_property
     def _style_bank(self) -> StyleBank:
         styles = [to_tensor(style) for style in self.styles]
-        run = self.settings.run
         logger.info("device: %s", self.device)
-        return StyleBank(styles, self.settings, load_vgg(run.weights, self.device, run.model))
+        return StyleBank(styles, self.settings, load_vgg(self.settings.run.model, self.device))
 
     @cached_property
     def _cpu_network(self) -> VGG:
         """The network for `_measure_faces`, which runs in a thread that must not use a GPU."""
-        return load_vgg(self.settings.run.weights, "cpu", self.settings.run.model)
+        return load_vgg(self.settings.run.model)
 
     def _measure_faces(self, frame: FloatArray) -> FaceTone:
         if not self.settings.method.color_transfer:

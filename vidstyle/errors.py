@@ -18,6 +18,7 @@ import re
 import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 # Most allocators raise a plain RuntimeError or cv2.error, so only the message identifies them.
 _GPU_OUT_OF_MEMORY = re.compile(
@@ -58,7 +59,22 @@ class OutOfMemoryError(VidstyleError):
 
 
 class BatchError(VidstyleError):
-    """Some inputs of a batch failed. All other inputs were stylized."""
+    """Some inputs of a batch failed. All other inputs were stylized.
+
+    Attributes:
+        outputs: the paths of the outputs that were written.
+        failures: the path of each input that failed → the exception of that input's job.
+    """
+
+    def __init__(
+        self,
+        message: str,
+        outputs: list[Path] | None = None,
+        failures: dict[Path, Exception] | None = None,
+    ) -> None:
+        super().__init__(message)
+        self.outputs = outputs or []
+        self.failures = failures or {}
 
 
 @contextmanager

@@ -93,11 +93,7 @@ def hash_file(path: Path) -> str:
 
 
 def flush_to_disk(path: Path) -> None:
-    """Waits until the system has sent a file's content, or a directory's names, to the drive.
-
-    Raises:
-        OSError: the file cannot be written, for example because a network disk is full.
-    """
+    """Waits until the system has sent a file's content, or a directory's names, to the drive."""
     if not path.is_dir():
         with retry_while_open(lambda path: path.open("r+b"), path) as file:
             os.fsync(file.fileno())

@@ -22,7 +22,7 @@ import numpy.typing as npt
 import torch
 from PIL import Image
 
-from vidstyle.config.flags import resolve_settings
+from vidstyle.config.loading import Presets
 from vidstyle.config.settings import Settings, flag_table
 from vidstyle.device import default_torch_state
 from vidstyle.engine import Engine
@@ -103,8 +103,8 @@ class Stylizer:
 
     Args:
         style: the style image, or a list of style images to blend or to assign with masks.
-        settings: a complete configuration. Cannot be combined with `preset`.
-        preset: the name of a preset, or the path of a settings file.
+        preset: the name of a preset, or the path of a settings file, or a list of those,
+            which apply in order.
         **keywords: overrides of single settings, named like the flags: `style_scale=2` for
             `--style-scale 2`.
 
@@ -117,12 +117,11 @@ class Stylizer:
     def __init__(
         self,
         style: ImageLike | Sequence[ImageLike],
-        settings: Settings | None = None,
         *,
-        preset: PathLike | None = None,
+        preset: Presets = None,
         **keywords: Any,
     ) -> None:
-        settings = resolve_settings(Stylizer, settings, preset, keywords)
+        settings = Settings.load(preset, **keywords)
         for info in flag_table():
             if info.flag in _FILE_SETTINGS and info.value_in(settings) != info.default:
                 raise UsageError(f"{info.flag}: applies only to files; use vidstyle.stylize")
@@ -142,15 +141,20 @@ class Stylizer:
             self._engine = Engine([load_style(image) for image in styles], settings)
 
     @overload
-    def __call__(self, image: PathLike, **options: Any) -> Image.Image: ...
+    def __call__(
+        self, image: PathLike, *, mask: Masks = ..., on_step: StepCallback | None = ...
+    ) -> Image.Image: ...
     @overload
-    def __call__(self, image: ImageT, **options: Any) -> ImageT: ...
-    def __call__(self, image: Any, **options: Any) -> Any:
+    def __call__(
+        self, image: ImageT, *, mask: Masks = ..., on_step: StepCallback | None = ...
+    ) -> ImageT: ...
+    def __call__(self, image: Any, *, mask: Masks = (), on_step: StepCallback | None = None) -> Any:
         """Stylizes an image, or each image of a batch (N, C, H, W) independently.
 
         Args:
-            **options: `mask`, (H, W) in [0, 1], which is 1 where the style applies, and `on_step`,
-                a callback for every optimiser step. For details, see `video`.
+            mask: a mask that is 1 where the style applies, (H, W), bool or in [0, 1]. A list has
+                one mask per style, or one fewer.
+            on_step: a callback that receives a `Step` after every optimiser step.
 
         Raises:
             UsageError: the image has the wrong type, shape or range.
@@ -159,8 +163,8 @@ class Stylizer:
             OutOfMemoryError: the GPU or the main memory is full.
         """
         if isinstance(image, torch.Tensor) and image.ndim == 4 and len(image) > 1:
-            return torch.stack([self(sample, **options) for sample in image])
-        (result,) = _isolate(self._stylize([image], is_still=True, **options))
+            return torch.stack([self(sample, mask=mask, on_step=on_step) for sample in image])
+        (result,) = _isolate(self._stylize([image], mask, on_step=on_step, is_still=True))
         return result
 
     def video(
@@ -191,7 +195,7 @@ class Stylizer:
                 in which case the last style fills the rest. Overrides the settings' masks.
             keyframes: frame index → hand-painted image, which is propagated through its shot.
                 Transparent parts show the frame.
-            on_step: a callback that receives a `vidstyle.progress.Step` after every optimiser
+            on_step: a callback that receives a `Step` after every optimiser
                 step. An exception in the callback ends the stylization.
 
         Raises:

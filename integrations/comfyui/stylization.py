@@ -19,7 +19,7 @@ import numpy as np
 import torch
 
 import vidstyle
-from vidstyle.config.flags import resolve_settings
+from vidstyle.config.settings import Settings
 from vidstyle.device import default_torch_state, resolve_device
 from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
 from vidstyle.media.arrays import mask_reader, to_pixels
@@ -119,12 +119,13 @@ def stylize(
     Raises:
         VidstyleError: the job is invalid or failed. The message uses the node's input labels.
     """
-    images, masks, settings = _parse_inputs(**inputs)
+    images, masks, keywords = _parse_inputs(**inputs)
     styles = [save_batch(image[None], root, "style") / "000000.png" for image in images]
     if masks:
         paths = [save_batch(masks[0], root, "mask")] * len(masks)
-        keywords = {"mask": paths, "mask_track": len(masks[0]) == 1}
-        settings = resolve_settings(stylize, settings, None, keywords)
+        keywords |= {"mask": paths, "mask_track": len(masks[0]) == 1}
+    preset = keywords.pop("preset")
+    settings = Settings.load(preset, **keywords)
     job = Job.create(source, styles, output_name, settings)
     job.check_inputs()  # fail before `fingerprint` downloads the weights
     output = root / _digest(job.fingerprint) / output_name
@@ -132,11 +133,12 @@ def stylize(
         source,
         styles,
         output,
-        settings,
+        preset=preset,
         device=device,
         overwrite=True,
         keep_workspace=True,
         progress=NodeProgress(on_progress),
+        **keywords,
     )
     on_progress(1.0, None)
     # Another node may still refer to the output with another strength.
@@ -157,11 +159,11 @@ def stylize_images(
     **inputs: Any,
 ) -> torch.Tensor:
     """Like `stylize`, from IMAGE to IMAGE in memory. Without `as_video`, images are independent."""
-    styles, masks, settings = _parse_inputs(**inputs)
+    styles, masks, keywords = _parse_inputs(**inputs)
     styles = [_to_rgb(style) for style in styles]
     cuts = [] if as_video else [f"{index}f" for index in range(1, len(images))]  # for `select`
-    keywords = {"device": device, "temporal_weight": float(as_video), "cuts": cuts}
-    stylizer = vidstyle.Stylizer(styles, settings, **keywords)
+    keywords |= {"device": device, "temporal_weight": float(as_video), "cuts": cuts}
+    stylizer = vidstyle.Stylizer(styles, **keywords)
     if as_video and masks and len(masks[0]) == 1:
         tracked = []
         with translate_memory_errors(), default_torch_state():
@@ -192,15 +194,15 @@ def _parse_inputs(
     size: int = 0,
     select: str = "",
     invert: bool = False,
-) -> tuple[list[torch.Tensor], list[torch.Tensor], vidstyle.Settings]:
-    """Returns the styles, (H, W, 3), the MASK of each style that has one, and the settings.
+) -> tuple[list[torch.Tensor], list[torch.Tensor], dict[str, Any]]:
+    """Returns the styles, (H, W, 3), the MASK of each style that has one, and the keywords.
 
     Args:
         style: an IMAGE. Each image of the batch is one style.
         second_style: an IMAGE that is blended with `style`, or applied where `mask` is 0.
         mask: a MASK that is 1 where `style` applies. Either one per frame, or one for the first
             frame, which is then tracked.
-        weight, scale: factors applied to the preset's `style.weight` and `style.scale`.
+        weight, scale: factors applied to the preset's `style_weight` and `style_scale`.
         size: longest side of the output in pixels. 0 keeps the input size.
         select: class names, separated by commas, whose objects form the mask.
         invert: whether to stylize what lies outside the mask.
@@ -217,14 +219,18 @@ def _parse_inputs(
         if select.strip():
             raise UsageError("select: cannot be combined with a mask; use one of them")
         masks = [mask.clamp(0, 1)] * len(style)
-    base = vidstyle.Settings.preset(preset)
-    overrides: dict[str, dict[str, Any]] = {
-        "style": {"weight": weight * base.style.weight, "scale": scale * base.style.scale},
-        "color": {"strength": strength, "preserve": preserve_color},
-        "mask": {"select": [*filter(str.strip, select.split(","))], "invert": invert},
-        "run": {"size": size or None},
+    base = Settings.load(preset).style
+    keywords = {
+        "preset": preset,
+        "style_weight": weight * base.weight,
+        "style_scale": scale * base.scale,
+        "strength": strength,
+        "preserve_color": preserve_color,
+        "select": [*filter(str.strip, select.split(","))],
+        "mask_invert": invert,
+        "size": size or None,
     }
-    return [*style, *second_styles], masks, vidstyle.Settings.preset(preset, overrides)
+    return [*style, *second_styles], masks, keywords
 
 
 def _to_rgb(image: torch.Tensor) -> torch.Tensor:

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from vidstyle.flow.occlusion import is_camera_static, occlusion_mask, warp_confidence
+from vidstyle.flow.occlusion import is_camera_static, non_occlusion_mask, warp_confidence
 from vidstyle.ops.convert import to_tensor
 
 
@@ -21,7 +21,7 @@ def test_occlusion_mask_excludes_disocclusions_and_motion_boundaries() -> None:
     backward, forward = np.zeros((2, 48, 64, 2), np.float32)
     forward[16:32, 16:32, 0] = 8
     backward[16:32, 24:40, 0] = -8
-    mask = occlusion_mask(to_tensor(backward), to_tensor(forward))[0, 0]
+    mask = non_occlusion_mask(to_tensor(backward), to_tensor(forward))[0, 0]
     assert not mask[16:32, 16:24].any()  # disoccluded
     assert not mask[16:32, 39:41].any()  # the leading motion boundary
     assert mask[17:31, 25:39].all()  # the square
@@ -31,7 +31,7 @@ def test_occlusion_mask_excludes_disocclusions_and_motion_boundaries() -> None:
 
 def test_occlusion_mask_excludes_pixels_that_enter_the_view() -> None:
     backward = np.full((16, 32, 2), (3, 0), np.float32)
-    mask = occlusion_mask(to_tensor(backward), to_tensor(-backward))[0, 0]
+    mask = non_occlusion_mask(to_tensor(backward), to_tensor(-backward))[0, 0]
     assert mask[:, :-3].all()
     assert not mask[:, -3:].any()
 

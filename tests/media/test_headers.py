@@ -15,8 +15,7 @@ from PIL import Image, ImageCms, PngImagePlugin
 
 from tests.clips import make_clip, moving, read_frames, read_times
 from tests.media.helpers import convert, write_frames
-from vidstyle import Settings
-from vidstyle.config.settings import EncodeSettings, RunSettings
+from vidstyle.config.settings import EncodeSettings, RunSettings, Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_output
 from vidstyle.media.source import open_source

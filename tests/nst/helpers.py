@@ -27,7 +27,7 @@ SINGLE_STYLE = StyleBlend((1.0,))
 
 
 def make_stylizer(*styles, reference_frame=CONTENT, **sections):
-    settings = Settings.from_mapping({"optimize": {"first_iterations": 4}}, sections)
+    settings = Settings.from_mapping({"optimize": {"iterations": 4}}, sections)
     bank = StyleBank(styles, settings, load_vgg())
     return ImageStylizer(bank, settings, ShotColors(styles, settings, reference_frame, FaceTone()))
 

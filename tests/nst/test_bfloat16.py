@@ -7,6 +7,7 @@ import pytest
 import torch
 
 from benchmarks import report
+from tests.api import stylize
 from tests.nst.helpers import CONTENT, SINGLE_STYLE, STYLE, make_stylizer, smooth_noise
 from tests.pipeline.helpers import (
     Interrupted,
@@ -16,8 +17,8 @@ from tests.pipeline.helpers import (
     make_take,
     read_stack,
 )
-from vidstyle import Settings, stylize
 from vidstyle.config.loading import presets
+from vidstyle.config.settings import Settings
 from vidstyle.device import has_native_bfloat16
 from vidstyle.nst.losses import STYLE_LOSSES
 from vidstyle.nst.style_bank import StyleBank
@@ -72,7 +73,7 @@ def test_jobs_share_the_bfloat16_network(network, monkeypatch):
 
 @pytest.mark.parametrize("preset", presets())
 def test_every_preset_allows_bfloat16(preset):
-    assert Settings.preset(preset).optimize.bfloat16
+    assert Settings.load(preset).optimize.bfloat16
 
 
 @pytest.mark.parametrize("name", ["gram", "histogram"])

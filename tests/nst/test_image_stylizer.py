@@ -54,7 +54,7 @@ def results_by_loss():
             style={"loss": loss, "layers": ["relu3_1"]},
             content={"weight": 0},
             method=dict.fromkeys(MethodSettings.model_fields, False),
-            optimize={"first_iterations": 12},
+            optimize={"iterations": 12},
         ).stylize(CONTENT, SINGLE_STYLE)
         for loss in STYLE_LOSSES
     }
@@ -121,7 +121,7 @@ def test_style_order_does_not_matter():
 def test_linocut_contrast_is_reproduced():
     photo = resize(read_style(SAMPLES / "photo.jpg"), (96, 144))
     linocut = read_style(SAMPLES / "styles" / "linocut.jpg")
-    stylized = stylize_still(Engine([linocut], Settings.preset("draft")), photo)
+    stylized = stylize_still(Engine([linocut], Settings.load("draft")), photo)
     assert contrast_over_style(stylized, linocut).min() > 0.7
 
 
@@ -234,7 +234,7 @@ def test_white_page_stays_light():
 def test_init_and_seed_change_result():
     images = []
     for init, seed in (("content", 0), ("style", 0), ("noise", 0), ("noise", 1)):
-        optimize = {"first_iterations": 1, "init": init}
+        optimize = {"iterations": 1, "init": init}
         stylizer = make_stylizer(STYLE, optimize=optimize, run={"seed": seed})
         images.append(stylizer.stylize(CONTENT, SINGLE_STYLE))
     assert all((a - b).abs().mean() > 1e-3 for i, a in enumerate(images) for b in images[:i])
@@ -242,9 +242,7 @@ def test_init_and_seed_change_result():
 
 @pytest.mark.slow
 def test_content_is_reconstructed_from_noise_without_style(network):
-    stylizer = make_stylizer(
-        optimize={"init": "noise", "first_iterations": 30}, style={"weight": 0}
-    )
+    stylizer = make_stylizer(optimize={"init": "noise", "iterations": 30}, style={"weight": 0})
     result = stylizer.stylize(CONTENT, StyleBlend(()))
     assert content_error(network, result, CONTENT, "relu3_1") < 0.5
 

@@ -50,7 +50,7 @@ def test_pruned_channels_follow_those_of_the_full_network(network):
     ids=["flat", "tiny", "gray"],
 )
 def test_draft_is_finite_for_any_style(network, style):
-    result = make_engine(network, style, Settings.preset("draft")).stylize(PHOTO, BLEND)
+    result = make_engine(network, style, Settings.load("draft")).stylize(PHOTO, BLEND)
     assert result.isfinite().all()
 
 
@@ -78,7 +78,7 @@ def test_default_prunes_the_working_size_of_later_keyframes_only(network):
     ones = torch.ones_like(PHOTO[:, :1])
     costs = []
     for width in ("full", "auto"):
-        optimize = {"network_width": width, "first_iterations": 1, "iterations": 1}
+        optimize = {"network_width": width, "iterations": 1, "keyframe_iterations": 1}
         settings = Settings.from_mapping({"optimize": optimize, "run": {"working_size": 72}})
         engine = make_engine(network, STYLE, settings)
         first, first_cost = measure_cost(engine.stylize, PHOTO, BLEND)
@@ -93,4 +93,4 @@ def test_default_prunes_the_working_size_of_later_keyframes_only(network):
 
 @pytest.mark.parametrize("preset", ["gatys", "ruder", "reconstruction", "texture", "fine"])
 def test_preset_uses_the_full_network_even_in_a_preview(preset):
-    assert preview_settings(Settings.preset(preset)).optimize.network_width == "full"
+    assert preview_settings(Settings.load(preset)).optimize.network_width == "full"

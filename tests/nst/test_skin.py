@@ -11,7 +11,8 @@ import pytest
 from benchmarks.styles import SAMPLES
 from tests.helpers import stack_images, to_frames
 from tests.pipeline.helpers import fast_settings
-from vidstyle import Settings, Stylizer
+from vidstyle import Stylizer
+from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.nst.inputs import StyleBlend

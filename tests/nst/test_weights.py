@@ -14,6 +14,7 @@ import pytest
 import torch
 from safetensors.torch import load_file, save_file
 
+from tests.api import stylize
 from tests.conftest import configure_hub
 from tests.pipeline.helpers import (
     Interrupted,
@@ -23,7 +24,8 @@ from tests.pipeline.helpers import (
     make_symlink,
     make_video,
 )
-from vidstyle import Settings, Stylizer, cli, stylize
+from vidstyle import Stylizer, cli
+from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError, WeightsError
 from vidstyle.nst import weights
 from vidstyle.nst.weights import load_vgg, weights_file
@@ -73,11 +75,8 @@ def test_invalid_weights_are_rejected(tmp_path):
             load_vgg(tmp_path / name)
 
 
-def test_file_must_match_the_named_model(network):
-    assert load_vgg(weights_file(), model="vgg16") is network
-    assert load_vgg(weights_file(), model="prefer-vgg19") is network
-    with pytest.raises(UsageError, match=r"contains VGG-16, but --model is vgg19"):
-        load_vgg(weights_file(), model="vgg19")
+def test_model_is_a_name_or_a_file(network):
+    assert load_vgg(weights_file()) is load_vgg("vgg16") is network
 
 
 def test_fingerprint_does_not_depend_on_how_the_weights_are_selected(tmp_path):
@@ -86,8 +85,8 @@ def test_fingerprint_does_not_depend_on_how_the_weights_are_selected(tmp_path):
     def fingerprint(**run):
         return Job.create(style, style, "a.png", Settings.from_mapping({"run": run})).fingerprint
 
-    assert fingerprint() == fingerprint(model="vgg16") == fingerprint(weights=weights_file())
-    assert fingerprint() != fingerprint(weights=style)
+    assert fingerprint() == fingerprint(model="vgg16") == fingerprint(model=weights_file())
+    assert fingerprint() != fingerprint(model=style)
 
 
 @pytest.fixture
@@ -127,14 +126,14 @@ def system_error(code):
 def test_default_is_vgg16_and_papers_use_vgg19(download_errors, caplog):
     assert weights_file(model=Settings().run.model) == Path("timm/vgg16.tv_in1k")
     for preset in ("gatys", "ruder", "texture", "reconstruction"):
-        assert weights_file(model=Settings.preset(preset).run.model) == Path("timm/vgg19.tv_in1k")
+        assert weights_file(model=Settings.load(preset).run.model) == Path("timm/vgg19.tv_in1k")
     assert not caplog.records
 
 
 def test_only_the_papers_fall_back_and_warn_once(download_errors, caplog):
     download_errors["timm/vgg19.tv_in1k"] = http_error(403)
     for preset in ("gatys", "ruder"):
-        assert weights_file(model=Settings.preset(preset).run.model) == Path("timm/vgg16.tv_in1k")
+        assert weights_file(model=Settings.load(preset).run.model) == Path("timm/vgg16.tv_in1k")
     with pytest.raises(WeightsError, match="cannot download VGG-19"):
         weights_file(model="vgg19")
     (warning,) = caplog.messages
@@ -218,7 +217,7 @@ def test_damaged_cache_says_what_to_delete(damage, tmp_path, monkeypatch):
     configure_hub(monkeypatch, str(tmp_path), offline=True)
     with pytest.raises(WeightsError, match=re.escape(f"delete {file.parents[2]} to")) as raised:
         load_vgg()
-    assert "--weights" not in str(raised.value)
+    assert "--model" not in str(raised.value)
 
 
 def test_interrupted_download_is_not_said_to_resume(download_errors, tmp_path, capsys):

@@ -54,7 +54,7 @@ def make_style(path: Path, seed: int = 3) -> Path:
 def fast_settings(**sections: dict[str, Any]) -> Settings:
     """Returns settings with shallow layers and one optimiser step per frame."""
     shallow = {"style": {"layers": ["relu1_1", "relu2_1"]}, "content": {"layers": ["relu2_2"]}}
-    one_step = {"optimize": {"iterations": 1, "first_iterations": 1}}
+    one_step = {"optimize": {"keyframe_iterations": 1, "iterations": 1}}
     return Settings.from_mapping(shallow, one_step, sections)
 
 

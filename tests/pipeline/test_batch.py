@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
+from tests.api import stylize_batch
 from tests.clips import make_clip
 from tests.pipeline.helpers import fast_settings, make_style, write_png
 from tests.scenes import procedural_image
 from vidstyle.errors import BatchError, UsageError
-from vidstyle.pipeline.batch import stylize_batch
 
 
 @pytest.mark.slow

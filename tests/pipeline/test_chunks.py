@@ -17,6 +17,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
+from tests.api import stylize
 from tests.clips import make_clip, read_packets, read_times
 from tests.pipeline.helpers import (
     Interrupted,
@@ -33,7 +34,6 @@ from vidstyle.media.images import write_image
 from vidstyle.pipeline import encoder
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.run import stylize
 from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
 
 CHUNK = 8

@@ -11,6 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from tests.api import stylize, stylize_batch
 from tests.clips import make_clip, read_frames
 from tests.pipeline.helpers import (
     Recorder,
@@ -23,10 +24,8 @@ from tests.pipeline.helpers import (
 )
 from tests.scenes import procedural_image
 from vidstyle.errors import BatchError, UsageError, WorkspaceError
-from vidstyle.pipeline.batch import stylize_batch
 from vidstyle.pipeline.cluster import task_resources
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.run import stylize
 from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
 
 pytestmark = pytest.mark.slow

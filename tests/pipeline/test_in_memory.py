@@ -15,21 +15,12 @@ import torch
 from PIL import Image
 
 import vidstyle
+from tests.api import stylize, stylize_batch
 from tests.pipeline.helpers import make_symlink, read_stack
 from tests.scenes import procedural_image
-from vidstyle import (
-    BatchError,
-    Settings,
-    Stylizer,
-    UsageError,
-    WorkspaceError,
-    cli,
-    stylize,
-    stylize_batch,
-)
+from vidstyle import BatchError, Stylizer, UsageError, WorkspaceError, blocks, cli
 from vidstyle.concurrency import TaskQueue
-from vidstyle.config.flags import resolve_settings
-from vidstyle.config.settings import flag_table
+from vidstyle.config.settings import Settings, flag_table
 from vidstyle.nst import weights
 from vidstyle.shots.cuts import split_shots
 
@@ -40,8 +31,8 @@ PHOTO = FRAMES[0]
 FAST = {
     "style_layers": "relu1_1",
     "content_layers": "relu1_1",
-    "first_iterations": 2,
-    "iterations": 1,
+    "iterations": 2,
+    "keyframe_iterations": 1,
     "working_size": 32,
 }
 
@@ -205,7 +196,7 @@ APPLIED = {
     "frame_iterations": 0,
     "coarse_to_fine": False,
     "refine": False,
-    "keep_black": False,
+    "keep_bars": False,
     "follow_light": False,
     "mask": Path("mask.png"),
     "mask_invert": True,
@@ -215,8 +206,8 @@ APPLIED = {
     "keyframe_interval": 1,
     "flow": "none",
     "optimizer": "adam",
-    "iterations": 3,
-    "first_iterations": 8,
+    "keyframe_iterations": 3,
+    "iterations": 8,
     "network_width": "pruned",
     "bfloat16": False,
     "init": Path("other.png"),
@@ -226,7 +217,6 @@ APPLIED = {
     "size": 32,
     "working_size": 40,
     "model": "vgg19",
-    "weights": "style.png",
     "seed": 1,
     "cuts": "1f",
 }
@@ -251,9 +241,9 @@ PREREQUISITES = {
     "mask_invert": MASKED,
     "mask_feather": MASKED,
     "mask_blend": MASKED,
-    "content_layers": {"first_iterations": 8},
+    "content_layers": {"iterations": 8},
     "seed": {"init": "noise"},
-    "iterations": {"keyframe_interval": 1},
+    "keyframe_iterations": {"keyframe_interval": 1},
     "coarse_to_fine": {"size": 128, "working_size": 128},
 }
 """Settings without which another has no effect."""
@@ -279,7 +269,7 @@ def test_every_setting_is_applied_or_refused(info, loaded_models, monkeypatch):
         frames = FRAMES[:2] if needs_video else FRAMES[:1]
         if name == "frame_iterations":  # needs a change that no keyframe shows
             frames = [FRAMES[0], FRAMES[3], FRAMES[0]]
-        if name == "keep_black":
+        if name == "keep_bars":
             frames = [np.pad(FRAMES[0], ((8, 8), (0, 0), (0, 0)))]
         if name == "follow_light":
             frames = [0 * FRAMES[0]]
@@ -290,9 +280,10 @@ def test_every_setting_is_applied_or_refused(info, loaded_models, monkeypatch):
     assert run(keywords | {name: APPLIED[name]}) != run(keywords)
 
 
-def test_keywords_override_settings_in_stylize_and_stylize_batch():
-    settings = Settings.from_mapping({"style": {"weight": 0}, "run": {"size": 32, "end": "1f"}})
-    assert read_stack(stylize("frames", [], "out/", settings, size=24)).shape == (1, 20, 24, 3)
+def test_keywords_override_the_preset_in_stylize_and_stylize_batch():
+    Path("a.toml").write_text('style_weight = 0\nsize = 32\nend = "1f"')
+    output = stylize("frames", [], "out/", preset="a.toml", size=24)
+    assert read_stack(output).shape == (1, 20, 24, 3)
     outputs = stylize_batch("frames", [], "batch", preset="draft", style_weight=0, size=24)
     assert read_stack(outputs[0]).shape == (1, 20, 24, 3)
 
@@ -302,9 +293,8 @@ def test_keywords_override_settings_in_stylize_and_stylize_batch():
     [
         ({"stylescale": 2}, "did you mean style_scale"),
         ({"prest": "draft"}, "did you mean preset"),
-        ({"preset": "draft", "settings": Settings()}, "cannot be combined"),
-        ({"settings": "draft"}, "preset="),
-        ({"style_scale": -1}, "^--style-scale: must be greater than 0"),
+        ({"preset": ["draft", 3]}, "^--preset: must be a path"),
+        ({"style_scale": -1}, "^--style-scale: must be at least 0.25"),
         ({"style_blend": (1, 2)}, "^--style-blend: got 2 weights"),
         ({"size": (32, 32)}, "^--size: must be an integer"),
         ({"init": PHOTO}, "^--init: must be a string, not ndarray$"),
@@ -455,7 +445,7 @@ def test_pickled_stylizer_keeps_its_class_attributes_and_images(subclass):
 
 def test_other_public_objects_are_pickled_whole(network):
     errors = [error("message") for error in vidstyle.VidstyleError.__subclasses__()]
-    settings = Settings.preset("draft", {"run": {"end": "2f"}, "mask": {"select": ["1,2"]}})
+    settings = Settings.load("draft").override({"run": {"end": "2f"}, "mask": {"select": ["1,2"]}})
     for original in (*errors, settings, network):
         restored = pickle.loads(pickle.dumps(original))
         assert repr(restored) == repr(original)
@@ -491,17 +481,17 @@ class CustomPath:
 def test_every_path_argument_is_read_alike(path, tmp_path, monkeypatch):
     for variable in ("HOME", "USERPROFILE"):
         monkeypatch.setenv(variable, str(tmp_path))
-    Path("a.toml").write_text("run.size = 32")
+    Path("a.toml").write_text("size = 32")
     make_symlink(Path("vgg.safetensors"), weights.weights_file())
     Path("frames/backward_2_1.flo").touch()
-    names = {"mask": "mask.png", "init": "other.png", "weights": "vgg.safetensors"}
+    names = {"mask": "mask.png", "init": "other.png", "model": "vgg.safetensors"}
     names |= dict.fromkeys(("flow", "keyframes", "workspace"), "frames")
     for keyword, name in names.items():
-        expected = resolve_settings(stylize, None, None, {keyword: str(tmp_path / name)})
-        assert resolve_settings(stylize, None, None, {keyword: path(f"~/{name}")}) == expected
-    settings = Settings.preset(path("~/a.toml"), {"mask": {"paths": [path("~/mask.png")]}})
+        expected = Settings.load(**{keyword: str(tmp_path / name)})
+        assert Settings.load(**{keyword: path(f"~/{name}")}) == expected
+    settings = Settings.load(path("~/a.toml")).override({"mask": {"paths": [path("~/mask.png")]}})
     assert settings.input_paths == [tmp_path / "mask.png", tmp_path / "a.toml"]
-    vidstyle.pretrained_vgg(weights=path("~/vgg.safetensors"))
+    blocks.pretrained_vgg(path("~/vgg.safetensors"))
 
     photo, style = path("~/photo.png"), path("~/style.png")
     keywords = FAST | {"preset": path("~/a.toml")}

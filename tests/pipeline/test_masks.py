@@ -10,10 +10,10 @@ from typing import Any
 import numpy as np
 import pytest
 
+from tests.api import stylize
 from tests.clips import make_clip
 from tests.pipeline.helpers import fast_settings, make_style, read_stack, write_png
 from tests.scenes import Scene, procedural_image
-from vidstyle import stylize
 from vidstyle.errors import UsageError
 from vidstyle.media.sequences import format_frames
 from vidstyle.pipeline.job import Job

@@ -55,7 +55,7 @@ def test_sheet_has_a_labelled_tile_per_style(styles, labels, tmp_path, monkeypat
         Image.new("RGB", (64, 48), color).save(f"styles/{color}.png")
     captions = []
     monkeypatch.setattr(ImageDraw.ImageDraw, "text", lambda *args, **_: captions.append(args[2]))
-    fast = "--style-layers relu1_1 --content-layers relu1_1 --first-iterations 1 --working-size 32"
+    fast = "--style-layers relu1_1 --content-layers relu1_1 --iterations 1 --working-size 32"
     assert cli.main(f"clip.mp4 {styles} --preview {fast}".split()) == 0
     assert [caption.splitlines()[0] for caption in captions] == ["source", *labels]
     with Image.open("clip.preview.png") as sheet:
@@ -109,7 +109,7 @@ def test_estimated_cost_is_close_to_actual_cost(tmp_path):
     images = [np.ascontiguousarray(panorama[:, left : left + 128]) for left in (0, 4, 8, 12)]
     clip = make_clip(tmp_path / "clip.mp4", images)
     settings = Settings.from_mapping(
-        {"run": {"working_size": 64}, "optimize": {"first_iterations": 4, "network_width": "full"}}
+        {"run": {"working_size": 64}, "optimize": {"iterations": 4, "network_width": "full"}}
     )
     source = open_source(clip, settings.run)
     frame = next(source.frames())

@@ -13,6 +13,7 @@ from typing import Any
 import numpy as np
 import pytest
 
+from tests.api import create_stylizer, stylize
 from tests.clips import make_clip, read_packets, read_times
 from tests.pipeline.helpers import (
     FRAMES,
@@ -28,8 +29,6 @@ from tests.pipeline.helpers import (
 )
 from tests.scenes import procedural_image
 from vidstyle.errors import UsageError
-from vidstyle.pipeline.run import stylize
-from vidstyle.stylizer import Stylizer
 
 
 @pytest.fixture(scope="module")
@@ -234,5 +233,5 @@ def test_image_file_matches_stylizer_and_leaves_no_reference_cycle(
         assert reference() is None
     finally:
         gc.enable()
-    stylized = Stylizer(style, fast_settings())(photo)
+    stylized = create_stylizer(style, fast_settings())(photo)
     np.testing.assert_array_equal(stylized, read_stack(tmp_path / "stylized.png")[0])

@@ -6,6 +6,7 @@ import cv2
 import numpy as np
 import pytest
 
+from tests.api import stylize
 from tests.clips import make_clip, moving
 from tests.pipeline.helpers import (
     Interrupted,
@@ -25,7 +26,6 @@ from vidstyle.pipeline.cluster import plan_segments
 from vidstyle.pipeline.encoder import ChunkEncoder
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.run import stylize
 from vidstyle.pipeline.segments import split_evenly, stylize_segment
 from vidstyle.shots.scan import scan_shot
 

@@ -7,14 +7,14 @@ import numpy as np
 import pytest
 import torch
 
+from tests.api import create_stylizer, stylize
 from tests.clips import make_clip
 from tests.helpers import STYLE, panning
 from tests.pipeline.helpers import Interrupted, Recorder, fast_settings, read_stack, write_png
-from vidstyle import Stylizer, stylize
 from vidstyle.temporal import loop
 
 IMAGES = [frame.image for frame in panning(14, speed=4)]
-SETTINGS = fast_settings(temporal={"keyframe_interval": 4}, optimize={"iterations": 2})
+SETTINGS = fast_settings(temporal={"keyframe_interval": 4}, optimize={"keyframe_iterations": 2})
 
 
 @pytest.fixture
@@ -38,7 +38,7 @@ def test_job_has_the_pictures_and_steps_of_a_single_thread(job, repeats, monkeyp
 
     calling_thread, steps = threading.current_thread(), []
     monkeypatch.setattr(loop, "stylize_keyframe", record_thread)
-    expected = [*Stylizer(STYLE, SETTINGS).video(IMAGES, on_step=steps.append)]
+    expected = [*create_stylizer(STYLE, SETTINGS).video(IMAGES, on_step=steps.append)]
     assert threads == {calling_thread}
     threads.clear()
     for _ in range(repeats):

@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from tests.api import stylize
 from tests.clips import read_frames
 from tests.pipeline.helpers import (
     FRAMES,
@@ -21,7 +22,6 @@ from vidstyle.config.settings import RunSettings, Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.run import stylize
 from vidstyle.pipeline.user_keyframes import export_keyframes, read_keyframes
 
 

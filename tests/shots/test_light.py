@@ -12,12 +12,14 @@ import numpy as np
 import pytest
 
 from benchmarks.styles import SAMPLES
+from tests.api import create_stylizer, stylize
 from tests.clips import make_clip, read_frames
 from tests.helpers import make_engine, stack_images, to_frames
 from tests.pipeline.helpers import fast_settings, read_stack
 from tests.scenes import Scene
 from tests.shots.generated import GeneratedShot
-from vidstyle import Settings, Stylizer, UsageError, stylize
+from vidstyle import Stylizer, UsageError
+from vidstyle.config.settings import Settings
 from vidstyle.nst.skin import FaceTone
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
@@ -358,7 +360,9 @@ def test_api_equals_the_command(fps, follow_light, tmp_path):
         fast_settings(method={"follow_light": follow_light}),
     )
     expected = read_stack(stylize(source, style, f"{tmp_path}/out/", settings))
-    np.testing.assert_array_equal([*Stylizer(style, settings).video(images, fps=fps)], expected)
+    np.testing.assert_array_equal(
+        [*create_stylizer(style, settings).video(images, fps=fps)], expected
+    )
 
 
 @pytest.mark.parametrize("fps", [0, -24, float("nan"), float("inf"), "24", None])

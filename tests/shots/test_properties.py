@@ -21,7 +21,8 @@ from tests.shots.generated import (
     WIDTH,
     GeneratedShot,
 )
-from vidstyle import Settings, Stylizer
+from vidstyle import Stylizer
+from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.ops.convert import to_array, to_tensor
@@ -75,7 +76,7 @@ def transfer_colors(engine, monkeypatch):
 
 @pytest.fixture(scope="module")
 def stylize():
-    stylizer = Stylizer(STYLE, preset="draft", first_iterations=2, iterations=1)
+    stylizer = Stylizer(STYLE, preset="draft", iterations=2, keyframe_iterations=1)
     return lambda images: np.stack([*stylizer.video(images)]).astype(float)
 
 

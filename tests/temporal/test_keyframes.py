@@ -23,7 +23,7 @@ from tests.helpers import (
     to_frames,
 )
 from tests.scenes import Scene
-from vidstyle import Settings
+from vidstyle.config.settings import Settings
 from vidstyle.shots.scan import scan_uncut
 from vidstyle.temporal.driver import EndKeyframe
 from vidstyle.temporal.intervals import END_BLEND_FRAMES

@@ -134,7 +134,7 @@ def test_flat_new_pixels_get_large_strokes(color, preset, is_rebuilt, monkeypatc
     images = [random_blocks(0, (96, 128), 16) // 2 for _ in range(3)]
     folds = cv2.GaussianBlur(random_blocks(2, (64, 64), 4)[..., 0], (0, 0), 1.5) / 255
     images[1][16:80, 32:96] = (0.8 + 0.4 * folds[..., None]) * color
-    stylizer = Stylizer(SAMPLES / "style.jpg", preset=preset, first_iterations=1, iterations=1)
+    stylizer = Stylizer(SAMPLES / "style.jpg", preset=preset, iterations=1, keyframe_iterations=1)
 
     def measure_coarse_detail() -> float:
         grey = [*stylizer.video(images)][1].mean(axis=2)
@@ -151,7 +151,7 @@ def test_flat_new_pixels_get_large_strokes(color, preset, is_rebuilt, monkeypatc
 @pytest.mark.slow
 def test_every_changed_frame_is_optimized_under_the_three_losses() -> None:
     steps = []
-    stylizer = Stylizer(PANORAMA, first_iterations=1, working_size=64)
+    stylizer = Stylizer(PANORAMA, iterations=1, working_size=64)
     list(stylizer.video(changing_square(40), on_step=steps.append))
     for index in (1, 2, 3):
         *_, step = (step for step in steps if step.frame == index)

@@ -20,7 +20,7 @@ STYLE = read_style(SAMPLES / "styles" / "starry-night.jpg")
 
 @pytest.fixture(scope="module", params=["balanced", "draft"])
 def stylize(request):
-    stylizer = Stylizer(STYLE, preset=request.param, first_iterations=2, iterations=1)
+    stylizer = Stylizer(STYLE, preset=request.param, iterations=2, keyframe_iterations=1)
     return lambda images: np.stack([*stylizer.video(images)]).astype(float)
 
 

@@ -298,7 +298,7 @@ def test_frames_between_user_keyframes_are_blended() -> None:
 
 def test_image_keeps_16_bits_and_reports_every_step() -> None:
     steps: list[Step] = []
-    settings = Settings.from_mapping({"optimize": {"first_iterations": 3}})
+    settings = Settings.from_mapping({"optimize": {"iterations": 3}})
     image = PANORAMA[:, :96].astype(np.uint16) * 257
     stylized = stylize_still(Engine([STYLE], settings), image, on_step=steps.append)
     assert stylized.dtype == np.uint16

@@ -16,19 +16,13 @@ import torch
 from PIL import Image
 
 from benchmarks.styles import SAMPLES
+from tests.api import create_stylizer, stylize, stylize_batch
 from tests.clips import read_frames
 from tests.pipeline.helpers import fast_settings, make_style, read_files, read_stack, write_png
 from tests.tracking.helpers import COLORS, draw, find, replace_models, write_video
-from vidstyle import (
-    Settings,
-    Stylizer,
-    UsageError,
-    WeightsError,
-    cli,
-    stylize,
-    stylize_batch,
-)
+from vidstyle import UsageError, WeightsError, cli
 from vidstyle.config.classes import CLASS_NAMES
+from vidstyle.config.settings import Settings
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import MaskDirectory, track_masks, tracked_masks_path
@@ -244,7 +238,7 @@ def test_stylizer_selects_like_the_command(searches, tmp_path, caplog):
     images, style = edit_film(4)[-10:], make_style(tmp_path / "style.png")
     video = write_video(tmp_path / "in.mkv", images)
     expected = read_stack(stylize(video, style, tmp_path / "out", fast_settings(), select="person"))
-    stylizer = Stylizer(style, fast_settings(), select="person")
+    stylizer = create_stylizer(style, fast_settings(), select="person")
     for image, *results in zip(images, stylizer.video(images, fps=4), expected, strict=True):
         for result in results:  # the strokes can differ, since a job saves its masks in 8 bits
             is_changed = np.abs(result.astype(int) - image).max(axis=2) > 3
@@ -315,7 +309,7 @@ def test_preview_shows_the_selection(sam, detector, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     image = np.asarray(Image.open(SAMPLES / "face.jpg").resize((256, 256)))
     write_png(Path("in.png"), image)
-    options = "--preview --preset draft --first-iterations 1 --select person --mask-invert"
+    options = "--preview --preset draft --iterations 1 --select person --mask-invert"
     assert cli.main(["in.png", str(SAMPLES / "style.jpg"), *options.split()]) == 0
     tile = read_stack(Path("in.preview.png"))[0, 24:280, 584:840]
     assert 0.2 < (tile == image).all(axis=2).mean() < 0.8

@@ -14,19 +14,19 @@ from vidstyle.config.flags import format_command
 from vidstyle.config.settings import Settings, flag_table
 from vidstyle.errors import UsageError
 
-FEW_STEPS = ["--iterations", "1", "--first-iterations", "1"]
+FEW_STEPS = ["--keyframe-iterations", "1", "--iterations", "1"]
 
 
 def settings_of(*words):
     arguments = cli.parse(["clip.mp4", "style.jpg", *words])
-    return cli.settings_of(arguments, arguments.preset)
+    return cli.settings_of(arguments)
 
 
 def test_flags_override_the_config_which_overrides_the_preset(tmp_path):
     preset = tmp_path / "preset.toml"
-    preset.write_text("[style]\nscale = 2.0\nweight = 2.0\n[run]\nsize = 32\n")
+    preset.write_text("style_scale = 2.0\nstyle_weight = 2.0\nsize = 32\n")
     config = tmp_path / "config.toml"
-    config.write_text("[style]\nscale = 3.0\n[run]\nsize = 64\n")
+    config.write_text("style_scale = 3.0\nsize = 64\n")
     assert settings_of() == Settings()
     settings = settings_of("--preset", str(preset), "--config", str(config), "--style-scale", "1")
     assert settings.style.weight == 2
@@ -39,7 +39,7 @@ def test_flags_override_the_config_which_overrides_the_preset(tmp_path):
 )
 def test_negated_flag_overrides_a_preset(info, tmp_path):
     preset = tmp_path / "preset.toml"
-    preset.write_text(f"[{info.section}]\n{info.key} = true\n")
+    preset.write_text(f"{info.keyword} = true\n")
     negation = "--no-" + info.flag.removeprefix("--")
     assert info.value_in(settings_of(info.flag)) is True
     assert info.value_in(settings_of("--preset", str(preset))) is True
@@ -83,7 +83,7 @@ def test_flags_and_paths_can_be_interleaved():
 def test_preserve_color_takes_an_optional_amount(words, amount):
     arguments = cli.parse(words.split())
     assert (arguments.source, arguments.styles) == (Path("clip"), [Path("a")])
-    assert cli.settings_of(arguments, arguments.preset).color.preserve == amount
+    assert cli.settings_of(arguments).color.preserve == amount
 
 
 def test_help_is_short_and_help_all_has_every_setting(capsys, monkeypatch):
@@ -105,7 +105,7 @@ def test_studio_has_its_own_help(capsys):
 
 
 def test_formatted_command_is_quoted_for_the_shell(monkeypatch):
-    job = Path("my clip.mp4"), [Path(r"styles\a.jpg")], Path("a.mp4"), Settings.preset("own-colors")
+    job = Path("my clip.mp4"), [Path(r"styles\a.jpg")], Path("a.mp4"), Settings.load("own-colors")
     monkeypatch.setattr("sys.platform", "linux")
     assert format_command(*job).startswith(r"vidstyle 'my clip.mp4' 'styles\a.jpg' -o a.mp4 --")
     monkeypatch.setattr("sys.platform", "win32")
@@ -155,7 +155,7 @@ USAGE_ERRORS = {
     "clip.mp4 style.jpg -o a.mp4 --size big": "--size: must be an integer, not 'big'",
     "clip.mp4 style.jpg -o a.mp4 --strength 7": "--strength: must be at most 1, not '7'",
     "clip.mp4 style.jpg -o a.mp4 --flow farnebak": "--flow: 'farnebak' is neither a flow",
-    "clip.mp4 style.jpg -o a.mp4 --weights a.pth": "--weights: must be the path of an existing",
+    "clip.mp4 style.jpg -o a.mp4 --model a.pth": "--model: 'a.pth' is neither a model nor a file",
     "clip.mp4 style.jpg -o a.mp4 --preset drat": "drat: no such preset or file; choose from",
     "clip.mp4 style.jpg -o a.mp4 --mask black.png": "black.png is entirely black or transparent",
     "clip.mp4 style.jpg -o a.mp4 --mask empty.png": "empty.png is entirely black or transparent",

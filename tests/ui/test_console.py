@@ -120,7 +120,9 @@ def test_time_is_shown_only_once_it_is_about_right(job, clock, monkeypatch):
         if match := re.fullmatch(r"clip.mp4: (\d+) of .* about (.*) left", text):
             counts.append(int(match[1]))
             # A pace knows nothing of the phase of the keyframes, so one keyframe may be off.
-            expected = pytest.approx(shown[-1][0] - now, rel=0.25, abs=job[1] + job[2] + 2)
+            # Before the second keyframe, the pace lacks the keyframes altogether.
+            tolerance = 0.3 if job[1] and counts[-1] < 26 else 0.25
+            expected = pytest.approx(shown[-1][0] - now, rel=tolerance, abs=job[1] + job[2] + 2)
             assert float(match[2]) == expected
     assert 5 < counts[0] < 10
 

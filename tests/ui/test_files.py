@@ -7,10 +7,11 @@ from unittest.mock import Mock
 
 import pytest
 
+from tests.api import stylize, stylize_batch
 from tests.clips import make_clip
 from tests.media.helpers import convert
 from tests.pipeline.helpers import fast_settings, make_style, make_symlink, make_video
-from vidstyle import Settings, cli, stylize, stylize_batch
+from vidstyle import cli
 from vidstyle.errors import UsageError
 from vidstyle.media import decode
 from vidstyle.pipeline.job import Job
@@ -27,8 +28,10 @@ def files(tmp_path, monkeypatch):
     make_video(Path("clip.mkv"))
     Path("hard.png").hardlink_to("mask.png")
     Path("custom.toml").touch()
+    Path("mask.toml").write_text('mask = "out"')
+    Path("schedule.toml").write_text('style_schedule = "0s: out/frame_000000.png"')
     Path("toml").mkdir()
-    Path("toml/000.png").write_text("optimize.first_iterations = 1")
+    Path("toml/000.png").write_text("iterations = 1")
 
 
 def contents():
@@ -54,9 +57,9 @@ def contents():
         "photo.png style.png --mask photo.preview.png --preview",
         "shot/%03d.png --export-keyframes shot",
         "shot style.png --batch -o out",
-        "clip.mkv style.png --mask out --export-keyframes out",
+        "clip.mkv --config mask.toml --export-keyframes out",
         "clip.mkv out/frame_000000.png --export-keyframes out",
-        "clip.mkv --style-schedule 0s:out/frame_000000.png --export-keyframes out",
+        "clip.mkv --config schedule.toml --export-keyframes out",
         "shot --config toml/000.png --export-keyframes toml",
         "shot style.png --config toml/000.png --batch -o toml",
         "photo.png style.png --config toml/000.png --preview -o toml/000.png",
@@ -80,7 +83,7 @@ def test_input_is_never_overwritten(command, overwrite, capsys):
         "~/photo.png ~/style.png -o photo.png",
         "photo.png style.png -o ~/photo.png",
         "photo.png style.png --mask=~/mask.png -o mask.png",
-        "photo.png style.png --weights ~/mask.png -o mask.png",
+        "photo.png style.png --model ~/mask.png -o mask.png",
         "photo.png --style-schedule 0s:~/style.png -o style.png",
     ],
 )
@@ -94,7 +97,7 @@ def test_tilde_is_the_home_directory(command, tmp_path, monkeypatch, capsys):
 @pytest.mark.parametrize("function", [stylize, stylize_batch])
 def test_output_cannot_replace_the_settings_file(function):
     path = "toml/000.png"
-    for options in ({"preset": path}, {"settings": Settings.preset(path), "size": 32}):
+    for options in ({"preset": path}, {"preset": ["draft", path], "size": 32}):
         with pytest.raises(UsageError, match="is also an input"):
             function("shot", "style.png", "toml", overwrite=True, **options)
 

@@ -26,7 +26,7 @@ from vidstyle.config.loading import preset_values
 from vidstyle.config.settings import Settings
 from vidstyle.errors import VidstyleError
 from vidstyle.pipeline.inputs import JobInputs
-from vidstyle.studio import bundled_styles, delete_expired_uploads, parameters
+from vidstyle.studio import bundled_styles, delete_expired_uploads
 from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
 from vidstyle.studio.state import Studio
 from vidstyle.studio.tasks import FramePreview, VideoJob
@@ -36,11 +36,11 @@ from vidstyle.tracking import named
 pytestmark = pytest.mark.slow
 
 FAST_SETTINGS = {
-    "optimize": {"first_iterations": 2, "iterations": 1},
-    "content": {"layers": ["relu2_1"]},
-    "style": {"layers": ["relu2_1"]},
-    "run": {"working_size": 128},
-    "flow": {"estimator": "none"},
+    "iterations": 2,
+    "keyframe_iterations": 1,
+    "content_layers": ["relu2_1"],
+    "style_layers": ["relu2_1"],
+    "working_size": 128,
 }
 RED = (250, 20, 20)
 SCENE = Scene(size=(144, 256), disc_start=(0.4, 0.5), disc_step=(6, 0), disc_radius=0.25)
@@ -50,7 +50,7 @@ SCENE = Scene(size=(144, 256), disc_start=(0.4, 0.5), disc_step=(6, 0), disc_rad
 @pytest.fixture(autouse=True)
 def fast_settings(monkeypatch):
     """Uses a small working size, few iterations and shallow layers."""
-    monkeypatch.setattr(parameters, "preset_values", lambda _: FAST_SETTINGS)
+    monkeypatch.setattr("vidstyle.config.settings.preset_values", lambda _: FAST_SETTINGS)
 
 
 @pytest.fixture
@@ -162,10 +162,10 @@ def test_result_keeps_the_name_of_its_style(studio):
 
 
 def test_draft_preset_can_be_chosen(monkeypatch):
-    monkeypatch.setattr(parameters, "preset_values", preset_values)
+    monkeypatch.setattr("vidstyle.config.settings.preset_values", preset_values)
     studio = Studio(bundled_styles())
     properties_of(studio, "preset")["on_input"]("draft")
-    assert studio.parameters.job.settings == Settings.preset("draft")
+    assert studio.parameters.job.settings == Settings.load("draft")
 
 
 @pytest.mark.parametrize("blend", [False, True])
@@ -408,7 +408,7 @@ def test_status_says_that_people_are_being_searched(studio, searches):
 
 def test_displayed_command_names_the_preset(studio, monkeypatch):
     shut_down(studio)
-    monkeypatch.setattr(parameters, "preset_values", preset_values)
+    monkeypatch.setattr("vidstyle.config.settings.preset_values", preset_values)
     studio.parameters = replace(studio.parameters, preset="draft", scale=2)
     command = properties_of(studio, "command")["value"]
     assert command.endswith("-o 'clip.a style.mp4' --preset draft --style-scale 2.0")

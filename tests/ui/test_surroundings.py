@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 import torch
 
+from tests.api import stylize
 from tests.pipeline.helpers import fast_settings, make_style, make_take, read_files, read_stack
-from vidstyle import ProgressBar, cli, stylize
+from vidstyle import ProgressBar, cli
 from vidstyle.device import resolve_device, suggest_cpu
 from vidstyle.errors import MediaError, UsageError
 

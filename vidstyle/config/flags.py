@@ -1,21 +1,17 @@
-"""Conversion between settings, command-line flags and Python keyword arguments."""
+"""Conversion between settings and command-line flags."""
 
 from __future__ import annotations
 
 import argparse
-import difflib
-import inspect
 import shlex
 import subprocess
 import sys
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Container, Sequence
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 from vidstyle.config.settings import FlagInfo, Settings, flag_table
-from vidstyle.errors import UsageError
-from vidstyle.paths import PathLike, is_path
 
 
 def add_setting_flags(
@@ -69,55 +65,10 @@ def _is_number(word: str) -> bool:
     return True
 
 
-def flag_values(arguments: argparse.Namespace) -> dict[str, dict[str, Any]]:
-    """Returns the settings that were given as flags, as `{section: {key: value}}`.
-
-    The values are not validated yet; pass the result to `Settings.from_mapping`.
-    """
-    values: dict[str, dict[str, Any]] = {}
-    for info in flag_table():
-        value = getattr(arguments, info.keyword)
-        if value is not None:
-            values.setdefault(info.section, {})[info.key] = value
-    return values
-
-
-def resolve_settings(
-    function: Callable[..., object],
-    settings: Settings | None,
-    preset: PathLike | None,
-    keywords: Mapping[str, Any],
-) -> Settings:
-    """Returns `settings`, a preset or the defaults, overridden by keywords such as `style_scale`.
-
-    Args:
-        function: the API function that received the keywords. The function's parameter names are
-            among the suggestions for a misspelt keyword.
-
-    Raises:
-        UsageError: a keyword or value is invalid, or there are both `settings` and a `preset`.
-    """
-    if not isinstance(settings, Settings | None):
-        raise UsageError(f"expected Settings, got {settings!r}; name a preset with preset=")
-    if settings is not None and preset is not None:
-        raise UsageError("preset cannot be combined with settings; use only one of them")
-    settings = settings or (Settings() if preset is None else Settings.preset(preset))
-    if not keywords:
-        return settings
-    infos = {info.keyword: info for info in flag_table()}
-    values: dict[str, dict[str, Any]] = {}
-    for keyword, value in keywords.items():
-        if keyword not in infos:
-            known = [*infos, *inspect.signature(function).parameters]
-            closest = difflib.get_close_matches(keyword, known, n=1, cutoff=0.0)[0]
-            raise UsageError(f"unknown keyword {keyword}; did you mean {closest}?")
-        info = infos[keyword]
-        if "tuple" in str(info.annotation) and is_path(value):
-            value = [value]  # like a flag with one value
-        elif type(value).__name__ == "device":  # importing torch would take seconds
-            value = str(value)
-        values.setdefault(info.section, {})[info.key] = value
-    return settings.override(values)
+def flag_values(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Returns the settings that were given as flags, as unvalidated keywords."""
+    values = {info.keyword: getattr(arguments, info.keyword) for info in flag_table()}
+    return {keyword: value for keyword, value in values.items() if value is not None}
 
 
 def format_command(
@@ -128,7 +79,7 @@ def format_command(
     The command omits the directory of `source` and all settings that have their value in `preset`.
     """
     words = ["vidstyle", source.name, *map(str, styles), "-o", str(output)]
-    base = Settings.preset(preset)
+    base = Settings.load(preset)
     if base != Settings():
         words += ["--preset", preset]
     for info in flag_table():

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import difflib
 import json
 import tomllib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +12,9 @@ from pydantic import ValidationError
 
 from vidstyle.errors import UsageError
 from vidstyle.paths import PathLike, expand_path, to_path
+
+Presets = PathLike | Sequence[PathLike] | None
+"""The name of a preset or the path of a settings file, or a list of those to apply in order."""
 
 _PRESET_DIRECTORY = Path(__file__).parents[1] / "configs"
 """Directory of the built-in presets, with one TOML file per preset."""
@@ -40,13 +42,9 @@ def preset_file(name: PathLike) -> Path:
     return path
 
 
-def preset_values(name: PathLike) -> dict[str, Any]:
-    """Reads a preset or a settings file as unvalidated `{section: {key: value}}`.
-
-    Raises:
-        UsageError: there is no such preset or file, or the file is unreadable or not valid TOML.
-    """
-    values = _read_toml(preset_file(name))
+def preset_values(file: Path) -> dict[str, Any]:
+    """Reads a preset or a settings file as unvalidated `{keyword: value}`."""
+    values = _read_toml(file)
     values.pop("description", None)
     return values
 
@@ -64,7 +62,6 @@ def _read_toml(path: Path) -> dict[str, Any]:
 
 
 _REQUIREMENTS = {
-    "greater_than": "greater than {gt:g}",
     "greater_than_equal": "at least {ge:g}",
     "less_than": "less than {lt:g}",
     "less_than_equal": "at most {le:g}",
@@ -78,24 +75,19 @@ _REQUIREMENTS = {
     "bool_parsing": "true or false",
     "tuple_type": "a list",
     "too_short": "a non-empty list",
-    "path_not_file": "the path of an existing file",
 }
 """Pydantic error type → phrase that completes "must be …" in an error message."""
 
 
-def describe_error(error: ValidationError, labels: Mapping[str, str]) -> str:
+def describe_error(error: ValidationError, labels: Mapping[Any, str]) -> str:
     """Describes the first validation error: `--size: must be an integer, not 'big'`.
 
     Args:
-        labels: the dotted name of every setting (`run.size`) → the name to show (`--size`).
+        labels: the section and key of each setting, `("run", "size")` → the label, `--size`.
     """
     first = error.errors()[0]
-    name = ".".join(str(part) for part in first["loc"][:2])
-    name = labels.get(name, name)
+    name = labels[first["loc"][:2]]
     context = first.get("ctx", {})
-    if first["type"] == "extra_forbidden":
-        closest = difflib.get_close_matches(name, labels, n=1, cutoff=0.0)[0]
-        return f"unknown setting {name}; did you mean {closest}?"
     if first["type"] == "value_error":
         return f"{name}: {context['error']}"
     requirement = _REQUIREMENTS.get(first["type"], "of another type").format(**context)

@@ -7,10 +7,11 @@ schema. `config.loading` reads the settings files.
 
 from __future__ import annotations
 
+import difflib
 import os
 import re
 import typing
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from fractions import Fraction
@@ -26,12 +27,11 @@ from pydantic import (
     PlainValidator,
     ValidationError,
 )
-from pydantic.types import PathType
 
 from vidstyle.config.classes import parse_class_name
-from vidstyle.config.loading import describe_error, preset_file, preset_values
+from vidstyle.config.loading import Presets, describe_error, preset_file, preset_values
 from vidstyle.errors import UsageError
-from vidstyle.paths import PathLike, expand_path, is_path, to_path
+from vidstyle.paths import expand_path, is_path, to_path
 
 VggLayer = Literal[
     "relu1_1",
@@ -56,6 +56,21 @@ VGG_LAYERS: tuple[str, ...] = typing.get_args(VggLayer)
 """Names of all VGG layers that a loss can use, from shallow to deep."""
 FLOW_ESTIMATORS = ("farneback", "raft", "none")
 """Names of the optical flow estimators. Any other `--flow` is a directory of .flo files."""
+MODELS = ("vgg16", "vgg19", "prefer-vgg19")
+"""Names of the networks that are downloaded. Any other `--model` is a file."""
+_INITS = ("content", "noise", "style")
+"""Names of the starting points of the optimisation. Any other `--init` is an image file."""
+_JOB_KEYWORDS = ("preset", "overwrite", "fresh", "keep_workspace", "progress", "workers")
+"""Keywords of `stylize` that are no settings, but are suggested for a misspelt keyword too."""
+_PATH_SETTINGS = {
+    "keyframes": (),
+    "mask": (),
+    "workspace": (),
+    "flow": FLOW_ESTIMATORS,
+    "init": _INITS,
+    "model": MODELS,
+}
+"""Keyword of each setting that takes a path → the values of the setting that are no paths."""
 
 
 # Values parsed from strings -----------------------------------------------------------------------
@@ -104,11 +119,7 @@ class Pixel:
 
     @classmethod
     def parse(cls, value: object) -> Self | str:
-        """Parses a value of `--select`: X,Y as a string or a pair of integers, or a class name.
-
-        Raises:
-            ValueError: the value is neither a pair of non-negative integers nor a known name.
-        """
+        """Parses a value of `--select`: X,Y as a string or a pair of integers, or a class name."""
         text = ",".join(map(str, value)) if isinstance(value, tuple | list) else str(value)
         match = re.fullmatch(r"([0-9]{1,9}), *([0-9]{1,9})", text)
         return cls(int(match[1]), int(match[2])) if match else parse_class_name(text)
@@ -154,6 +165,14 @@ def _check_flow(name: str) -> str:
         raise ValueError(
             f"{name!r} is neither a flow estimator nor a directory of .flo files; "
             "use farneback, raft, none or a directory with backward_2_1.flo, forward_1_2.flo, …"
+        )
+    return name
+
+
+def _check_model(name: str) -> str:
+    if name not in MODELS and not os.path.isfile(name):
+        raise ValueError(
+            f"{name!r} is neither a model nor a file; use {', '.join(MODELS)} or a file"
         )
     return name
 
@@ -328,9 +347,9 @@ class MethodSettings(_Section):
         "optimise with all VGG layers only up to --working-size, then upsample and refine with the "
         "shallow layers; with --no-refine, all layers run at the output size",
     )
-    keep_black: bool = _setting(
+    keep_bars: bool = _setting(
         True,
-        "--keep-black",
+        "--keep-bars",
         "keep letterbox and pillarbox bars black",
     )
     follow_light: bool = _setting(
@@ -456,28 +475,25 @@ class OptimizeSettings(_Section):
         "optimisation algorithm: lbfgs or adam",
     )
     iterations: int = _setting(
-        3,
+        10,
         "--iterations",
-        "number N of optimiser steps per scale for each keyframe after a shot's first frame. The "
-        "working resolution gets N/3 steps, or none if N < 6. With --keyframe-interval 1 or "
-        "--no-coarse-to-fine, the working resolution and refinement get N steps",
+        "optimiser steps per scale for an image or a shot's first frame: 6 is a draft, and 24 is "
+        "finer and slower",
+        ge=1,
+    )
+    keyframe_iterations: int = _setting(
+        3,
+        "--keyframe-iterations",
+        "optimiser steps per scale on the new regions of a video's later keyframes, which more "
+        "steps change only slightly. With --keyframe-interval 1, the steps of every later frame",
         ge=1,
     )
     frame_iterations: int = _setting(
         2,
         "--frame-iterations",
-        "optimiser steps on the changed regions of every frame, always with the pruned network "
-        "(see --network-width). With --keyframe-interval 1 or --no-refine, --iterations applies "
-        "instead",
+        "optimiser steps on the changed regions of the frames between keyframes; many steps wash "
+        "out moving subjects. Not used with --keyframe-interval 1 or --no-refine",
         ge=0,
-    )
-    first_iterations: int = _setting(
-        10,
-        "--first-iterations",
-        "number N of optimiser steps per scale for an image or a shot's first frame. The working "
-        "resolution gets N/3 steps, or none if N < 6 (N with --no-coarse-to-fine). Refinement gets "
-        "N/2 steps, by default also in later keyframes",
-        ge=1,
     )
     network_width: Literal["full", "auto", "pruned"] = _setting(
         "auto",
@@ -508,7 +524,7 @@ class OptimizeSettings(_Section):
     @property
     def init_image(self) -> Path | None:
         """The image that initialises the optimisation, if `init` is a path."""
-        return None if self.init in ("content", "noise", "style") else Path(self.init)
+        return None if self.init in _INITS else Path(self.init)
 
 
 class ColorSettings(_Section):
@@ -608,16 +624,12 @@ class RunSettings(_Section):
         ge=0.001,
         le=1000,
     )
-    model: Literal["vgg16", "vgg19", "prefer-vgg19"] | None = _setting(
-        None,
+    model: Annotated[PathText, AfterValidator(_check_model)] = _setting(
+        "vgg16",
         "--model",
-        "pretrained network: vgg16 (the default) or vgg19, with torchvision's weights from Hugging "
-        "Face; prefer-vgg19 falls back to vgg16 if vgg19 cannot be downloaded",
-    )
-    weights: Annotated[NewPath, PathType("file")] | None = _setting(
-        None,
-        "--weights",
-        "file with VGG-19 or VGG-16 weights, instead of --model",
+        "pretrained network: vgg16 or vgg19, with torchvision's weights from Hugging Face, or a "
+        "file with the weights of either; prefer-vgg19 falls back to vgg16 if vgg19 cannot be "
+        "downloaded",
     )
     device: str = _setting(
         "auto",
@@ -665,7 +677,7 @@ class Settings(_Section):
     """All settings of a stylization, with one section per stage, as in `settings.style.scale`.
 
     Settings are immutable, and unknown keys are rejected. `Settings()` has the defaults; for other
-    values, use `preset` or `from_mapping`.
+    values, use `load`. The sections are internal: users know each setting by its flag or keyword.
     """
 
     style: StyleSettings = StyleSettings()
@@ -705,45 +717,20 @@ class Settings(_Section):
         try:
             return cls.model_validate(merged)
         except ValidationError as error:
-            flags = {info.name: info.flag for info in flag_table()}
+            flags = {(info.section, info.key): info.flag for info in flag_table()}
             raise UsageError(describe_error(error, flags)) from None
 
     @classmethod
-    def preset(cls, name: PathLike, *overrides: Mapping[str, Mapping[str, Any]]) -> Self:
-        """Loads a preset (`draft`) or a settings file (`custom.toml`), and applies `overrides`.
-
-        Raises:
-            UsageError: there is no such preset or file, or a setting is invalid.
-        """
-        return cls.load([name], *overrides)
-
-    @classmethod
-    def load(cls, names: Iterable[PathLike], *overrides: Mapping[str, Mapping[str, Any]]) -> Self:
-        """Loads and merges any number of presets and settings files, and applies `overrides`.
-
-        Later files override earlier files key by key.
-
-        Raises:
-            UsageError: there is no such preset or file, or a setting is invalid.
-        """
-        files = tuple(map(preset_file, names))
-        layers = [preset_values(file) for file in files]
-        for file, values in zip(files, layers, strict=True):
-            try:
-                cls.model_validate(values)
-            except ValidationError as error:
-                keys = {info.name: info.name for info in flag_table()}  # a file has no flags
-                raise UsageError(f"{file}: {describe_error(error, keys)}") from None
-        settings = cls.from_mapping(*layers, *overrides)
+    def load(cls, preset: Presets = None, /, **keywords: Any) -> Self:
+        """Applies presets (`draft`) or settings files (`custom.toml`) in order, then `keywords`."""
+        names: Any = preset if isinstance(preset, list | tuple) else [preset]
+        files = tuple(preset_file(name) for name in names if name is not None)
+        settings = cls.from_mapping(*map(_read_settings_file, files), _group_by_section(keywords))
         settings._files = tuple(file.absolute() for file in files)
         return settings
 
     def override(self, values: Mapping[str, Mapping[str, Any]]) -> Self:
-        """Returns a copy of the settings with `values`, such as `{"style": {"scale": 2}}`, applied.
-
-        Raises:
-            UsageError: a section or key is unknown, or a value is invalid.
-        """
+        """Returns a copy with `values`, such as `{"style": {"scale": 2}}`, applied."""
         settings = self.from_mapping({section: dict(fields) for section, fields in self}, values)
         settings._files = self._files
         return settings
@@ -758,7 +745,8 @@ class Settings(_Section):
     def input_paths(self) -> list[Path]:
         """The files and directories that the settings name as inputs, or were read from."""
         paths = [Path(name) for name in self.style.keyframes + self.mask.paths]
-        paths += filter(None, [self.optimize.init_image, self.run.weights])
+        model_file = None if self.run.model in MODELS else Path(self.run.model)
+        paths += filter(None, [self.optimize.init_image, model_file])
         return [*paths, *self.style.scheduled_paths, *self.flow.files, *self._files]
 
     def style_weights(self, num_styles: int, num_masks: int = 0) -> tuple[float, ...]:
@@ -820,13 +808,8 @@ class FlagInfo:
     """Whether changing the setting invalidates the stylized frames in a workspace."""
 
     @property
-    def name(self) -> str:
-        """The dotted name used in `Settings` and in settings files, such as `style.scale`."""
-        return f"{self.section}.{self.key}"
-
-    @property
     def keyword(self) -> str:
-        """The flag as a keyword argument, such as `style_scale`."""
+        """The flag as a keyword argument, or as a key of a settings file, such as `style_scale`."""
         return self.flag.removeprefix("--").replace("-", "_")
 
     def value_in(self, settings: Settings) -> Any:
@@ -842,3 +825,56 @@ def flag_table() -> list[FlagInfo]:
             extra: Any = field.json_schema_extra
             table.append(FlagInfo(section, key, field.annotation, field.default, **extra))
     return table
+
+
+def _group_by_section(keywords: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+    """Converts `{"style_scale": 2}` to `{"style": {"scale": 2}}`, without validating the values.
+
+    Raises:
+        UsageError: a keyword is unknown.
+    """
+    infos = {info.keyword: info for info in flag_table()}
+    sections: dict[str, dict[str, Any]] = {}
+    for keyword, value in keywords.items():
+        if keyword not in infos:
+            known = [*infos, *_JOB_KEYWORDS]
+            closest = difflib.get_close_matches(keyword, known, n=1, cutoff=0.0)[0]
+            raise UsageError(f"unknown setting {keyword}; did you mean {closest}?")
+        info = infos[keyword]
+        if "tuple" in str(info.annotation) and is_path(value):
+            value = [value]  # like a flag with one value
+        elif type(value).__name__ == "device":  # importing torch would take seconds
+            value = str(value)
+        sections.setdefault(info.section, {})[info.key] = value
+    return sections
+
+
+def _read_settings_file(file: Path) -> dict[str, dict[str, Any]]:
+    """Reads and validates a preset or a settings file, whose paths are relative to the file.
+
+    Raises:
+        UsageError: the file cannot be read, or a key or value is invalid.
+    """
+    directory = file.absolute().parent
+
+    def locate(key: str, value: Any) -> Any:
+        if isinstance(value, dict):
+            raise UsageError(f"[{key}]: keys have no sections; write them as in style_scale = 2")
+        if key in _PATH_SETTINGS and isinstance(value, list):
+            return [locate(key, item) for item in value]
+        if key == "style_schedule":
+            entries = schedule_entries(str(value))
+            return ", ".join(f"{time}: {directory / to_path(name)}" for time, name in entries)
+        is_relative = key in _PATH_SETTINGS and is_path(value) and value not in _PATH_SETTINGS[key]
+        return directory / to_path(value) if is_relative else value
+
+    values = preset_values(file)
+    try:
+        sections = _group_by_section({key: locate(key, value) for key, value in values.items()})
+        Settings.model_validate(sections)
+    except ValidationError as error:
+        keys = {(info.section, info.key): info.keyword for info in flag_table()}
+        raise UsageError(f"{file}: {describe_error(error, keys)}") from None
+    except (UsageError, ValueError) as error:
+        raise UsageError(f"{file}: {error}") from None
+    return sections

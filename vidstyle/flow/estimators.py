@@ -59,10 +59,6 @@ def create_flow_estimator(name: str, device: str = "cpu") -> FlowEstimator:
     Args:
         name: "raft", a key of `ESTIMATORS`, or the path of a directory of .flo files.
         device: the torch device for RAFT.
-
-    Raises:
-        UsageError: RAFT is selected, and torchvision is missing.
-        WeightsError: RAFT's weights cannot be downloaded.
     """
     if name == "raft":
         estimator: ImageFlowEstimator = Raft(device)
@@ -79,9 +75,6 @@ def read_flow(directory: Path, current: Frame, reference: Frame) -> Flow:
     The files are named as in artistic-videos, the code of Ruder et al.: `backward_3_2.flo` is the
     flow from frame 3 into frame 2, and `forward_2_3.flo` is the flow from frame 2 into frame 3.
     Frame 1 is the first stylized frame. The flow is resized to the size of `current`.
-
-    Raises:
-        MediaError: the file is missing or damaged.
     """
     direction = "backward" if reference.index < current.index else "forward"
     path = directory / f"{direction}_{current.index + 1}_{reference.index + 1}.flo"

@@ -1,6 +1,6 @@
 """Warp confidence and occlusion masks: where a warped frame is valid in the current frame.
 
-`occlusion_mask` is the forward-backward check of Ruder et al., which needs only flows.
+`non_occlusion_mask` is the forward-backward check of Ruder et al., which needs only flows.
 `warp_confidence` is a photometric check, which compares content descriptors.
 
 A content descriptor is an array, (h, w, C) in [0, 1], at the working resolution. Channels 0 to 2
@@ -86,7 +86,7 @@ _MAX_REPEAT_DIFFERENCE = 2.5 / 255
 noise."""
 
 
-def occlusion_mask(backward_flow: torch.Tensor, forward_flow: torch.Tensor) -> torch.Tensor:
+def non_occlusion_mask(backward_flow: torch.Tensor, forward_flow: torch.Tensor) -> torch.Tensor:
     """Returns 1 where the previous frame can be warped to the current frame, and 0 elsewhere.
 
     With the backward flow b and the forward flow f, warped by b, a pixel is excluded if it is
@@ -102,7 +102,7 @@ def occlusion_mask(backward_flow: torch.Tensor, forward_flow: torch.Tensor) -> t
 
     Example:
         >>> flow = torch.ones(1, 2, 2, 3)
-        >>> vidstyle.occlusion_mask(flow, -flow)
+        >>> blocks.non_occlusion_mask(flow, -flow)
         tensor([[[[1., 1., 0.],
                   [0., 0., 0.]]]])
     """

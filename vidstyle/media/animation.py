@@ -51,9 +51,6 @@ def write_animation(
             palette comes first.
         times: the presentation time of each frame, in seconds.
         info: the properties of the source, with `has_alpha` set if any frame has alpha.
-
-    Raises:
-        MediaError: the file cannot be written.
     """
     ticks: dict[int, int] = {}  # by the position of each frame that is shown
     last_tick = -_MIN_DELAY_TICKS

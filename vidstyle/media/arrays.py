@@ -59,11 +59,7 @@ def image_path(name: PathLike) -> Path:
 
 
 def load_style(style: ImageLike) -> ImageArray:
-    """Returns a style image as (H, W, 3) uint8 sRGB, reduced to at most about `MAX_STYLE_PIXELS`.
-
-    Raises:
-        UsageError, MediaError: `style` is not a supported image.
-    """
+    """Returns a style image as (H, W, 3) uint8 sRGB, of at most about `MAX_STYLE_PIXELS`."""
     if is_path(style):
         return read_style(image_path(style))
     return to_style(to_pixels(style)[0])

@@ -290,11 +290,7 @@ def _apply_display_matrix(image: ImageArray, frame: VideoFrame) -> ImageArray:
 
 
 def index_video(path: Path) -> VideoDecoder:
-    """Returns a cached `VideoDecoder` for a video. The file is scanned again if it has changed.
-
-    Raises:
-        MediaError: the file cannot be read or has no frames.
-    """
+    """Returns a cached `VideoDecoder` for a video. The file is scanned again if it has changed."""
     with _translate_errors(path):
         status = path.stat()
     return _cached_index(path, status.st_ino, status.st_size, status.st_mtime, status.st_ctime)
@@ -387,9 +383,6 @@ def demux_packets(
 
     The container's start time, which is arbitrary in transport streams, is subtracted too.
     Reading stops at the first packet of any stream that is over `end` seconds after `start`.
-
-    Raises:
-        MediaError: the container is corrupt.
     """
     start += start_time(container)
     packets: Iterator[av.Packet[Any]] = (packet for packet in container.demux() if packet.size)

@@ -242,9 +242,6 @@ def write_chunk(
 
     Returns:
         The written files: a file per frame for an image sequence, and otherwise a single file.
-
-    Raises:
-        MediaError: a file cannot be written.
     """
     kind = output_kind(output)
     file = directory / f"{stem}{output.suffix}"

@@ -43,9 +43,6 @@ def read_exr(path: Path) -> npt.NDArray[np.uint16]:
     """Reads an EXR image as uint16 sRGB, (H, W, 3), or (H, W, 4) with straight alpha.
 
     Linear values above 1 are clipped.
-
-    Raises:
-        MediaError: the file is corrupt or has no colour channels.
     """
     file = _open_exr(path)
     data = np.dstack([channel.pixels for channel in _select_channels(path, file.channels())])

@@ -153,11 +153,7 @@ def is_animated(path: Path) -> bool:
 
 
 def has_alpha_channel(path: Path) -> bool:
-    """Returns whether an image's header allows for transparency. Always true for an EXR file.
-
-    Raises:
-        MediaError: the file is not an image or is corrupt.
-    """
+    """Returns whether an image's header allows for transparency. Always true for an EXR file."""
     if path.suffix.lower() == ".exr":
         return True
     with open_image(path) as image:
@@ -165,11 +161,7 @@ def has_alpha_channel(path: Path) -> bool:
 
 
 def read_image_size(path: Path) -> Size:
-    """Reads an image's (height, width) from the header, without applying the EXIF orientation.
-
-    Raises:
-        MediaError: the file is not an image or is corrupt.
-    """
+    """Reads an image's (height, width) from the header, without applying the EXIF orientation."""
     with collect_diagnostics(path):
         if path.suffix.lower() == ".exr":
             return read_exr_size(path)
@@ -183,9 +175,6 @@ def read_image(path: Path) -> ImageArray:
     Returns:
         (H, W, 3), or (H, W, 4) if any pixel is not opaque. uint16 for EXR and 16-bit files,
         otherwise uint8.
-
-    Raises:
-        MediaError: the file is not an image or is corrupt.
     """
     with collect_diagnostics(path):
         if path.suffix.lower() == ".exr":
@@ -281,11 +270,7 @@ def stack_alpha(frame: Frame) -> ImageArray:
 
 
 def read_style(path: Path, max_pixels: int = MAX_STYLE_PIXELS) -> ImageUint8:
-    """Reads a style image as (H, W, 3) uint8 sRGB, reduced to at most about `max_pixels`.
-
-    Raises:
-        MediaError: the file is not an image, is corrupt, or has more than a gigapixel.
-    """
+    """Reads a style image as (H, W, 3) uint8 sRGB, reduced to at most about `max_pixels`."""
     height, width = read_image_size(path)
     factor = math.isqrt(height * width // max_pixels)
     if factor < 2 or path.suffix.lower() == ".exr":
@@ -421,9 +406,6 @@ def write_image(path: Path, image: ImageArray, **metadata: Any) -> None:
     Args:
         **metadata: keyword arguments of Pillow's `save`, such as `exif` and `dpi`. Ignored for EXR
             and 16-bit files.
-
-    Raises:
-        MediaError: the file cannot be written.
     """
     suffix = path.suffix.lower()
     pixels = flatten_alpha(image) if suffix in _OPAQUE_SUFFIXES else image

@@ -107,10 +107,6 @@ class MaskSequence:
     Args:
         path: the mask input. White pixels are selected, or opaque pixels if there is transparency.
         source: the input that is stylized.
-
-    Raises:
-        UsageError: the path does not exist, has an unsupported format, or does not fit the input.
-        MediaError: the masks cannot be read.
     """
 
     def __init__(self, path: Path, source: Source) -> None:

@@ -221,9 +221,6 @@ def write_sequence_chunk(
 
     If `output` is a numbered sequence, the frames keep their numbers in the source, which `info`
     describes.
-
-    Raises:
-        MediaError: a frame cannot be written.
     """
     first_number = info.file_offset + info.number
     for frame in frames:

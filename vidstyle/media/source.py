@@ -73,12 +73,7 @@ def input_kind(path: Path) -> MediaKind:
 
 
 def open_source(path: Path, run: RunSettings = _WHOLE_INPUT) -> Source:
-    """Opens an input of any kind, with the range, frame rate and size given in `run`.
-
-    Raises:
-        UsageError: `path` does not exist, or the range contains no frame.
-        MediaError: the input cannot be read.
-    """
+    """Opens an input of any kind, with the range, frame rate and size given in `run`."""
     kind = input_kind(path)
     if kind == "image":
         run = run.model_copy(update={"start": None, "end": None})
@@ -157,11 +152,7 @@ class Source:
         )
 
     def frames(self, first: int = 0) -> Iterator[Frame]:
-        """Yields the selected frames from index `first` onwards, at the size given in `info`.
-
-        Raises:
-            MediaError: a frame cannot be decoded.
-        """
+        """Yields the selected frames from index `first` onwards, at the size given in `info`."""
         yield from self.to_frames(self.read(self.numbers[first:]), first)
 
     def to_frames(self, images: Iterable[npt.NDArray[Any]], first: int = 0) -> Iterator[Frame]:
@@ -281,9 +272,6 @@ class AnimationReader:
     Attributes:
         times: the start time of every frame, followed by the end of the last frame, in seconds.
         rate: the mean frame rate, in frames per second.
-
-    Raises:
-        MediaError: the file is corrupt.
     """
 
     def __init__(self, path: Path) -> None:

@@ -242,10 +242,6 @@ def join_video_chunks(
         chunks: the files from `encode_video_chunk`, in order.
         times: the presentation time of each frame in the source, in seconds.
         info: the properties of the selected range of the source.
-
-    Raises:
-        MediaError: a chunk cannot be read, or has other codec headers than the first chunk.
-        ValueError, av.FFmpegError, OSError: the file cannot be written.
     """
     with _open_container(file, output) as container:
         with open_video(chunks[0]) as (_, template):

@@ -64,10 +64,6 @@ class LevelRunner:
         """Returns the image after the level's optimiser steps, applied within the update mask.
 
         The mask is covered with tiles, which are optimised in turn and blended where they overlap.
-
-        Raises:
-            UsageError: the level is too small for a style layer.
-            VidstyleError: the loss is not finite.
         """
         if not level.steps:
             return image
@@ -96,10 +92,6 @@ class LevelRunner:
             inputs: the inputs for the same pixels. Only pixels in the update mask change.
             weights: the weight of each pixel in the style statistics, (h, w) in [0, 1]. The weights
                 are 0 along the edges at which the tile was cut out of the frame.
-
-        Raises:
-            UsageError: the level is too small for a style layer.
-            VidstyleError: the loss is not finite.
         """
         _check_layers_fit(level)
         network = self.bank.pruned_network if level.is_pruned else self.bank.network
@@ -262,5 +254,9 @@ def _smooth_change(
 
 
 def _find_angles(*images: torch.Tensor) -> FloatArray:
-    """Returns the `contour_angles` of the first image. A second image serves as the fallback."""
+    """Returns the angle of the contours' normal at each pixel, (H, W) in radians.
+
+    `images` are one or two images, (1, 3, H, W). Where the first image is flat, the direction comes
+    from the second image.
+    """
     return contour_angles(*(to_array(image, np.float32) for image in images))

@@ -75,7 +75,7 @@ def content_loss(
 
     Example:
         >>> target = torch.ones(2, 8, 4, 4)
-        >>> vidstyle.content_loss(0.5 * target, target)
+        >>> blocks.content_loss(0.5 * target, target)
         tensor(0.2500)
     """
     return relative_error(activations, target, weight, energy)
@@ -90,7 +90,7 @@ def gram(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.T
             guided Gram matrix (Gatys et al. 2017, arXiv 1611.07865).
 
     Example:
-        >>> vidstyle.gram(torch.tensor([[[[1.0, 3.0]], [[2.0, 0.0]]]]))
+        >>> blocks.gram(torch.tensor([[[[1.0, 3.0]], [[2.0, 0.0]]]]))
         tensor([[[5., 1.],
                  [1., 2.]]])
     """
@@ -123,8 +123,8 @@ def gram_loss(matrices: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
         target: A, the Gram matrix of the style, (N, C, C) or (1, C, C).
 
     Example:
-        >>> style = vidstyle.gram(torch.ones(1, 8, 6, 6))
-        >>> vidstyle.gram_loss(vidstyle.gram(torch.zeros(2, 8, 4, 4)), style)
+        >>> style = blocks.gram(torch.ones(1, 8, 6, 6))
+        >>> blocks.gram_loss(blocks.gram(torch.zeros(2, 8, 4, 4)), style)
         tensor(1.)
     """
     return relative_error(matrices, target)
@@ -179,11 +179,11 @@ def temporal_loss(image: torch.Tensor, warped: torch.Tensor, mask: torch.Tensor)
     Args:
         image: x, (N, C, H, W).
         warped: ω, the previous stylized frame after `warp`, (N, C, H, W).
-        mask: c, (N, 1, H, W) in [0, 1], such as the `occlusion_mask`.
+        mask: c, (N, 1, H, W) in [0, 1], such as the `non_occlusion_mask`.
 
     Example:
         >>> image = torch.ones(1, 3, 1, 2)
-        >>> vidstyle.temporal_loss(image, 0 * image, torch.tensor([[[[1.0, 0.0]]]]))
+        >>> blocks.temporal_loss(image, 0 * image, torch.tensor([[[[1.0, 0.0]]]]))
         tensor(0.5000)
     """
     return (mask * (image - warped).square()).mean()
@@ -199,7 +199,7 @@ def total_variation(image: torch.Tensor) -> torch.Tensor:
         image: (N, C, H, W) in [0, 1].
 
     Example:
-        >>> vidstyle.total_variation(torch.zeros(2, 3, 4, 4))
+        >>> blocks.total_variation(torch.zeros(2, 3, 4, 4))
         tensor(0.0400)
     """
     total = torch.zeros((), device=image.device)

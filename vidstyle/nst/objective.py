@@ -67,7 +67,7 @@ class Objective:
         if not math.isfinite(loss + gradient_norm):
             raise VidstyleError(
                 "the loss is not finite; "
-                "lower the loss weights, check --weights, or set --device to cpu"
+                "lower the loss weights, check --model, or set --device to cpu"
             )
         return loss, gradient
 

@@ -173,7 +173,7 @@ _WORKING_STEP_DIVISOR = 3
 """Divisor of the step count at the working resolution, since the largest coarse level adds
 least."""
 _FINE_STEP_DIVISOR = 2
-"""Divisor of `first_iterations` that gives the step count of a fine level. Later keyframes get that
+"""Divisor of `iterations` that gives the step count of a fine level. Later keyframes get that
 step count too, since fewer steps leave ripples."""
 _COARSE_STEP_BLUR_PX = 3.0
 """Sigma, in pixels, of the blur that preconditions L-BFGS on coarse levels, so that large
@@ -215,7 +215,7 @@ class _Budget(NamedTuple):
 
 def plan_image(settings: Settings, size: Size) -> Schedule:
     """Returns the schedule of an image, or of a shot's first frame, of `size` (height, width)."""
-    steps = settings.optimize.first_iterations
+    steps = settings.optimize.iterations
     budget = _Budget(steps, steps, max(steps // _FINE_STEP_DIVISOR, 1), draft_search=_DRAFT_SEARCH)
     if settings.method.coarse_to_fine:
         budget = budget._replace(working_steps=max(steps // _WORKING_STEP_DIVISOR, 1))
@@ -233,12 +233,12 @@ def plan_keyframe(
         size: (height, width) of the result, in pixels.
         coarse_weights: the loss weights of the coarse levels, before the user's settings apply.
     """
-    steps = settings.optimize.iterations
+    steps = settings.optimize.keyframe_iterations
     budget = _Budget(steps, steps, steps, coarse_weights)
     if settings.method.coarse_to_fine:
         budget = budget._replace(
             working_steps=max(steps // _WORKING_STEP_DIVISOR, 1),
-            fine_steps=max(settings.optimize.first_iterations // _FINE_STEP_DIVISOR, 1),
+            fine_steps=max(settings.optimize.iterations // _FINE_STEP_DIVISOR, 1),
             max_optimized_scale=_MAX_KEYFRAME_OPTIMIZED_SCALE,
         )
     if settings.optimize.network_width == "auto":
@@ -251,11 +251,11 @@ def plan_keyframe(
 def plan_all_pixels(settings: Settings, size: Size) -> Schedule:
     """Returns the schedule of a later frame in a video without keyframes (Ruder et al. 2016).
 
-    Each level gets `optimize.iterations` steps, with two exceptions: fine levels above
+    Each level gets `optimize.keyframe_iterations` steps, with two exceptions: fine levels above
     `MAX_OPTIMIZED_SCALE` get only patches, and a count of 1 becomes 0 on the coarse levels after
     the first. With the `ruder` preset, there is only one level.
     """
-    steps = settings.optimize.iterations
+    steps = settings.optimize.keyframe_iterations
     return _plan(settings, size, _Budget(steps, steps, steps))
 
 

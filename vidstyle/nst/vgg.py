@@ -37,7 +37,7 @@ class VGG(torch.nn.Module):
     would look like an edge, and the optimiser would create coloured lines along the border.
 
     Example:
-        >>> network = vidstyle.pretrained_vgg()
+        >>> network = blocks.pretrained_vgg()
         >>> network(torch.rand(2, 3, 32, 32), ["relu1_1", "relu3_1"])["relu3_1"].shape
         torch.Size([2, 256, 8, 8])
     """

@@ -7,14 +7,15 @@ import re
 from copy import deepcopy
 from functools import cache
 from pathlib import Path
+from typing import Any
 from zlib import crc32
 
 import torch
 from safetensors import safe_open
 
-from vidstyle.config.settings import VGG_LAYERS
+from vidstyle.config.settings import MODELS, VGG_LAYERS
 from vidstyle.device import default_torch_state
-from vidstyle.errors import UsageError, WeightsError
+from vidstyle.errors import WeightsError
 from vidstyle.nst.vgg import VGG, Convolutions, block_of
 from vidstyle.paths import PathLike, hash_file, to_path
 
@@ -50,55 +51,27 @@ with default_torch_state():  # this module is imported on first use
     """Standard deviation of ImageNet's R, G and B in [0, 1], for normalising a network's input."""
 
 
-def load_vgg(
-    weights: Path | None = None, device: torch.device | str = "cpu", model: str | None = None
-) -> VGG:
-    """Loads a VGG network from the file `weights`, or else from the download of `model`.
+def load_vgg(model: PathLike = "vgg16", device: torch.device | str = "cpu") -> VGG:
+    """Loads the VGG network that a value of `--model` names: a download, or a file.
 
     The network is cached until the file changes, so callers share it and must not modify it.
-
-    Args:
-        weights: a .safetensors or .pth file with torchvision's keys.
-        model: "vgg16", "vgg19" or "prefer-vgg19". Without `weights`, the default is "vgg16".
-
-    Raises:
-        WeightsError: the weights are missing, cannot be downloaded, are damaged, or belong to
-            another network.
-        UsageError: `weights` has another architecture than `model`.
     """
-    path = weights_file(weights, model)
+    path = weights_file(model)
     if not path.is_file():
-        raise WeightsError(f"--weights: {path}: no such file; check the path")
+        raise WeightsError(f"--model: {path}: no such file; use {', '.join(MODELS)} or a file")
     status = path.stat()
-    version = status.st_ino, status.st_size, status.st_mtime
-    architecture, network = _load_file(path, torch.device(device), *version)
-    if model in HUB_MODELS and model != architecture:
-        raise UsageError(
-            f"--weights: {path} contains {_NAMES[architecture]}, but --model is {model}; "
-            "remove one of the two"
-        )
-    return network
+    return _load_file(path, torch.device(device), status.st_ino, status.st_size, status.st_mtime)
 
 
-def weights_file(weights: Path | None = None, model: str | None = None) -> Path:
-    """Returns the path of the VGG weights: `weights`, or else the downloaded file of `model`.
-
-    Raises:
-        WeightsError: the download failed.
-    """
-    return weights or _download(resolve_model(model))
+def weights_file(model: PathLike = "vgg16") -> Path:
+    """Returns the file that a value of `--model` names, and downloads the file if necessary."""
+    model = resolve_model(model)
+    return _download(model) if model in HUB_MODELS else to_path(model, "--model")
 
 
-def resolve_model(model: str | None) -> str:
-    """Returns the model name, "vgg16" or "vgg19", that a value of the `run.model` setting selects.
-
-    None selects "vgg16". "prefer-vgg19" downloads VGG-19, and selects "vgg16" if only VGG-16 is
-    available.
-
-    Raises:
-        WeightsError: `model` is "prefer-vgg19", and neither network can be downloaded.
-    """
-    return _prefer_vgg19() if model == "prefer-vgg19" else model or "vgg16"
+def resolve_model(model: PathLike) -> Any:
+    """Returns `model`, except that "prefer-vgg19" becomes the name of an available network."""
+    return _prefer_vgg19() if model == "prefer-vgg19" else model
 
 
 # Downloading --------------------------------------------------------------------------------------
@@ -130,7 +103,7 @@ def _download(model: str) -> Path:
     except Exception as error:  # errors can come from several libraries
         raise WeightsError(
             f"cannot download {_NAMES[model]} ({repository}): {describe_failure(error)}; "
-            "fix that, or give a file with --weights"
+            "fix that, or give a file with --model"
         ) from error
 
 
@@ -169,30 +142,25 @@ def describe_failure(error: BaseException | None) -> str:
 
 
 @default_torch_state()
-def pretrained_vgg(model: str | None = None, weights: PathLike | None = None) -> VGG:
+def pretrained_vgg(model: PathLike = "vgg16") -> VGG:
     """Returns a new VGG feature extractor on the CPU. Downloads its weights if necessary.
 
     Args:
-        model: "vgg16" or "vgg19". The default is the model in `weights`, or else "vgg16".
-        weights: a file with torchvision's keys, to use instead of the download.
+        model: "vgg16", "vgg19", or a .safetensors or .pth file with torchvision's keys.
 
     Raises:
-        WeightsError: the weights cannot be downloaded, or are damaged.
-        UsageError: `model` is unknown, or `weights` has another architecture.
+        WeightsError: the weights are missing or damaged, or cannot be downloaded.
 
     Example:
-        >>> vidstyle.pretrained_vgg().to("cpu").device
+        >>> blocks.pretrained_vgg().to("cpu").device
         device(type='cpu')
     """
-    if model not in (None, *HUB_MODELS):
-        raise UsageError(f"unknown model {model!r}; use {' or '.join(HUB_MODELS)}")
-    network = load_vgg(None if weights is None else to_path(weights, "--weights"), model=model)
-    return deepcopy(network)  # `to` works in place, and must not change the cached network
+    return deepcopy(load_vgg(model))  # `to` works in place, and must not change the cached network
 
 
 @cache
-def _load_file(path: Path, device: torch.device, *_version: float) -> tuple[str, VGG]:
-    """Returns the model name and the network of a state dict file with torchvision's keys.
+def _load_file(path: Path, device: torch.device, *_version: float) -> VGG:
+    """Returns the network of a state dict file with torchvision's keys.
 
     `_version` is only a part of the cache key, so that a changed file is read again.
     """
@@ -214,11 +182,11 @@ def _load_file(path: Path, device: torch.device, *_version: float) -> tuple[str,
                 f"the downloaded model is damaged; delete {path.parents[2]} to download it again"
             ) from error
         raise WeightsError(
-            f"--weights: {path} is damaged, or not the weights of VGG-19 or VGG-16 "
+            f"--model: {path} is damaged, or not the weights of VGG-19 or VGG-16 "
             "(.safetensors, .pth); give another file"
         ) from error
     logger.info("model: %s from %s", _NAMES[model], path)
-    return model, VGG(convolutions, device)
+    return VGG(convolutions, device)
 
 
 def _read_state(path: Path) -> dict[str, torch.Tensor]:

@@ -24,7 +24,8 @@ _ROUNDED_SIDES = 4
 """Number of steps into which an image's side is divided when the sides of tiles are rounded up.
 More steps waste fewer pixels, but give more tile shapes."""
 _MAX_ROUNDING_PX = 256
-"""Largest step, in pixels, to whose multiples the sides of tiles are rounded up."""
+"""A tile's side is rounded up to a multiple of a unit, so that tiles have few distinct shapes.
+This constant is the largest unit, in pixels."""
 _MARGIN_PX = 16
 """Width, in pixels, of the context around the masked pixels of a tile. Neighbouring tiles overlap
 in this margin."""

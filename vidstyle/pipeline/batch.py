@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import logging
+import traceback
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from vidstyle.config.flags import resolve_settings
+from vidstyle.config.loading import Presets
 from vidstyle.config.settings import Settings
 from vidstyle.errors import BatchError, MediaError, UsageError, VidstyleError
 from vidstyle.media.encode import check_no_overlap, output_kind, output_path
@@ -17,7 +19,7 @@ from vidstyle.media.sequences import check_not_stream, list_images
 from vidstyle.media.source import VIDEO_SUFFIXES
 from vidstyle.paths import PathLike, identify_file, to_path
 from vidstyle.pipeline.job import Job, check_workers
-from vidstyle.pipeline.run import stylize
+from vidstyle.pipeline.run import run_job, to_progress
 from vidstyle.progress import Progress
 
 logger = logging.getLogger(__name__)
@@ -25,15 +27,14 @@ logger = logging.getLogger(__name__)
 
 def stylize_batch(
     directory: PathLike,
-    styles: PathLike | Sequence[PathLike],
+    style: PathLike | Sequence[PathLike],
     output_directory: PathLike,
-    settings: Settings | None = None,
     *,
-    preset: PathLike | None = None,
+    preset: Presets = None,
     overwrite: bool = False,
     fresh: bool = False,
     keep_workspace: bool = False,
-    progress: Progress | None = None,
+    progress: Progress | bool = False,
     workers: int | None = None,
     **keywords: Any,
 ) -> list[Path]:
@@ -48,13 +49,14 @@ def stylize_batch(
 
     Raises:
         UsageError: there are no inputs, two inputs have the same output, or a setting is invalid.
-        BatchError: some jobs failed and their errors were logged. The other jobs were completed.
+        BatchError: some jobs failed. The other jobs were completed. The error has the `outputs`
+            and the `failures`, which were logged too.
     """
-    settings = resolve_settings(stylize_batch, settings, preset, keywords)
+    settings = Settings.load(preset, **keywords)
     output_directory = output_path(output_directory)
-    progress = progress or Progress()
+    progress = to_progress(progress)
     sources = _list_inputs(to_path(directory), output_directory)
-    jobs = [Job.create(source, styles, output, settings) for output, source in sources.items()]
+    jobs = [Job.create(source, style, output, settings) for output, source in sources.items()]
     jobs[0].check_styles()
     inputs = {path for job in jobs for path in job.inputs}
     check_no_overlap({path for job in jobs for path in job.outputs}, inputs)
@@ -77,28 +79,25 @@ def stylize_batch(
 
         ready = stylize_on_ray(pending, workers, progress, keep_workspace)
         settings = on_local_device(jobs[0]).settings
-    outputs = []
+    outputs, failures = [], {}
     with closing(ready):
         for job, submission_error in ready:
             try:
                 if submission_error is not None:
                     raise submission_error
-                output = stylize(
-                    job.source,
-                    styles,
-                    job.output,
-                    settings,
-                    overwrite=overwrite,
-                    progress=progress,
-                    keep_workspace=keep_workspace,
-                )
+                local_job = replace(job, settings=settings)
+                output = run_job(local_job, progress, overwrite, keep_workspace=keep_workspace)
                 outputs.append(output)
             except Exception as error:  # a corrupt file must not stop the batch
                 logger.error("%s: %s", job.source.name, error)
-    if len(outputs) < len(pending):
+                traceback.clear_frames(error.__traceback__)  # frees the failed job's memory
+                failures[job.source] = error
+    if failures:
         raise BatchError(
-            f"{len(pending) - len(outputs)} of {len(pending)} failed, the others were completed; "
-            "fix the errors above, then run the same command again"
+            f"{len(failures)} of {len(pending)} failed, the others were completed; "
+            "fix the errors above, then run the same command again",
+            outputs,
+            failures,
         )
     return outputs
 

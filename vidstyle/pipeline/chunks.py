@@ -126,9 +126,6 @@ class ChunkStore:
         Args:
             write: a function that encodes the chunk. Like `write_chunk`, it receives a directory
                 and a file stem, and returns the files that it has written there.
-
-        Raises:
-            WorkspaceError: the disk is full or not writable.
         """
         directory = self.workspace.chunk_directory
         record_file = self.workspace.record_file(chunk)
@@ -176,9 +173,6 @@ class ChunkStore:
 
         Args:
             times: the presentation time of each frame in the source, in seconds.
-
-        Raises:
-            MediaError: the output cannot be written.
         """
         files = [file for chunk in self.ranges for file in self._list_files(chunk)]
         if self._kind == "frames":

@@ -83,9 +83,8 @@ class _Submission:
         self._ray = ray
         self._resources = resources
         threads = max(int(resources["CPU"]), 1)
-        run = job.settings.run
-        if not run.weights:  # another machine may be able to download another model
-            job = job.with_run(model=resolve_model(run.model))
+        # Another machine may be able to download another model.
+        job = job.with_run(model=resolve_model(job.settings.run.model))
         self._order = _WorkOrder(job, uuid4(), keep_workspace, os.getcwd(), threads)
         try:
             info = job.check_inputs()
@@ -155,7 +154,8 @@ class _Submission:
         progress.start(self.job.source, self.frame_count, len(reported))
         while self.tasks:
             if not any(_fits(self._resources, node) for node in _live_nodes(self._ray)):
-                logger.warning(  # Ray would wait for ever
+                # Ray would keep the tasks queued for ever, until a large enough node joins.
+                logger.warning(
                     "%s: no remaining node is large enough for a worker; "
                     "continuing on this machine",
                     name,
@@ -188,9 +188,6 @@ def stylize_on_ray(
 
     Uses the cluster at `RAY_ADDRESS`, else the cluster that this machine belongs to, else starts
     Ray for the duration of the call.
-
-    Raises:
-        UsageError: the cluster does not respond, or lacks CPUs or the device.
     """
     with _connect_ray() as ray, ExitStack() as locks:
         device = jobs[0].settings.run.device

@@ -54,9 +54,6 @@ class ChunkEncoder:
         """Notes that a frame is saved, and starts encoding a chunk once the next chunk begins.
 
         The call blocks if the background thread is more than `MAX_BACKLOG_FRAMES` frames behind.
-
-        Raises:
-            WorkspaceError: an earlier chunk could not be written.
         """
         chunk = self._chunks.chunk_of(index)
         if chunk != self._current_chunk:
@@ -89,9 +86,6 @@ class ChunkEncoder:
 
         Args:
             on_frame: a function that receives the index of each frame before the frame is encoded.
-
-        Raises:
-            WorkspaceError: the chunk cannot be written.
         """
         if not self._chunks.is_ready(chunk):
             return
@@ -103,11 +97,7 @@ class ChunkEncoder:
                 self.delete_damaged_frames(chunk)
 
     def delete_damaged_frames(self, indices: Iterable[int]) -> None:
-        """Reads the saved frames with these indices, and deletes each damaged frame with a warning.
-
-        Raises:
-            WorkspaceError: a frame's file cannot be read.
-        """
+        """Reads the saved frames with these indices, and deletes damaged frames with a warning."""
         for index in indices:
             try:
                 self.workspace.read_frame(index)

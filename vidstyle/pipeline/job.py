@@ -37,7 +37,7 @@ from vidstyle.media.sequences import (
 from vidstyle.media.source import Source, check_init_image, input_kind, open_source
 from vidstyle.paths import PathLike, hash_file, is_path, to_path
 from vidstyle.pipeline.user_keyframes import check_keyframes, find_keyframe_files
-from vidstyle.pipeline.workspace import Workspace
+from vidstyle.pipeline.workspace import VERSION_KEY, Workspace
 from vidstyle.tracking import check_installed
 from vidstyle.types import MediaInfo
 
@@ -219,9 +219,6 @@ class Job:
 
         A job reuses the frames in its workspace only if they were saved with an equal fingerprint.
         Files count by their contents; a file's name counts only where the name selects a frame.
-
-        Raises:
-            WeightsError: the weights cannot be found or downloaded.
         """
         from vidstyle.nst.weights import weights_file  # loads torch
 
@@ -243,13 +240,13 @@ class Job:
             values["--keyframes"] = str(used)
         if flows := settings.flow.files:
             values["--flow"] = _hash_files(flows) + str([file.stem for file in flows])
-        del values["--weights"]  # only the file's content matters, not how it was selected
-        with weights_file(settings.run.weights, settings.run.model).open("rb") as weights:
+        # Only the content of the weights matters, not how the file was selected.
+        with weights_file(settings.run.model).open("rb") as weights:
             values["--model"] = hashlib.sha256(weights.read(_HASHED_WEIGHTS_BYTES)).hexdigest()
         return {
             "input": _hash_files([self.source]),
             "style": _hash_files(self.styles),
-            "version of vidstyle": __version__,
+            VERSION_KEY: __version__,
             **values,
         }
 

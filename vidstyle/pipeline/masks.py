@@ -158,9 +158,6 @@ def open_masks(job: Job, source: Source) -> list[MaskReader]:
     """Opens the masks of a job, for the frames of `source`.
 
     Until `track_masks` has run, the objects to track are selected in each frame independently.
-
-    Raises:
-        MediaError: a mask cannot be read.
     """
     settings = job.settings
 
@@ -229,11 +226,7 @@ class MaskDirectory:
         return resize(_read_mask(self.file(frame.index)), size_of(frame.image))
 
     def write(self, frame: Frame, coarse_mask: BoolMask) -> None:
-        """Upsamples a coarse mask to an alpha matte and saves it, unless the frame's file exists.
-
-        Raises:
-            WorkspaceError: the mask cannot be written.
-        """
+        """Upsamples a coarse mask to a matte and saves it, unless the frame's file exists."""
         if not coarse_mask.any():
             self.absent.add(frame.index)
         file = self.file(frame.index)
@@ -258,9 +251,6 @@ class MaskDirectory:
         Args:
             frames: one or more frames without a cut, forwards or backwards.
             read_from: a function that reads the same frames again, from a given index on.
-
-        Raises:
-            WorkspaceError: a mask cannot be written.
         """
         first = next(frames)
         unsaved = dropwhile(lambda frame: self.file(frame.index).exists(), chain([first], frames))

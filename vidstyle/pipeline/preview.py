@@ -32,7 +32,7 @@ _MIN_CAPTION_WIDTH_PX = 200
 _COLUMNS = 4
 """Largest number of cells in a row of the contact sheet."""
 MAX_PREVIEW_STEPS = 6
-"""Upper limit on `optimize.first_iterations` in a preview that uses the pruned network."""
+"""Upper limit on `optimize.iterations` in a preview that uses the pruned network."""
 
 
 def preview(
@@ -102,8 +102,8 @@ def preview_settings(settings: Settings) -> Settings:
     """
     if settings.optimize.network_width != "auto" or not settings.method.color_transfer:
         return settings
-    steps = min(settings.optimize.first_iterations, MAX_PREVIEW_STEPS)
-    changes = {"network_width": "pruned", "first_iterations": steps}
+    steps = min(settings.optimize.iterations, MAX_PREVIEW_STEPS)
+    changes = {"network_width": "pruned", "iterations": steps}
     return settings.override({"optimize": changes})
 
 

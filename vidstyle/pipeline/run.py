@@ -7,8 +7,9 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from vidstyle.config.flags import resolve_settings
+from vidstyle.config.loading import Presets
 from vidstyle.config.settings import Settings
+from vidstyle.console import ProgressBar
 from vidstyle.errors import WorkspaceError, translate_memory_errors
 from vidstyle.paths import PathLike
 from vidstyle.pipeline.chunks import ChunkStore
@@ -22,41 +23,39 @@ if TYPE_CHECKING:
 # torch takes seconds to load, so modules that need torch are imported after validation.
 
 
-@translate_memory_errors()
 def stylize(
     source: PathLike,
-    styles: PathLike | Sequence[PathLike],
+    style: PathLike | Sequence[PathLike],
     output: PathLike,
-    settings: Settings | None = None,
     *,
-    preset: PathLike | None = None,
+    preset: Presets = None,
     overwrite: bool = False,
     fresh: bool = False,
     keep_workspace: bool = False,
-    progress: Progress | None = None,
+    progress: Progress | bool = False,
     workers: int | None = None,
     **keywords: Any,
 ) -> Path:
     """Stylizes a video, an image or an image sequence, and writes the result.
 
     Frames are encoded in chunks while the job runs. The chunks, and the frames that wait for their
-    chunk, are kept in the workspace `OUTPUT.vidstyle/`, or in a workspace under `run.workspace`.
+    chunk, are kept in the workspace `OUTPUT.vidstyle/`, or in the directory `workspace`.
     Repeating an interrupted call therefore resumes the job. Shots and stage times are logged at
     level INFO.
 
     Args:
         source: a video, an image, a directory of frames, or a pattern such as `shot.%04d.png`.
-        styles: one or more style images. May be empty with `style.schedule` or `style.keyframes`,
-            or to synthesise a texture from `source` with a content weight of 0.
+        style: a style image, or a list of several. May be `[]` with `style_schedule` or
+            `keyframes`, or to synthesise a texture from `source` with a content weight of 0.
         output: the path of the result, whose suffix selects the format. A trailing slash selects a
             directory of frames.
-        settings: a complete `Settings` object, to use instead of `preset`.
-        preset: the name of a preset, or the path of a settings file.
+        preset: the name of a preset, or the path of a settings file, or a list of those,
+            which apply in order.
         overwrite: replace an existing output.
         fresh: delete the workspace of an earlier run instead of resuming.
         keep_workspace: keep all stylized frames, also when the job has finished. A later job with
             the same frames and output then only composites and encodes the frames.
-        progress: receives progress events and intermediate images.
+        progress: True for a progress bar, or a `Progress` that receives the job's events.
         workers: the number of shots, or segments of long shots, to stylize in parallel. Requires
             Ray.
         **keywords: settings, named like the flags: `style_scale=2` for `--style-scale 2`.
@@ -71,10 +70,27 @@ def stylize(
         OutOfMemoryError: the GPU or the main memory is full. Completed frames are kept.
         WeightsError: the model weights cannot be loaded.
     """
-    job = Job.create(source, styles, output, resolve_settings(stylize, settings, preset, keywords))
+    job = Job.create(source, style, output, Settings.load(preset, **keywords))
+    return run_job(job, to_progress(progress), overwrite, fresh, keep_workspace, workers)
+
+
+def to_progress(progress: Progress | bool) -> Progress:
+    """Returns the receiver of events that the argument `progress` of `stylize` selects."""
+    return ProgressBar() if progress is True else progress or Progress()
+
+
+@translate_memory_errors()
+def run_job(
+    job: Job,
+    progress: Progress,
+    overwrite: bool = False,
+    fresh: bool = False,
+    keep_workspace: bool = False,
+    workers: int | None = None,
+) -> Path:
+    """Validates and runs a job, and returns the path of the output. See `stylize`."""
     job.check(overwrite or (not fresh and Workspace(job.workspace_directory).move_marker.exists()))
     check_workers(workers)
-    progress = progress or Progress()
     with record_stage_times(), closing(progress), ExitStack() as stack:
         progress.stage("starting")
         from vidstyle.device import default_torch_state

@@ -40,9 +40,6 @@ def save_frames(
         on_frame: a function that is called on the calling thread, in order, for each saved frame:
             at once for the first frame, and for the other frames when a later frame arrives or
             `frames` ends.
-
-    Raises:
-        WorkspaceError: a frame or checkpoint cannot be saved.
     """
 
     def save(result: StylizedFrame, previous: Future[_Saved] | None) -> _Saved:

@@ -49,11 +49,7 @@ class Segment(NamedTuple):
 def scan_shots(
     job: Job, source: Source, workspace: Workspace, progress: Progress
 ) -> Iterator[ShotScan]:
-    """Lazily yields the scan of each shot: read from the workspace, or else made and saved there.
-
-    Raises:
-        WorkspaceError: a scan cannot be read or saved.
-    """
+    """Lazily yields the scan of each shot: read from the workspace, or made and saved there."""
     info = source.info
 
     def report(frames: Iterable[Frame]) -> Iterator[Frame]:
@@ -107,9 +103,6 @@ def stylize_segment(
             calling thread.
         decoded: the video's frames from some point before the segment. The segment's frames
             are taken from this iterator, since seeking in an MPEG stream decodes from the start.
-
-    Raises:
-        WorkspaceError: a frame or a chunk cannot be saved.
     """
 
     def report(index: int, image: ImageArray) -> None:

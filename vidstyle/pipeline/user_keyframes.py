@@ -53,10 +53,6 @@ def export_keyframes(
     """Exports frames to paint over, as PNG files: one every two seconds from each shot's start.
 
     The files may replace neither `styles` nor any other input of the job.
-
-    Raises:
-        UsageError: a path is invalid, or the directory has frames and `overwrite` is not set.
-        MediaError: the source cannot be read, or a frame cannot be written.
     """
     video = open_source(source, settings.run)
     names = video.input_names
@@ -74,12 +70,7 @@ def export_keyframes(
 
 
 def check_keyframes(paths: Iterable[str], source: Source) -> None:
-    """Validates keyframe images, or directories of them, without loading torch.
-
-    Raises:
-        UsageError: a keyframe is missing, matches no frame, or has the wrong aspect ratio.
-        MediaError: a keyframe cannot be read.
-    """
+    """Validates keyframe images, or directories of them, without loading torch."""
     for _, file in find_keyframe_files(paths, source):
         check_aspect_ratio(file.name, size_of(read_image(file)), source.info.size)
 

@@ -50,6 +50,8 @@ CHUNK_FRAMES = 250
 x264 inserts a keyframe this often anyway, so shorter chunks would enlarge the output. Longer chunks
 would need more temporary space: 250 frames of 1080p take 1.6 GB.
 """
+VERSION_KEY = "version of vidstyle"
+"""Name under which a job's fingerprint holds the version of vidstyle."""
 MASKS_DIRECTORY = "masks"
 """Name of the subdirectory of a workspace that holds the tracked masks."""
 _PNG_OPTIONS = cv2.IMWRITE_PNG_COMPRESSION, 0, cv2.IMWRITE_PNG_FILTER, cv2.IMWRITE_PNG_FILTER_NONE
@@ -91,12 +93,7 @@ class Workspace:
         self._lock = FileLock(self.directory / "lock", timeout=0)
 
     def __enter__(self) -> Self:
-        """Creates or reopens the workspace, and locks it.
-
-        Raises:
-            WorkspaceError: the workspace is locked by another process, or cannot be written.
-            UsageError: the workspace contains frames of a job with another fingerprint.
-        """
+        """Creates or reopens the workspace, and locks it."""
         with translate_disk_errors(self.directory):
             self.directory.mkdir(parents=True, exist_ok=True)
             with self._lock:
@@ -113,11 +110,7 @@ class Workspace:
         self._lock.release()
 
     def _list(self, subdirectory: str, pattern: str) -> list[str]:
-        """Returns the sorted stems of the files in a subdirectory whose names match a pattern.
-
-        Raises:
-            WorkspaceError: the subdirectory exists but cannot be read, which `glob` would hide.
-        """
+        """Returns the sorted stems of the files in a subdirectory whose names match a pattern."""
         path = self.directory / subdirectory
         with translate_disk_errors(path, "read"), suppress(FileNotFoundError):
             return sorted(Path(name).stem for name in os.listdir(path) if fnmatch(name, pattern))
@@ -133,6 +126,11 @@ class Workspace:
             changed = [
                 name for name, value in self._fingerprint.items() if saved.get(name) != value
             ]
+            if VERSION_KEY in changed:  # other versions have other settings too
+                raise UsageError(
+                    f"{self.directory}: this job was begun with vidstyle {saved.get(VERSION_KEY)}; "
+                    "finish it with that version, or use --fresh to delete the frames"
+                )
             if changed:
                 raise UsageError(
                     f"{self.directory}: contains frames stylized with a different "
@@ -184,11 +182,7 @@ class Workspace:
         return self.saved_frames().union(*self.encoded_chunks())
 
     def save_frame(self, index: int, image: ImageArray) -> None:
-        """Saves a stylized frame, (H, W, 3), as an uncompressed PNG.
-
-        Raises:
-            WorkspaceError: the disk is full or not writable.
-        """
+        """Saves a stylized frame, (H, W, 3), as an uncompressed PNG."""
         path = self.frame_file(index)
         with translate_disk_errors(path):
             _write_png(path, image)
@@ -226,9 +220,6 @@ class Workspace:
         Returns:
             The index of the first frame after the checkpoint, and the checkpoint's arrays. Without
             a checkpoint, the start of `frames` and an empty dict.
-
-        Raises:
-            WorkspaceError: a checkpoint cannot be read.
         """
         for index in reversed(self.find_checkpoints(frames)):
             file = self.checkpoint_file(index)
@@ -241,9 +232,6 @@ class Workspace:
 
         The checkpoint replaces the segment's earlier checkpoints in the same chunk. Each chunk thus
         keeps its last checkpoint, from which a damaged frame of the next chunk is recomputed.
-
-        Raises:
-            WorkspaceError: the disk is full or not writable.
         """
         path = self.checkpoint_file(index)
         chunk_start = index - index % CHUNK_FRAMES
@@ -255,19 +243,11 @@ class Workspace:
     # Shots and segments -----------------------------------------------------------------------
 
     def load_scan(self, shot_start: int) -> dict[str, Any]:
-        """Returns the arrays of a shot's scan, or an empty dict if the scan is missing or damaged.
-
-        Raises:
-            WorkspaceError: the scan cannot be read.
-        """
+        """Returns the arrays of a shot's scan, or no arrays if the scan is missing or damaged."""
         return read_arrays(self._scan_file(shot_start), "scanning the shot again")
 
     def save_scan(self, shot_start: int, arrays: Mapping[str, Any]) -> None:
-        """Saves the arrays of a shot's scan, for `load_scan`.
-
-        Raises:
-            WorkspaceError: the disk is full or not writable.
-        """
+        """Saves the arrays of a shot's scan, for `load_scan`."""
         write_arrays(self._scan_file(shot_start), arrays)
 
     def load_split(self, shot_start: int) -> list[int]:
@@ -283,11 +263,7 @@ class Workspace:
             raise WorkspaceError(f"{file} is damaged; delete the file and run again") from None
 
     def save_split(self, shot_start: int, starts: list[int]) -> None:
-        """Records the frame indices at which a shot is split into segments, for `load_split`.
-
-        Raises:
-            WorkspaceError: the disk is full or not writable.
-        """
+        """Records the frame indices at which a shot is split into segments, for `load_split`."""
         with translate_disk_errors(self.directory):
             _write_json(self._split_file(shot_start), starts)
 
@@ -304,11 +280,7 @@ class Workspace:
 
 
 def read_file(path: Path) -> bytes:
-    """Returns the bytes of a file of a workspace, or no bytes if the file does not exist.
-
-    Raises:
-        WorkspaceError: the file cannot be read, which says nothing about its contents.
-    """
+    """Returns the bytes of a file of a workspace, or no bytes if the file does not exist."""
     with translate_disk_errors(path, "read"), suppress(FileNotFoundError):
         return path.read_bytes()
     return b""

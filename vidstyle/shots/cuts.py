@@ -66,7 +66,8 @@ class _FrameGroup:
 
     frames: list[Frame]
     thumbnail: FloatArray
-    """The grey thumbnail that represents the group, in [0, 255]."""
+    """Grey thumbnail of the group's first frame, `_THUMBNAIL_SIZE` in [0, 255], by which cuts are
+    detected. A group that starts with a blank frame keeps the thumbnail of the group before."""
     lines: LineLevels
     """The levels of the rows and columns of the group's first frame, which show the bars."""
     correlation: float | None

@@ -74,7 +74,7 @@ def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
     first = next(frames)
     frames = chain([first], frames)
     # Precomputed flow files cover the whole frame, so the bars cannot be cropped.
-    crops_bars = settings.method.keep_black and settings.flow.estimator in FLOW_ESTIMATORS
+    crops_bars = settings.method.keep_bars and settings.flow.estimator in FLOW_ESTIMATORS
     areas: list[Region] = []
     seconds = 0.0
 

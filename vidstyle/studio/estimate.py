@@ -39,5 +39,5 @@ def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) 
     optimized_sides = [max(level.size) for level in schedule.coarse + schedule.fine if level.steps]
     scale = max(optimized_sides) / preview_side
     if preview_settings(settings) != settings:
-        scale *= _PRUNING_SPEEDUP * max(settings.optimize.first_iterations / MAX_PREVIEW_STEPS, 1)
+        scale *= _PRUNING_SPEEDUP * max(settings.optimize.iterations / MAX_PREVIEW_STEPS, 1)
     return scale * (1 + _LATER_FRAME_COST * (info.frames - 1)) + handling_cost

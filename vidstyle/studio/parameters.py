@@ -8,7 +8,6 @@ from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any
 
-from vidstyle.config.loading import preset_values
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import shorten_name
 from vidstyle.media.sequences import frame_name
@@ -114,36 +113,35 @@ class Parameters:
         """The job that stylizes the chosen range of frames at the chosen output size."""
         info = self.source.info
         extension = "png" if info.kind == "image" else "mp4"
-        run: dict[str, Any] = {"size": self.size or None}
-        if len(self.frames) < info.frames:
-            run.update(start=f"{self.frames.start}f", end=f"{self.frames.stop}f")
+        span = {"start": f"{self.frames.start}f", "end": f"{self.frames.stop}f"}
         return self._create_job(
             shorten_name(f"{info.path.stem}.{self.style_name}") + f".{extension}",
             self.selection.directory,
-            color={"strength": self.strength, "preserve": self.preserve_color},
-            run=run,
+            strength=self.strength,
+            preserve_color=self.preserve_color,
+            size=self.size or None,
+            **span if len(self.frames) < info.frames else {},
         )
 
-    def _create_job(self, output: str, mask_path: Path, **sections: Any) -> Job:
+    def _create_job(self, output: str, mask_path: Path, **keywords: Any) -> Job:
         """Creates a job from the preset and the controls.
 
         Args:
             mask_path: the selection's mask image, or its directory of masks.
-            **sections: further settings, as a dict of values for each section of `Settings`.
+            **keywords: further settings, named like the flags.
         """
         styles = [*self.styles]
         keyframes = [*self.user_keyframes.values()]
-        sections["style"] = {"weight": self.weight, "scale": self.scale, "keyframes": keyframes}
+        keywords.update(style_weight=self.weight, style_scale=self.scale, keyframes=keyframes)
         if self.selection.objects or self.select_people:
             styles = styles or [*keyframes]  # each mask belongs to a style
-            paths = [str(mask_path)] * len(styles)
-            mask = {"paths": paths} if self.selection.objects else {"select": ["person"]}
-            sections["mask"] = {**mask, "invert": self.mask_mode != "only"}
+            paths = [mask_path] * len(styles)
+            keywords |= {"mask": paths} if self.selection.objects else {"select": "person"}
+            keywords["mask_invert"] = self.mask_mode != "only"
             if self.mask_mode not in (None, "exclude", "only"):
                 styles.append(self.mask_mode)  # a style without a mask fills the remaining region
-        settings = Settings.from_mapping(preset_values(self.preset), sections)
-        job = Job.create(self.source.info.path, styles, output, settings)
-        return job.with_run(device=self.device)
+        settings = Settings.load(self.preset, device=self.device, **keywords)
+        return Job.create(self.source.info.path, styles, output, settings)
 
 
 @lru_cache

@@ -161,10 +161,6 @@ class Selection:
 
         Args:
             stroke: the pointer's path as points (x, y), both as fractions of the frame width.
-
-        Raises:
-            UsageError: an object has not been tracked to this frame, or Transformers is missing.
-            WeightsError: SAM 2 cannot be loaded.
         """
         source = self.source.downscale(MAX_MASK_SIDE_PX)
         points = _sample_stroke(stroke, source.info.width / source.info.height)

@@ -78,11 +78,7 @@ class Studio:
         return sample.seconds * relative_cost(sample, info, self.parameters.job.settings)
 
     def open(self, path: str) -> None:
-        """Opens a video or image, and resets the parameters that belong to the previous input.
-
-        Raises:
-            VidstyleError: the file cannot be read.
-        """
+        """Opens a video or image, and resets the parameters that belong to the previous input."""
         source = open_source(Path(path))
         self.previews, self.result = {}, None
         self._show_preview(
@@ -114,11 +110,7 @@ class Studio:
             self._show_preview(parameters)
 
     def add_styles(self, paths: Sequence[str]) -> None:
-        """Offers and selects new style images. With `blend_styles`, the current styles stay too.
-
-        Raises:
-            VidstyleError: a file is not a readable image.
-        """
+        """Offers and selects new style images. With `blend_styles`, the current styles stay too."""
         for path in paths:
             read_style(Path(path))
         self.available_styles = [*dict.fromkeys([*self.available_styles, *paths])]
@@ -134,10 +126,6 @@ class Studio:
 
         Args:
             points: the pointer's path as points (x, y), both as fractions of the frame width.
-
-        Raises:
-            UsageError: tracking has not reached the previewed frame, or Transformers is missing.
-            WeightsError: SAM 2 cannot be loaded.
         """
         parameters = self.parameters
         selection = parameters.selection.with_stroke(parameters.frame, points, parameters.device)

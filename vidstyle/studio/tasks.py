@@ -16,7 +16,7 @@ from vidstyle.media.masks import read_masks
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import track_masks, tracked_masks_path
-from vidstyle.pipeline.run import stylize
+from vidstyle.pipeline.run import run_job
 from vidstyle.progress import Step
 from vidstyle.studio.parameters import PREVIEW_SIDE_PX, Parameters
 from vidstyle.studio.selection import make_directory
@@ -127,15 +127,7 @@ class VideoJob(Task):
         path = job.source.parent / digest[:12] / job.output
         self._inputs = JobInputs(job, None, PREVIEW_SIDE_PX)
         self._content_frames = self._inputs.source.frames()
-        output = stylize(
-            job.source,
-            job.styles,
-            path,
-            job.settings,
-            overwrite=True,
-            keep_workspace=True,
-            progress=self,
-        )
+        output = run_job(replace(job, output=path), self, overwrite=True, keep_workspace=True)
         # Each result needs its own URL, or the browser would keep showing the previous result.
         self.output = output.replace(make_directory(self.parameters.source) / job.output)
 

@@ -62,7 +62,7 @@ class FrameAnalysis(NamedTuple):
     """
 
     source: SceneFrame
-    """The scene in the input frame."""
+    """The input frame without its letterbox bars and its light, which is what gets stylized."""
     shot: ShotState
     """The measurements of the shot after this frame."""
     colors: ShotColors

@@ -111,7 +111,8 @@ def find_untracked_pixels(frames: Sequence[FrameAnalysis]) -> Mask:
     """
     frames = frames[-1 - _MIN_TRACKED_FRAMES :]
     first, last = frames[0], frames[-1]
-    if first is last:  # a single frame cannot show that any pixel is tracked
+    if first is last:
+        # With no earlier frame to match, only pixels that have entered the view count as tracked.
         return 1 - out_of_view_mask(last.backward_flow).astype(np.float32)
     steps = [0 * first.backward_flow, *(frame.backward_flow for frame in frames[1:])]
     flow = _accumulate_flows(steps)[-1]

@@ -11,8 +11,8 @@ where c is the occlusion mask, and `temporal_loss` is mean(c · (x − ω)²). T
 long-term loss nor its multi-pass algorithm.
 
 `--keyframe-interval 1` selects this module. `--preset ruder` also turns off vidstyle's additions,
-such as colour transfer and patch replacement. That leaves `--iterations` steps of L-BFGS against
-the unpruned network, at the output size. As with the default method, `temporal.driver` has the
+such as colour transfer and patch replacement. That leaves `--keyframe-iterations` steps of L-BFGS
+against the unpruned network, at the output size. As in the default, `temporal.driver` has the
 first frame stylized by `loop.approach_keyframe`, and copies repeated frames. The frames that lead
 up to a painted keyframe, or to the end of a loop, also go through `loop.approach_keyframe`.
 """
@@ -23,7 +23,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from vidstyle.flow.occlusion import disocclusion_mask, occlusion_mask
+from vidstyle.flow.occlusion import disocclusion_mask, non_occlusion_mask
 from vidstyle.nst.inputs import UpdateMasks
 from vidstyle.nst.schedule import plan_all_pixels
 from vidstyle.ops.convert import to_tensor
@@ -54,7 +54,7 @@ def stylize_frames(
         # The occlusion mask c is 0 where the backward and forward flows disagree, and on motion
         # boundaries (eq. 5 and 6).
         flows = to_tensor(frame.backward_flow), to_tensor(frame.forward_flow)
-        consistent = occlusion_mask(*flows)[0, 0].numpy()
+        consistent = non_occlusion_mask(*flows)[0, 0].numpy()
 
         # Our flow is cruder than the paper's, so c is also 0 where the warped content does not
         # match the frame. Such pixels start from the content image instead of the warped result ω.

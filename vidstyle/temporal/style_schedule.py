@@ -29,9 +29,6 @@ class StyleSchedule:
     Attributes:
         shows_content: whether every style has a mask, so that pixels outside the masks stay
             unstylized.
-
-    Raises:
-        UsageError: the number of weights or masks does not match `num_styles`.
     """
 
     def __init__(
@@ -64,9 +61,6 @@ class StyleSchedule:
         """Returns the style weights of a frame, and the frame's style masks if there are any.
 
         The masks are (num_styles, 1, H, W) at the frame's size, and sum to at most 1 per pixel.
-
-        Raises:
-            MediaError: a mask cannot be decoded.
         """
         if self._style_starts:
             return StyleBlend(self._scheduled_weights(frame))

@@ -45,10 +45,6 @@ def detect(image: ImageUint8, device: torch.device) -> list[tuple[str, list[floa
     """Returns the class name and the box of each object in an RGB image, (H, W, 3) uint8.
 
     A box is [left, top, right, bottom], as fractions of the image's width and height.
-
-    Raises:
-        UsageError: Transformers is not installed.
-        WeightsError: the detector cannot be downloaded or loaded.
     """
     model = _load_detector(device)
     output = model(preprocess(image, fit_size(size_of(image), _INPUT_SIDE_PX), device))

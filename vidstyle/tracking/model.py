@@ -33,10 +33,6 @@ def load_model(device: torch.device, side: int | None = None) -> Sam2VideoModel:
     """Loads SAM 2 for square inputs of `side` pixels, by default `INPUT_SIDE_PX`.
 
     The weights are downloaded on first use, and the model is cached per device and side.
-
-    Raises:
-        UsageError: Transformers is not installed.
-        WeightsError: the model cannot be downloaded or loaded.
     """
     return _load_model(device, side or INPUT_SIDE_PX)
 

@@ -80,10 +80,6 @@ def track_shot(
         resume: the `Prompt.mask` of an earlier call. `frames` must begin at the prompt's frame.
         on_prompt: a function that receives each prompt, once all earlier frames have been yielded.
         on_frame: a function that receives the index of each frame that has been tracked forwards.
-
-    Raises:
-        UsageError: Transformers is not installed.
-        WeightsError: the detector or SAM 2 cannot be downloaded or loaded.
     """
 
     def track_forwards(first: Frame, mask: BoolMask, later: Iterable[Frame]) -> Iterator[_Tracked]:

@@ -73,10 +73,6 @@ def segment(
 
     Returns:
         The object's boolean mask, at the image's `coarse_size`.
-
-    Raises:
-        UsageError: Transformers is not installed.
-        WeightsError: SAM 2 cannot be downloaded or loaded.
     """
     candidates = _predict(image, points, device, mask)
     # One point can mean a part or the whole. The model's own score often prefers a part.
@@ -131,10 +127,6 @@ def refine_mask(image: ImageUint8, rough_mask: Mask, device: torch.device) -> Bo
 
     Returns:
         The refined boolean mask, at the image's `coarse_size`.
-
-    Raises:
-        UsageError: Transformers is not installed.
-        WeightsError: SAM 2 cannot be downloaded or loaded.
     """
     rough = to_coarse_mask(rough_mask - 0.5, size_of(image))
     if is_background(rough):

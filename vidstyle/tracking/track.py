@@ -35,10 +35,6 @@ def track(
         first: the frame in which the object is known.
         mask: the object's boolean mask in `first`, (h, w), of any size.
         frames: the frames after `first`, or the frames before `first` in reverse order.
-
-    Raises:
-        UsageError: Transformers is not installed.
-        WeightsError: SAM 2 cannot be downloaded or loaded.
     """
     if is_background(mask):  # SAM 2 tracks objects, so track the background's complement
         yield from ((frame, ~tracked) for frame, tracked in track(first, ~mask, frames, device))
