@@ -10,7 +10,8 @@ from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES
 from tests.helpers import stack_images, to_frames
 from tests.nst.helpers import content_error
-from vidstyle import Stylizer, gram, gram_loss
+from vidstyle import Stylizer
+from vidstyle.blocks import gram, gram_loss
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style

@@ -10,6 +10,7 @@ from stylization import stylize, stylize_images
 
 from tests.clips import make_clip, moving
 from vidstyle import __version__
+from vidstyle.config.settings import Settings
 from vidstyle.errors import OutOfMemoryError, UsageError
 from vidstyle.progress import ignore_progress
 
@@ -81,7 +82,7 @@ def test_names_and_frame_rate_reach_the_stylizer(options, monkeypatch):
     monkeypatch.setattr("vidstyle.Stylizer", stylizer)
     inputs = {"select": "people, dog", "invert": True, "fps": 60}
     stylize_images(torch.zeros(1, 4, 4, 3), ignore_progress, **inputs, **options)
-    mask = stylizer.call_args.args[1].mask
+    mask = Settings.load(stylizer.call_args.kwargs.pop("preset"), **stylizer.call_args.kwargs).mask
     assert (mask.names, mask.invert) == (["person", "dog"], True)
     assert stylizer.return_value.video.call_args.kwargs["fps"] == 60
 
@@ -126,8 +127,7 @@ def test_errors_use_node_input_labels(tmp_path, options):
 
 
 @pytest.mark.parametrize("name", ["pyproject.toml", "requirements.txt"])
-def test_nodes_require_this_minor_version(name):
+def test_nodes_pin_this_version(name):
     """They import modules that are not public."""
     text = (Path(__file__).parents[1] / "integrations/comfyui" / name).read_text("utf-8")
-    major, minor, *_ = __version__.split(".")
-    assert f"vidstyle[tracking]>={major}.{minor}" in text
+    assert f"vidstyle[tracking]=={__version__}" in text

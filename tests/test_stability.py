@@ -96,12 +96,6 @@ def test_parameters(name):
     assert [p.name for p in parameters if p.kind != p.POSITIONAL_OR_KEYWORD] == others.split()
 
 
-def test_comfyui_nodes_pin_this_version():
-    for name in "requirements.txt", "pyproject.toml":
-        text = (ROOT / "integrations" / "comfyui" / name).read_text("utf-8")
-        assert f"vidstyle[tracking]=={vidstyle.__version__}" in text
-
-
 @pytest.fixture
 def files(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

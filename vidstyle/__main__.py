@@ -24,10 +24,10 @@ class _TolerantStream(io.TextIOWrapper):
 
 
 def _make_tolerant(stream: TextIO | None) -> TextIO:
-    """Returns a stream on which no text fails, even if the locale cannot encode a file name."""
+    """Returns a copy of a standard stream, even a missing one, on which no write fails."""
     if stream is None:
-        return open(os.devnull, "w", errors="replace")
-    return _TolerantStream(stream.buffer, stream.encoding, "backslashreplace", line_buffering=True)
+        return open(os.devnull, "w")
+    return _TolerantStream(stream.buffer, stream.encoding, line_buffering=True)
 
 
 def main() -> int:

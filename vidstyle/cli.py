@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import ctypes
 import difflib
+import io
 import logging
 import os
 import platform
@@ -317,7 +318,10 @@ def _run_command(argv: list[str], interrupted_message: str) -> int:
 
 
 def configure_runtime() -> None:
-    """Configures warnings, OpenMP, MKL and the allocators. Must run before torch is imported."""
+    """Configures output, OpenMP, MKL and the allocators. Must run before torch is imported."""
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper):  # the locale may not encode a file name
+            stream.reconfigure(errors="backslashreplace")
     warnings.filterwarnings("ignore", module="PIL")  # `media.diagnostics` logs Pillow's warnings
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")  # idle threads sleep instead of spinning
     os.environ.setdefault("MKL_CBWR", "AUTO")  # reproducible results

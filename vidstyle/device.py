@@ -37,7 +37,7 @@ def resolve_device(name: str) -> torch.device:
         return torch.empty(0, device=name).device
     except (RuntimeError, AssertionError, ImportError) as error:
         reason = f"this machine has {' and '.join(available)}"
-        if name.startswith("cuda") and not torch.backends.cuda.is_built():
+        if name.startswith("cuda") and not torch.backends.cuda.is_built():  # type: ignore[no-untyped-call, unused-ignore]
             reason += ", and this build of torch has no CUDA (see pytorch.org/get-started)"
         raise UsageError(f"--device: {name} is not available; {reason}") from error
 

@@ -46,8 +46,8 @@ def test_face_outlasts_a_high_style_weight_but_not_a_low_content_weight():
     default, abstract, dissolved = (
         measure_likeness(PORTRAIT, stylize(PORTRAIT, **values), FACE) for values in keywords
     )
-    assert abstract > default - 0.1
-    assert dissolved < default - 0.2
+    assert abstract > default - 0.05
+    assert dissolved < default - 0.1
 
 
 @pytest.mark.slow

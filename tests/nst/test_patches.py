@@ -8,6 +8,7 @@ import torch
 
 from benchmarks.styles import SAMPLES
 from tests.nst.helpers import stripes
+from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style
 from vidstyle.nst.patches import match_patches
 from vidstyle.nst.schedule import PatchSearch
@@ -21,7 +22,7 @@ UNIFORM_WEIGHTS = torch.ones(1, 1, 1, 1)
 
 def match(image, style, style_weights, patch_size):
     angles = contour_angles(to_array(image, np.float32))
-    scaled = ScaledStyle(style, angles.shape)
+    scaled = ScaledStyle(style, angles.shape, Settings())
     return match_patches(
         image, angles, UNIFORM_WEIGHTS, scaled, style_weights, patch_size, PatchSearch()
     )

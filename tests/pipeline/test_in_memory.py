@@ -328,8 +328,8 @@ def test_warnings_and_batch_errors_name_the_flag(caplog):
 
 
 def test_error_in_a_settings_file_names_its_key_despite_keywords():
-    Path("a.toml").write_text("[style]\nscal = 2")
-    with pytest.raises(UsageError, match=r"did you mean style\.scale"):
+    Path("a.toml").write_text("style_scal = 2")
+    with pytest.raises(UsageError, match=r"a\.toml: .* did you mean style_scale"):
         Stylizer(STYLE, preset="a.toml", size=32)
 
 

@@ -57,7 +57,8 @@ def expected(video: Path, style: Path, tmp_path_factory: pytest.TempPathFactory)
 KILL_WHILE_SAVING = """
 import os, sys
 from tests.pipeline.helpers import fast_settings
-from vidstyle.pipeline import run, workspace
+from tests.api import stylize
+from vidstyle.pipeline import workspace
 
 write = workspace._write_png
 
@@ -69,7 +70,7 @@ def write_or_exit(path, image):
 
 workspace._write_png = write_or_exit
 os.environ["OMP_NUM_THREADS"] = "1"  # saves the frames in order
-run.stylize(*sys.argv[1:], fast_settings(temporal={"keyframe_interval": 4}))
+stylize(*sys.argv[1:], fast_settings(temporal={"keyframe_interval": 4}))
 """
 
 

@@ -45,7 +45,7 @@ def test_job_has_the_pictures_and_steps_of_a_single_thread(job, repeats, monkeyp
         progress = Caller()
         output = stylize(*job, overwrite=True, progress=progress)
         np.testing.assert_array_equal(read_stack(output), expected)
-        assert sorted(progress.steps) == sorted(step.frame for step in steps)
+        assert progress.steps == [step.frame for step in steps]
     assert calling_thread not in threads
 
 

@@ -237,8 +237,7 @@ class StyleSettings(_Section):
     weight: Weight = _setting(
         1.0,
         "--style-weight",
-        "strength of the style: 0 is the input, 0.3 subtle, 3 loose and 10 abstract; more changes "
-        "little. Large faces stay intact",
+        "strength of the style: 0 is the input, 10 is abstract but keeps faces",
     )
     loss: Literal["nearest", "gram", "gatys", "histogram"] = _setting(
         "nearest",
@@ -256,7 +255,7 @@ class StyleSettings(_Section):
     scale: float = _setting(
         1.0,
         "--style-scale",
-        "stroke size, as a factor from 0.25 to 4: 2 doubles the size, 0.5 halves it",
+        "stroke size, as a factor from 0.25 to 4: 2 doubles the size",
         ge=0.25,
         le=4,
     )
@@ -302,8 +301,7 @@ class ContentSettings(_Section):
     weight: Weight = _setting(
         1.0,
         "--content-weight",
-        "protection of the content, from 0 to about 4: below 1, faces dissolve too, and 0 keeps "
-        "only the layout; 2 keeps small faces a little better",
+        "protection of the content, from 0 to 4: below 1, faces dissolve too",
     )
     layers: Layers = _setting(
         ("relu2_1", "relu3_1", "relu4_2"),

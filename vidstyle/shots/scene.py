@@ -132,7 +132,7 @@ def _divide_light(image: npt.NDArray[Any], light: FloatArray) -> npt.NDArray[Any
     return cv2.transform(image, np.diag(1 / divisors) + grey_weights[:, None])
 
 
-def _brighten(image: npt.NDArray[Any], gain: FloatArray, white: float) -> npt.NDArray[Any]:
+def _brighten(image: npt.NDArray[Any], gain: npt.NDArray[Any], white: float) -> npt.NDArray[Any]:
     """Multiplies the shadows of an image, (H, W, 3), by a gain, (3,), and keeps the level `white`.
 
     The curve is g·x / (1 + (g − 1)·x) for x in [0, 1], so the gain 1 / g undoes the gain g.

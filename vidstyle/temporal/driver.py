@@ -7,13 +7,12 @@ and fills in the black and repeated frames.
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import lru_cache, partial
 from itertools import chain, dropwhile, islice, takewhile
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from vidstyle.concurrency import map_ahead
 from vidstyle.errors import UsageError
@@ -234,11 +233,16 @@ def _add_keyframes_ahead(
     intervals: Iterable[Interval], start: Checkpoint | None, optimizer: FrameOptimizer
 ) -> Generator[tuple[Interval, Keyframe]]:
     """Runs `_add_keyframes` one interval ahead on a thread, and reports its steps on this one."""
-    steps: deque[Step] = deque()
-    add = partial(_add_keyframes, start=start, optimizer=replace(optimizer, on_step=steps.append))
-    for pair in map_ahead(add, lambda pair: pair, intervals, count=1):
-        while steps:
-            (optimizer.on_step or ignore_progress)(steps.popleft())
+    steps: list[Step] = []
+
+    def add_with_steps(intervals: Iterable[Interval]) -> Iterator[Any]:
+        for pair in _add_keyframes(intervals, start, replace(optimizer, on_step=steps.append)):
+            yield pair, steps.copy()
+            steps.clear()
+
+    for pair, keyframe_steps in map_ahead(add_with_steps, tuple, intervals, count=1):
+        for step in keyframe_steps:
+            (optimizer.on_step or ignore_progress)(step)
         yield pair
 
 
