@@ -655,10 +655,10 @@ def test_job_started_in_chromium_continues_after_tab_is_closed(tmp_path, monkeyp
             tab.wait_for_function(f"{command}.includes('my clip.mp4')")
             tab.click("#styles label:nth-of-type(2)")
             tab.wait_for_function(f"{command}.includes('stained-glass.jpg')")
-            for slider in ("weight", "scale"):
+            for slider, value in ("weight", "1.1"), ("scale", "1.05"):
                 tab.press(f"#{slider} [type=range]", "ArrowRight")
-                tab.wait_for_function(f"{command}.includes('--style-{slider} 1.1')")
-                assert tab.input_value(f"#{slider} [type=number]:visible") == "1.1"
+                tab.wait_for_function(f"{command}.includes('--style-{slider} {value}')")
+                assert tab.input_value(f"#{slider} [type=number]:visible") == value
             tab.fill("#weight [type=number]", "0")
             tab.fill("#weight [type=number]", "0.5")
             tab.wait_for_function(f"{command}.includes('--style-weight 0.5')")
