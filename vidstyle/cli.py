@@ -29,6 +29,7 @@ from vidstyle._version import __version__
 from vidstyle.config.flags import add_setting_flags, expand_bare_flags, flag_values
 from vidstyle.config.loading import presets
 from vidstyle.config.settings import (
+    RENAMED_SETTINGS,
     Settings,
     flag_table,
 )
@@ -185,6 +186,8 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
             raise UsageError(f"{unknown[0]}: input and style need no flag; use {parser.usage}")
         flags = {_sort_words(flag): flag for flag in parser._option_string_actions}
         closest = flags[difflib.get_close_matches(_sort_words(unknown[0]), flags, cutoff=0)[0]]
+        if successor := RENAMED_SETTINGS.get(unknown[0].lstrip("-").replace("-", "_")):
+            closest = f"--{successor}"
         raise UsageError(f"unknown flag {unknown[0]}; did you mean {closest}? See --help-all")
     _check_files_not_taken(arguments)
     given = [name for name, value in vars(arguments).items() if value != parser.get_default(name)]
@@ -422,7 +425,7 @@ def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
 
     default = "balanced" if any(map(Path.is_dir, arguments.styles)) else _PREVIEW_PRESETS
     choices = product(*(names.split(",") for names in arguments.preset or [default]))
-    variants = {" + ".join(names): settings_of(arguments, names) for names in choices}
+    variants = {" --preset ".join(names): settings_of(arguments, names) for names in choices}
     sheet = Path(arguments.output or f"{arguments.source.stem}.preview.png")
     overwrite = arguments.overwrite or not arguments.output
     preview(arguments.source, arguments.styles, variants, sheet, progress, overwrite)

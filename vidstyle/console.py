@@ -117,6 +117,7 @@ class ProgressMeter(Progress):
         if done:
             self._first_frame = 1.0
             print_message(f"Resuming: {done} of {total} frames are already stylized.")
+        self._done["encoding"] = 0
         self._count("stylizing", done, total)
 
     def step(self, step: Step) -> None:
@@ -155,6 +156,7 @@ class ProgressMeter(Progress):
         if advance or not self._marks:
             self._marks.append((time.monotonic(), done))
         self._stage, self._done[stage], self._total = stage, done, total
+        self._done["stylizing"] = max(self._done["stylizing"], self._done["encoding"])  # if resumed
 
         first_frame = max(self._first_frame, self._done["stylizing"] / total)  # workers lack steps
         work = sum(_WORK_PER_FRAME[name] * min(count, total) for name, count in self._done.items())

@@ -76,7 +76,7 @@ def retry_while_open(change: Callable[[Path], Result], path: Path) -> Result:
     try:
         return change(path)
     except PermissionError as error:
-        advice = f"{path.name} is open in another program, or read-only; close that program"
+        advice = f"{path.name} is open in another program, or protected; close that program"
         raise PermissionError(error.errno, advice, path) from None
 
 
@@ -88,7 +88,7 @@ def delete_spent_file(path: Path) -> None:
 
 def hash_file(path: Path) -> str:
     """Returns the SHA-256 digest of a file's content, in hexadecimal digits."""
-    with path.open("rb") as stream:
+    with retry_while_open(lambda path: path.open("rb"), path) as stream:
         return hashlib.file_digest(stream, "sha256").hexdigest()
 
 

@@ -175,6 +175,13 @@ def test_overdue_frame_after_a_cut_raises_the_time(clock):
     assert meter.text.endswith("about 10 s left")
 
 
+def test_bar_reaches_the_end_if_only_encoding_is_left(clock):
+    meter = Recording(clock)
+    for index in range(50):
+        meter.stage("encoding", index, 50)
+    assert [fraction for _, fraction, _ in meter.shown] == pytest.approx(np.arange(50) / 50)
+
+
 def test_bar_starts_anew_for_the_next_job(clock):
     meter = Recording(clock)
     meter.play(25, 8, 0.3)

@@ -46,6 +46,7 @@ def contents():
         "photo.png style.png -o .",
         "photo.png style.png -o new/../photo.png",
         "shot/%03d.png style.png -o shot/",
+        "shot/%03d.png style.png -o shot/%03d",
         "shot style.png -o link/%03d.png",
         "shot style.png -o shot/001.png --end 1f",
         "photo.png take10.png -o take1%d.png",

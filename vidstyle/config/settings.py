@@ -60,6 +60,8 @@ MODELS = ("vgg16", "vgg19", "prefer-vgg19")
 """Names of the networks that are downloaded. Any other `--model` is a file."""
 _INITS = ("content", "noise", "style")
 """Names of the starting points of the optimisation. Any other `--init` is an image file."""
+RENAMED_SETTINGS = {"first_iterations": "iterations", "weights": "model", "settings": "preset"}
+"""Keyword before 1.0 → its successor, where the most similar keyword would be a wrong hint."""
 _JOB_KEYWORDS = ("preset", "overwrite", "fresh", "keep_workspace", "progress", "workers")
 """Keywords of `stylize` that are no settings, but are suggested for a misspelt keyword too."""
 _PATH_SETTINGS = {
@@ -834,9 +836,12 @@ def _group_by_section(keywords: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
     infos = {info.keyword: info for info in flag_table()}
     sections: dict[str, dict[str, Any]] = {}
     for keyword, value in keywords.items():
+        if keyword in _JOB_KEYWORDS:
+            raise UsageError(f"{keyword} is no setting; only the command and `stylize` take it")
         if keyword not in infos:
             known = [*infos, *_JOB_KEYWORDS]
             closest = difflib.get_close_matches(keyword, known, n=1, cutoff=0.0)[0]
+            closest = RENAMED_SETTINGS.get(keyword, closest)
             raise UsageError(f"unknown setting {keyword}; did you mean {closest}?")
         info = infos[keyword]
         if "tuple" in str(info.annotation) and is_path(value):

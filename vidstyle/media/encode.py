@@ -83,7 +83,8 @@ def output_path(name: PathLike) -> Path:
             raise UsageError(
                 f"cannot create the directory {path}: {error.strerror}; choose another path"
             ) from None
-    return path
+    # The frames of a pattern without a suffix are PNG files, which the checks must know.
+    return path.with_suffix(".png") if is_sequence(path) and not path.suffix else path
 
 
 def output_kind(path: Path) -> MediaKind:

@@ -29,9 +29,9 @@ HUB_MODELS = {
 HUB_FILE = "model.safetensors"
 """Name of the weights file in each repository of `HUB_MODELS`."""
 
-_CHECKSUMS = {HUB_MODELS["vgg16"][1]: 63181254397, HUB_MODELS["vgg19"][1]: None}
+_CHECKSUMS = {HUB_MODELS["vgg16"][1]: 63181254397}
 """Revision, which names a download's directory → the sum of the CRC-32 of the convolutions'
-tensors, if known. Hashing the whole file in every run would take a second."""
+tensors. Hashing the whole file in every run would take a second."""
 _NAMES = {"vgg19": "VGG-19", "vgg16": "VGG-16"}
 """The spelling of each model's name in messages."""
 _LAYERS = {
@@ -177,7 +177,7 @@ def _load_file(path: Path, device: torch.device, *_version: float) -> VGG:
             convolutions[layer] = state[f"{key}.weight"].float(), state[f"{key}.bias"].float()
         convolutions["relu1_1"] = _fold_normalization(*convolutions["relu1_1"], model)
     except Exception as error:  # damaged files raise errors of many kinds
-        if path.parent.name in _CHECKSUMS:
+        if path.match("models--*/snapshots/*/*"):  # the layout of the Hugging Face cache
             raise WeightsError(
                 f"the downloaded model is damaged; delete {path.parents[2]} to download it again"
             ) from error

@@ -137,8 +137,10 @@ class Job:
         check_no_overlap(self.outputs, self.inputs)
         check_output(self.output, self.settings.encode, overwrite, info)
         names = [file.name for file in existing_frames(self.source)]
+        names += [self.output.name] * is_sequence(self.output)
         longest = str(self.workspace_directory / max([_CHUNK_NAME, *names], key=len))
-        if sys.platform == "win32" and len(longest) > _MAX_WINDOWS_PATH_CHARACTERS:
+        is_limited = sys.platform == "win32" and not longest.startswith("\\\\?\\")
+        if is_limited and len(longest) > _MAX_WINDOWS_PATH_CHARACTERS:
             raise UsageError(
                 f"{self.workspace_directory}: the path is too long for Windows; "
                 "choose a shorter output, or a short directory with --workspace"

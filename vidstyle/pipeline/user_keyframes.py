@@ -13,7 +13,7 @@ import numpy as np
 
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
-from vidstyle.media.encode import check_no_overlap
+from vidstyle.media.encode import check_no_overlap, check_parent_writable
 from vidstyle.media.images import check_aspect_ratio, overlay_keyframe, read_image, write_image
 from vidstyle.media.sequences import (
     check_sequence_output,
@@ -58,6 +58,7 @@ def export_keyframes(
     names = video.input_names
     files = [directory / f"{Path(names[number]).stem}.png" for number in video.numbers]
     check_no_overlap([directory, *set(files)], [source, *styles, *settings.input_paths])
+    check_parent_writable(files[0])
     check_sequence_output(directory, overwrite)
     written = []
     interval = round(_EXPORT_INTERVAL_SECONDS * video.info.rate) or 1

@@ -27,7 +27,6 @@ import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from fnmatch import fnmatch
-from functools import partial
 from io import BytesIO
 from pathlib import Path
 from typing import Any, Self
@@ -140,7 +139,7 @@ class Workspace:
             return
         for subdirectory in self.directory.glob("*/"):  # remains of an interrupted deletion
             if subdirectory.name != MASKS_DIRECTORY or saved != self._fingerprint:
-                shutil.rmtree(subdirectory)
+                retry_while_open(shutil.rmtree, subdirectory)
         _write_json(self.directory / "job.json", self._fingerprint)
 
     def clear(self) -> None:
@@ -153,7 +152,7 @@ class Workspace:
     def remove(self) -> None:
         """Deletes the workspace, which this process must have locked."""
         # Delete the manifest first, so that the remains of an interrupted deletion are not reused.
-        retry_while_open(partial(Path.unlink, missing_ok=True), self.directory / "job.json")
+        delete_spent_file(self.directory / "job.json")
         self._lock.release()  # Windows cannot delete a locked file
         shutil.rmtree(self.directory, ignore_errors=True)
 
