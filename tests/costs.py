@@ -47,6 +47,7 @@ def measure_cost(function, *arguments):
         return function(*arguments), sum(costs)
 
 
+@patch("vidstyle.temporal.driver._RENDERED_AHEAD_FRAMES", 0)  # ties the work to its own frame
 def measure_costs(results):
     """Returns the items of an iterator, and the cost of each."""
     pairs = []

@@ -242,8 +242,9 @@ def test_images_as_long_as_a_12_megapixel_photo_are_stylized(device):
 
 
 @pytest.mark.slow
-def test_frame_between_keyframes_has_few_transfers_and_no_new_shapes(simulator):
+def test_frame_between_keyframes_has_few_transfers_and_no_new_shapes(simulator, monkeypatch):
     """Two squares of changing sizes show something else in each frame."""
+    monkeypatch.setattr("vidstyle.temporal.driver._RENDERED_AHEAD_FRAMES", 0)
     images = [random_blocks(0, (120, 240), 16) for _ in range(6)]
     for index, image in enumerate(images):
         side = 18 + index

@@ -171,7 +171,7 @@ USAGE_ERRORS = {
     "clip.mp4 style.jpg -o a.mp4 --flow clips": "'clips' is neither a flow estimator nor a",
     "clip.mp4 style.jpg -o a.mp4 --workers 0": "--workers: must be at least 1, got 0",
     "clip.mp4 style.jpg -o notes.txt/a.mp4": "notes.txt is not a writable directory",
-    "clip.mp4 --export-keyframes keys -o a.mp4": "run it without -o",
+    "clip.mp4 --export-keyframes keys -o a.mp4": "run it without --output",
     "clip.mp4 --export-keyframes style.jpg": "style.jpg is a file; choose a directory",
     "clip.mp4 style.jpg -o a.mp4 --start 2f --end 1f": "no frame between --start and --end",
     "clip.mp4 style.jpg -o a.mp4 --style-blend 1 2": "--style-blend: got 2 weights for 1 styles",
