@@ -58,8 +58,8 @@ def export_keyframes(
     names = video.input_names
     files = [directory / f"{Path(names[number]).stem}.png" for number in video.numbers]
     check_no_overlap([directory, *set(files)], [source, *styles, *settings.input_paths])
-    check_parent_writable(files[0])
     check_sequence_output(directory, overwrite)
+    check_parent_writable(files[0])
     written = []
     interval = round(_EXPORT_INTERVAL_SECONDS * video.info.rate) or 1
     for shot in split_shots(video.frames()):
