@@ -97,7 +97,9 @@ def test_suffix_and_settings_select_codec_and_pixel_format(
         assert (context.name, context.pix_fmt) == (codec, pix_fmt)
         tags = (0, 2) if codec == "ffv1" else (1, 1)  # RGB, or BT.709 in limited range
         assert (context.colorspace, context.color_range) == tags
-    assert capfd.readouterr() == ("", "")  # some encoders log to the terminal by default
+    out, err = capfd.readouterr()  # some encoders log to the terminal by default
+    wine_error = "x265 [error]: unable to set thread affinity for NUMA node mask\r\n"
+    assert (out, err.replace(wine_error, "")) == ("", "")
 
 
 @pytest.mark.skipif(not hasattr(os, "sched_getscheduler"), reason="Linux only")

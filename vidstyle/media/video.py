@@ -6,8 +6,10 @@ so a chunk starts with an intra-coded frame and refers to no other chunk.
 
 from __future__ import annotations
 
+import ctypes
 import logging
 import os
+import sys
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from fractions import Fraction
@@ -29,6 +31,8 @@ from vidstyle.types import Frame, MediaInfo
 
 logger = logging.getLogger(__name__)
 os.environ.setdefault("SVT_LOG", "1")  # limit SVT-AV1's logging to errors
+if sys.platform == "win32":  # SVT-AV1 reads the environment of another C runtime than Python's
+    ctypes.cdll.msvcrt._putenv(f"SVT_LOG={os.environ['SVT_LOG']}".encode())
 
 CONTAINERS = {
     ".mp4": ("mp4", "libx264"),
