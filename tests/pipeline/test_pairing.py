@@ -216,6 +216,13 @@ def test_ambiguous_masks_are_refused(kind, name, numbers, run, problem, tmp_path
         find_unmasked_frames(source, masks, **run)
 
 
+@pytest.mark.parametrize("start", [0, 8])
+def test_masks_of_a_range_may_have_the_file_numbers_of_their_frames(start, tmp_path):
+    source = write_bars(tmp_path / "in", {f"shot.{1001 + n}": n for n in range(20)})
+    masks = write_bars(tmp_path / "masks", {f"matte.{1001 + n}": n for n in range(start, 16)})
+    assert not find_unmasked_frames(source, masks, start=f"{start}f", end="16f")
+
+
 def test_two_masks_per_frame_are_refused(tmp_path):
     source = write_bars(tmp_path / "in", {number: number for number in range(4)})
     masks = write_bars(tmp_path / "masks", {f"{n}_{part}": n for n in range(4) for part in "ab"})

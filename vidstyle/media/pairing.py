@@ -40,7 +40,8 @@ def pair_masks(masks: Source, source: Source) -> Pairing:
     steps = {following - number for number, following in pairwise(numbers)}
     has_gaps = len(steps) > 1 and numbers != parse_numbers(source.input_names)
     if numbers and len(numbers) < len(source.input_names):  # a part may lack its first masks
-        has_gaps |= numbers[0] not in (0, 1, source.numbers[0], source.numbers[0] + 1)
+        start = source.numbers[0]
+        has_gaps |= numbers[0] not in (0, 1, start, start + 1, *parse_numbers(source.names[:1]))
     by_name = _pair_by_name(frames, source)
     by_count = [] if has_gaps else _pair_by_count(masks.info.frames, source)
     # FFmpeg numbers frames from 1, so its file for frame 0 can have the name of frame 1.
