@@ -196,6 +196,7 @@ def test_complete_set_that_ffmpeg_numbered_from_1_is_paired_in_order(run, tmp_pa
         ("frames", "{:04}", range(9), {"start": "5f", "end": "13f"}, "two different ways"),
         ("video", "frame_{:06}", range(6, 16), {"start": "5f", "end": "15f"}, "two different ways"),
         ("video", "frame_{:06}", range(3, 13), {"end": "10f"}, "from 0 or from 1"),
+        ("frames", "mask_{}", range(1, 20, 2), {"end": "10f"}, "gaps"),
         ("video", "{:04}", range(3, 13), {"end": "10f"}, "gaps"),
         ("frames", "mask_{}", range(5, 15), {"start": "8f", "end": "18f"}, "gaps"),
         ("video", "mask_{}", range(20), {"end": "10f", "fps": 50}, "two different ways"),
@@ -279,3 +280,10 @@ def test_flow_files_of_the_whole_input_are_refused_for_other_frames(run, tmp_pat
         return
     with pytest.raises(UsageError, match=r"--flow: .* has the flow of 60 frames, but \d+ are"):
         job.check_inputs()
+
+
+def test_masks_that_share_only_the_first_file_number_with_their_frames_are_refused(tmp_path):
+    source = write_bars(tmp_path / "in", {f"shot.{1001 + 2 * n}": n for n in range(20)})
+    masks = write_bars(tmp_path / "masks", {f"matte.{1001 + n}": n for n in range(10)})
+    with pytest.raises(UsageError, match="gaps"):
+        find_unmasked_frames(source, masks, end="10f")

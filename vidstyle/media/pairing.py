@@ -37,11 +37,7 @@ def pair_masks(masks: Source, source: Source) -> Pairing:
         return _pair_video(masks, source)
     frames = find_named_frames(masks.names, source.input_names)
     numbers = parse_numbers(masks.names)
-    steps = {following - number for number, following in pairwise(numbers)}
-    has_gaps = len(steps) > 1 and numbers != parse_numbers(source.input_names)
-    if numbers and len(numbers) < len(source.input_names):  # a part may lack its first masks
-        start = source.numbers[0]
-        has_gaps |= numbers[0] not in (0, 1, start, start + 1, *parse_numbers(source.names[:1]))
+    has_gaps = _has_gaps(numbers, source)
     by_name = _pair_by_name(frames, source)
     by_count = [] if has_gaps else _pair_by_count(masks.info.frames, source)
     # FFmpeg numbers frames from 1, so its file for frame 0 can have the name of frame 1.
@@ -62,6 +58,17 @@ def pair_masks(masks: Source, source: Source) -> Pairing:
         f"give {counts} masks named mask_1.png, mask_2.png and so on, "
         f"or name each like its frame and start with {source.input_names[0]}, or give a mask video"
     )
+
+
+def _has_gaps(numbers: list[int], source: Source) -> bool:
+    """Returns whether the numbers in the masks' names skip frames, so that a count misleads."""
+    steps = {following - number for number, following in pairwise(numbers)}
+    if not numbers or len(numbers) >= len(source.input_names):
+        return len(steps) > 1 and numbers != parse_numbers(source.input_names)
+    # The masks of a range have their frames' numbers, or else count on from the range or anew.
+    own, start = parse_numbers(source.names), source.numbers[0]
+    is_counted = steps == {1} and numbers[0] in (0, 1, start, start + 1)
+    return not (is_counted or (own and numbers[: len(own)] == own))
 
 
 def _pair_video(masks: Source, source: Source) -> Pairing:
