@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 _WORK_PER_FRAME = {"tracking": 2.0, "stylizing": 1.0, "encoding": 0.08}
 """Stage → typical time per frame, as a multiple of the time to stylize a later frame."""
-_FIRST_FRAME_WORK = 45
+_FIRST_FRAME_WORK = 65
 """Typical time to start a job and stylize its first frame, in the unit of `_WORK_PER_FRAME`."""
 _RECENT_FRAMES = 75
 """Number of recent frames from whose pace the remaining time is estimated: three intervals."""

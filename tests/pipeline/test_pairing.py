@@ -196,7 +196,7 @@ def test_complete_set_that_ffmpeg_numbered_from_1_is_paired_in_order(run, tmp_pa
         ("frames", "{:04}", range(9), {"start": "5f", "end": "13f"}, "two different ways"),
         ("video", "frame_{:06}", range(6, 16), {"start": "5f", "end": "15f"}, "two different ways"),
         ("video", "frame_{:06}", range(3, 13), {"end": "10f"}, "from 0 or from 1"),
-        ("frames", "mask_{}", range(1, 20, 2), {"end": "10f"}, "gaps"),
+        ("video", "mask_{}", [*range(6), *range(7, 11)], {"end": "10f", "fps": 12}, "gaps"),
         ("video", "{:04}", range(3, 13), {"end": "10f"}, "gaps"),
         ("frames", "mask_{}", range(5, 15), {"start": "8f", "end": "18f"}, "gaps"),
         ("video", "mask_{}", range(20), {"end": "10f", "fps": 50}, "two different ways"),

@@ -150,7 +150,7 @@ def test_black_leader_gives_no_estimate(clock):
         meter.after(1, meter.step, Step(20, step / 25, None))
     meter.frame(20, None)
     assert not any("left" in text for *_, text in meter.shown)
-    assert meter.fraction < 0.45
+    assert meter.fraction < 0.5
 
 
 @pytest.mark.parametrize("skipped", [[0, 200, 500], range(600)], ids=["resumed", "second object"])
@@ -195,7 +195,7 @@ def test_remaining_time_of_a_resumed_job_ignores_earlier_frames(terminal, capsys
     bar.start(Path("clip.mp4"), 100, 60)
     output = capsys.readouterr().err
     assert "Resuming: 60 of 100 frames are already stylized." in output
-    assert " 69% " in output
+    assert " 72% " in output
     for index in range(60, 70):
         clock.now += 2
         bar.frame(index, None)

@@ -63,12 +63,14 @@ def pair_masks(masks: Source, source: Source) -> Pairing:
 def _has_gaps(numbers: list[int], source: Source) -> bool:
     """Returns whether the numbers in the masks' names skip frames, so that a count misleads."""
     steps = {following - number for number, following in pairwise(numbers)}
-    if not numbers or len(numbers) >= len(source.input_names):
-        return len(steps) > 1 and numbers != parse_numbers(source.input_names)
+    if len(steps) > 1 and numbers != parse_numbers(source.input_names):
+        return True
+    if not 0 < len(numbers) < len(source.input_names):
+        return False
     # The masks of a range have their frames' numbers, or else count on from the range or anew.
     own, start = parse_numbers(source.names), source.numbers[0]
-    is_counted = steps == {1} and numbers[0] in (0, 1, start, start + 1)
-    return not (is_counted or (own and numbers[: len(own)] == own))
+    has_own_numbers = own and numbers[: len(own)] == own
+    return not has_own_numbers and numbers[0] not in (0, 1, start, start + 1)
 
 
 def _pair_video(masks: Source, source: Source) -> Pairing:
