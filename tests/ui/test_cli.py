@@ -3,6 +3,7 @@
 import re
 import subprocess
 import sys
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -191,6 +192,8 @@ def test_usage_errors_are_reported_in_one_line(files, capsys):
         error = capsys.readouterr().err
         assert error.startswith("error: ")
         assert error.count("\n") == 1
+        if "--select 9,900" in command and find_spec("transformers") is None:
+            expected = "requires Transformers"
         assert expected in error
 
 
