@@ -194,7 +194,7 @@ def test_usage_errors_are_reported_in_one_line(files, capsys):
         assert error.count("\n") == 1
         if "--select 9,900" in command and find_spec("transformers") is None:
             expected = "requires Transformers"
-        assert expected in error
+        assert expected in error.replace("\\", "/")  # Windows' separator
 
 
 @pytest.mark.slow
