@@ -337,7 +337,8 @@ def test_interleaved_videos_match_sequential_results() -> None:
     engine = make_engine(temporal={"keyframe_interval": 2})
     for index, frames in enumerate(videos):
         interleaved, interleaved_costs = zip(*(pair[index] for pair in pairs), strict=True)
-        sequential, costs = measure_costs(engine.stylize_shot(frames))
+        results = engine.stylize_shot(frames)
+        sequential, costs = zip(*(measure_cost(next, results) for _ in frames), strict=True)
         np.testing.assert_array_equal(stack_images(interleaved), stack_images(sequential))
         assert interleaved_costs == costs
         assert sum(costs[1:]) > 0  # both videos are still being optimised while they alternate
