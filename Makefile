@@ -3,21 +3,32 @@
 PYTHON ?= python3
 VENV := .venv
 INSTALL := $(VENV)/bin/python -m pip install --quiet --no-compile --constraint constraints.txt --editable
-PYTEST := $(VENV)/bin/python -m pytest -n 2 --dist loadfile --no-loadscope-reorder --max-worker-restart 0
+NEWEST := .venv-newest
+PYTEST := bin/python -m pytest -n 2 --dist loadfile --no-loadscope-reorder --max-worker-restart 0
 
 # Many containers set this, which makes every process spend seconds recompiling torch.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test test-all coverage lint types docs notebook clean
+.PHONY: demo test test-all test-newest coverage lint types docs notebook clean
 
 demo: $(VENV)/.installed
 	$(VENV)/bin/vidstyle sample_media/clip.mp4 sample_media/style.jpg -o out.mp4 -y
 
 test: $(VENV)/.installed-test
-	$(PYTEST) -m "not slow"
+	$(VENV)/$(PYTEST) -m "not slow"
 
 test-all: $(VENV)/.installed-dev
-	$(PYTEST)
+	$(VENV)/$(PYTEST)
+
+# The fast tests with the newest version of every dependency and extra, as a user gets them.
+# If PYTHON has torch and torchvision, those are kept, which spares the download of CUDA.
+test-newest:
+	$(PYTHON) -m venv --clear --system-site-packages $(NEWEST)
+	$(NEWEST)/bin/pip list --format freeze | sed -nE '/^torch(vision)?==/p' > $(NEWEST)/kept.txt
+	$(NEWEST)/bin/pip install --quiet --no-compile --upgrade --upgrade-strategy eager \
+		--constraint $(NEWEST)/kept.txt --editable '.[dev,docs,heic,raft]'
+	$(NEWEST)/bin/vidstyle --version
+	$(NEWEST)/$(PYTEST) -m "not slow"
 
 coverage:
 	PYTEST_ADDOPTS="--cov $$PYTEST_ADDOPTS" $(MAKE) test-all
@@ -36,7 +47,7 @@ notebook: $(VENV)/.installed-docs
 	$(VENV)/bin/jupyter-execute docs/quickstart.ipynb
 
 clean:
-	rm -rf $(VENV) site out.mp4 out.mp4.vidstyle
+	rm -rf $(VENV) $(NEWEST) site out.mp4 out.mp4.vidstyle
 
 $(VENV)/.installed: pyproject.toml constraints.txt
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \

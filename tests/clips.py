@@ -83,9 +83,9 @@ def make_clip(
     with av.open(str(path), "w", container_options=container_options or {}) as container:
         container.metadata.update(metadata or {})
         video = container.add_stream(codec, rate=Fraction(rate), options=options)
-        video.height, video.width = frames[0].shape[:2]
-        video.pix_fmt = pix_fmt
         context = video.codec_context
+        context.height, context.width = frames[0].shape[:2]
+        context.pix_fmt = pix_fmt
         video.time_base = context.time_base = time_base
         if aspect:
             context.sample_aspect_ratio = aspect
@@ -140,7 +140,7 @@ def make_variable_size_clip(path: Path, sizes: list[tuple[int, int]]) -> Path:
     """Writes a VP8 video with four `moving` frames at each (width, height) in `sizes`."""
     with av.open(str(path), "w") as container:
         stream = container.add_stream("libvpx", rate=25)
-        stream.width, stream.height = sizes[0]
+        stream.codec_context.width, stream.codec_context.height = sizes[0]
         for segment, (width, height) in enumerate(sizes):
             encoder = av.CodecContext.create("libvpx", "w")
             encoder.width, encoder.height, encoder.pix_fmt = width, height, "yuv420p"

@@ -164,9 +164,10 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
 
 
 def describe_versions() -> str:
-    """Returns one line with the versions of vidstyle, torch, Python and the operating system."""
+    """Returns one line with the versions of vidstyle, torch, PyAV, Python and the system."""
     python = f"Python {platform.python_version()}"
-    return f"vidstyle {__version__}, torch {version('torch')}, {python}, {platform.platform()}"
+    libraries = f"torch {version('torch')}, PyAV {version('av')}"
+    return f"vidstyle {__version__}, {libraries}, {python}, {platform.platform()}"
 
 
 def parse(argv: Sequence[str]) -> argparse.Namespace:

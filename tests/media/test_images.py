@@ -229,7 +229,8 @@ def test_icc_profile_in_16_bit_images_and_png_video(tmp_path: Path) -> None:
         assert mean_abs_error(result / 257, SRGB_RED) < 2
     with av.open(str(tmp_path / "a.mov"), "w") as container:
         stream = container.add_stream("png", rate=25)
-        stream.width, stream.height, stream.pix_fmt = 64, 48, "rgb24"
+        context = stream.codec_context
+        context.width, context.height, context.pix_fmt = 64, 48, "rgb24"
         for index in range(3):
             packet = av.Packet((tmp_path / "a.png").read_bytes())
             packet.stream, packet.time_base = stream, Fraction(1, 25)

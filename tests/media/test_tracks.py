@@ -245,7 +245,9 @@ def make_audio_clip(path: Path, layout: str, codec: str = "ac3", rate: int = 480
         video = container.add_stream("libx264", rate=25, width=64, height=48, options={"bf": "0"})
         audio = container.add_stream(codec, rate=rate, layout=layout)
         tone = 0.2 * np.sin(2000 * np.pi * np.arange(rate, dtype=np.float32) / rate)
-        sound = av.AudioFrame.from_ndarray(np.tile(tone, (audio.channels, 1)), "fltp", layout)
+        sound = av.AudioFrame.from_ndarray(
+            np.tile(tone, (audio.codec_context.channels, 1)), "fltp", layout
+        )
         sound.sample_rate, sound.pts = rate, 0
         for number in range(25):
             container.mux(video.encode(av.VideoFrame.from_ndarray(moving(number))))
@@ -327,7 +329,7 @@ def test_audio_that_changes_only_after_the_range_is_copied(tmp_path: Path) -> No
 def test_transcoded_audio_keeps_its_channels_when_a_broadcast_switches(tmp_path: Path) -> None:
     parts = [make_audio_clip(tmp_path / f"{layout}.ts", layout) for layout in ("5.1", "stereo")]
     with av.open(str(convert(parts[0], tmp_path / "a.webm"))) as output:
-        assert output.streams.audio[0].channels == 6
+        assert output.streams.audio[0].codec_context.channels == 6
     (tmp_path / "in.ts").write_bytes(b"".join(part.read_bytes() for part in parts))
     assert audio_summary(convert(tmp_path / "in.ts", tmp_path / "b.webm"))[2] > 1.9
 
@@ -413,3 +415,14 @@ def test_program_stream_with_untimed_frames_keeps_them_all(tmp_path: Path) -> No
     with av.open(str(convert(tmp_path / "in.mpg", tmp_path / "a.mp4"))) as output:
         levels = [frame.to_ndarray(format="rgb24").mean() for frame in output.decode(video=0)]
     assert levels == pytest.approx(range(0, 250, 5), abs=4)
+
+
+@pytest.mark.parametrize("output", ["a.mp4", "a.mkv", "a.webm"])
+def test_tags_that_are_not_utf_8_are_harmless(tmp_path: Path, output: str) -> None:
+    tags = {"title": "cafX au lait", "camera": "cafX"}
+    clip = make_clip(tmp_path / "in.mkv", 5, metadata=tags, chapters=[(0, 0.2, "cafX")])
+    clip.write_bytes(clip.read_bytes().replace(b"cafX", "café".encode("latin-1")))
+    with av.open(str(convert(clip, tmp_path / output))) as result:
+        assert result.metadata["title"].endswith(" au lait")
+        assert len(result.chapters()) == 1
+        assert len([*result.decode(video=0)]) == 5

@@ -133,8 +133,8 @@ def _write_gif_or_apng(
         muxer_options = {"plays": "0", "final_delay": str(last_delay * _TICK_SECONDS)}
     with av.open(f"file:{path}", "w", container_options=muxer_options) as container:
         stream: Any = container.add_stream(codec, options=options, time_base=_TICK_SECONDS)
-        stream.height, stream.width = info.size
-        stream.pix_fmt = pix_fmt
+        stream.codec_context.height, stream.codec_context.width = info.size
+        stream.codec_context.pix_fmt = pix_fmt
         for frame in chain(frames, [None]):  # None flushes
             for packet in stream.encode(frame):
                 packet.duration = last_delay  # the timestamps give all other delays

@@ -42,6 +42,8 @@ _ALLOWED_DEMUXERS = "mov,matroska,avi,mpeg,mpegts,mxf,asf,flv,ogg,dv,rm,gif,apng
 
 Playlist formats are excluded, because a playlist can make FFmpeg open arbitrary files.
 """
+_TAG_DECODING: Any = {"metadata_errors": "replace"} if av.__version__.startswith("18.") else {}
+"""Arguments with which `av.open` accepts a tag that is not UTF-8. PyAV 19 always accepts one."""
 _ALPHA_DECODERS = {"vp8": "libvpx", "vp9": "libvpx-vp9"}
 """Decoders that read the alpha channel, by the name of FFmpeg's native decoder that ignores it."""
 _SIDE_DATA_NAMES = {
@@ -365,7 +367,7 @@ def open_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
     """
     options = {"protocol_whitelist": "file", "format_whitelist": _ALLOWED_DEMUXERS}
     with _translate_errors(path):  # without "file:", a colon in the name would start a protocol
-        container = av.open(f"file:{path}", options=options, metadata_errors="replace")
+        container = av.open(f"file:{path}", options=options, **_TAG_DECODING)
     with container:
         stream = container.streams.best("video")
         if not isinstance(stream, VideoStream) or not stream.codec_context:

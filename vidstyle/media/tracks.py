@@ -157,7 +157,7 @@ def _is_kept(stream: Any, container: str) -> bool:
     if stream.codec_context is None:  # no decoder, as for the spatial audio of phones
         return False
     if stream.type == "audio":  # a broadcast can announce streams that it never sends
-        return bool(stream.sample_rate and stream.channels)
+        return bool(stream.codec_context.sample_rate and stream.codec_context.channels)
     return stream.type == "subtitle" and stream.codec_context.name in _playable_codecs(container)
 
 
@@ -207,11 +207,12 @@ def _copy_metadata(
 ) -> None:
     """Copies the chapters, and the tags of the container and of the video stream."""
     chapters = _chapters(source, info)
-    if chapters and output.format.name in ("mp4", "mov"):
+    is_mp4 = output.format.name in ("mp4", "mov")
+    if chapters and is_mp4:
         chapters = _close_gaps(chapters, round(1000 * info.duration))
     output.set_chapters(chapters)
     output.metadata.update(_tags(source.metadata))
-    if not {name.lower() for name in output.metadata} <= _STANDARD_MP4_TAGS:
+    if is_mp4 and not {name.lower() for name in output.metadata} <= _STANDARD_MP4_TAGS:
         # Stores any tag, such as the camera model, but in a form that fewer players show.
         options = output.container_options
         options["movflags"] = options.get("movflags", "") + "+use_metadata_tags"
@@ -360,7 +361,8 @@ def _audio_packets(
         for packet in _demux_audio(source, streams, info):
             _clip_end(packet, info.duration)
             track = tracks[packet.stream.index]
-            if not track.codec_context.is_encoder:
+            codec = track.codec_context
+            if not codec.is_encoder:
                 packet.stream = track
                 yield packet
                 continue
@@ -373,12 +375,12 @@ def _audio_packets(
                 # A broadcast can switch between stereo and 5.1, but a resampler has one input.
                 key = track.index, frame.format.name, frame.layout.name, frame.sample_rate
                 if key not in resamplers:
-                    resamplers[key] = av.AudioResampler(track.format, track.layout, track.rate)
+                    resamplers[key] = av.AudioResampler(codec.format, codec.layout, codec.rate)
                 resampled: Any
                 for resampled in resamplers[key].resample(frame):
                     # The encoder would take the first frame's time base for all frames.
-                    resampled.pts = round(resampled.time * track.rate)
-                    resampled.time_base = Fraction(1, track.rate)
+                    resampled.pts = round(resampled.time * codec.rate)
+                    resampled.time_base = Fraction(1, codec.rate)
                     yield from track.encode(resampled)
         for stream in streams:
             if tracks[stream.index].codec_context.is_encoder:

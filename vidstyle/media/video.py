@@ -128,7 +128,7 @@ def encode_video_chunk(
     frame_count = 0
     with _open_container(file, output) as container:
         stream = _add_encoder(container, output, encode, info)
-        for video_frame in _to_video_frames(frames, stream, info):
+        for video_frame in _to_video_frames(frames, stream.codec_context, info):
             container.mux(stream.encode(video_frame))
             frame_count += 1
         container.mux(stream.encode(None))
@@ -147,6 +147,7 @@ def _open_container(file: Path, output: Path) -> OutputContainer:
     options = {"fflags": "+bitexact"}  # otherwise, Matroska files contain random identifiers
     if name in ("mp4", "mov"):
         options["movflags"] = "+faststart"
+        options["movie_timescale"] = "1000"  # PyAV 19 would round chapters to the video's clock
     return av.open(f"file:{file}", "w", format=name, container_options=options)
 
 
@@ -172,8 +173,6 @@ def _add_encoder(
     if encoder.type != "video":
         raise ValueError(f"{codec} is not a video codec")
     options = dict(_ENCODER_OPTIONS.get(codec, {}))
-    if encode.crf is not None:
-        options["crf"] = f"{encode.crf:g}"
     if encode.codec_profile is not None:
         options["profile"] = encode.codec_profile
     listed = [pixel_format.name for pixel_format in encoder.video_formats or ()]
@@ -181,6 +180,11 @@ def _add_encoder(
     pix_fmts = _PIX_FMTS.get(options.get("profile", "")) or _PIX_FMTS.get(codec) or (fallback,)
     stream: Any = container.add_stream(codec, rate=info.rate, options=options)
     context = stream.codec_context
+    if encode.crf is not None:
+        if any(option.name == "crf" for option in context.supported_options.private):
+            context.options["crf"] = f"{encode.crf:g}"
+        else:
+            logger.warning("%s: %s ignores --crf", output, codec)
     context.width = info.width
     context.height = info.height
     if codec.startswith("libx26"):  # few players support odd dimensions
@@ -188,7 +192,7 @@ def _add_encoder(
         context.height -= info.height % 2
     context.pix_fmt = encode.pix_fmt or pix_fmts[-1 if info.has_alpha else 0]
     context.time_base = stream.time_base = _clock(info)
-    is_rgb = stream.format.is_rgb
+    is_rgb = context.format.is_rgb
     context.colorspace = 0 if is_rgb else BT709
     context.color_range = 2 if is_rgb else 1
     context.color_primaries = context.color_trc = BT709
@@ -204,9 +208,7 @@ def _add_encoder(
     # main thread, stylization would then starve all other processes.
     with ThreadPoolExecutor(1) as executor:
         executor.submit(context.open).result()
-    if "crf" in context.options:  # opening leaves only the options that the encoder ignores
-        logger.warning("%s: %s ignores --crf", output, codec)
-    if info.has_alpha and not has_alpha(stream.format):
+    if info.has_alpha and not has_alpha(context.format):
         logger.warning(
             "%s: this format has no alpha channel, so the background will be white;"
             " use .webm or .mov to keep transparency",
@@ -216,17 +218,17 @@ def _add_encoder(
 
 
 def _to_video_frames(
-    frames: Iterable[Frame], stream: VideoStream, info: MediaInfo
+    frames: Iterable[Frame], context: Any, info: MediaInfo
 ) -> Iterator[av.VideoFrame]:
-    """Converts frames to the size and pixel format of a stream, with timestamps from 0."""
+    """Converts frames to the size and pixel format of an encoder's context, timed from 0."""
     clock = _clock(info)
     start = None
     for frame in frames:
         start = frame.time if start is None else start
         image = stack_alpha(frame)
-        if not has_alpha(stream.format):
+        if not has_alpha(context.format):
             image = flatten_alpha(image)
-        video_frame = from_rgb(image[: stream.height, : stream.width], stream.format.name)
+        video_frame = from_rgb(image[: context.height, : context.width], context.format.name)
         video_frame.time_base = clock
         video_frame.pts = round((frame.time - start) / clock)
         video_frame.duration = round(1 / info.rate / clock)  # matters for the chunk's last frame
