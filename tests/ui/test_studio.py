@@ -384,6 +384,30 @@ def test_people_are_tracked_once_for_all_styles(studio, searches, tmp_path):
     assert searches
 
 
+def write_entering_person(directory):
+    """Writes a clip of nine frames, of which a person is in the last four."""
+    return write_video(directory / "people.mkv", [draw()] * 5 + [draw("ann")] * 4)
+
+
+def find_spared_person(video):
+    """Returns for each frame whether the person is in it with her own colour."""
+    colors = [frame[26:30, 10:14].mean(axis=(0, 1)) for frame in read_frames(video)]
+    return [np.abs(color - (255, 0, 0)).max() < 25 for color in colors]
+
+
+@pytest.mark.parametrize(("first", "last"), [(0, 6), (1, 8), (3, 6), (6, 6)])
+def test_people_are_selected_in_any_range(first, last, studio, searches, tmp_path):
+    studio.open(str(write_entering_person(tmp_path / "upload")))
+    assert run_job(studio, select_people=True, first_frame=first, last_frame=last) == ""
+    assert find_spared_person(studio.result) == [n >= 5 for n in range(first, last + 1)]
+
+
+def test_clicked_object_is_selected_in_a_later_range(selecting):
+    assert run_job(selecting, mask_mode="exclude", first_frame=1) == ""
+    on_disc, elsewhere = mean_differences(SCENE.frame(1), read_frames(selecting.result)[0], 1)
+    assert elsewhere > 3 * on_disc
+
+
 def test_clip_without_people_is_named_in_the_words_of_the_page(studio, searches):
     studio.update(select_people=True)
     wait_for_preview(studio)
@@ -688,6 +712,17 @@ def test_job_started_in_chromium_continues_after_tab_is_closed(tmp_path, monkeyp
             assert np.abs(stylized[int(name[6:12])] - image.astype(int)).mean() < 5
             with pytest.raises(sync_api.TimeoutError):  # an idle tab hardly polls
                 tab.wait_for_event("request", lambda sent: "/join" in sent.url, timeout=1000)
+
+            replace_models(monkeypatch)
+            tab.set_input_files("#open input", write_entering_person(tmp_path))
+            tab.wait_for_function(f"{command}.includes('people.mkv')")
+            tab.fill("#first-frame [type=number]", "3")
+            tab.wait_for_function(f"{command}.includes('--start 3f')")
+            tab.check("#select-people input")
+            tab.wait_for_function(f"{command}.includes('--select person')")
+            tab.click("#start")
+            tab.wait_for_selector("#result video")
+            assert find_spared_person(studio.result) == [False] * 2 + [True] * 4
             browser.close()
         network_urls = [url for url in requested_urls if url.startswith(("http", "ws"))]
         assert network_urls

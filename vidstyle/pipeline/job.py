@@ -63,6 +63,9 @@ class Job:
     output: Path
     """The file, directory of frames or numbered sequence to write."""
     settings: Settings
+    mask_cache: Path | None = None
+    """A directory that holds the tracked masks in place of the workspace. Jobs with the same input,
+    range and selection can share the directory, and then track only once."""
 
     @classmethod
     def create(

@@ -48,7 +48,7 @@ MAX_MASK_SIDE_PX = 1920
 
 def tracked_masks_path(job: Job) -> Path:
     """Returns the directory of a job's tracked masks, with one numbered subdirectory per mask."""
-    return job.workspace_directory / MASKS_DIRECTORY
+    return job.mask_cache or job.workspace_directory / MASKS_DIRECTORY
 
 
 def track_masks(job: Job, progress: Progress) -> None:

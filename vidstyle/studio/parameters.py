@@ -79,19 +79,11 @@ class Parameters:
         return "+".join(Path(path).stem for path in self.styles) or "keyframes"
 
     @property
-    def people_job(self) -> Job:
-        """The job whose workspace keeps the masks of the people in the chosen range."""
-        job = self.job
-        output = job.source.with_name(f"people-{self.frames.start}-{self.frames.stop}")
-        # With `invert`, a clip without people is no error.
-        return Job(job.source, (), output, job.settings.override({"mask": {"invert": True}}))
-
-    @property
     def has_untracked_people(self) -> bool:
         """Whether all people are selected, and have not been tracked through the chosen range."""
         if not self.select_people:
             return False
-        masks = MaskDirectory(tracked_masks_path(self.people_job) / "0")
+        masks = MaskDirectory(tracked_masks_path(self.job) / "0")
         return not masks.file(len(self.frames) - 1).exists()
 
     @cached_property
@@ -114,7 +106,7 @@ class Parameters:
         info = self.source.info
         extension = "png" if info.kind == "image" else "mp4"
         span = {"start": f"{self.frames.start}f", "end": f"{self.frames.stop}f"}
-        return self._create_job(
+        job = self._create_job(
             shorten_name(f"{info.path.stem}.{self.style_name}") + f".{extension}",
             self.selection.directory,
             strength=self.strength,
@@ -122,6 +114,8 @@ class Parameters:
             size=self.size or None,
             **span if len(self.frames) < info.frames else {},
         )
+        people = job.source.with_name(f"people-{self.frames.start}-{self.frames.stop}")
+        return replace(job, mask_cache=people)
 
     def _create_job(self, output: str, mask_path: Path, **keywords: Any) -> Job:
         """Creates a job from the preset and the controls.

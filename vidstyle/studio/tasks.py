@@ -122,7 +122,9 @@ class VideoJob(Task):
     def run(self) -> None:
         """Runs the job, resuming an earlier run that had the same inputs and frame settings."""
         self.track()
-        job = self._track_people() if self.parameters.select_people else self.parameters.job
+        job = self.parameters.job
+        if self.parameters.select_people:
+            self._track_people(job)
         digest = hashlib.sha256(repr(job.fingerprint).encode()).hexdigest()
         path = job.source.parent / digest[:12] / job.output
         self._inputs = JobInputs(job, None, PREVIEW_SIDE_PX)
@@ -131,15 +133,15 @@ class VideoJob(Task):
         # Each result needs its own URL, or the browser would keep showing the previous result.
         self.output = output.replace(make_directory(self.parameters.source) / job.output)
 
-    def _track_people(self) -> Job:
-        """Tracks the people once per input and range, and returns the job with their mask files.
+    def _track_people(self, job: Job) -> None:
+        """Tracks the people into the job's mask cache, and warns if there are none.
 
         Raises:
             UsageError: only the people are to be stylized, and there are none.
         """
-        job, tracking = self.parameters.job, self.parameters.people_job
-        track_masks(tracking, self)
-        directory = tracked_masks_path(tracking) / "0"
+        # With an inverted mask, a clip without people is no error in the words of the command.
+        track_masks(replace(job, settings=job.settings.override({"mask": {"invert": True}})), self)
+        directory = tracked_masks_path(job) / "0"
         if not any(mask.any() for mask in read_masks(directory)):
             if not job.settings.mask.invert:
                 raise UsageError(
@@ -147,8 +149,6 @@ class VideoJob(Task):
                     "Untick “Select all people”."
                 )
             self.warning = f"No person found in these frames. {self.describe_empty_selection()}"
-        mask = {"select": [], "paths": [str(directory)]}
-        return replace(job, settings=job.settings.override({"mask": mask}))
 
     def frame(self, index: int, image: ImageArray | None) -> None:
         """Reports a saved frame, and shows the frame on the page, composited at preview size."""
