@@ -2,6 +2,7 @@
 
 import shutil
 import subprocess
+from contextlib import nullcontext
 from fractions import Fraction
 
 import numpy as np
@@ -66,54 +67,60 @@ def write_bars(directory, numbers_by_name):
     return directory
 
 
-def find_unmasked_frames(source, masks, **run):
-    """Asserts that each mask is on its bar or empty, and returns the numbers of the empty masks."""
+def assert_paired(source, masks, **run):
+    """Asserts that the masks are accepted, and that each mask is on the bar of its frame."""
     job = create_job(source, mask={"paths": [str(masks)]}, run=run)
     job.check_inputs()
     inputs = JobInputs(job)
-    empty = []
     for frame in inputs.source.frames():
         mask = inputs.schedule.at(frame).masks[0, 0].numpy()
-        if mask.any():
-            np.testing.assert_array_equal(mask > 0.5, frame.rgb[..., 1] > 127)
-        else:
-            empty.append(inputs.source.numbers[frame.index])
-    return empty
+        np.testing.assert_array_equal(mask > 0.5, frame.rgb[..., 1] > 127)
+
+
+def expect_refusal(problem):
+    """Expects an error that names the problem and the remedy, or no error if `problem` is None."""
+    if problem is None:
+        return nullcontext()
+    return pytest.raises(UsageError, match=rf"^--mask: .* ({problem}).*; give one mask for each")
 
 
 @pytest.mark.parametrize(
-    ("run", "masked", "spare"),
+    ("run", "masked", "problem"),
     [
-        ({}, np.s_[:], 1),
-        ({"start": "7f"}, np.s_[:], 1),
-        ({"end": "30f"}, np.s_[:30], 0),
-        ({"end": "30f"}, np.s_[:31], 1),
-        ({"start": "7f", "end": "30f"}, np.s_[7:30], 0),
-        ({"start": "7f", "end": "30f", "fps": 12}, np.s_[7:30], 0),
-        ({"start": "7f", "end": "30f", "fps": 50}, np.s_[7:30], 0),
+        ({}, np.s_[:], "images"),
+        ({"start": "7f"}, np.s_[:], "images"),
+        ({"end": "30f"}, np.s_[:29], "has 29 images"),
+        ({"end": "30f"}, np.s_[:30], None),
+        ({"end": "30f"}, np.s_[:31], "has 31 images"),
+        ({"start": "7f", "end": "30f"}, np.s_[7:30], "has 23 images"),
+        ({"start": "7f", "end": "30f", "fps": 12}, np.s_[7:30], "has 23 images"),
+        ({"start": "7f", "end": "30f", "fps": 50}, np.s_[7:30], "has 23 images"),
+        ({"start": "7f", "end": "30f"}, np.s_[:30], None),
+        ({"start": "7f", "end": "30f", "fps": 12}, np.s_[:30], None),
+        ({"start": "7f", "end": "30f", "fps": 50}, np.s_[:30], None),
     ],
     ids=str,
 )
 @pytest.mark.parametrize("timing", TIMINGS)
-def test_directory_of_masks_is_paired_by_number(timing, run, masked, spare, tmp_path, caplog):
+def test_directory_of_masks_is_paired_by_number(timing, run, masked, problem, tmp_path, caplog):
     masks = write_bars(tmp_path / "masks", dict(enumerate([*TIMINGS[timing], COUNT][masked])))
-    assert not find_unmasked_frames(record(tmp_path, timing), masks, **run)
-    assert ["one mask too many" in message for message in caplog.messages] == [True] * spare
+    with expect_refusal(problem):
+        assert_paired(record(tmp_path, timing), masks, **run)
+    assert not caplog.messages
 
 
 @pytest.mark.parametrize("fps", [12, 50])
-def test_one_mask_per_stylized_frame_is_paired_in_order(fps, tmp_path, caplog):
-    """The names of vidstyle's own output frames are refused, since they fit the input's too."""
+def test_one_mask_per_stylized_frame_is_refused(fps, tmp_path):
     video, run = record(tmp_path, "variable rate"), {"start": "7f", "end": "30f", "fps": fps}
     source = create_job(video, run=run).open_source()
     stems = (name.removesuffix(".png") for name in source.names)
     named = write_bars(tmp_path / "named", dict(zip(stems, source.numbers, strict=True)))
-    with pytest.raises(UsageError, match="in two different ways"):
-        find_unmasked_frames(video, named, **run)
+    with expect_refusal("starts at frame_000007.png"):
+        assert_paired(video, named, **run)
     shown = {f"mask_{index}": number for index, number in enumerate(source.numbers, 1)}
     masks = write_bars(tmp_path / "masks", shown)
-    assert not find_unmasked_frames(video, masks, **run)
-    assert not caplog.messages
+    with expect_refusal("images"):
+        assert_paired(video, masks, **run)
 
 
 @pytest.mark.skipif(not shutil.which("ffmpeg"), reason="needs the ffmpeg command")
@@ -124,14 +131,14 @@ def test_frames_that_ffmpeg_extracts_are_paired_by_time(timing, run, tmp_path):
     (masks := tmp_path / "masks").mkdir()
     subprocess.run(["ffmpeg", "-v", "error", "-i", video, masks / "%04d.png"], check=True)
     assert len([*masks.iterdir()]) > len(TIMINGS[timing]) + 1
-    assert not find_unmasked_frames(video, masks, **run)
+    assert_paired(video, masks, **run)
 
 
 @pytest.mark.parametrize("run", SELECTIONS, ids=str)
 def test_masks_that_fill_the_duration_are_paired_by_time(run, tmp_path, caplog):
     shown = {slot: slot - (slot % 5 == 3) for slot in range(COUNT)}
     masks = write_bars(tmp_path / "masks", shown)
-    assert not find_unmasked_frames(record(tmp_path, "dropped frames"), masks, **run)
+    assert_paired(record(tmp_path, "dropped frames"), masks, **run)
     assert not caplog.messages
 
 
@@ -145,110 +152,117 @@ def test_masks_that_fill_the_duration_are_paired_by_time(run, tmp_path, caplog):
     ],
 )
 @pytest.mark.parametrize("run", [{}, {"end": "12f"}, {"start": "2f"}], ids=str)
-def test_frame_without_a_mask_selects_nothing(kind, name, absent, run, tmp_path, caplog):
+def test_frame_without_a_mask_is_refused(kind, name, absent, run, tmp_path):
     if kind == "frames":
         source = write_bars(tmp_path / "in", {f"{number:04}": number for number in range(20)})
     else:
         source = make_clip(tmp_path / "in.mkv", [*map(draw_bar, range(20))], **LOSSLESS)
     present = {name.format(number): number for number in range(20) if number not in absent}
-    selected = range(2 * ("start" in run), 12 if "end" in run else 20)
-    expected = [number for number in absent if number in selected]
-    assert find_unmasked_frames(source, write_bars(tmp_path / "masks", present), **run) == expected
-    assert ["has no mask for" in message for message in caplog.messages] == [True] * bool(expected)
+    is_covered = "end" in run and absent[0] == 12
+    with expect_refusal(None if is_covered else "gaps|images"):
+        assert_paired(source, write_bars(tmp_path / "masks", present), **run)
 
 
-@pytest.mark.parametrize("numbers", [range(1, 21), range(0, 40, 2)], ids=str)
-def test_masks_that_are_numbered_unlike_the_frames_are_paired_in_order(numbers, tmp_path, caplog):
+@pytest.mark.parametrize(
+    ("numbers", "problem"), [(range(1, 21), None), (range(7, 27), None), (range(0, 40, 2), "gaps")]
+)
+def test_masks_may_be_numbered_unlike_the_frames(numbers, problem, tmp_path, caplog):
     source = write_bars(tmp_path / "in", {f"{number:04}": number for number in range(20)})
     masks = write_bars(tmp_path / "masks", {f"{n:04}": index for index, n in enumerate(numbers)})
-    assert not find_unmasked_frames(source, masks)
+    with expect_refusal(problem):
+        assert_paired(source, masks)
     assert not caplog.messages
 
 
 @pytest.mark.parametrize("missing", [[5], [5, 6, 12]])
-def test_masks_with_the_gaps_of_their_frames_are_paired_in_order(missing, tmp_path):
+@pytest.mark.parametrize("offset", [0, 1000])
+def test_masks_with_the_gaps_of_their_frames_are_paired_in_order(missing, offset, tmp_path):
     numbers = [number for number in range(1, 21) if number not in missing]
     source = write_bars(tmp_path / "in", {f"{number:04}": number for number in numbers})
-    masks = write_bars(tmp_path / "masks", {f"mask_{number:04}": number for number in numbers})
-    assert not find_unmasked_frames(source, masks)
+    masks = write_bars(tmp_path / "masks", {f"mask_{n + offset:04}": n for n in numbers})
+    assert_paired(source, masks)
 
 
 @pytest.mark.parametrize(("name", "offset"), [("frame_{:06}", 0), ("{:04}", 1), ("mask_{}", -4)])
-def test_masks_of_a_range_of_a_video_are_paired_in_order(name, offset, tmp_path, caplog):
+def test_masks_of_a_later_range_are_refused(name, offset, tmp_path):
     source = make_clip(tmp_path / "in.mkv", [*map(draw_bar, range(20))], **LOSSLESS)
     masks = write_bars(tmp_path / "masks", {name.format(n + offset): n for n in range(5, 15)})
-    assert not find_unmasked_frames(source, masks, start="5f", end="15f")
-    assert not caplog.messages
+    with expect_refusal("starts at|has 10 images"):
+        assert_paired(source, masks, start="5f", end="15f")
 
 
 @pytest.mark.parametrize("run", [{}, {"start": "1f"}, {"end": "19f"}, {"fps": 12}], ids=str)
 def test_complete_set_that_ffmpeg_numbered_from_1_is_paired_in_order(run, tmp_path, caplog):
     source = make_clip(tmp_path / "in.mkv", [*map(draw_bar, range(20))], **LOSSLESS)
     masks = write_bars(tmp_path / "masks", {f"frame_{n + 1:06}": n for n in range(20)})
-    assert not find_unmasked_frames(source, masks, **run)
+    assert_paired(source, masks, **run)
     assert not caplog.messages
 
 
 @pytest.mark.parametrize(
     ("kind", "name", "numbers", "run", "problem"),
     [
-        ("frames", "{:04}", range(8), {"start": "5f", "end": "13f"}, "two different ways"),
-        ("frames", "{:04}", range(9), {"start": "5f", "end": "13f"}, "two different ways"),
-        ("video", "frame_{:06}", range(6, 16), {"start": "5f", "end": "15f"}, "two different ways"),
-        ("video", "frame_{:06}", range(3, 13), {"end": "10f"}, "from 0 or from 1"),
+        ("frames", "{:04}", range(8), {"start": "5f", "end": "13f"}, "8 images"),
+        ("frames", "{:04}", range(9), {"start": "5f", "end": "13f"}, "9 images"),
+        ("video", "frame_{:06}", range(6, 16), {"start": "5f", "end": "15f"}, "starts at"),
+        ("video", "frame_{:06}", range(3, 13), {"end": "10f"}, "starts at"),
         ("video", "mask_{}", [*range(6), *range(7, 11)], {"end": "10f", "fps": 12}, "gaps"),
-        ("video", "{:04}", range(3, 13), {"end": "10f"}, "gaps"),
-        ("frames", "mask_{}", range(5, 15), {"start": "8f", "end": "18f"}, "gaps"),
-        ("video", "mask_{}", range(20), {"end": "10f", "fps": 50}, "two different ways"),
-        ("video", "frame_{:06}", range(1, 16), {"end": "10f"}, "from 0 or from 1"),
-        ("video", "frame_{:06}", [4, 5, 9], {}, "from 0 or from 1"),
-        ("frames", "{:04}", range(1, 16), {"end": "10f"}, "from 0 or from 1"),
+        ("video", "{:04}", range(3, 13), {"end": "10f"}, "starts at"),
+        ("frames", "mask_{}", range(5, 15), {"start": "8f", "end": "18f"}, "starts at"),
+        ("video", "mask_{}", range(20), {"end": "10f", "fps": 50}, None),
+        ("video", "frame_{:06}", range(1, 16), {"end": "10f"}, "15 images"),
+        ("video", "frame_{:06}", [4, 5, 9], {}, "gaps"),
+        ("frames", "{:04}", range(1, 16), {"end": "10f"}, "15 images"),
         ("video", "{}", [*range(9), *range(11, 20)], {"start": "2f"}, "gaps"),
         ("frames", "mask_{}", [*range(9), *range(11, 20)], {}, "gaps"),
+        ("frames", "mask_{}", range(0, 20, 2), {"end": "10f"}, "gaps"),
+        ("frames", "mask_{}", range(10), {"start": "10f"}, "10 images"),
+        ("video", "{}", range(2, 12), {"end": "10f"}, "starts at 2.png"),
     ],
 )
-def test_ambiguous_masks_are_refused(kind, name, numbers, run, problem, tmp_path):
+def test_masks_are_paired_rightly_or_refused(kind, name, numbers, run, problem, tmp_path):
     if kind == "frames":
         source = write_bars(tmp_path / "in", {f"{number:04}": number for number in range(20)})
     else:
         source = make_clip(tmp_path / "in.mkv", [*map(draw_bar, range(20))], **LOSSLESS)
     masks = write_bars(tmp_path / "masks", {name.format(number): number for number in numbers})
-    with pytest.raises(UsageError, match=rf"{problem}.*; give .*20 masks named mask_1\.png"):
-        find_unmasked_frames(source, masks, **run)
+    with expect_refusal(problem):
+        assert_paired(source, masks, **run)
 
 
 @pytest.mark.parametrize("start", [0, 8])
-def test_masks_of_a_range_may_have_the_file_numbers_of_their_frames(start, tmp_path):
+def test_masks_of_the_first_frames_may_have_the_file_numbers_of_their_frames(start, tmp_path):
     source = write_bars(tmp_path / "in", {f"shot.{1001 + n}": n for n in range(20)})
     masks = write_bars(tmp_path / "masks", {f"matte.{1001 + n}": n for n in range(start, 16)})
-    assert not find_unmasked_frames(source, masks, start=f"{start}f", end="16f")
+    with expect_refusal("starts at matte.1009.png" if start else None):
+        assert_paired(source, masks, start=f"{start}f", end="16f")
 
 
 def test_two_masks_per_frame_are_refused(tmp_path):
     source = write_bars(tmp_path / "in", {number: number for number in range(4)})
     masks = write_bars(tmp_path / "masks", {f"{n}_{part}": n for n in range(4) for part in "ab"})
-    with pytest.raises(UsageError, match=r"the 8 images .* do not fit the frames; give 4 masks"):
-        find_unmasked_frames(source, masks)
+    with expect_refusal("has 8 images"):
+        assert_paired(source, masks)
 
 
 @pytest.mark.parametrize("name", ["mask", "0", "2"])
 def test_single_mask_in_a_directory_applies_to_every_frame(name, tmp_path):
     source = write_bars(tmp_path / "in", dict.fromkeys(range(3), 5))
-    assert not find_unmasked_frames(source, write_bars(tmp_path / "masks", {name: 5}))
+    assert_paired(source, write_bars(tmp_path / "masks", {name: 5}))
 
 
 @pytest.mark.parametrize("count", [2, 24, 47, 50, 59, 62])
 def test_masks_that_fit_no_rule_are_refused(count, tmp_path):
     masks = write_bars(tmp_path / "masks", {number: number for number in range(count)})
-    with pytest.raises(UsageError, match=r"give 48 masks .* start with frame_000000\.png"):
-        find_unmasked_frames(record(tmp_path, "dropped frames"), masks)
+    with pytest.raises(UsageError, match=rf"has {count} images; give .* whole input \(48\)"):
+        assert_paired(record(tmp_path, "dropped frames"), masks)
 
 
 def test_renaming_a_mask_for_another_frame_changes_the_fingerprint(tmp_path):
     source = write_bars(tmp_path / "in", {number: number for number in range(4)})
     masks = write_bars(tmp_path / "masks", {0: 0, 1: 1})
     before = create_job(source, mask={"paths": [str(masks)]}).fingerprint
-    (masks / "1.png").rename(masks / "2.png")
+    (masks / "0.png").rename(masks / "2.png")
     assert create_job(source, mask={"paths": [str(masks)]}).fingerprint != before
 
 
@@ -285,5 +299,5 @@ def test_flow_files_of_the_whole_input_are_refused_for_other_frames(run, tmp_pat
 def test_masks_that_share_only_the_first_file_number_with_their_frames_are_refused(tmp_path):
     source = write_bars(tmp_path / "in", {f"shot.{1001 + 2 * n}": n for n in range(20)})
     masks = write_bars(tmp_path / "masks", {f"matte.{1001 + n}": n for n in range(10)})
-    with pytest.raises(UsageError, match="gaps"):
-        find_unmasked_frames(source, masks, end="10f")
+    with expect_refusal("is not numbered like the first frames"):
+        assert_paired(source, masks, end="10f")

@@ -102,7 +102,7 @@ def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
 class MaskSequence:
     """Reads masks from an image, a video or an image sequence, synchronised with the input.
 
-    `pair_masks` pairs the masks with the frames. A frame without a mask selects nothing.
+    `pair_masks` pairs the masks with the frames. A short mask video repeats its last mask.
 
     Args:
         path: the mask input. White pixels are selected, or opaque pixels if there is transparency.
@@ -111,7 +111,7 @@ class MaskSequence:
 
     def __init__(self, path: Path, source: Source) -> None:
         self._source = open_source(path)
-        self._mask_indices = pair_masks(self._source, source).masks
+        self._mask_indices = pair_masks(self._source, source)
         self._has_labels = _is_label_map(path)
         self._size = source.info.size
         self._frames = self._source.frames()
@@ -120,9 +120,7 @@ class MaskSequence:
 
     def at(self, frame: Frame) -> Mask:
         """Returns the mask for a frame of the input, (H, W) in [0, 1], at the frame's size."""
-        mask_index = self._mask_indices[frame.index]
-        if mask_index is None:
-            return np.zeros(self._size, np.float32)
+        mask_index = min(self._mask_indices[frame.index], self._source.info.frames - 1)
         if mask_index == self._cached_index:
             return self._cached_mask
         if not 0 < mask_index - self._cached_index <= _MAX_SKIPPED_MASKS:

@@ -1,121 +1,51 @@
-"""Pairs mask videos and mask directories with the frames of an input.
-
-The table under "Multiple styles" in docs/recipes.md lists the rules. No rule overrules another:
-masks that fit two rules with different results are refused.
-"""
+"""Pairs mask videos and mask directories with the frames of an input."""
 
 from __future__ import annotations
 
 from bisect import bisect_right
-from itertools import pairwise
-from typing import NamedTuple
 
 from vidstyle.errors import UsageError
-from vidstyle.media.sequences import find_named_frames, format_frames, parse_numbers
+from vidstyle.media.sequences import measure_steps, parse_numbers
 from vidstyle.media.source import Source
 
 
-class Pairing(NamedTuple):
-    """The masks that belong to the selected frames of an input."""
+def pair_masks(masks: Source, source: Source) -> list[int]:
+    """Returns the number of the mask, from 0, for each selected frame of `source`.
 
-    masks: list[int | None]
-    """The number of each selected frame's mask, from 0, or None if the frame has no mask."""
-    doubt: str = ""
-    """Warning about a pairing that the user may not have intended, or an empty string."""
-
-
-def pair_masks(masks: Source, source: Source) -> Pairing:
-    """Returns the mask of each selected frame of `source`.
+    The k-th mask of a directory belongs to the k-th frame of the whole input. File names only set
+    the order. A number beyond the last mask stands for the last mask, which the caller repeats.
 
     Args:
         masks: a whole mask input: an image, a video or an image sequence.
 
     Raises:
-        UsageError: an image sequence fits the frames in no way, or in two different ways.
+        UsageError: an image sequence has the wrong length, or its file numbers skip frames.
     """
-    if masks.info.kind != "frames" or masks.info.frames == 1:
-        return _pair_video(masks, source)
-    frames = find_named_frames(masks.names, source.input_names)
-    numbers = parse_numbers(masks.names)
-    has_gaps = _has_gaps(numbers, source)
-    by_name = _pair_by_name(frames, source)
-    by_count = [] if has_gaps else _pair_by_count(masks.info.frames, source)
-    # FFmpeg numbers frames from 1, so its file for frame 0 can have the name of frame 1.
-    is_video = source.info.kind == "video"
-    may_count_from_1 = frames[0] != 0 if is_video else numbers[:1] == frames[:1] == [1]
-    pairings = by_name + by_count
-    if not pairings:
-        problem = "have gaps in their numbers" if has_gaps else "do not fit the frames"
-    elif any(pairing.masks != pairings[0].masks for pairing in pairings):
-        problem = "fit the frames in two different ways"
-    elif may_count_from_1 and not by_count:
-        problem = "may be numbered from 0 or from 1"
-    else:
-        return pairings[0]
-    counts = " or ".join(map(str, sorted({len(source.numbers), len(source.input_names)})))
-    raise UsageError(
-        f"--mask: the {masks.info.frames} images in {masks.info.path} {problem}; "
-        f"give {counts} masks named mask_1.png, mask_2.png and so on, "
-        f"or name each like its frame and start with {source.input_names[0]}, or give a mask video"
-    )
-
-
-def _has_gaps(numbers: list[int], source: Source) -> bool:
-    """Returns whether the numbers in the masks' names skip frames, so that a count misleads."""
-    steps = {following - number for number, following in pairwise(numbers)}
-    if len(steps) > 1 and numbers != parse_numbers(source.input_names):
-        return True
-    if not 0 < len(numbers) < len(source.input_names):
-        return False
-    # The masks of a range have their frames' numbers, or else count on from the range or anew.
-    own, start = parse_numbers(source.names), source.numbers[0]
-    has_own_numbers = own and numbers[: len(own)] == own
-    return not has_own_numbers and numbers[0] not in (0, 1, start, start + 1)
-
-
-def _pair_video(masks: Source, source: Source) -> Pairing:
-    """Pairs a mask video by number if both inputs are equally long, and otherwise by time."""
-    count = masks.info.frames
-    numbers = source.numbers
-    if count != len(source.input_names):
+    count, frame_count = masks.info.frames, len(source.input_names)
+    times = [time - source.input_times[0] for time in source.input_times]
+    if count == 1:
+        return [0] * source.info.frames
+    if masks.info.kind == "video":
+        if count == frame_count:
+            return source.numbers
         # A quarter of a frame tolerates the jitter of timestamps.
-        jitter = 1 / (4 * max(source.input_rate, masks.input_rate))
-        offset = masks.input_times[0] - source.input_times[0] + jitter
-        times = (source.input_times[number] + offset for number in numbers)
-        numbers = [bisect_right(masks.input_times, time) - 1 for time in times]
-    uncovered = sum(number >= count for number in numbers)
-    doubt = f"ends {uncovered} frames before the input; repeating the last mask"
-    is_short = count > 1 and uncovered > 1
-    return Pairing([min(number, count - 1) for number in numbers], doubt if is_short else "")
+        offset = masks.input_times[0] + 1 / (4 * max(source.input_rate, masks.input_rate))
+        return [bisect_right(masks.input_times, times[n] + offset) - 1 for n in source.numbers]
 
-
-def _pair_by_name(frames: list[int | None], source: Source) -> list[Pairing]:
-    """Returns the pairing by name, if every mask has its own frame or every frame its own mask.
-
-    Args:
-        frames: the number of the frame after which each mask is named, or None for another name.
-    """
-    positions = {frame: position for position, frame in enumerate(frames) if frame is not None}
-    is_unique = len(positions) == len(frames) - frames.count(None)
-    if not is_unique or len(positions) not in (len(frames), len(source.input_names)):
-        return []
-    missing = set(source.numbers).difference(positions)
-    doubt = f"has no mask for {format_frames(missing)}, where nothing is selected"
-    return [Pairing([*map(positions.get, source.numbers)], doubt if missing else "")]
-
-
-def _pair_by_count(count: int, source: Source) -> list[Pairing]:
-    """Returns every pairing in order that uses up `count` masks, or else all masks but the last."""
-    times, numbers, input_range = source.input_times, source.numbers, source.input_range
-    of_range = {  # a range that keeps its count under `--fps` has the masks of its input frames
-        len(numbers): [*range(len(numbers))],
-        len(input_range): [number - input_range.start for number in numbers],
-    }
-    layouts = [(len(source.input_names), numbers), *of_range.items()]
-    # FFmpeg extracts a video at a constant rate, and repeats frames to fill the gaps.
-    slots = [round((time - times[0]) * source.input_rate) for time in times]
-    if slots[-1] not in dict(layouts):
-        layouts.append((slots[-1], [min(slots[number], slots[-1] - 1) for number in numbers]))
-    has_spare = count not in dict(layouts)
-    doubt = "has one mask too many; leaving out the last" if has_spare else ""
-    return [Pairing([*masks], doubt) for length, masks in layouts if length == count - has_spare]
+    numbers, frame_numbers = parse_numbers(masks.names), parse_numbers(source.input_names)
+    steps = measure_steps(numbers)
+    if set(steps) - {1} and steps != measure_steps(frame_numbers[:count]):
+        problem = "has gaps in its numbers"
+    elif count < frame_count and numbers[:1] > [1] and numbers != frame_numbers[:count]:
+        problem = f"starts at {masks.names[0]}, and is not numbered like the first frames"
+    elif count in (frame_count, source.input_stop):
+        return source.numbers
+    elif count == round(times[-1] * source.input_rate):
+        # FFmpeg extracts a video at a constant rate, and repeats frames to fill the gaps.
+        return [round(times[number] * source.input_rate) for number in source.numbers]
+    else:
+        problem = f"has {count} images"
+    raise UsageError(
+        f"--mask: {masks.info.path} {problem}; give one mask for each frame of the whole input "
+        f"({frame_count}), black where nothing is selected"
+    )

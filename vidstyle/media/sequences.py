@@ -7,7 +7,7 @@ import os
 import re
 import sys
 from collections.abc import Iterable
-from itertools import accumulate, groupby, pairwise
+from itertools import groupby, pairwise
 from pathlib import Path
 from unicodedata import normalize
 
@@ -108,18 +108,9 @@ def parse_numbers(names: Iterable[str]) -> list[int]:
     return [int(match[2]) for match in matches if match]
 
 
-def find_named_frames(names: Iterable[str], frame_names: Iterable[str]) -> list[int | None]:
-    """Returns, for each file name, the number of the frame after which it is named, or None.
-
-    A file is named after a frame if the frame's name, without the suffix, starts the file's name.
-    """
-    numbers = {Path(name).stem: number for number, name in enumerate(frame_names)}
-    found = []
-    for name in names:
-        prefixes = accumulate(re.findall(r"\d+|.", Path(name).stem))  # so that 12 is not frame 1
-        matches = [numbers[prefix] for prefix in prefixes if prefix in numbers]
-        found.append(matches[-1] if matches else None)
-    return found
+def measure_steps(numbers: Iterable[int]) -> list[int]:
+    """Returns the difference from each file number to the next. A step above 1 is a gap."""
+    return [following - number for number, following in pairwise(numbers)]
 
 
 def format_frames(numbers: Iterable[int]) -> str:
@@ -134,8 +125,7 @@ def format_frames(numbers: Iterable[int]) -> str:
 
 def warn_about_gaps(files: list[Path]) -> None:
     """Logs a warning if the numbers in the names of consecutive frame files have uneven steps."""
-    numbers = parse_numbers(file.name for file in files)
-    steps = [following - number for number, following in pairwise(numbers)]
+    steps = measure_steps(parse_numbers(file.name for file in files))
     if len(set(steps)) > 1:
         logger.warning(
             "frames are missing after %s, so the later ones come early; add them",

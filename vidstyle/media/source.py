@@ -103,9 +103,8 @@ class Source:
     """Start of each frame of the whole input, followed by the end of the last frame, in seconds."""
     input_rate: Fraction
     """Nominal frames per second of the input, before `run.fps` drops or repeats frames."""
-    input_range: range
-    """Numbers of the input's frames in the selected range, before `run.fps` drops or repeats
-    frames."""
+    input_stop: int
+    """Number of frames that the whole input has before the end of the selected range."""
 
     def __init__(self, path: Path, kind: MediaKind, run: RunSettings) -> None:
         self._reader = reader = _open_reader(path, kind, run)
@@ -117,7 +116,7 @@ class Source:
                 f"{path}: no frame between --start and --end (the input has {length}); "
                 "choose another range"
             )
-        self.input_range = range(timeline[0].number, timeline[-1].number + 1)
+        self.input_stop = timeline[-1].number + 1
         if run.fps:
             timeline = resample_timeline(timeline, exact_rate(run.fps))
         self.times = [entry.start for entry in timeline]

@@ -173,9 +173,14 @@ class Job:
         check_keyframes(self.settings.style.keyframes, source)
         for mask in map(Path, self.settings.mask.paths):
             check_mask(mask, source.info.size, self.settings.mask.invert)
-            doubt = pair_masks(open_source(mask), source).doubt
-            if doubt and not self.settings.mask.track:  # tracking reads one mask per shot
-                logger.warning("--mask: %s %s", mask, doubt)
+            masks = open_source(mask)
+            uncovered = sum(number >= masks.info.frames for number in pair_masks(masks, source))
+            if uncovered > 1 and not self.settings.mask.track:  # tracking reads one mask per shot
+                logger.warning(
+                    "--mask: %s ends %d frames before the input; repeating the last mask",
+                    mask,
+                    uncovered,
+                )
         flow_count = 1 + sum(file.name.startswith("backward") for file in self.settings.flow.files)
         count = source.info.frames
         if flow_count not in (1, count) and source.numbers != [*range(count)]:
@@ -230,9 +235,6 @@ class Job:
         settings = self.settings
         values = settings.frame_values()
         values["--mask"] = _hash_files(settings.mask.paths)
-        for path in filter(existing_frames, map(Path, settings.mask.paths)):
-            pairing = pair_masks(open_source(path), self.open_source())
-            values["--mask"] += f" {crc32(str(pairing.masks).encode()):x}"
         if settings.optimize.init_image:
             values["--init"] = _hash_files([settings.optimize.init_image])
         if settings.style.schedule:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import logging
+import re
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
+from itertools import accumulate
 from pathlib import Path
 from typing import NamedTuple
 
@@ -17,7 +19,6 @@ from vidstyle.media.encode import check_no_overlap, check_parent_writable
 from vidstyle.media.images import check_aspect_ratio, overlay_keyframe, read_image, write_image
 from vidstyle.media.sequences import (
     check_sequence_output,
-    find_named_frames,
     frame_files,
     warn_about_stale_frames,
 )
@@ -132,11 +133,13 @@ def find_keyframe_files(paths: Iterable[str], source: Source) -> Iterator[tuple[
         files += frame_files(path).values()
     if not files:
         return
-    numbers = find_named_frames((file.name for file in files), source.input_names)
-    for number, file in zip(numbers, files, strict=True):
-        if number is None:
+    numbers = {Path(name).stem: number for number, name in enumerate(source.input_names)}
+    for file in files:
+        prefixes = accumulate(re.findall(r"\d+|.", file.stem))  # so that 12 is not frame 1
+        matches = [numbers[prefix] for prefix in prefixes if prefix in numbers]
+        if not matches:
             raise UsageError(
                 f"{file.name}: {source.info.path.name} has no frame with this name; "
                 f"keep the name of the frame, such as {source.names[0]}"
             )
-        yield number, file
+        yield matches[-1], file
