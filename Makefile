@@ -4,6 +4,8 @@ PYTHON ?= python3
 VENV := .venv
 INSTALL := $(VENV)/bin/python -m pip install --quiet --no-compile --constraint constraints.txt --editable
 NEWEST := .venv-newest
+UPGRADE := $(NEWEST)/bin/pip install --quiet --no-compile --upgrade --upgrade-strategy eager \
+	--constraint $(NEWEST)/kept.txt --editable
 PYTEST := bin/python -m pytest -n 2 --dist loadfile --no-loadscope-reorder --max-worker-restart 0
 
 # Many containers set this, which makes every process spend seconds recompiling torch.
@@ -25,8 +27,8 @@ test-all: $(VENV)/.installed-dev
 test-newest:
 	$(PYTHON) -m venv --clear --system-site-packages $(NEWEST)
 	$(NEWEST)/bin/pip list --format freeze | sed -nE '/^torch(vision)?==/p' > $(NEWEST)/kept.txt
-	$(NEWEST)/bin/pip install --quiet --no-compile --upgrade --upgrade-strategy eager \
-		--constraint $(NEWEST)/kept.txt --editable '.[dev,docs,heic,raft]'
+	$(UPGRADE) '.[docs,heic,raft,studio,test]'
+	$(UPGRADE) '.[cluster]' || echo "Going on without Ray, which is often late for a new Python."
 	$(NEWEST)/bin/vidstyle --version
 	$(NEWEST)/$(PYTEST) -m "not slow"
 
