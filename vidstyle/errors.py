@@ -25,7 +25,9 @@ _GPU_OUT_OF_MEMORY = re.compile(
     r"(CUDA|HIP|XPU|MPS).* out of memory|_STATUS_ALLOC_FAILED|Invalid buffer size"
 )
 """Matches the error messages of a failed allocation on a GPU."""
-_CPU_OUT_OF_MEMORY = re.compile(r"DefaultCPUAllocator|bad.alloc|Insufficient memory")
+_CPU_OUT_OF_MEMORY = re.compile(
+    r"DefaultCPUAllocator|bad.alloc|Insufficient memory|Cannot allocate memory|failed to map"
+)
 """Matches the error messages of a failed allocation in main memory."""
 
 
@@ -77,6 +79,11 @@ class BatchError(VidstyleError):
         self.failures = failures or {}
 
 
+def is_out_of_memory(error: Exception) -> bool:
+    """Returns whether an exception of any library reports a failed allocation in main memory."""
+    return isinstance(error, MemoryError) or bool(_CPU_OUT_OF_MEMORY.search(str(error)))
+
+
 @contextmanager
 def translate_memory_errors() -> Iterator[None]:
     """Raises `OutOfMemoryError` for a failed allocation in torch, NumPy, OpenCV or Python.
@@ -90,7 +97,7 @@ def translate_memory_errors() -> Iterator[None]:
     except Exception as error:
         if type(error).__name__ == "OutOfMemoryError" or _GPU_OUT_OF_MEMORY.search(str(error)):
             problem = "out of GPU memory; set --device to cpu to continue"
-        elif isinstance(error, MemoryError) or _CPU_OUT_OF_MEMORY.search(str(error)):
+        elif is_out_of_memory(error):
             problem = "out of memory; close other programs and run again to continue"
         else:
             raise

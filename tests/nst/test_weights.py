@@ -8,6 +8,7 @@ import socket
 import time
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -26,7 +27,7 @@ from tests.pipeline.helpers import (
 )
 from vidstyle import Stylizer, cli
 from vidstyle.config.settings import Settings
-from vidstyle.errors import UsageError, WeightsError
+from vidstyle.errors import OutOfMemoryError, UsageError, WeightsError
 from vidstyle.nst import weights
 from vidstyle.nst.weights import load_vgg, weights_file
 from vidstyle.pipeline.job import Job
@@ -218,6 +219,33 @@ def test_damaged_cache_says_what_to_delete(damage, tmp_path, monkeypatch):
     with pytest.raises(WeightsError, match=re.escape(f"delete {file.parents[2]} to")) as raised:
         load_vgg()
     assert "--model" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    "error", [MemoryError(), RuntimeError("unable to mmap 5 bytes: Cannot allocate memory (12)")]
+)
+def test_lack_of_memory_is_not_called_damage(error, tmp_path, monkeypatch):
+    (path := tmp_path / "vgg.safetensors").touch()
+    monkeypatch.setattr(weights, "safe_open", Mock(side_effect=error))
+    with pytest.raises(OutOfMemoryError, match=r"while loading .*ulimit -v"):
+        load_vgg(path)
+
+
+def test_file_of_another_user_is_not_called_damaged(tmp_path, monkeypatch):
+    (path := tmp_path / "vgg.safetensors").touch()
+    with monkeypatch.context() as patch:  # permissions would not stop root
+        patch.setattr(weights, "safe_open", Mock(side_effect=FileNotFoundError()))
+        patch.setattr(Path, "open", Mock(side_effect=system_error(errno.EACCES)))
+        with pytest.raises(WeightsError, match=f"cannot read .*: {os.strerror(errno.EACCES)}"):
+            load_vgg(path)
+
+
+def test_failed_download_mentions_the_proxy_without_its_password(download_errors, monkeypatch):
+    download_errors["timm/vgg16.tv_in1k"] = system_error(errno.ECONNREFUSED)
+    monkeypatch.setenv("https_proxy", "http://me:secret@127.0.0.1:9")
+    with pytest.raises(WeightsError, match="check the proxy") as raised:
+        weights_file()
+    assert "secret" not in str(raised.value)
 
 
 def test_interrupted_download_is_not_said_to_resume(download_errors, tmp_path, capsys):

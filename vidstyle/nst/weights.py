@@ -8,6 +8,7 @@ from copy import deepcopy
 from functools import cache
 from pathlib import Path
 from typing import Any
+from urllib.request import getproxies
 from zlib import crc32
 
 import torch
@@ -15,7 +16,7 @@ from safetensors import safe_open
 
 from vidstyle.config.settings import MODELS, VGG_LAYERS
 from vidstyle.device import default_torch_state
-from vidstyle.errors import WeightsError
+from vidstyle.errors import OutOfMemoryError, WeightsError, is_out_of_memory
 from vidstyle.nst.vgg import VGG, Convolutions, block_of
 from vidstyle.paths import PathLike, hash_file, to_path
 
@@ -103,7 +104,7 @@ def _download(model: str) -> Path:
     except Exception as error:  # errors can come from several libraries
         raise WeightsError(
             f"cannot download {_NAMES[model]} ({repository}): {describe_failure(error)}; "
-            "fix that, or give a file with --model"
+            f"{advise_on_download()}, or give a file with --model"
         ) from error
 
 
@@ -131,6 +132,12 @@ def download_file(repository: str, name: str, revision: str) -> Path:
         path.unlink(missing_ok=True)
         raise OSError("the file arrived damaged, and was deleted")
     return path
+
+
+def advise_on_download() -> str:
+    """Returns the advice for a failed download, which mentions the proxy if one is set."""
+    has_proxy = getproxies().keys() - {"no"}
+    return "fix that, check the proxy (https_proxy)" if has_proxy else "fix that"
 
 
 def describe_failure(error: BaseException | None) -> str:
@@ -177,6 +184,7 @@ def _load_file(path: Path, device: torch.device, *_version: float) -> VGG:
             convolutions[layer] = state[f"{key}.weight"].float(), state[f"{key}.bias"].float()
         convolutions["relu1_1"] = _fold_normalization(*convolutions["relu1_1"], model)
     except Exception as error:  # damaged files raise errors of many kinds
+        check_resources(path, error)
         if path.match("models--*/snapshots/*/*"):  # the layout of the Hugging Face cache
             raise WeightsError(
                 f"the downloaded model is damaged; delete {path.parents[2]} to download it again"
@@ -187,6 +195,24 @@ def _load_file(path: Path, device: torch.device, *_version: float) -> VGG:
         ) from error
     logger.info("model: %s from %s", _NAMES[model], path)
     return VGG(convolutions, device)
+
+
+def check_resources(path: Path, error: Exception) -> None:
+    """Raises the true cause if loading a model's file has failed for a reason other than damage.
+
+    Raises:
+        OutOfMemoryError: `error` is a failed allocation.
+        WeightsError: the file cannot be opened.
+    """
+    if is_out_of_memory(error):
+        raise OutOfMemoryError(
+            f"out of memory while loading {path}; "
+            "close other programs, or raise the memory limit (ulimit -v)"
+        ) from error
+    try:
+        path.open("rb").close()  # safetensors reports any file that it cannot open as missing
+    except OSError as cause:
+        raise WeightsError(f"cannot read {path}: {cause.strerror}; check its permissions") from None
 
 
 def _read_state(path: Path) -> dict[str, torch.Tensor]:

@@ -11,7 +11,14 @@ from typing import TYPE_CHECKING
 import torch
 
 from vidstyle.errors import WeightsError
-from vidstyle.nst.weights import IMAGENET_MEAN, IMAGENET_STD, describe_failure, download_file
+from vidstyle.nst.weights import (
+    IMAGENET_MEAN,
+    IMAGENET_STD,
+    advise_on_download,
+    check_resources,
+    describe_failure,
+    download_file,
+)
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.tracking import check_installed
@@ -78,12 +85,13 @@ def open_pretrained(name: str, purpose: str, repository: str, revision: str) -> 
     except Exception as error:  # errors can come from several libraries
         raise WeightsError(
             f"cannot download {name} ({repository}), which {purpose}: "
-            f"{describe_failure(error)}; fix that, or give a mask for every frame"
+            f"{describe_failure(error)}; {advise_on_download()}, or give a mask for every frame"
         ) from error
     try:
         with _silence_transformers():
             yield directory
     except Exception as error:  # errors can come from several libraries
+        check_resources(directory / "model.safetensors", error)
         raise WeightsError(
             f"cannot load {name} ({describe_failure(error)}); run pip install -U transformers, "
             f"or delete {directory.parents[1]} to download it again"
