@@ -17,13 +17,14 @@ from typing import Any, Generic, Self, TypeVar
 Item = TypeVar("Item")
 Result = TypeVar("Result")
 
-_is_abandoned = ContextVar("is_abandoned", default=Event())  # noqa: B039 (the default is never set)
-"""The event that is set once the `TaskQueue` of the current task is closed."""
+stop_conditions: ContextVar[tuple[Callable[[], bool], ...]] = ContextVar("stop", default=())
+"""Functions that each return True once the current work is abandoned. The task of a `TaskQueue`
+inherits the conditions of its caller, and is also abandoned once the queue is closed."""
 
 
 def stop_if_abandoned() -> None:
-    """Raises CancelledError in a task whose `TaskQueue` is closed, so that Ctrl-C need not wait."""
-    if _is_abandoned.get().is_set():
+    """Raises CancelledError if any of the `stop_conditions` holds, so that Ctrl-C need not wait."""
+    if any(is_met() for is_met in stop_conditions.get()):
         raise CancelledError
 
 
@@ -66,7 +67,7 @@ class TaskQueue(Generic[Result]):
         The function sees the caller's context variables, such as the timers of `progress.timed`.
         """
         context = copy_context()
-        context.run(_is_abandoned.set, self._is_closed)
+        context.run(stop_conditions.set, (*stop_conditions.get(), self._is_closed.is_set))
         future = self._executor.submit(context.run, function, *arguments)
         self._futures.append(future)
         return future

@@ -15,6 +15,9 @@ from dataclasses import replace
 import cv2
 import numpy as np
 import pytest
+import torch
+
+from vidstyle.studio import launch
 
 pytest.importorskip("gradio")
 
@@ -567,6 +570,40 @@ def test_stopped_job_resumes(studio):
     assert properties_of(studio, "download")["value"] == studio.video_job.output
     assert len(read_frames(studio.video_job.output)) == 8
     assert read_frames(properties_of(studio, "result")["value"])[0].shape == (48, 64, 3)
+
+
+def test_stop_does_not_wait_for_a_later_keyframe(studio, network, monkeypatch):
+    is_running, has_finished = threading.Event(), []
+
+    def stall(*_):
+        is_running.set()
+        for _ in range(200):
+            network(torch.zeros(1, 3, 16, 16), ["relu1_1"])
+            time.sleep(0.05)
+        has_finished.append(True)
+
+    monkeypatch.setattr("vidstyle.temporal.loop.stylize_keyframe", stall)
+    studio.start()
+    wait_until(is_running.is_set)
+    studio.stop()
+    studio.future.result()
+    assert not has_finished
+    assert studio.video_job.error.startswith("Stopped")
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_server_starts_behind_a_proxy(monkeypatch, capsys):
+    monkeypatch.setenv("http_proxy", "http://127.0.0.1:9")
+    monkeypatch.setenv("no_proxy", "example.org")
+    monkeypatch.setattr("webbrowser.open", bool)
+    page = build_page(Studio(bundled_styles()))
+    try:
+        launch(page, None)
+    finally:
+        page.close()
+        gc.collect()  # keeps Gradio's unclosed-file warnings out of other tests
+    assert "The studio is running" in capsys.readouterr().err
+    assert "example.org" in os.environ["no_proxy"].split(",")
 
 
 def test_stop_cancels_encoding(studio, monkeypatch):

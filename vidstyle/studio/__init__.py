@@ -25,6 +25,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
+from urllib.request import getproxies_environment
 
 import gradio as gr
 from gradio.processing_utils import save_file_to_cache
@@ -81,6 +82,8 @@ def launch(page: gr.Blocks, host: str | None) -> None:
         password = secrets.token_urlsafe(12)
         options |= {"server_name": host, "auth": ("vidstyle", password)}
         login = f"Log in as vidstyle with the password {password} (it changes at every start). "
+    if proxies := getproxies_environment():  # Gradio sends a request to its own server
+        os.environ["no_proxy"] = f"localhost,{options['server_name']},{proxies.get('no', '')}"
     _, url, _ = page.launch(**options)
     print_message(
         f"The studio is running at {url} (press Ctrl-C to quit). {login}"

@@ -12,6 +12,7 @@ from typing import Any
 from gradio.utils import get_upload_folder
 from PIL import Image
 
+from vidstyle.concurrency import stop_conditions
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import frame_name
@@ -219,6 +220,7 @@ class Studio:
 
     def _run(self, task: FramePreview | VideoJob) -> None:
         """Runs a task in the worker thread, and records its output or error for the page."""
+        stop_conditions.set((lambda: task.is_cancelled,))  # a later keyframe reports no progress
         try:
             task.close()
             task.stage("starting")
