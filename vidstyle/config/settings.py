@@ -657,10 +657,11 @@ class RunSettings(_Section):
 
 
 class Balance(NamedTuple):
-    """The effect of the style weight and the content weight outside the loss, each in [0, 1].
+    """The effect of the style weight and the content weight outside the loss.
 
     With a few optimiser steps from the content image, the weights of the loss terms change little.
-    The balance of style and content therefore comes mostly from these three factors.
+    The balance of style and content therefore comes mostly from these factors. The first three are
+    in [0, 1].
     """
 
     style: float
@@ -670,7 +671,9 @@ class Balance(NamedTuple):
     """Fraction of the usual protection that faces get. A content weight below 1 lowers it."""
     objects: float
     """Fraction of the usual protection and detail that all but faces get. The fraction is the
-    content weight over the style weight, where a style weight below 1 counts as 1."""
+    content weight over `abstraction`."""
+    abstraction: float
+    """Factor by which the style outweighs all but faces: the style weight, and at least 1."""
 
 
 class Settings(_Section):
@@ -739,7 +742,8 @@ class Settings(_Section):
     def balance(self) -> Balance:
         """The strength of the style, and the protection of the content, outside the loss."""
         style, content = self.style.weight, self.content.weight
-        return Balance(min(style, 1), min(content, 1), min(content / max(style, 1), 1))
+        abstraction = max(style, 1)
+        return Balance(min(style, 1), min(content, 1), min(content / abstraction, 1), abstraction)
 
     @property
     def input_paths(self) -> list[Path]:

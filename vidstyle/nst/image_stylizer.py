@@ -188,11 +188,12 @@ class ImageStylizer:
         if inpaint:
             colors = inpaint_colors(colors, resize(warped, size_of(small)), masks.update)
         skin = self._colors.detect_skin(small)
-        # A fast subject would otherwise be a photograph in an abstract scene.
         balance = self.settings.balance
-        faces = dilate(skin, _ABSTRACTION_PX)  # eyes and lips lack the colour of skin
-        kept = (balance.faces * faces).clamp_min(balance.objects)
-        colors = torch.lerp(blur(colors, _ABSTRACTION_PX), colors, kept)
+        kept = torch.ones_like(skin)
+        if balance.objects < 1:  # or a fast subject would be a photograph in an abstract scene
+            faces = dilate(skin, _ABSTRACTION_PX)  # eyes and lips lack the colour of skin
+            kept = (balance.faces * faces).clamp_min(balance.objects)
+            colors = torch.lerp(blur(colors, _ABSTRACTION_PX), colors, kept)
         weight = self.settings.content.weight * masks.reinitialize
         saliency = Saliency(weight, foreground=skin, faces=skin, people=skin, skin=skin)
         inputs = StylizationInputs(blend, colors, warped, *masks, *saliency)

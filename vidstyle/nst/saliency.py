@@ -103,13 +103,13 @@ class SaliencyEstimator:
         salient_skin = dilate(skin, _SKIN_DILATION_PX) * objects.clamp(max=1)
         people = _MAX_SALIENCY * torch.maximum(faces, _SKIN_WEIGHT * salient_skin)
         # A style weight above 1 outweighs objects and skin, but not faces.
-        style_weight = max(self._settings.style.weight, 1)
-        subjects = torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), people) / style_weight
+        abstraction = self._settings.balance.abstraction
+        subjects = torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), people) / abstraction
         weight = content.weight * torch.maximum(subjects, _MAX_SALIENCY * faces)
         faces = self._settings.balance.faces * faces
         protection = 1 - 1 / (1 + (weight / _MAX_OBJECT_SALIENCY) ** 2)
         people = (people / _MAX_OBJECT_SALIENCY - 1).clamp(0, 1)  # drops weak detections
-        return Saliency(style_weight * weight, protection * (1 + faces) / 2, faces, people, skin)
+        return Saliency(abstraction * weight, protection * (1 + faces) / 2, faces, people, skin)
 
     def _detect(self, frame: torch.Tensor, mask: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
         """Returns the saliency of objects, and the mask of faces."""
