@@ -168,5 +168,7 @@ def test_batch_error_has_the_outputs_and_the_failures(files, capsys):
 def test_old_name_is_refused_with_its_successor(old, new):
     with pytest.raises(vidstyle.UsageError, match=rf"did you mean --{new}\?"):
         cli.parse(["clip.mp4", f"--{old}", "5"])
+    with pytest.raises(vidstyle.UsageError, match=rf"did you mean --{new}\?"):
+        cli.parse(["clip.mp4", f"--{old}=5"])
     with pytest.raises(vidstyle.UsageError, match=rf"did you mean {new}\?"):
         Settings.load(**{old.replace("-", "_"): 5})

@@ -40,7 +40,7 @@ from vidstyle.console import (
     print_message,
 )
 from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
-from vidstyle.paths import expand_path, to_path
+from vidstyle.paths import advise_directory, expand_path, to_path
 from vidstyle.progress import Progress
 
 _DESCRIPTION = """\
@@ -97,6 +97,9 @@ _FLAGS_WITHOUT_PREVIEW = [
     "--frame-iterations",
 ]
 """The flags that do not apply to `--preview`."""
+_MAX_NEIGHBOR_STYLES = 4
+"""Most styles before the last one that may come from the directory of an input image, unless
+weights or masks show that the styles are meant. More are taken for the files of a wildcard."""
 _PREVIEW_PRESETS = "balanced,bold,broad-strokes,small-strokes,own-colors"
 """The presets that `--preview` compares, unless `--preset` lists others."""
 
@@ -183,13 +186,14 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
     parser = build_parser()
     arguments, unknown = parser.parse_known_intermixed_args(expand_bare_flags(argv))
     if unknown:
-        if unknown[0].partition("=")[0] in ("-i", "--input", "--content", "-s", "--style"):
-            raise UsageError(f"{unknown[0]}: input and style need no flag; use {parser.usage}")
-        flags = {_sort_words(flag): flag for flag in parser._option_string_actions}
-        closest = flags[difflib.get_close_matches(_sort_words(unknown[0]), flags, cutoff=0)[0]]
-        if successor := RENAMED_SETTINGS.get(unknown[0].lstrip("-").replace("-", "_")):
+        flag = unknown[0].partition("=")[0]
+        if flag in ("-i", "--input", "--content", "-s", "--style"):
+            raise UsageError(f"{flag}: input and style need no flag; use {parser.usage}")
+        flags = {_sort_words(known): known for known in parser._option_string_actions}
+        closest = flags[difflib.get_close_matches(_sort_words(flag), flags, cutoff=0)[0]]
+        if successor := RENAMED_SETTINGS.get(flag.lstrip("-").replace("-", "_")):
             closest = f"--{successor}"
-        raise UsageError(f"unknown flag {unknown[0]}; did you mean {closest}? See --help-all")
+        raise UsageError(f"unknown flag {flag}; did you mean {closest}? See --help-all")
     _check_files_not_taken(arguments)
     given = [name for name, value in vars(arguments).items() if value != parser.get_default(name)]
     _check_flags_apply([f"--{name.replace('_', '-')}" for name in given])
@@ -226,41 +230,41 @@ def _sort_words(flag: str) -> str:
 
 def settings_of(arguments: argparse.Namespace, presets: Sequence[str] = ()) -> Settings:
     """Merges `presets` or else `--preset`, then `--config`, then the flags, over the defaults."""
-    names = [*(presets or arguments.preset), *arguments.config]
-    return Settings.load(names, **flag_values(arguments))
+    return Settings.load(_list_presets(arguments, presets), **flag_values(arguments))
 
 
-class _Terminated(KeyboardInterrupt):
-    """The process has received SIGTERM."""
+def _list_presets(arguments: argparse.Namespace, presets: Sequence[str] = ()) -> list[str]:
+    """Returns `presets` or else the values of `--preset`, followed by the files of `--config`."""
+    return [*(presets or arguments.preset), *arguments.config]
 
 
 @contextmanager
-def _interrupt_on_signals(message: str) -> Iterator[None]:
+def _interrupt_on_signals(message: str) -> Iterator[list[int]]:
     """Raises KeyboardInterrupt on the first Ctrl-C or SIGTERM, and exits at once on the second.
 
-    `message` is printed before that exit.
+    `message` is printed before that exit. The block gets a list that receives the first signal's
+    number, since Ray replaces the exception by its own.
 
     A second exception would break the cleanup, whereas a workspace survives a kill. Without a
     handler, process 1 of a container ignores SIGTERM.
     """
-    is_interrupted = False
+    received: list[int] = []
 
     def interrupt(number: int, _: object) -> None:
-        nonlocal is_interrupted
-        if is_interrupted:
+        if received:
             line = ("\n" if os.isatty(2) else "") + message + "\n"
             with suppress(OSError):
                 os.write(2, line.encode())  # `sys.stderr` is not reentrant
             os._exit(128 + number)
-        is_interrupted = True
-        raise _Terminated if number == signal.SIGTERM else KeyboardInterrupt
+        received.append(number)
+        raise KeyboardInterrupt
 
     numbers = [signal.SIGTERM]
     if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:  # as in a script's background job
         numbers.append(signal.SIGINT)
     previous = {number: signal.signal(number, interrupt) for number in numbers}
     try:
-        yield
+        yield received
     finally:
         for number, handler in previous.items():
             signal.signal(number, handler)
@@ -279,12 +283,12 @@ def main(argv: Sequence[str] | None = None) -> int:
     argv = sys.argv[1:] if argv is None else list(argv)
     without_fresh = " without --fresh" if "--fresh" in argv else ""
     interrupted_message = f"Interrupted. To resume, run the same command{without_fresh}."
-    with _interrupt_on_signals(interrupted_message):
-        return _run_command(argv, interrupted_message)
+    with _interrupt_on_signals(interrupted_message) as signals:
+        return _run_command(argv, interrupted_message, signals)
 
 
-def _run_command(argv: list[str], interrupted_message: str) -> int:
-    """Runs a command line, and returns the exit code of `main`."""
+def _run_command(argv: list[str], interrupted_message: str, signals: list[int]) -> int:
+    """Runs a command line, and returns the exit code. `signals` has the signal that ends it."""
     configure_runtime()
     if not argv or "--help-all" in argv:
         build_parser(full_help=bool(argv)).print_help()
@@ -307,7 +311,7 @@ def _run_command(argv: list[str], interrupted_message: str) -> int:
             signal.signal(signal.SIGINT, lambda *_: None)  # or the message could appear twice
         notes = getattr(interrupt, "__notes__", None)  # of work that cannot be resumed
         print_message(f"Interrupted. {notes[0]}" if notes else interrupted_message)
-        return 128 + (signal.SIGTERM if isinstance(interrupt, _Terminated) else signal.SIGINT)
+        return 128 + (signals[0] if signals else signal.SIGINT)
     except VidstyleError as error:
         print_message(f"error: {error}")
         return error.exit_code
@@ -400,13 +404,14 @@ def _run_stylization(arguments: argparse.Namespace, progress: Progress) -> str:
     from vidstyle.pipeline.batch import stylize_batch
     from vidstyle.pipeline.run import stylize
 
+    _check_no_wildcard(arguments)
     start_time = time.monotonic()
     run = stylize_batch if arguments.batch else stylize
     result = run(
         arguments.source,
         arguments.styles,
         arguments.output,
-        preset=arguments.preset + arguments.config,
+        preset=_list_presets(arguments),
         overwrite=arguments.overwrite,
         fresh=arguments.fresh,
         keep_workspace=arguments.keep_workspace,
@@ -418,6 +423,35 @@ def _run_stylization(arguments: argparse.Namespace, progress: Progress) -> str:
     if isinstance(result, list):  # a batch skips complete outputs
         written = f"{len(result)} output{'' if len(result) == 1 else 's'} to {written}"
     return f"Wrote {written} in {format_duration(time.monotonic() - start_time)}."
+
+
+def _check_no_wildcard(arguments: argparse.Namespace) -> None:
+    """Raises UsageError if the shell has spread a wildcard's images over INPUT and STYLE.
+
+    The signs are many styles from the input's directory, or an output for several frames together
+    with every file that `*.png` or `*[0-9].png` matches there.
+    """
+    from vidstyle.media.encode import output_kind, output_path
+    from vidstyle.media.images import ANIMATED_SUFFIXES
+    from vidstyle.media.sequences import list_images
+    from vidstyle.media.source import input_kind
+
+    source, settings = arguments.source, settings_of(arguments)
+    neighbors = [style.name for style in arguments.styles[:-1] if style.parent == source.parent]
+    is_meant = settings.style.blend or settings.mask.count >= len(arguments.styles) - 1
+    if is_meant or not neighbors or input_kind(source) != "image":
+        return
+    # If the last style lies in the same directory, a wildcard for numbered files leaves it out.
+    pattern = ("*[0-9]" if source.stem[-1].isdigit() else "*") + source.suffix
+    matches = {file.name for file in list_images(source.parent) if file.match(pattern)}
+    is_expansion = {source.name} < matches <= {source.name, *neighbors}
+    output = output_path(arguments.output)
+    takes_frames = output_kind(output) != "image" or output.suffix.lower() in ANIMATED_SUFFIXES
+    if len(neighbors) > _MAX_NEIGHBOR_STYLES or (is_expansion and takes_frames):
+        raise UsageError(
+            f"only {source} would be stylized, with the other files as styles; "
+            f"{advise_directory(source)}. To blend these styles, add --style-blend"
+        )
 
 
 def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:

@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from tqdm.auto import tqdm
+from tqdm import tqdm  # `tqdm.auto` warns in a notebook, or leaves a red widget behind
 from tqdm.utils import disp_trim
 
 from vidstyle.progress import Progress, Step

@@ -53,6 +53,22 @@ def to_path(name: PathLike, keyword: str | None = None) -> Path:
     )
 
 
+def advise_directory(file: Path) -> str:
+    """Returns the advice for a user who has passed several inputs, of which `file` is one."""
+    return (
+        f"for several inputs, pass the directory {file.parent}{os.sep} instead, "
+        "with --batch unless its files are the frames of one video"
+    )
+
+
+def stamp_file(path: Path) -> tuple[int, ...]:
+    """Returns a file's modification time in nanoseconds and its size, or () if it is missing."""
+    with suppress(FileNotFoundError):
+        status = path.stat()
+        return status.st_mtime_ns, status.st_size
+    return ()
+
+
 def identify_file(path: Path) -> object:
     """Returns a value that all links to a file and all spellings of the file's path share."""
     target = os.path.realpath(path)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 from pathlib import Path
 
@@ -94,3 +95,14 @@ def test_subdirectories_are_mirrored(inputs: Path) -> None:
     names = ["shot_1", "trip/day.2/b.mp4", "trip/day.2/tall.png", "trip/day.2/wide.png"]
     assert stylize_batch(*batch) == [inputs / "out" / name for name in names]
     assert stylize_batch(*batch) == []
+
+
+@pytest.mark.parametrize("changed", [None, "clip.mp4", "shot_1/1.png"])
+def test_skipped_output_that_is_older_than_its_input_is_named(changed, inputs, tmp_path, caplog):
+    make_clip(inputs / "clip.mp4", 1)
+    clip, _ = stylize_batch(inputs, [], tmp_path / "out", style_weight=0)
+    if changed:
+        os.utime(inputs / changed, (clip.stat().st_mtime + 60,) * 2)
+    assert stylize_batch(inputs, [], tmp_path / "out", style_weight=0) == []
+    warnings = [message for message in caplog.messages if "is older than" in message]
+    assert [Path(changed).parts[0] in warning for warning in warnings] == [True] * bool(changed)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 from pathlib import Path
 
@@ -59,7 +60,10 @@ def test_frames_with_different_fingerprint_are_rejected_and_kept(directory: Path
 def test_workspace_is_locked_while_in_use(directory: Path) -> None:
     with Workspace(directory, FINGERPRINT):
         other = Workspace(directory, FINGERPRINT)
-        with pytest.raises(WorkspaceError, match="in use by another vidstyle"), other:
+        with (
+            pytest.raises(WorkspaceError, match=f"in use by another vidstyle .*{os.getpid()} on"),
+            other,
+        ):
             pass
 
 

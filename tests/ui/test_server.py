@@ -84,6 +84,16 @@ def test_sigterm_handler_survives_the_start_of_ray(monkeypatch):
         signal.raise_signal(signal.SIGTERM)
 
 
+def test_sigterm_keeps_its_exit_code_if_ray_replaces_the_exception(monkeypatch):
+    def wait_like_ray(*_, **__):
+        with pytest.raises(KeyboardInterrupt):
+            signal.raise_signal(signal.SIGTERM)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("vidstyle.pipeline.run.stylize", wait_like_ray)
+    assert cli.main([*COMMAND, "-o", "a.mp4"]) == 143
+
+
 def test_workspace_flag_moves_frames_and_masks_and_cleans_up(monkeypatch, sam):
     mask = Image.new("L", (64, 48))
     mask.paste(255, (16, 12, 48, 36))

@@ -39,7 +39,7 @@ def check_not_stream(path: Path) -> None:
     if sys.platform == "win32" and re.search('[<>"|?*]', str(path).removeprefix(path.drive)):
         raise UsageError(
             f'{path}: Windows allows none of <>"|?* in a name; give a directory instead of a '
-            "wildcard, and put no backslash before a closing quote"
+            "wildcard (see --batch), and put no backslash before a closing quote"
         )
     is_special = path.exists() and not (path.is_file() or path.is_dir())
     if is_special or _STREAM_NAME.match(path.as_posix()):

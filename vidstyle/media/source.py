@@ -38,6 +38,7 @@ from vidstyle.media.sequences import (
 )
 from vidstyle.media.timeline import build_timeline, cut_numbers, exact_rate, resample_timeline
 from vidstyle.ops.resize import resize
+from vidstyle.paths import advise_directory
 from vidstyle.types import Frame, ImageArray, MediaInfo, MediaKind, Size
 
 logger = logging.getLogger(__name__)
@@ -66,7 +67,8 @@ def input_kind(path: Path) -> MediaKind:
     if path.is_dir() or is_sequence(path):
         return "frames"
     if not path.is_file():
-        raise UsageError(f"{path}: no such file or directory; check the name")
+        advice = advise_directory(path) if {"*", "?"} & set(path.name) else "check the name"
+        raise UsageError(f"{path}: no such file or directory; {advice}")
     if path.suffix.lower() in READABLE_SUFFIXES and not is_animated(path):
         return "image"
     return "video"

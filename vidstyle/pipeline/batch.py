@@ -15,7 +15,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.errors import BatchError, MediaError, UsageError, VidstyleError
 from vidstyle.media.encode import check_no_overlap, output_kind, output_path
 from vidstyle.media.images import READABLE_SUFFIXES, is_animated, read_image_size
-from vidstyle.media.sequences import check_not_stream, list_images
+from vidstyle.media.sequences import check_not_stream, frame_files, list_images
 from vidstyle.media.source import VIDEO_SUFFIXES
 from vidstyle.paths import PathLike, identify_file, to_path
 from vidstyle.pipeline.job import Job, check_workers
@@ -61,7 +61,16 @@ def stylize_batch(
     inputs = {path for job in jobs for path in job.inputs}
     check_no_overlap({path for job in jobs for path in job.outputs}, inputs)
     check_workers(workers)
-    pending = [job for job in jobs if overwrite or not _is_finished(job)]
+    pending = []
+    for job in jobs:
+        if overwrite or not _is_finished(job):
+            pending.append(job)
+        elif _find_last_change(job.output) < _find_last_change(job.source):
+            logger.warning(
+                "skipping %s, which is older than %s; to stylize it again, delete the output",
+                job.output,
+                job.source,
+            )
     if len(pending) < len(jobs):
         logger.warning(
             "%s: skipping %d of %d outputs, which already exist; use --overwrite to replace them",
@@ -114,6 +123,11 @@ def _is_finished(job: Job) -> bool:
         names = job.open_source().names
         return all(Path(name).stem in written for name in names)
     return False
+
+
+def _find_last_change(path: Path) -> float:
+    """Returns the modification time, in seconds, of a file or of a directory's newest frame."""
+    return max(file.stat().st_mtime for file in frame_files(path).values())
 
 
 def _list_inputs(directory: Path, output_directory: Path) -> dict[Path, Path]:

@@ -20,7 +20,6 @@ from fractions import Fraction
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
-from secrets import token_hex
 from typing import NamedTuple
 
 from tqdm import tqdm
@@ -132,10 +131,11 @@ class ChunkStore:
         with translate_disk_errors(directory):
             directory.mkdir(exist_ok=True)
             # On Windows, the files of a `TemporaryDirectory` stay private once they are moved out.
-            staging = directory / f".{token_hex(3)}"
+            staging = self.workspace.name_staging_directory()
             staging.mkdir()
             try:
                 files = write(staging, record_file.stem)
+                self._job.check_unchanged()
                 digests = {file.name: hash_file(file) for file in files}
                 record = ChunkRecord(self._job.chunk_settings, digests)
                 staged_record = staging / record_file.name

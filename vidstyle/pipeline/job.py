@@ -7,7 +7,7 @@ import logging
 import os
 import sys
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from importlib.util import find_spec
 from pathlib import Path
@@ -16,7 +16,7 @@ from zlib import crc32
 
 from vidstyle._version import __version__
 from vidstyle.config.settings import Settings, schedule_entries
-from vidstyle.errors import UsageError
+from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.encode import (
     check_no_overlap,
     check_output,
@@ -35,7 +35,7 @@ from vidstyle.media.sequences import (
     written_paths,
 )
 from vidstyle.media.source import Source, check_init_image, input_kind, open_source
-from vidstyle.paths import PathLike, hash_file, is_path, to_path
+from vidstyle.paths import PathLike, advise_directory, hash_file, is_path, stamp_file, to_path
 from vidstyle.pipeline.user_keyframes import check_keyframes, find_keyframe_files
 from vidstyle.pipeline.workspace import VERSION_KEY, Workspace
 from vidstyle.tracking import check_installed
@@ -46,10 +46,6 @@ logger = logging.getLogger(__name__)
 _HASHED_WEIGHTS_BYTES = 2**20
 """Number of bytes at the start of the weights file that are hashed for the job's fingerprint.
 Hashing the whole file would take a second."""
-_CHUNK_NAME = "0000000-0000249.json"
-"""The longest name of a chunk's file, unless the chunk has frames with the input's names."""
-_MAX_WINDOWS_PATH_CHARACTERS = 259 - len("/chunks/.abcdef/.part")
-"""Length that Windows leaves for the path of a workspace plus the name of a chunk's file."""
 
 
 @dataclass(frozen=True)
@@ -66,6 +62,8 @@ class Job:
     mask_cache: Path | None = None
     """A directory that holds the tracked masks in place of the workspace. Jobs with the same input,
     range and selection can share the directory, and then track only once."""
+    stamps: dict[Path, object] = field(default_factory=dict, compare=False)
+    """The `stamp_file` of each file that must not change while the job runs; see `stamp_inputs`."""
 
     @classmethod
     def create(
@@ -139,15 +137,10 @@ class Job:
         info = self.check_inputs()
         check_no_overlap(self.outputs, self.inputs)
         check_output(self.output, self.settings.encode, overwrite, info)
-        names = [file.name for file in existing_frames(self.source)]
-        names += [self.output.name] * is_sequence(self.output)
-        longest = str(self.workspace_directory / max([_CHUNK_NAME, *names], key=len))
-        is_limited = sys.platform == "win32" and not longest.startswith("\\\\?\\")
-        if is_limited and len(longest) > _MAX_WINDOWS_PATH_CHARACTERS:
-            raise UsageError(
-                f"{self.workspace_directory}: the path is too long for Windows; "
-                "choose a shorter output, or a short directory with --workspace"
-            )
+        if sys.platform == "win32":
+            names = [file.name for file in existing_frames(self.source)]
+            names += [self.output.name] * is_sequence(self.output)
+            Workspace(self.workspace_directory).check_windows_limit(names)
         directory = self.settings.run.workspace
         try:
             if directory is not None:
@@ -210,7 +203,8 @@ class Job:
                 raise UsageError(f"{path}: compare its styles with --preview, or pass one of them")
             if input_kind(path) != "image":
                 raise UsageError(
-                    f"{path}: a style must be an image; pass the input first, then the styles"
+                    f"{path}: a style must be an image; pass the input first, then the styles; "
+                    f"{advise_directory(path)}"
                 )
             read_image_size(path)  # raises if the file is not an image, despite its suffix
         if self.styles:
@@ -222,6 +216,31 @@ class Job:
             )
         if self.settings.mask.tracks_objects:
             check_installed()
+
+    def stamp_inputs(self, has_workers: bool) -> Self:
+        """Returns a copy of the job that knows the present state of the files that it reads again.
+
+        Args:
+            has_workers: whether workers run the job, each of which reads the styles anew too.
+        """
+        settings = self.settings
+        paths: list[Any] = [self.source, *settings.mask.paths, *settings.flow.files]
+        if has_workers:
+            paths += [*self.styles, *settings.style.keyframes, settings.optimize.init_image]
+        files = (file for path in paths if path for file in frame_files(Path(path)).values())
+        return replace(self, stamps={file: stamp_file(file) for file in files})
+
+    def check_unchanged(self) -> None:
+        """Raises MediaError if a file was modified or removed after `stamp_inputs`.
+
+        Call this method between reading the inputs and saving what was computed from them.
+        """
+        for file, stamp in self.stamps.items():
+            if stamp_file(file) != stamp:
+                raise MediaError(
+                    f"{file} has changed during the job; put the earlier file back and run the "
+                    "same command to resume, or use --fresh to start over"
+                )
 
     @cached_property
     def fingerprint(self) -> dict[str, str]:

@@ -14,7 +14,7 @@ import torch
 
 from vidstyle.config.settings import Settings
 from vidstyle.device import resolve_device, suggest_cpu
-from vidstyle.errors import UsageError
+from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.images import read_image, write_image
 from vidstyle.media.masks import MaskSequence
 from vidstyle.media.sequences import format_frames, frame_name
@@ -82,6 +82,11 @@ def track_masks(job: Job, progress: Progress) -> None:
             continue
         with suggest_cpu(resolve_device(settings.run.device)):
             shot_starts = _track_shots(source, settings, select, masks, progress)
+        try:
+            job.check_unchanged()
+        except MediaError:
+            shutil.rmtree(masks.path.parent)  # the masks may stem from both versions of a file
+            raise
         is_present = (_read_mask(masks.file(index)).any() for index in indices)
         # A class may come and go, so only the object of a pixel or a mask is reported as absent.
         presence = [any(is_present)] if settings.mask.names else [*is_present]

@@ -65,7 +65,7 @@ def stylize(
 
     Raises:
         UsageError: a path or setting is invalid. Nothing was started.
-        MediaError: an input cannot be read, or the output cannot be written.
+        MediaError: an input cannot be read or changes, or the output cannot be written.
         WorkspaceError: the workspace cannot be written, or is locked by another process.
         OutOfMemoryError: the GPU or the main memory is full. Completed frames are kept.
         WeightsError: the model weights cannot be loaded.
@@ -91,6 +91,7 @@ def run_job(
     """Validates and runs a job, and returns the path of the output. See `stylize`."""
     job.check(overwrite or (not fresh and Workspace(job.workspace_directory).move_marker.exists()))
     check_workers(workers)
+    job = job.stamp_inputs(bool(workers))
     with record_stage_times(), closing(progress), ExitStack() as stack:
         progress.stage("starting")
         from vidstyle.device import default_torch_state
@@ -109,9 +110,13 @@ def run_job(
         with workspace:
             chunks = ChunkStore(job, inputs.source.info, keep_workspace)
             chunks.prepare()
-            _complete_chunks(inputs, chunks, progress)
-            progress.stage("joining the chunks")
+            try:
+                _complete_chunks(inputs, chunks, progress)
+                progress.stage("joining the chunks")
+            finally:  # a half-written input causes errors of any kind
+                job.check_unchanged()
             chunks.join(inputs.source.times)
+            job.check_unchanged()  # joining reads the audio
             if not keep_workspace:
                 workspace.remove()
     return job.output

@@ -67,6 +67,7 @@ def scan_shots(
             number = info.number + start
             logger.info("%s: shot %d starts at frame %d", info.path.name, shot.index + 1, number)
             scan = scan_shot(shot.frames, job.settings)
+            job.check_unchanged()
             workspace.save_scan(start, to_arrays(scan))
             progress.stage("analysing the shot")
         yield scan
@@ -109,6 +110,15 @@ def stylize_segment(
         on_frame(index, image)
         encoder.advance(index)
 
+    def check_inputs(results: Iterable[StylizedFrame]) -> Iterator[StylizedFrame]:
+        # An interval is read whole before its first result, so one check covers the interval.
+        starts_interval = True
+        for result in results:
+            if starts_interval:
+                inputs.job.check_unchanged()
+            starts_interval = result.checkpoint is not None
+            yield result
+
     workspace, first = encoder.workspace, segment.frames.start
     for gap in find_gaps(workspace, segment.frames):
         start, arrays = workspace.load_checkpoint(range(first, gap.start))
@@ -119,7 +129,7 @@ def stylize_segment(
             frames = _decode(inputs, range(start, segment.frames.stop))
         results = _stylize(inputs, segment, workspace, frames, from_arrays(Checkpoint, arrays))
         with closing(results):  # ends the threads, even if a callback raises
-            save_frames(islice(results, gap.stop - start), workspace, first, report)
+            save_frames(islice(check_inputs(results), gap.stop - start), workspace, first, report)
 
 
 def find_gaps(workspace: Workspace, frames: range) -> list[range]:

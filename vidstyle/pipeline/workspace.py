@@ -2,6 +2,7 @@
 
     OUTPUT.vidstyle/
       job.json                      the job's fingerprint (`Job.fingerprint`)
+      lock, owner                   the job's lock, and the process that has taken the lock
       scans/0000400.npz             the bars and the light of the shot that starts at this frame
       frames/0000512.png            a stylized frame, before compositing
       checkpoints/0000504.npz       the state after a keyframe
@@ -23,12 +24,14 @@ from __future__ import annotations
 import json
 import logging
 import os
+import platform
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from fnmatch import fnmatch
 from io import BytesIO
 from pathlib import Path
+from secrets import token_hex
 from typing import Any, Self
 
 import cv2
@@ -53,6 +56,8 @@ VERSION_KEY = "version of vidstyle"
 """Name under which a job's fingerprint holds the version of vidstyle."""
 MASKS_DIRECTORY = "masks"
 """Name of the subdirectory of a workspace that holds the tracked masks."""
+_MAX_WINDOWS_PATH_CHARACTERS = 259
+"""Length of the longest path that Windows accepts by default."""
 _PNG_OPTIONS = cv2.IMWRITE_PNG_COMPRESSION, 0, cv2.IMWRITE_PNG_FILTER, cv2.IMWRITE_PNG_FILTER_NONE
 """OpenCV's options for an uncompressed PNG. Compressing a stylized frame saves about a quarter of
 the space, and takes ten times as long."""
@@ -97,6 +102,8 @@ class Workspace:
             self.directory.mkdir(parents=True, exist_ok=True)
             with self._lock:
                 self._prepare()
+                owner = f"{os.getpid()} on {platform.node()}"
+                (self.directory / "owner").write_text(owner, "utf-8")
                 self._lock.acquire()  # the lock is re-entrant; this holds it until `__exit__`
         return self
 
@@ -142,6 +149,20 @@ class Workspace:
                 retry_while_open(shutil.rmtree, subdirectory)
         _write_json(self.directory / "job.json", self._fingerprint)
 
+    def check_windows_limit(self, frame_names: Iterable[str]) -> None:
+        """Raises UsageError if a path in the workspace would be too long for Windows.
+
+        Args:
+            frame_names: the file names that the frames of a chunk can have.
+        """
+        name = max([self.record_file(range(1)).name, *frame_names], key=len)
+        longest = str(self.name_staging_directory() / f".part{name}")  # as in `atomic_write`
+        if len(longest) > _MAX_WINDOWS_PATH_CHARACTERS and not longest.startswith("\\\\?\\"):
+            raise UsageError(
+                f"{self.directory}: the path is too long for Windows; "
+                "choose a shorter output, or a short directory with --workspace"
+            )
+
     def clear(self) -> None:
         """Deletes the workspace of an earlier run. Raises WorkspaceError if it is locked."""
         if self.directory.exists():
@@ -165,6 +186,10 @@ class Workspace:
     def record_file(self, chunk: range) -> Path:
         """Returns the path of a chunk's JSON record, which exists once the chunk is encoded."""
         return self.chunk_directory / f"{chunk[0]:07}-{chunk[-1]:07}.json"
+
+    def name_staging_directory(self) -> Path:
+        """Returns a new path for the hidden directory in which a chunk is encoded."""
+        return self.chunk_directory / f".{token_hex(3)}"
 
     def saved_frames(self) -> set[int]:
         """Returns the indices of the frames that exist as files."""
@@ -329,8 +354,10 @@ def translate_disk_errors(path: Path, action: str = "write to") -> Iterator[None
     try:
         yield
     except Timeout:
+        owner = read_file(path / "owner").decode() or "unknown"
         raise WorkspaceError(
-            f"{path}: in use by another vidstyle process; wait for it, or choose another output"
+            f"{path}: in use by another vidstyle process (PID {owner}); "
+            "wait for it, stop it, or choose another output"
         ) from None
     except (OSError, MediaError) as error:
         cause = error.__cause__ or error

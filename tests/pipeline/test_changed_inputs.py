@@ -1,0 +1,66 @@
+"""Tests that a job never mixes two versions of a file."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.clips import make_clip, moving
+from tests.pipeline.helpers import make_style, write_png
+from vidstyle import MediaError, Progress, stylize
+
+FAST = {"iterations": 1, "style_layers": "relu1_1", "content_layers": "relu1_1"}
+
+
+class Changer(Progress):
+    """Calls a function once, when a stage begins."""
+
+    def __init__(self, stage, change):
+        self._changes = {stage: change}
+
+    def stage(self, name, done=0, total=0):
+        self._changes.pop(name, bool)()
+
+
+@pytest.fixture(autouse=True)
+def files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    make_style(Path("style.png"))
+    make_clip(Path("clip.mp4"), 3, audio="aac")
+    make_clip(Path("other.mp4"), [255 - moving(index) for index in range(3)], audio="aac")
+    write_png(Path("other.png"), 255 - moving(0))
+    for directory in map(Path, ["frames", "masks"]):
+        directory.mkdir()
+        for index in range(3):
+            write_png(directory / f"{index}.png", moving(index))
+
+
+@pytest.mark.parametrize(
+    "stage", ["scanning frame 0", "analysing the shot", "encoding", "joining the chunks"]
+)
+@pytest.mark.parametrize(
+    ("source", "changed"),
+    [("clip.mp4", "clip.mp4"), ("frames", "frames/2.png"), ("clip.mp4", "masks/2.png")],
+)
+def test_job_stops_and_resumes_with_the_earlier_file(source, changed, stage):
+    keywords = {**FAST, "strength": 0.5, "mask": "masks"}
+    file = Path(changed)
+    earlier = file.read_bytes()
+    progress = Changer(stage, lambda: shutil.copy(f"other{file.suffix}", file))
+    with pytest.raises(MediaError, match=f"{file.name} has changed during the job"):
+        stylize(source, "style.png", "out.mp4", progress=progress, **keywords)
+    assert not Path("out.mp4").exists()
+    file.write_bytes(earlier)
+    resumed = stylize(source, "style.png", "out.mp4", **keywords)
+    assert resumed.read_bytes() == stylize(source, "style.png", "a.mp4", **keywords).read_bytes()
+
+
+def test_half_written_input_is_named_as_changed():
+    progress = Changer("analysing the shot", lambda: Path("clip.mp4").write_bytes(b""))
+    with pytest.raises(MediaError, match="has changed during the job"):
+        stylize("clip.mp4", "style.png", "out.mp4", progress=progress, **FAST)
+
+
+def test_style_is_read_only_once_and_may_change():
+    progress = Changer("analysing the shot", Path("style.png").unlink)
+    assert stylize("clip.mp4", "style.png", "out.mp4", progress=progress, **FAST).exists()
