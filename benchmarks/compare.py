@@ -96,7 +96,7 @@ def main(argv: list[str] | None = None) -> None:
             if failed:  # the job has printed its own error
                 summary, figures = f"FAILED with {' and '.join(failed)}", ""
             else:
-                summary, figures = compare(clip, cli.settings_of(cli.parse(job)).run, old, new)
+                summary, figures = compare(clip, cli.settings_of(cli.parse(job)), old, new)
             print(f"{clip.name}: {summary}", flush=True)
             page += f"<h2>{html.escape(clip.name)}: {summary}</h2>{figures}"
             arguments.output.write_text(page, "utf-8")

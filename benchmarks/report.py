@@ -155,7 +155,7 @@ def main() -> int:
     parser.add_argument("--runs", type=int, default=1, help="report the median of this many")
     arguments, flags = parser.parse_known_args()
     argv = [str(arguments.clip), str(arguments.style), *flags]
-    run = cli.settings_of(cli.parse(argv)).run
+    run = cli.settings_of(cli.parse(argv))
     info = open_source(arguments.clip, run).info
     cli.configure_runtime()
     from vidstyle.device import resolve_device

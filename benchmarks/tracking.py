@@ -20,7 +20,7 @@ import cv2
 import numpy as np
 import torch
 
-from vidstyle.config.settings import RunSettings, Settings
+from vidstyle.config.settings import Settings
 from vidstyle.device import resolve_device
 from vidstyle.media.images import read_image, write_image
 from vidstyle.media.sequences import frame_name
@@ -41,10 +41,10 @@ def make_reference(source: Source, settings: Settings, directory: Path) -> None:
     """Runs the model as published, without vidstyle's prompts, tracker or matting."""
     from transformers import Sam2VideoInferenceSession
 
-    device = resolve_device(settings.run.device)
+    device = resolve_device(settings.device)
     model = load_model(device, REFERENCE_SIDE_PX)
     info = source.info
-    points = torch.tensor([[p.x / info.width, p.y / info.height] for p in settings.mask.points])
+    points = torch.tensor([[p.x / info.width, p.y / info.height] for p in settings.selected_points])
     prompt = {
         "point_coords": REFERENCE_SIDE_PX * points[None, None],
         "point_labels": torch.ones(1, 1, len(points), dtype=torch.int32),
@@ -92,12 +92,11 @@ def main() -> None:
     parser.add_argument("--make-reference", action="store_true")
     parser.add_argument("-o", "--output", type=Path, default="tracking.jpg")
     arguments = parser.parse_args()
-    run = RunSettings(end=f"{arguments.frames}f")
-    settings = Settings(mask={"select": arguments.points}, run=run)
-    source = open_source(arguments.clip, run)
+    settings = Settings.load(select=arguments.points, end=f"{arguments.frames}f")
+    source = open_source(arguments.clip, settings)
     if arguments.make_reference:
         make_reference(source, settings, arguments.reference)
-    load_model(resolve_device(run.device))
+    load_model(resolve_device(settings.device))
     with tempfile.TemporaryDirectory() as directory:
         job = Job(arguments.clip, (), Path(directory) / "out.mp4", settings)
         wall, cpu = time.perf_counter(), time.process_time()

@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Any
 
 from vidstyle.config.loading import presets
-from vidstyle.config.settings import Settings, flag_table
+from vidstyle.config.settings import flag_table
 
 HEADER = """\
 # Options
@@ -26,8 +26,13 @@ def page() -> str:
     for info in flag_table():
         if info.section != section:
             section = info.section
-            summary = type(getattr(Settings(), section)).__doc__
-            lines += [f"## {section}", "", f"{summary}", ""]
+            summary = section.__doc__
+            lines += [
+                f"## {section.__name__.removesuffix('Settings').lower()}",
+                "",
+                f"{summary}",
+                "",
+            ]
             lines += ["| flag | default | description |", "|---|---|---|"]
         default = format_default(info.default)
         lines.append(f"| `{info.flag}` | {default} | {info.help} |")

@@ -40,11 +40,11 @@ def panning(count: int, speed: int = 2) -> list[Frame]:
     return to_frames([PANORAMA[:, speed * index : speed * index + 96] for index in range(count)])
 
 
-def make_engine(*styles: ImageArray, **sections: dict[str, Any]) -> Engine:
+def make_engine(*styles: ImageArray, **keywords: object) -> Engine:
     """Returns a fast engine: few steps and shallow layers."""
-    few_steps = {"optimize": {"iterations": 3, "keyframe_iterations": 2}}
-    shallow = {"style": {"layers": ["relu1_1", "relu2_1"]}, "content": {"layers": ["relu2_1"]}}
-    return Engine(styles or [STYLE], Settings.from_mapping(few_steps, shallow, sections))
+    few_steps = {"iterations": 3, "keyframe_iterations": 2}
+    shallow = {"style_layers": ["relu1_1", "relu2_1"], "content_layers": ["relu2_1"]}
+    return Engine(styles or [STYLE], Settings.load(**few_steps | shallow | keywords))
 
 
 def stack_images(results: Iterable[StylizedFrame]) -> Any:
@@ -52,7 +52,7 @@ def stack_images(results: Iterable[StylizedFrame]) -> Any:
 
 
 def stylize_loop(engine: Engine, frames: list[Frame], **options: Any) -> list[StylizedFrame]:
-    """Stylizes a shot that blends into its first frame, as a job with `temporal.loop` does."""
+    """Stylizes a shot that blends into its first frame, as a job with `loop` does."""
     end = EndKeyframe(frames[0], lambda: first.image, scan_uncut(frames, engine.settings))
     results = engine.stylize_shot(frames, end=end, **options)
     first: StylizedFrame = next(results)

@@ -116,8 +116,8 @@ def test_occlusion_mask_frees_pixels_from_the_temporal_loss():
         return flow
 
     steps = {"iterations": 3, "keyframe_iterations": 10}
-    overrides = {"optimize": steps, "temporal": {"weight": 300}, "run": {"model": "vgg16"}}
-    engine = Engine([STYLE], Settings.load("ruder").override(overrides))
+    overrides = {**steps, "temporal_weight": 300, "model": "vgg16"}
+    engine = Engine([STYLE], Settings.load("ruder", **overrides))
     engine.estimate_flow = estimate_flow
     first, last = stack_images(engine.stylize_shot(to_frames(CLIPS["pan"])))
     change = np.abs(last[:, :48] - first[:, 8:56])

@@ -82,8 +82,8 @@ def test_names_and_frame_rate_reach_the_stylizer(options, monkeypatch):
     monkeypatch.setattr("vidstyle.Stylizer", stylizer)
     inputs = {"select": "people, dog", "invert": True, "fps": 60}
     stylize_images(torch.zeros(1, 4, 4, 3), ignore_progress, **inputs, **options)
-    mask = Settings.load(stylizer.call_args.kwargs.pop("preset"), **stylizer.call_args.kwargs).mask
-    assert (mask.names, mask.invert) == (["person", "dog"], True)
+    settings = Settings.load(stylizer.call_args.kwargs.pop("preset"), **stylizer.call_args.kwargs)
+    assert (settings.selected_names, settings.mask_invert) == (["person", "dog"], True)
     assert stylizer.return_value.video.call_args.kwargs["fps"] == 60
 
 

@@ -175,13 +175,14 @@ def device(simulator):
 
 def stylize_video(device, loss):
     """Stylizes three 16-bit frames at a working resolution of half their size."""
-    settings = Settings.from_mapping(
-        {
-            "run": {"device": device, "working_size": 48},
-            "style": {"loss": loss, "layers": ["relu1_1", "relu3_1"]},
-            "content": {"layers": ["relu2_2"]},
-            "optimize": {"iterations": 2, "keyframe_iterations": 1},
-        }
+    settings = Settings.load(
+        device=device,
+        working_size=48,
+        style_loss=loss,
+        style_layers=["relu1_1", "relu3_1"],
+        content_layers=["relu2_2"],
+        iterations=2,
+        keyframe_iterations=1,
     )
     scene = Scene(size=(64, 96))
     frames = [Frame(t, Fraction(t, 24), scene.frame(t).astype(np.uint16) * 257) for t in range(3)]
@@ -221,9 +222,7 @@ def test_warp_and_occlusion_mask_match_cpu_result(device):
 
 
 def stylize_image(device, preset, content_size, style_size):
-    settings = Settings.load(preset).override(
-        {"run": {"device": device, "working_size": 32}, "optimize": {"iterations": 2}}
-    )
+    settings = Settings.load(preset, device=device, working_size=32, iterations=2)
     style = resize(procedural_image(40, 40, seed=3), style_size)
     content = resize(procedural_image(32, 48, seed=2), content_size)
     return stylize_still(Engine([style], settings), content).astype(int)
@@ -249,7 +248,7 @@ def test_frame_between_keyframes_has_few_transfers_and_no_new_shapes(simulator, 
     for index, image in enumerate(images):
         side = 18 + index
         image[:side, :side] = image[-side:, -side:] = random_blocks(index + 1, (side, side))
-    engine = make_engine(run={"device": "fake"}, method={"saliency": False})
+    engine = make_engine(device="fake", saliency=False)
     results = engine.stylize_shot(to_frames(images))
     next(results), next(results)  # both keyframes, and the features of the style
     shapes = set(simulator.convolution_shapes)

@@ -8,9 +8,15 @@ import pytest
 import torch
 
 import vidstyle
-from tests.api import create_stylizer, stylize
-from tests.pipeline.helpers import FRAMES, Recorder, fast_settings, make_style, make_video
+from tests.pipeline.helpers import (
+    FAST_KEYWORDS,
+    FRAMES,
+    Recorder,
+    make_style,
+    make_video,
+)
 from tests.scenes import procedural_image
+from vidstyle import Stylizer, stylize
 from vidstyle.cli import main
 from vidstyle.errors import OutOfMemoryError, VidstyleError, translate_memory_errors
 from vidstyle.nst.objective import Objective
@@ -67,7 +73,7 @@ def test_stylizer_reports_out_of_memory(monkeypatch, target):
     monkeypatch.setattr(target, fill_gpu)
     image = procedural_image(32, 32, seed=1)
     with pytest.raises(vidstyle.OutOfMemoryError):
-        create_stylizer(image, fast_settings())(image)
+        Stylizer(image, **FAST_KEYWORDS)(image)
 
 
 def test_command_and_batch_report_out_of_memory(tmp_path, monkeypatch, capsys):
@@ -98,9 +104,9 @@ def test_failed_job_keeps_completed_frames(tmp_path, monkeypatch, fault, message
     output = tmp_path / "out.mp4"
     job = make_video(tmp_path / "in.mkv"), make_style(tmp_path / "style.png"), output
     with pytest.raises(VidstyleError, match=message):
-        stylize(*job, fast_settings(), progress=FailAfterFirstShot())
+        stylize(*job, progress=FailAfterFirstShot(), **FAST_KEYWORDS)
     assert not output.exists()
     monkeypatch.undo()
     progress = Recorder()
-    stylize(*job, fast_settings(), progress=progress)
+    stylize(*job, progress=progress, **FAST_KEYWORDS)
     assert progress.started == [(2 * FRAMES, FRAMES)]

@@ -11,9 +11,8 @@ from torch.nn import functional
 
 from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES
-from tests.api import create_stylizer
 from tests.pipeline.helpers import stylize_still
-from vidstyle import cli
+from vidstyle import Stylizer, cli
 from vidstyle.config.settings import MethodSettings, Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
@@ -25,8 +24,8 @@ SIZE = 32, 48
 PHOTO = resize(read_style(SAMPLES / "photo.jpg"), SIZE, "area")
 FACE = resize(read_style(SAMPLES / "face.jpg"), SIZE, "area")
 STYLE = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), SIZE, "area")
-ALL_OFF = {"method": dict.fromkeys(MethodSettings.model_fields, False)}
-ONE_STEP = {"optimize": {"iterations": 1}}
+ALL_OFF = dict.fromkeys(MethodSettings.model_fields, False)
+ONE_STEP = {"iterations": 1}
 
 
 def mean_difference(image, other):
@@ -50,11 +49,13 @@ def pans(request):
     videos = []
     for weight in (0.01, 1, 100):
         overrides = {
-            "optimize": {"iterations": 6, "keyframe_iterations": 5},
-            "temporal": {"weight": weight, "keyframe_interval": 1},
-            "run": {"model": "vgg16"},
+            "iterations": 6,
+            "keyframe_iterations": 5,
+            "temporal_weight": weight,
+            "keyframe_interval": 1,
+            "model": "vgg16",
         }
-        engine = Engine([STYLE], Settings.load(request.param).override(overrides))
+        engine = Engine([STYLE], Settings.load(request.param, **overrides))
         videos.append([result.image for result in engine.stylize_shot(frames)])
     return frames, videos
 
@@ -96,8 +97,8 @@ def test_command_reconstructs_content_from_noise_without_style(tmp_path, monkeyp
 
 def test_style_with_zero_weight_pastes_nothing():
     """After one step, the result is still the initial noise, whatever the content."""
-    overrides = {"style": {"weight": 0}, "optimize": {"init": "noise"}}
-    settings = Settings.from_mapping(ONE_STEP, overrides)
+    overrides = {"style_weight": 0, "init": "noise"}
+    settings = Settings.load(**ONE_STEP | overrides)
     face, photo = (stylize_still(Engine([STYLE], settings), image) for image in (FACE, PHOTO))
     np.testing.assert_array_equal(face, stylize_still(Engine([], settings), FACE))
     difference = np.abs(face.astype(float) - photo)
@@ -106,7 +107,7 @@ def test_style_with_zero_weight_pastes_nothing():
 
 @pytest.mark.parametrize("preset", ["gatys", "ruder"])
 def test_published_presets_disable_every_addition(preset):
-    assert Settings.load(preset).method == Settings.from_mapping(ALL_OFF).method
+    assert Settings.load(preset).method == Settings.load(**ALL_OFF).method
 
 
 @pytest.mark.parametrize("keep_bars", [True, False])
@@ -116,19 +117,20 @@ def test_bars_and_black_frames_each_have_a_switch(keep_bars, follow_light):
     images = [0 * letterboxed, letterboxed, letterboxed, 0 * letterboxed]
     frames = [Frame(i, Fraction(i, 24), image) for i, image in enumerate(images)]
     overrides = {
-        "method": {"keep_bars": keep_bars, "follow_light": follow_light},
-        "style": {"layers": ["relu1_1"]},
-        "content": {"layers": ["relu1_1"]},
+        "keep_bars": keep_bars,
+        "follow_light": follow_light,
+        "style_layers": ["relu1_1"],
+        "content_layers": ["relu1_1"],
     }
-    engine = Engine([STYLE], Settings.from_mapping(ONE_STEP, overrides))
+    engine = Engine([STYLE], Settings.load(**ONE_STEP | overrides))
     first, lit, _, last = (result.image for result in engine.stylize_shot(frames))
     assert [not image.any() for image in (first, last)] == 2 * [follow_light]
     assert (not lit[:4].any()) == keep_bars
 
 
 def test_only_content_and_style_terms_remain_without_additions():
-    overrides = {"style": {"loss": "gatys"}, "optimize": {"iterations": 3, "tv_weight": 0}}
-    losses = record_losses(Settings.from_mapping(ALL_OFF, overrides))
+    overrides = {"style_loss": "gatys", "iterations": 3, "tv_weight": 0}
+    losses = record_losses(Settings.load(**ALL_OFF | overrides))
     assert len(losses) == 3  # one stage at one size
     assert all(set(terms) == {"content", "style", "out_of_range"} for terms in losses)
     assert losses[0]["content"] == pytest.approx(0, abs=1e-6)  # starts from the unchanged photo
@@ -165,7 +167,7 @@ def textbook_losses(network, image):
 
 
 def test_gatys_losses_are_proportional_to_textbook_losses(network):
-    settings = Settings.load("gatys").override(ONE_STEP)
+    settings = Settings.load("gatys", **ONE_STEP)
     noise = np.random.default_rng(0).integers(0, 256, (*SIZE, 3), np.uint8)
     scales = []
     for image in (FACE, noise, 255 - PHOTO):
@@ -177,8 +179,8 @@ def test_gatys_losses_are_proportional_to_textbook_losses(network):
 
 
 def test_other_style_layers_keep_every_loss():
-    layers = {"style": {"layers": ["relu1_2", "relu2_2", "relu3_3", "relu4_3"]}}
-    coarse, *_, refinement = record_losses(Settings.from_mapping(ONE_STEP, layers))
+    layers = {"style_layers": ["relu1_2", "relu2_2", "relu3_3", "relu4_3"]}
+    coarse, *_, refinement = record_losses(Settings.load(**ONE_STEP | layers))
     assert min(coarse[name] for name in ("style", "nearest")) > 0
     assert min(refinement[name] for name in ("style", "nearest", "total_variation")) > 0
     assert {"structure", "edge"} <= set(refinement)
@@ -201,12 +203,11 @@ def test_gray_photo_in_gray_style_stays_gray(style_name):
 @pytest.mark.slow
 @pytest.mark.parametrize("context", [torch.no_grad, torch.inference_mode])
 def test_stylizer_works_with_gradients_disabled(context):
-    settings = Settings.from_mapping(ONE_STEP)
     frames = [np.roll(PHOTO, 4 * i, axis=1) for i in range(2)]
     images = []
     with context():
-        for result in create_stylizer(STYLE, settings).video(frames):
+        for result in Stylizer(STYLE, **ONE_STEP).video(frames):
             assert not torch.is_grad_enabled()  # the caller's mode is restored between frames
             images.append(result)
-    expected = list(create_stylizer(STYLE, settings).video(frames))
+    expected = list(Stylizer(STYLE, **ONE_STEP).video(frames))
     np.testing.assert_array_equal(images, expected)

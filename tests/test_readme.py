@@ -97,7 +97,7 @@ def check_outputs(argv):
         (sheet,) = read_stack(Path(f"{source.stem}.preview.png"))
         assert sheet.std() > MIN_CHANGE_LEVELS, argv
         return
-    run = cli.settings_of(arguments).run
+    run = cli.settings_of(arguments)
     output = Path(arguments.export_keyframes or arguments.output)
     if arguments.batch:
         source, output = source / "a.mp4", output / "a.mp4"

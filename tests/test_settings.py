@@ -36,8 +36,8 @@ def test_invalid_settings_give_a_one_line_error(values, expected):
 
 
 def test_style_weights_are_normalised():
-    assert Settings().style_weights(2) == (0.5, 0.5)
-    assert Settings.from_mapping({"style": {"blend": [1, 3]}}).style_weights(2) == (0.25, 0.75)
+    assert Settings().blend_weights(2) == (0.5, 0.5)
+    assert Settings.load(style_blend=[1, 3]).blend_weights(2) == (0.25, 0.75)
 
 
 def test_position_parses_seconds_timecodes_and_frames():
@@ -56,9 +56,9 @@ def test_schedule_paths_may_contain_commas():
 
 def test_frame_values_omit_settings_that_do_not_affect_the_frames():
     defaults = Settings().frame_values()
-    unrelated = {"color": {"strength": 0.5}, "encode": {"crf": 20}, "run": {"device": "cpu"}}
-    assert Settings.from_mapping(unrelated).frame_values() == defaults
-    changed = Settings.from_mapping({"style": {"weight": 2}}).frame_values()
+    unrelated = {"strength": 0.5, "crf": 20, "device": "cpu"}
+    assert Settings.load(**unrelated).frame_values() == defaults
+    changed = Settings.load(style_weight=2).frame_values()
     assert changed == {**defaults, "--style-weight": "2.0"}
 
 
@@ -66,7 +66,7 @@ def test_frame_values_omit_settings_that_do_not_affect_the_frames():
 def test_settings_file_encoding_is_detected(encoding, tmp_path):
     text = "# für später\r\nstyle_scale = 2\r\n"
     (tmp_path / "custom.toml").write_bytes(text.encode(encoding))
-    assert Settings.load(str(tmp_path / "custom.toml")).style.scale == 2
+    assert Settings.load(str(tmp_path / "custom.toml")).style_scale == 2
 
 
 def test_error_in_a_settings_file_names_the_file(tmp_path):

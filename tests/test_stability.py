@@ -108,7 +108,7 @@ def test_repeated_presets_apply_in_order():
     names = ["draft", "broad-strokes", "small-strokes"]
     settings = cli.settings_of(cli.parse(["clip.mp4", *(f"--preset={name}" for name in names)]))
     assert settings == Settings.load(names)
-    assert (settings.optimize.network_width, settings.style.scale) == ("pruned", 0.5)
+    assert (settings.network_width, settings.style_scale) == ("pruned", 0.5)
 
 
 def test_paths_in_a_settings_file_are_relative_to_the_file(files):
@@ -125,7 +125,7 @@ def test_paths_in_a_settings_file_are_relative_to_the_file(files):
     settings = Settings.load("clips/a.toml")
     names = "keyframes", "mask.png", "vgg.pth.png", "a.jpg", "b, c.jpg", "a.toml"
     assert settings.input_paths == [Path.cwd() / "clips" / name for name in names]
-    assert settings.run.workspace == Path.cwd() / "clips" / "scratch"
+    assert settings.workspace == Path.cwd() / "clips" / "scratch"
 
 
 def test_settings_file_with_sections_is_refused(files):

@@ -207,7 +207,7 @@ def _check_files_not_taken(arguments: argparse.Namespace) -> None:
     has_style = arguments.styles or arguments.keyframes
     for info in flag_table():
         values = getattr(arguments, info.keyword)
-        takes_files = info.key in ("paths", "keyframes")
+        takes_files = info.keyword in ("mask", "keyframes")
         if not isinstance(values, list) or (takes_files and has_style and arguments.source):
             continue
         for file in filter(os.path.isfile, values[1:]):
@@ -438,7 +438,7 @@ def _check_no_wildcard(arguments: argparse.Namespace) -> None:
 
     source, settings = arguments.source, settings_of(arguments)
     neighbors = [style.name for style in arguments.styles[:-1] if style.parent == source.parent]
-    is_meant = settings.style.blend or settings.mask.count >= len(arguments.styles) - 1
+    is_meant = settings.style_blend or settings.mask_count >= len(arguments.styles) - 1
     if is_meant or not neighbors or input_kind(source) != "image":
         return
     # If the last style lies in the same directory, a wildcard for numbered files leaves it out.

@@ -63,7 +63,7 @@ class Engine:
                     number,
                 )
         _ = self.estimate_flow  # fail now if the flow estimator or the device is not available
-        path = settings.optimize.init_image
+        path = settings.init_image
         self.init_image = None if path is None else read_style(path, MAX_INIT_PIXELS)
 
     def stylize_shot(
@@ -99,7 +99,7 @@ class Engine:
                 between two results too, so `default_torch_state` must span the whole shot.
         """
         settings = self.settings
-        if not (settings.style.weight or user_keyframes or settings.optimize.init != "content"):
+        if not (settings.style_weight or user_keyframes or settings.init != "content"):
             yield from (StylizedFrame(frame, frame.image) for frame in frames)
             return
         context = ShotContext(
@@ -115,7 +115,7 @@ class Engine:
         )
         with suggest_cpu(self.device):
             self.load_networks()
-            if not settings.temporal.weight:
+            if not settings.temporal_weight:
                 for frame in frames:
                     yield from driver.stylize_shot([frame], scan_uncut([frame], settings), context)
                 return
@@ -131,9 +131,9 @@ class Engine:
     def recolor_styles(self, frames: Iterable[Frame]) -> Self:
         """Returns a copy whose style images have the colours of the first non-blank frame.
 
-        Returns this engine itself if `style.recolor` is off or all frames are blank.
+        Returns this engine itself if `recolor_style` is off or all frames are blank.
         """
-        if not self.settings.style.recolor:
+        if not self.settings.recolor_style:
             return self
         for frame in frames:
             if frame.rgb.std() > _MAX_BLANK_STD:
@@ -151,27 +151,27 @@ class Engine:
 
     @cached_property
     def device(self) -> torch.device:
-        """The device that `run.device` names on this machine."""
-        return resolve_device(self.settings.run.device)
+        """The device that `device` names on this machine."""
+        return resolve_device(self.settings.device)
 
     @cached_property
     def estimate_flow(self) -> FlowEstimator:
-        """The optical flow estimator that `flow.estimator` names."""
-        return create_flow_estimator(self.settings.flow.estimator, str(self.device))
+        """The optical flow estimator that `flow` names."""
+        return create_flow_estimator(self.settings.flow, str(self.device))
 
     @cached_property
     def _style_bank(self) -> StyleBank:
         styles = [to_tensor(style) for style in self.styles]
         logger.info("device: %s", self.device)
-        return StyleBank(styles, self.settings, load_vgg(self.settings.run.model, self.device))
+        return StyleBank(styles, self.settings, load_vgg(self.settings.model, self.device))
 
     @cached_property
     def _cpu_network(self) -> VGG:
         """The network for `_measure_faces`, which runs in a thread that must not use a GPU."""
-        return load_vgg(self.settings.run.model)
+        return load_vgg(self.settings.model)
 
     def _measure_faces(self, frame: FloatArray) -> FaceTone:
-        if not self.settings.method.color_transfer:
+        if not self.settings.color_transfer:
             return FaceTone()
         return FaceTone.measure(frame, locate_faces(to_tensor(frame), self._cpu_network))
 

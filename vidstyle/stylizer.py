@@ -125,16 +125,16 @@ class Stylizer:
         for info in flag_table():
             if info.flag in _FILE_SETTINGS and info.value_in(settings) != info.default:
                 raise UsageError(f"{info.flag}: applies only to files; use vidstyle.stylize")
-        if settings.mask.points:
+        if settings.selected_points:
             raise UsageError("--select: X,Y applies only to files; use a name, or vidstyle.stylize")
         if None in _cut_indices(settings):
             raise UsageError("--cuts: frames in memory have no times; use '48f'")
-        for path in settings.mask.paths:
+        for path in settings.mask:
             image_path(path)
         styles: Any = style if isinstance(style, list | tuple) else [style]
         if not styles:
             raise UsageError("no style image given; pass at least one")
-        settings.style_weights(len(styles), settings.mask.count)  # raises if the counts differ
+        settings.blend_weights(len(styles), settings.mask_count)  # raises if the counts differ
         check_init_image(settings)
         self._settings = settings
         with translate_memory_errors(), default_torch_state():
@@ -235,17 +235,17 @@ class Stylizer:
         del ahead  # or `tee` would keep every frame
         masks = self._open_masks(mask, size_of(first.image))
         mattes: dict[int, Mask] = {}
-        if self._settings.mask.names and not masks:
+        if self._settings.selected_names and not masks:
             frames = self._select_by_name(frames, mattes)
             masks = [lambda frame: mattes[frame.index]]
         schedule = StyleSchedule(self._settings, len(engine.styles), masks)
         stylize_shot = partial(
             engine.stylize_shot, schedule=schedule, user_keyframes=user_keyframes, on_step=on_step
         )
-        if not self._settings.method.follow_light:
+        if not self._settings.follow_light:
             frames = cut_after_leader(frames)
         shots: Iterable[Iterator[Frame]] = (shot.frames for shot in split_shots(frames))
-        if not self._settings.temporal.weight:  # independent frames need not wait for each other
+        if not self._settings.temporal_weight:  # independent frames need not wait for each other
             shots = (iter([frame]) for frame in frames)
         for shot in shots:
             with _scan_ahead(shot, self._settings, mattes) as (shot_frames, scan):
@@ -286,7 +286,7 @@ class Stylizer:
                     "convert all frames to one size and dtype"
                 )
             restorers.append(restore)
-            size = scale_size(size, self._settings.run.size)
+            size = scale_size(size, self._settings.size)
             scaled = resize(fill_transparent_pixels(pixels), size)
             if index in keyframes:
                 check_aspect_ratio(f"keyframe {index}", size_of(keyframes[index]), size)
@@ -298,12 +298,12 @@ class Stylizer:
                 alpha=scaled[..., 3] if scaled.shape[2] == 4 else None,
                 is_still=is_still,
                 section=sum(index >= (cut or 0) for cut in _cut_indices(self._settings)),
-                detect_cuts="none" not in self._settings.run.cuts,
+                detect_cuts="none" not in self._settings.cuts,
             )
 
     def _select_by_name(self, frames: Iterator[Frame], mattes: dict[int, Mask]) -> Iterator[Frame]:
         """Yields each frame, once the matte of the selected classes is in `mattes` by index."""
-        names, is_found = self._settings.mask.names, False
+        names, is_found = self._settings.selected_names, False
         for frame, mask in track_selection(frames, names, self._engine.device):
             mattes[frame.index] = matte(frame.rgb, mask)
             is_found |= bool(mask.any())
@@ -315,15 +315,15 @@ class Stylizer:
         """Returns a reader for each given mask, or else for each mask file of the settings."""
         masks: list[Any] = [*mask] if isinstance(mask, list | tuple) else [mask]
         if not masks:
-            for path in map(Path, self._settings.mask.paths):
-                check_mask(path, size, self._settings.mask.invert)
+            for path in map(Path, self._settings.mask):
+                check_mask(path, size, self._settings.mask_invert)
                 masks += read_masks(path)
         return [mask_reader(style_mask) for style_mask in masks]
 
 
 def _cut_indices(settings: Settings) -> list[int | None]:
     """Returns the frame index of each cut in `--cuts`, or None for a cut given in seconds."""
-    return [cut.frames for cut in settings.run.cuts if cut != "none"]
+    return [cut.frames for cut in settings.cuts if cut != "none"]
 
 
 @contextmanager
@@ -334,7 +334,7 @@ def _scan_ahead(
 
     The light needs the whole shot, which then waits in a temporary file.
     """
-    if settings.method.follow_light:
+    if settings.follow_light:
         with SpooledTemporaryFile(_MAX_UNSPOOLED_BYTES) as spool:
             scan = scan_shot(_write_spool(spool, frames, mattes), settings)
             yield _read_spool(spool, scan.frames, mattes), scan

@@ -219,11 +219,11 @@ def _parse_inputs(
         if select.strip():
             raise UsageError("select: cannot be combined with a mask; use one of them")
         masks = [mask.clamp(0, 1)] * len(style)
-    base = Settings.load(preset).style
+    base = Settings.load(preset)
     keywords = {
         "preset": preset,
-        "style_weight": weight * base.weight,
-        "style_scale": scale * base.scale,
+        "style_weight": weight * base.style_weight,
+        "style_scale": scale * base.style_scale,
         "strength": strength,
         "preserve_color": preserve_color,
         "select": [*filter(str.strip, select.split(","))],

@@ -206,7 +206,7 @@ def test_interlaced_video_is_deinterlaced(tmp_path: Path) -> None:
 
 
 def test_variable_size_video_is_resized_to_its_first_frame(tmp_path: Path) -> None:
-    """Browsers record such videos. `run.size` overrides the size."""
+    """Browsers record such videos. `size` overrides the size."""
     video = make_variable_size_clip(tmp_path / "a.webm", [(32, 24), (64, 48)])
     assert {frame.rgb.shape for frame in read(video)} == {(24, 32, 3)}
     large = read(video, size=64)

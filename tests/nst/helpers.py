@@ -26,8 +26,8 @@ STYLE = smooth_noise(1, (48, 64), cell_size=4)
 SINGLE_STYLE = StyleBlend((1.0,))
 
 
-def make_stylizer(*styles, reference_frame=CONTENT, **sections):
-    settings = Settings.from_mapping({"optimize": {"iterations": 4}}, sections)
+def make_stylizer(*styles, reference_frame=CONTENT, **keywords):
+    settings = Settings.load(**{"iterations": 4} | keywords)
     bank = StyleBank(styles, settings, load_vgg())
     return ImageStylizer(bank, settings, ShotColors(styles, settings, reference_frame, FaceTone()))
 

@@ -7,16 +7,17 @@ import pytest
 import torch
 
 from benchmarks import report
-from tests.api import stylize
 from tests.nst.helpers import CONTENT, SINGLE_STYLE, STYLE, make_stylizer, smooth_noise
 from tests.pipeline.helpers import (
     Interrupted,
     Recorder,
+    fast_keywords,
     fast_settings,
     make_style,
     make_take,
     read_stack,
 )
+from vidstyle import stylize
 from vidstyle.config.loading import presets
 from vidstyle.config.settings import Settings
 from vidstyle.device import has_native_bfloat16
@@ -58,7 +59,7 @@ def test_only_a_cpu_with_the_instructions_has_native_bfloat16(
 @pytest.mark.parametrize("is_allowed", [True, False])
 def test_bfloat16_needs_both_the_cpu_and_the_setting(is_native, is_allowed, network, monkeypatch):
     pretend_cpu(monkeypatch, is_native)
-    bank = StyleBank([STYLE], fast_settings(optimize={"bfloat16": is_allowed}), network)
+    bank = StyleBank([STYLE], fast_settings(bfloat16=is_allowed), network)
     assert step_dtypes(bank) == {torch.bfloat16 if is_native and is_allowed else torch.float32}
     assert bank.network(CONTENT, ["relu1_1"])["relu1_1"].dtype == torch.float32
     assert {buffer.dtype for buffer in network.buffers()} == {torch.float32}
@@ -66,14 +67,14 @@ def test_bfloat16_needs_both_the_cpu_and_the_setting(is_native, is_allowed, netw
 
 def test_jobs_share_the_bfloat16_network(network, monkeypatch):
     pretend_cpu(monkeypatch, True)
-    settings = fast_settings(optimize={"bfloat16": True})
+    settings = fast_settings(bfloat16=True)
     first, second = (StyleBank([STYLE], settings, network) for _ in range(2))
     assert first.network is second.network
 
 
 @pytest.mark.parametrize("preset", presets())
 def test_every_preset_allows_bfloat16(preset):
-    assert Settings.load(preset).optimize.bfloat16
+    assert Settings.load(preset).bfloat16
 
 
 @pytest.mark.parametrize("name", ["gram", "histogram"])
@@ -99,7 +100,7 @@ def test_gradient_is_nearly_the_one_of_float32(name, content, pool_px, network):
 def test_image_is_nearly_the_one_of_float32(monkeypatch):
     exact = make_stylizer(STYLE).stylize(CONTENT, SINGLE_STYLE)
     pretend_cpu(monkeypatch, True)
-    rounded = make_stylizer(STYLE, optimize={"bfloat16": True}).stylize(CONTENT, SINGLE_STYLE)
+    rounded = make_stylizer(STYLE, bfloat16=True).stylize(CONTENT, SINGLE_STYLE)
     assert rounded.dtype == torch.float32
     assert 0 < (rounded - exact).abs().mean() < 0.25 * (exact - CONTENT).abs().mean()
 
@@ -117,15 +118,15 @@ def test_result_matches_golden_file(monkeypatch):
 @pytest.mark.parametrize("starts_in_bfloat16", [True, False])
 def test_job_resumes_on_another_kind_of_cpu(starts_in_bfloat16, tmp_path: Path, monkeypatch):
     take, style = make_take(tmp_path / "take.mkv", 7), make_style(tmp_path / "style.png")
-    settings = fast_settings(temporal={"keyframe_interval": 2}, optimize={"bfloat16": True})
+    settings = fast_keywords(keyframe_interval=2, bfloat16=True)
     pretend_cpu(monkeypatch, starts_in_bfloat16)
-    whole = read_stack(stylize(take, style, tmp_path / "whole", settings))
+    whole = read_stack(stylize(take, style, tmp_path / "whole", **settings))
     with pytest.raises(Interrupted):
-        stylize(take, style, tmp_path / "out", settings, progress=Recorder(stop_after=3))
+        stylize(take, style, tmp_path / "out", progress=Recorder(stop_after=3), **settings)
 
     pretend_cpu(monkeypatch, not starts_in_bfloat16)
     recorder = Recorder()
-    resumed = read_stack(stylize(take, style, tmp_path / "out", settings, progress=recorder))
+    resumed = read_stack(stylize(take, style, tmp_path / "out", progress=recorder, **settings))
     assert 0 not in recorder.frames + recorder.steps
     np.testing.assert_array_equal(resumed[:3], whole[:3])
     assert np.abs(resumed - whole).mean() < 3

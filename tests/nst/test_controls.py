@@ -62,7 +62,7 @@ def test_large_scaled_style_keeps_its_stroke_size_within_a_million_pixels(side, 
     style = smooth_noise(0, (side, side), cell_size=20)
     slopes = []
     for scale in 0.25, 0.5, 1, 1.9:
-        bank = StyleBank([style], Settings.from_mapping({"style": {"scale": scale}}), network)
+        bank = StyleBank([style], Settings.load(style_scale=scale), network)
         (scaled,) = bank.scaled((1080, 1920))
         pixels = to_array(scaled.image, np.float32)
         assert pixels[..., 0].size < 1.06e6
@@ -72,7 +72,7 @@ def test_large_scaled_style_keeps_its_stroke_size_within_a_million_pixels(side, 
 
 @pytest.mark.parametrize("width", ["auto", "pruned"])
 def test_seed_changes_the_strokes_of_every_frame(width):
-    engines = (make_engine(run={"seed": s}, optimize={"network_width": width}) for s in (0, 1, 1))
+    engines = (make_engine(seed=s, network_width=width) for s in (0, 1, 1))
     first, second, again = (stack_images(engine.stylize_shot(panning(3))) for engine in engines)
     assert np.abs(first - second).mean(axis=(1, 2, 3)).min() > 5
     np.testing.assert_array_equal(second, again)

@@ -43,7 +43,7 @@ def test_detects_face_but_not_helmet(network, exposure):
 
 
 def face_mask(image, network):
-    settings = Settings.from_mapping({"run": {"working_size": 512}})
+    settings = Settings.load(working_size=512)
     estimator = SaliencyEstimator(network, image, settings)
     skin = SkinDetector(image, FaceTone())
     return estimator.estimate(image, torch.ones_like(image[:, :1]), skin).faces[0, 0]

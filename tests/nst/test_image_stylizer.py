@@ -51,10 +51,11 @@ def results_by_loss():
     return {
         loss: make_stylizer(
             STYLE,
-            style={"loss": loss, "layers": ["relu3_1"]},
-            content={"weight": 0},
-            method=dict.fromkeys(MethodSettings.model_fields, False),
-            optimize={"iterations": 12},
+            style_loss=loss,
+            style_layers=["relu3_1"],
+            content_weight=0,
+            **dict.fromkeys(MethodSettings.model_fields, False),
+            iterations=12,
         ).stylize(CONTENT, SINGLE_STYLE)
         for loss in STYLE_LOSSES
     }
@@ -91,7 +92,7 @@ def test_warm_start_stays_in_style_gamut():
 @pytest.mark.slow
 def test_high_content_weight_preserves_content(network):
     loose, faithful = (
-        make_stylizer(STYLE, content={"weight": weight}).stylize(CONTENT, SINGLE_STYLE)
+        make_stylizer(STYLE, content_weight=weight).stylize(CONTENT, SINGLE_STYLE)
         for weight in (0.1, 10)
     )
     error = content_error(network, faithful, CONTENT, "relu4_2")
@@ -235,14 +236,14 @@ def test_init_and_seed_change_result():
     images = []
     for init, seed in (("content", 0), ("style", 0), ("noise", 0), ("noise", 1)):
         optimize = {"iterations": 1, "init": init}
-        stylizer = make_stylizer(STYLE, optimize=optimize, run={"seed": seed})
+        stylizer = make_stylizer(STYLE, **optimize, seed=seed)
         images.append(stylizer.stylize(CONTENT, SINGLE_STYLE))
     assert all((a - b).abs().mean() > 1e-3 for i, a in enumerate(images) for b in images[:i])
 
 
 @pytest.mark.slow
 def test_content_is_reconstructed_from_noise_without_style(network):
-    stylizer = make_stylizer(optimize={"init": "noise", "iterations": 30}, style={"weight": 0})
+    stylizer = make_stylizer(init="noise", iterations=30, style_weight=0)
     result = stylizer.stylize(CONTENT, StyleBlend(()))
     assert content_error(network, result, CONTENT, "relu3_1") < 0.5
 
@@ -265,7 +266,7 @@ def test_optimizer_minimizes_quadratic(name):
 @pytest.mark.slow
 def test_upsampling_preserves_coarse_structure():
     content = smooth_noise(3, (144, 192), cell_size=24)
-    stylizer = make_stylizer(STYLE, run={"working_size": 64})
+    stylizer = make_stylizer(STYLE, working_size=64)
     small, large = (
         stylizer.stylize(image, SINGLE_STYLE) for image in (resize(content, (48, 64)), content)
     )

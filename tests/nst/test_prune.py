@@ -79,7 +79,7 @@ def test_default_prunes_the_working_size_of_later_keyframes_only(network):
     costs = []
     for width in ("full", "auto"):
         optimize = {"network_width": width, "iterations": 1, "keyframe_iterations": 1}
-        settings = Settings.from_mapping({"optimize": optimize, "run": {"working_size": 72}})
+        settings = Settings.load(**optimize, working_size=72)
         engine = make_engine(network, STYLE, settings)
         first, first_cost = measure_cost(engine.stylize, PHOTO, BLEND)
         schedule = plan_keyframe(settings, (48, 72))
@@ -93,4 +93,4 @@ def test_default_prunes_the_working_size_of_later_keyframes_only(network):
 
 @pytest.mark.parametrize("preset", ["gatys", "ruder", "reconstruction", "texture", "fine"])
 def test_preset_uses_the_full_network_even_in_a_preview(preset):
-    assert preview_settings(Settings.load(preset)).optimize.network_width == "full"
+    assert preview_settings(Settings.load(preset)).network_width == "full"

@@ -144,7 +144,7 @@ def test_shadows_do_not_jump_when_a_face_leaves_and_the_job_resumes_exactly():
     scenery = resize(read_style(SAMPLES / "photo.jpg"), (SIDE, SIDE))
     portrait[:20, :20] = scenery[:20, :20] = 25
     frames = to_frames([portrait] * 2 + [scenery] * 34)
-    settings = fast_settings(temporal={"keyframe_interval": 16})
+    settings = fast_settings(keyframe_interval=16)
     engine = Engine([read_sample_style("composition")], settings)
     results = [*engine.stylize_shot(frames)]
     corner = stack_images(results[2:])[:, :12, :12].mean(axis=(1, 2, 3))

@@ -40,7 +40,7 @@ def test_smooth_subject_between_keyframes_gets_strokes_unless_it_is_skin():
     for color in (60, 110, 200), (200, 150, 120):
         images = [PANORAMA[:, :96].copy() for _ in range(3)]
         images[1][:, :48] = color
-        engine = make_engine(optimize={"frame_iterations": 0})
+        engine = make_engine(frame_iterations=0)
         _, result, _ = stack_images(engine.stylize_shot(to_frames(images)))
         details.append(np.diff(result[:, :36], axis=1).std())
     cloth, skin = details
@@ -52,7 +52,7 @@ def test_smooth_subject_between_keyframes_gets_strokes_unless_it_is_skin():
 def test_finest_detail_outlasts_many_warps():
     scene = Scene(size=(48, 64), pan=(0.25, 0.25), zoom=1, turn=0, disc_radius=0)
     frames = to_frames([scene.frame(t) for t in range(15)])
-    images = stack_images(make_engine(temporal={"keyframe_interval": 2}).stylize_shot(frames))
+    images = stack_images(make_engine(keyframe_interval=2).stylize_shot(frames))
     first, last = (cv2.Laplacian(one, -1) for one in images[[0, -1]].mean(axis=3))
     assert 0.72 < last[4:-12, 4:-12].var() / first[8:-8, 8:-8].var() < 1.1  # 0.6 unrestored
 

@@ -15,17 +15,16 @@ import pytest
 import torch
 from safetensors.torch import load_file, save_file
 
-from tests.api import stylize
 from tests.conftest import configure_hub
 from tests.pipeline.helpers import (
     Interrupted,
     Recorder,
-    fast_settings,
+    fast_keywords,
     make_style,
     make_symlink,
     make_video,
 )
-from vidstyle import Stylizer, cli
+from vidstyle import Stylizer, cli, stylize
 from vidstyle.config.settings import Settings
 from vidstyle.errors import OutOfMemoryError, UsageError, WeightsError
 from vidstyle.nst import weights
@@ -84,7 +83,7 @@ def test_fingerprint_does_not_depend_on_how_the_weights_are_selected(tmp_path):
     style = make_style(tmp_path / "style.png")
 
     def fingerprint(**run):
-        return Job.create(style, style, "a.png", Settings.from_mapping({"run": run})).fingerprint
+        return Job.create(style, style, "a.png", Settings.load(**run)).fingerprint
 
     assert fingerprint() == fingerprint(model="vgg16") == fingerprint(model=weights_file())
     assert fingerprint() != fingerprint(model=style)
@@ -125,16 +124,16 @@ def system_error(code):
 
 
 def test_default_is_vgg16_and_papers_use_vgg19(download_errors, caplog):
-    assert weights_file(model=Settings().run.model) == Path("timm/vgg16.tv_in1k")
+    assert weights_file(model=Settings().model) == Path("timm/vgg16.tv_in1k")
     for preset in ("gatys", "ruder", "texture", "reconstruction"):
-        assert weights_file(model=Settings.load(preset).run.model) == Path("timm/vgg19.tv_in1k")
+        assert weights_file(model=Settings.load(preset).model) == Path("timm/vgg19.tv_in1k")
     assert not caplog.records
 
 
 def test_only_the_papers_fall_back_and_warn_once(download_errors, caplog):
     download_errors["timm/vgg19.tv_in1k"] = http_error(403)
     for preset in ("gatys", "ruder"):
-        assert weights_file(model=Settings.load(preset).run.model) == Path("timm/vgg16.tv_in1k")
+        assert weights_file(model=Settings.load(preset).model) == Path("timm/vgg16.tv_in1k")
     with pytest.raises(WeightsError, match="cannot download VGG-19"):
         weights_file(model="vgg19")
     (warning,) = caplog.messages
@@ -152,13 +151,13 @@ def test_job_on_the_fallback_is_not_resumed_with_vgg19(vgg19_file, tmp_path, mon
     files = {"vgg16": weights_file(), "vgg19": vgg19_file}
     monkeypatch.setattr(weights, "_download", files.get)
     paths = make_video(tmp_path / "in.mkv"), make_style(tmp_path / "style.png"), tmp_path / "out"
-    settings = fast_settings(run={"model": "prefer-vgg19"})
+    settings = fast_keywords(model="prefer-vgg19")
 
     def run_until_next_frame(available, **options):
         monkeypatch.setattr(weights, "_prefer_vgg19", lambda: available)
         progress = Recorder(stop_after=1)
         with pytest.raises(Interrupted):
-            stylize(*paths, settings, progress=progress, **options)
+            stylize(*paths, progress=progress, **settings | options)
         ((_, saved_frames),) = progress.started
         return saved_frames > 0
 

@@ -24,6 +24,13 @@ if TYPE_CHECKING:
 
 FRAMES = 3
 """Length of each of the two shots of `make_video`."""
+FAST_KEYWORDS = {
+    "style_layers": ["relu1_1", "relu2_1"],
+    "content_layers": ["relu2_2"],
+    "iterations": 1,
+    "keyframe_iterations": 1,
+}
+"""Shallow layers, and one optimiser step per frame."""
 
 
 def write_png(path: Path, image: npt.NDArray[np.uint8]) -> Path:
@@ -51,11 +58,14 @@ def make_style(path: Path, seed: int = 3) -> Path:
     return write_png(path, procedural_image(40, 40, seed)[:, :, ::-1])
 
 
-def fast_settings(**sections: dict[str, Any]) -> Settings:
-    """Returns settings with shallow layers and one optimiser step per frame."""
-    shallow = {"style": {"layers": ["relu1_1", "relu2_1"]}, "content": {"layers": ["relu2_2"]}}
-    one_step = {"optimize": {"keyframe_iterations": 1, "iterations": 1}}
-    return Settings.from_mapping(shallow, one_step, sections)
+def fast_keywords(**keywords: Any) -> dict[str, Any]:
+    """Returns `FAST_KEYWORDS` with further settings."""
+    return FAST_KEYWORDS | keywords
+
+
+def fast_settings(**keywords: Any) -> Settings:
+    """Returns the `Settings` of `FAST_KEYWORDS` with further settings."""
+    return Settings.load(**FAST_KEYWORDS | keywords)
 
 
 def stylize_still(engine: Engine, image: ImageArray, **options: Any) -> ImageArray:

@@ -9,10 +9,15 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
-from tests.api import stylize_batch
 from tests.clips import make_clip
-from tests.pipeline.helpers import fast_settings, make_style, write_png
+from tests.pipeline.helpers import (
+    FAST_KEYWORDS,
+    fast_keywords,
+    make_style,
+    write_png,
+)
 from tests.scenes import procedural_image
+from vidstyle import stylize_batch
 from vidstyle.errors import BatchError, UsageError
 
 
@@ -35,12 +40,12 @@ def test_batch_stylizes_each_valid_input_once(
     first.save(inputs / "earlier output" / "sticker.png")
     first.save(inputs / "earlier output" / "photo.jp2.png")
     with pytest.raises(BatchError, match="1 of 5 failed"):
-        stylize_batch(inputs, style, tmp_path / "out", fast_settings())
+        stylize_batch(inputs, style, tmp_path / "out", **FAST_KEYWORDS)
     assert "broken.mp4" in caplog.text
     expected = ["frames", "phone.MOV.mp4", "photo.jp2.png", "sticker.apng"]
     assert sorted(path.name for path in (tmp_path / "out").iterdir()) == expected
     (inputs / "broken.mp4").unlink()
-    assert stylize_batch(inputs, style, tmp_path / "out", fast_settings()) == []
+    assert stylize_batch(inputs, style, tmp_path / "out", **FAST_KEYWORDS) == []
 
 
 def test_directory_without_inputs_is_rejected(tmp_path: Path) -> None:
@@ -48,7 +53,7 @@ def test_directory_without_inputs_is_rejected(tmp_path: Path) -> None:
         stylize_batch(tmp_path, "style.png", tmp_path / "out")
 
 
-NO_STYLE = {"style": {"weight": 0}}
+NO_STYLE = fast_keywords(style_weight=0)
 
 
 @pytest.fixture
@@ -61,28 +66,28 @@ def inputs(tmp_path: Path) -> Path:
 
 
 def test_unfinished_output_is_not_skipped(inputs: Path, tmp_path: Path) -> None:
-    batch = inputs, [], tmp_path / "out", fast_settings(**NO_STYLE)
+    batch = inputs, [], tmp_path / "out"
     output = tmp_path / "out" / "shot_1"
     (output / ".vidstyle-killed").mkdir(parents=True)
-    assert stylize_batch(*batch) == [output]
-    assert stylize_batch(*batch) == []
+    assert stylize_batch(*batch, **NO_STYLE) == [output]
+    assert stylize_batch(*batch, **NO_STYLE) == []
     (output / "1.png").unlink()
     write_png(inputs / "photo.png", procedural_image(32, 48))
     (tmp_path / "out" / "photo.png").touch()
     with pytest.raises(BatchError, match="2 of 2 failed"):  # replacing files needs `overwrite`
-        stylize_batch(*batch)
+        stylize_batch(*batch, **NO_STYLE)
 
 
 def test_corrupt_image_does_not_stop_the_batch(inputs: Path, tmp_path: Path) -> None:
     (inputs / "broken.png").write_bytes(b"not an image")
     with pytest.raises(BatchError, match="1 of 2 failed"):
-        stylize_batch(inputs, [], tmp_path / "out", fast_settings(**NO_STYLE))
+        stylize_batch(inputs, [], tmp_path / "out", **NO_STYLE)
 
 
 def test_inputs_with_the_same_output_are_rejected(inputs: Path, tmp_path: Path) -> None:
     shutil.copytree(inputs / "shot_1", inputs / "shot.1")
     with pytest.raises(UsageError, match=r"shot\.1 and .*shot_1 would both be written to"):
-        stylize_batch(inputs, [], tmp_path / "out", fast_settings(**NO_STYLE), overwrite=True)
+        stylize_batch(inputs, [], tmp_path / "out", overwrite=True, **NO_STYLE)
 
 
 def test_subdirectories_are_mirrored(inputs: Path) -> None:
@@ -91,10 +96,10 @@ def test_subdirectories_are_mirrored(inputs: Path) -> None:
     make_clip(day / "b.mp4", 1)
     write_png(day / "tall.png", procedural_image(48, 32))
     write_png(day / "wide.png", procedural_image(32, 48))
-    batch = inputs, [], inputs / "out", fast_settings(**NO_STYLE)
+    batch = inputs, [], inputs / "out"
     names = ["shot_1", "trip/day.2/b.mp4", "trip/day.2/tall.png", "trip/day.2/wide.png"]
-    assert stylize_batch(*batch) == [inputs / "out" / name for name in names]
-    assert stylize_batch(*batch) == []
+    assert stylize_batch(*batch, **NO_STYLE) == [inputs / "out" / name for name in names]
+    assert stylize_batch(*batch, **NO_STYLE) == []
 
 
 @pytest.mark.parametrize("changed", [None, "clip.mp4", "shot_1/1.png"])

@@ -17,11 +17,11 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from tests.api import stylize
 from tests.clips import make_clip, read_packets, read_times
 from tests.pipeline.helpers import (
     Interrupted,
     Recorder,
+    fast_keywords,
     fast_settings,
     make_style,
     make_take,
@@ -29,6 +29,7 @@ from tests.pipeline.helpers import (
     read_stack,
     write_png,
 )
+from vidstyle import stylize
 from vidstyle.errors import UsageError, WorkspaceError
 from vidstyle.media.images import write_image
 from vidstyle.pipeline import encoder
@@ -39,11 +40,10 @@ from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
 CHUNK = 8
 """Frames per chunk under the fixture `short_chunks`."""
 LENGTH = 5 * CHUNK
-SETTINGS = fast_settings(
-    temporal={"keyframe_interval": 4},
-    method=dict.fromkeys(("color_transfer", "saliency", "patches"), False),
+SETTINGS = fast_keywords(
+    keyframe_interval=4, **dict.fromkeys(("color_transfer", "saliency", "patches"), False)
 )
-NO_STYLE = fast_settings(style={"weight": 0})
+NO_STYLE = fast_keywords(style_weight=0)
 
 
 @pytest.fixture
@@ -65,7 +65,7 @@ def expected(inputs, short_chunks):
     """The bytes of the video from an undisturbed job."""
     output = inputs[0].with_name("expected.mp4")
     if not output.exists():
-        stylize(*inputs, output, SETTINGS)
+        stylize(*inputs, output, **SETTINGS)
     return output.read_bytes()
 
 
@@ -75,7 +75,7 @@ def interrupt(inputs, output, frame_count, settings=SETTINGS, **options):
         # Otherwise, one slow write would let the job run to its end before the interruption.
         patch.setattr("vidstyle.pipeline.saving._MAX_PENDING_FRAMES", 0)
         with pytest.raises(Interrupted):
-            stylize(*inputs, output, settings, progress=Recorder(frame_count), **options)
+            stylize(*inputs, output, progress=Recorder(frame_count), **settings | options)
     return Workspace(output.with_name(f"{output.name}.vidstyle"))
 
 
@@ -94,7 +94,7 @@ def flip_bit(file):
 @pytest.mark.parametrize("length", [1, 2, *range(CHUNK_FRAMES, CHUNK_FRAMES + 4)])
 def test_lengths_around_a_chunk_keep_frames_times_and_audio(length, tmp_path):
     clip = make_clip(tmp_path / "in.mp4", length, audio="aac")
-    output = stylize(clip, [], tmp_path / "out.mp4", NO_STYLE)
+    output = stylize(clip, [], tmp_path / "out.mp4", **NO_STYLE)
     assert read_times(output) == read_times(clip)
     assert read_packets(output, "audio") == read_packets(clip, "audio")
     assert np.abs(read_stack(output) - read_stack(clip)).mean(axis=(1, 2, 3)).max() < 3
@@ -120,7 +120,7 @@ def test_slow_encoder_bounds_the_saved_frames_and_checkpoints(name, inputs, tmp_
 
     monkeypatch.setattr(encoder, "write_chunk", write_slowly)
     monkeypatch.setattr("vidstyle.pipeline.saving._MAX_PENDING_FRAMES", 1)
-    stylize(*inputs, tmp_path / name, SETTINGS)
+    stylize(*inputs, tmp_path / name, **SETTINGS)
     assert len(frame_counts) == LENGTH // CHUNK
     assert max(frame_counts) <= CHUNK + 4  # the backlog of 2, the frame that waits, and 1 pending
     assert max(checkpoint_counts) <= 3
@@ -133,7 +133,7 @@ def test_finished_chunks_can_be_played(inputs, tmp_path):
     chunks = sorted(workspace.chunk_directory.glob("*.mp4"))
     assert [chunk.name for chunk in chunks] == ["0000000-0000007.mp4", "0000008-0000015.mp4"]
     played = np.concatenate([read_stack(chunk) for chunk in chunks])
-    output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS)
+    output = stylize(*inputs, tmp_path / "out.mp4", **SETTINGS)
     np.testing.assert_array_equal(played, read_stack(output)[: 2 * CHUNK])
 
 
@@ -162,12 +162,12 @@ def test_job_resumes_identically_from_the_disk_as_it_is_before_any_renaming_or_d
         patch.setattr("vidstyle.pipeline.saving._MAX_PENDING_FRAMES", 0)
         patch.setattr(Path, "replace", copy_first(Path.replace))
         patch.setattr(Path, "unlink", copy_first(Path.unlink))
-        stylize(clip, [], directory / name, NO_STYLE)
+        stylize(clip, [], directory / name, **NO_STYLE)
     finished = {file.relative_to(directory): data for file, data in snapshot(directory).items()}
     kills = list((tmp_path / "kills").iterdir())
     assert len(kills) > 2 * CHUNK
     for kill in kills:
-        stylize(clip, [], kill / name, NO_STYLE, overwrite=(kill / name).is_file())
+        stylize(clip, [], kill / name, overwrite=(kill / name).is_file(), **NO_STYLE)
         assert {file.relative_to(kill): data for file, data in snapshot(kill).items()} == finished
 
 
@@ -196,11 +196,11 @@ def test_stylized_job_resumes_identically_from_a_kill_beside_the_encoder(
     with monkeypatch.context() as patch:
         patch.setattr(Path, "replace", copy_first(Path.replace))
         patch.setattr(Path, "unlink", copy_first(Path.unlink))
-        finished = stylize(*inputs, directory / "out.mp4", SETTINGS, **options).read_bytes()
+        finished = stylize(*inputs, directory / "out.mp4", **SETTINGS | options).read_bytes()
     assert threads - {None, threading.main_thread()}
     assert any([*kill.glob("*/checkpoints/*")] and [*kill.glob("*/chunks/*")] for kill in kills)
     for kill in kills:
-        assert stylize(*inputs, kill / "out.mp4", SETTINGS, **options).read_bytes() == finished
+        assert stylize(*inputs, kill / "out.mp4", **SETTINGS | options).read_bytes() == finished
 
 
 @pytest.mark.slow
@@ -227,12 +227,12 @@ def test_read_error_stops_the_job_and_deletes_nothing(
         for name in "builtins.open", "io.open", "os.listdir":
             patch.setattr(name, fail_in_workspace(resolve_name(name)))
         with pytest.raises(WorkspaceError, match=r"cannot read .*: Input/output error; saved"):
-            stylize(*inputs, output, SETTINGS, keep_workspace=True)
+            stylize(*inputs, output, keep_workspace=True, **SETTINGS)
     kept = {
         file: data for file, data in before.items() if suffix != ".png" or file.suffix != ".npz"
     }
     assert kept.items() <= snapshot(workspace.directory).items()  # later checkpoints replace some
-    assert stylize(*inputs, output, SETTINGS).read_bytes() == expected
+    assert stylize(*inputs, output, **SETTINGS).read_bytes() == expected
 
 
 @pytest.mark.usefixtures("short_chunks")
@@ -246,7 +246,7 @@ def test_renumbered_frames_are_refused_once_chunks_have_the_old_names(output, tm
     for file in sorted(source.parent.iterdir(), reverse=True):
         file.rename(file.with_stem(f"{int(file.stem) + 1:02}"))
     with pytest.raises(UsageError, match=r"input frames 00\.png to 19\.png.*now 01\.png to 20"):
-        stylize(source, [], tmp_path / output, NO_STYLE)
+        stylize(source, [], tmp_path / output, **NO_STYLE)
 
 
 @pytest.mark.slow
@@ -254,7 +254,7 @@ def test_renumbered_frames_are_refused_once_chunks_have_the_old_names(output, tm
 def test_job_resumes_from_its_last_keyframe(frame_count, inputs, expected, tmp_path):
     interrupt(inputs, tmp_path / "out.mp4", frame_count)
     progress = Recorder()
-    output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=progress)
+    output = stylize(*inputs, tmp_path / "out.mp4", progress=progress, **SETTINGS)
     assert output.read_bytes() == expected
     assert min(progress.steps, default=LENGTH) > frame_count - 1 - 4
 
@@ -269,10 +269,10 @@ def test_compositing_and_loops_do_not_depend_on_the_chunks(inputs, tmp_path, mon
         write_png(tmp_path / "masks" / f"{index}.png", mask)
     options = {"mask": [tmp_path / "masks"], "strength": 0.7, "loop": True}
     progress = Recorder()
-    chunked = stylize(*inputs, tmp_path / "chunked", SETTINGS, progress=progress, **options)
+    chunked = stylize(*inputs, tmp_path / "chunked", progress=progress, **SETTINGS | options)
     assert progress.steps[progress.steps.count(0) :].count(0) == 0  # the first frame was kept
     monkeypatch.undo()
-    assert read_files(chunked) == read_files(stylize(*inputs, tmp_path / "a", SETTINGS, **options))
+    assert read_files(chunked) == read_files(stylize(*inputs, tmp_path / "a", **SETTINGS | options))
 
 
 @pytest.mark.slow
@@ -289,16 +289,16 @@ def test_other_output_settings_are_refused_once_frames_are_deleted(
     workspace = interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK)
     before = snapshot(workspace.directory)
     with pytest.raises(UsageError, match=message):
-        stylize(*inputs, tmp_path / "out.mp4", SETTINGS, **change)
+        stylize(*inputs, tmp_path / "out.mp4", **SETTINGS | change)
     assert snapshot(workspace.directory) == before
-    assert stylize(*inputs, tmp_path / "out.mp4", SETTINGS).read_bytes() == expected
+    assert stylize(*inputs, tmp_path / "out.mp4", **SETTINGS).read_bytes() == expected
 
 
 @pytest.mark.slow
 def test_kept_frames_are_encoded_again_with_other_settings(inputs, expected, tmp_path):
     interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK + 5, keep_workspace=True, strength=0.5)
     progress = Recorder()
-    output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=progress)
+    output = stylize(*inputs, tmp_path / "out.mp4", progress=progress, **SETTINGS)
     assert output.read_bytes() == expected
     assert min(progress.steps) > 2 * CHUNK
 
@@ -314,7 +314,7 @@ def test_damaged_frame_costs_at_most_a_chunk(
     saved = workspace.finished_frames()
     flip_bit(workspace.frame_file(2 * CHUNK + 1))
     progress = Recorder()
-    assert stylize(*inputs, output, SETTINGS, progress=progress).read_bytes() == expected
+    assert stylize(*inputs, output, progress=progress, **SETTINGS).read_bytes() == expected
     assert caplog.messages == [
         f"{workspace.frame_file(2 * CHUNK + 1)} is damaged; the frame has to be recomputed"
     ]
@@ -337,7 +337,7 @@ def test_damaged_chunk_is_named_and_recomputed(damage, inputs, expected, tmp_pat
     else:
         file.write_bytes(b"")
     progress = Recorder()
-    output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=progress)
+    output = stylize(*inputs, tmp_path / "out.mp4", progress=progress, **SETTINGS)
     assert output.read_bytes() == expected
     (message,) = caplog.messages
     assert message.startswith(f"{file} is damaged; frames 8-15 have to be recomputed")
@@ -354,19 +354,19 @@ def test_interrupted_repair_resumes(inputs, expected, tmp_path):
     workspace = interrupt(inputs, tmp_path / "out.mp4", 4 * CHUNK + 5)
     flip_bit(workspace.record_file(range(3 * CHUNK, 4 * CHUNK)).with_suffix(".mp4"))
     with pytest.raises(Interrupted):
-        stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=InterruptRepair())
+        stylize(*inputs, tmp_path / "out.mp4", progress=InterruptRepair(), **SETTINGS)
     progress = Recorder()
-    output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=progress)
+    output = stylize(*inputs, tmp_path / "out.mp4", progress=progress, **SETTINGS)
     assert output.read_bytes() == expected
     assert min(progress.steps) > CHUNK
 
 
 @pytest.mark.slow
 def test_missing_frame_of_a_kept_workspace_is_recomputed(inputs, expected, tmp_path):
-    output = stylize(*inputs, tmp_path / "out.mp4", SETTINGS, keep_workspace=True, strength=0.5)
+    output = stylize(*inputs, tmp_path / "out.mp4", keep_workspace=True, strength=0.5, **SETTINGS)
     Workspace(tmp_path / "out.mp4.vidstyle").frame_file(3 * CHUNK + 1).unlink()
     progress = Recorder()
-    stylize(*inputs, output, SETTINGS, overwrite=True, progress=progress)
+    stylize(*inputs, output, overwrite=True, progress=progress, **SETTINGS)
     assert output.read_bytes() == expected
     assert progress.frames == [3 * CHUNK + 1]
 
@@ -379,9 +379,9 @@ def test_chunk_that_is_damaged_during_the_run_is_not_joined(inputs, expected, tm
                 flip_bit(tmp_path / "out.mp4.vidstyle" / "chunks" / "0000000-0000007.mp4")
 
     with pytest.raises(WorkspaceError, match="damaged files were deleted"):
-        stylize(*inputs, tmp_path / "out.mp4", SETTINGS, progress=Damage())
+        stylize(*inputs, tmp_path / "out.mp4", progress=Damage(), **SETTINGS)
     assert not (tmp_path / "out.mp4").exists()
-    assert stylize(*inputs, tmp_path / "out.mp4", SETTINGS).read_bytes() == expected
+    assert stylize(*inputs, tmp_path / "out.mp4", **SETTINGS).read_bytes() == expected
 
 
 def test_frame_that_is_damaged_during_the_run_is_recomputed_by_the_next(tmp_path, caplog):
@@ -390,12 +390,12 @@ def test_frame_that_is_damaged_during_the_run_is_recomputed_by_the_next(tmp_path
             if index == 1:
                 flip_bit(tmp_path / "out.mp4.vidstyle" / "frames" / "0000001.png")
 
-    arguments = make_clip(tmp_path / "in.mp4", 3), [], tmp_path / "out.mp4", NO_STYLE
+    arguments = make_clip(tmp_path / "in.mp4", 3), [], tmp_path / "out.mp4"
     with pytest.raises(WorkspaceError, match="damaged files were deleted; run the same command"):
-        stylize(*arguments, progress=Damage())
+        stylize(*arguments, **NO_STYLE, progress=Damage())
     assert "0000001.png is damaged" in caplog.text
     progress = Recorder()
-    stylize(*arguments, progress=progress)
+    stylize(*arguments, **NO_STYLE, progress=progress)
     assert progress.frames == [1]
 
 
@@ -406,7 +406,7 @@ def test_frames_are_kept_if_their_chunk_cannot_be_flushed(tmp_path, monkeypatch)
 
     monkeypatch.setattr("vidstyle.pipeline.chunks.flush_to_disk", fail)
     with pytest.raises(WorkspaceError, match="No space left on device; saved frames are kept"):
-        stylize(make_clip(tmp_path / "in.mp4", LENGTH), [], tmp_path / "out.mp4", NO_STYLE)
+        stylize(make_clip(tmp_path / "in.mp4", LENGTH), [], tmp_path / "out.mp4", **NO_STYLE)
     workspace = Workspace(tmp_path / "out.mp4.vidstyle")
     assert workspace.saved_frames() >= set(range(CHUNK))
     assert not workspace.encoded_chunks()
@@ -423,7 +423,7 @@ def test_frames_are_moved_to_another_disk_one_by_one(tmp_path, monkeypatch):
 
     monkeypatch.setattr(Path, "replace", replace_within_disk)
     clip = make_clip(tmp_path / "in.mp4", 3)
-    output = stylize(clip, [], tmp_path / "out", NO_STYLE, workspace=tmp_path / "disk")
+    output = stylize(clip, [], tmp_path / "out", workspace=tmp_path / "disk", **NO_STYLE)
     np.testing.assert_array_equal(read_stack(output), read_stack(clip))
     assert leftovers == [3, 2, 1]
 
@@ -442,7 +442,7 @@ def test_insufficient_disk_space_is_reported_in_readable_sizes(
     name, keep_frames, dtype, required, tmp_path, monkeypatch, caplog
 ):
     write_image(tmp_path / "in.png", np.full((20, 50, 3), 100, dtype))
-    job = Job.create(tmp_path / "in.png", [], tmp_path / name, NO_STYLE)
+    job = Job.create(tmp_path / "in.png", [], tmp_path / name, fast_settings(**NO_STYLE))
     info = replace(job.open_source().info, frames=10**6)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=20_000))
     ChunkStore(job, info, keep_frames).check_disk_space()

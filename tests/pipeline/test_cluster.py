@@ -11,10 +11,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.api import stylize, stylize_batch
 from tests.clips import make_clip, read_frames
 from tests.pipeline.helpers import (
+    FAST_KEYWORDS,
     Recorder,
+    fast_keywords,
     fast_settings,
     make_style,
     make_take,
@@ -23,6 +24,7 @@ from tests.pipeline.helpers import (
     write_png,
 )
 from tests.scenes import procedural_image
+from vidstyle import stylize, stylize_batch
 from vidstyle.errors import BatchError, UsageError, WorkspaceError
 from vidstyle.pipeline.cluster import task_resources
 from vidstyle.pipeline.job import Job
@@ -91,17 +93,18 @@ def test_failed_submission_is_raised(tmp_path: Path, monkeypatch: pytest.MonkeyP
     monkeypatch.setattr("vidstyle.pipeline.cluster.plan_segments", lambda *_: 1 / 0)
     style = make_style(tmp_path / "style.png")
     with pytest.raises(ZeroDivisionError):
-        stylize(style, style, tmp_path / "out.png", fast_settings(), workers=2)
+        stylize(style, style, tmp_path / "out.png", workers=2, **FAST_KEYWORDS)
     assert list(tmp_path.iterdir()) == [style]
 
 
 @pytest.mark.usefixtures("cluster")
 def test_workers_share_one_long_take(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     take, style = make_take(tmp_path / "take.mkv", 48), make_style(tmp_path / "style.png")
-    job = take, style, tmp_path / "out", fast_settings(temporal={"keyframe_interval": 8})
+    job = take, style, tmp_path / "out"
+    settings = fast_keywords(keyframe_interval=8)
     progress = Recorder()
-    stylize(*job, progress=progress, workers=2, keep_workspace=True)
-    assert Job.create(*job).workspace().load_split(0) == [24]
+    stylize(*job, **settings, progress=progress, workers=2, keep_workspace=True)
+    assert Job.create(*job, fast_settings(**settings)).workspace().load_split(0) == [24]
     assert sorted(progress.frames) == list(range(48))
     assert progress.steps == []  # nothing was left to this process
     assert "a worker failed" not in caplog.text
@@ -113,16 +116,19 @@ def test_workers_encode_all_chunks(
 ) -> None:
     """The second job only encodes. The third finds a damaged frame, which a worker reports."""
     clip = make_clip(tmp_path / "clip.mp4", 2 * CHUNK_FRAMES + 20, audio="aac")
-    job = clip, [], tmp_path / "out.mp4", fast_settings(style={"weight": 0})
+    job = clip, [], tmp_path / "out.mp4"
+    settings = fast_keywords(style_weight=0)
     options: dict[str, Any] = {"workers": 2, "keep_workspace": True, "overwrite": True}
-    expected = {crf: stylize(*job, crf=crf, overwrite=True).read_bytes() for crf in (20, 30)}
+    expected = {
+        crf: stylize(*job, **settings, crf=crf, overwrite=True).read_bytes() for crf in (20, 30)
+    }
     with monkeypatch.context() as patch:
         patch.delattr("vidstyle.pipeline.encoder.write_chunk")  # only in this process
         for crf in (20, 30):
-            assert stylize(*job, crf=crf, **options).read_bytes() == expected[crf]
+            assert stylize(*job, **settings, crf=crf, **options).read_bytes() == expected[crf]
     assert not caplog.messages
-    Job.create(*job).workspace().frame_file(300).write_bytes(b"damaged")
-    assert stylize(*job, crf=20, **options).read_bytes() == expected[20]
+    Job.create(*job, fast_settings(**settings)).workspace().frame_file(300).write_bytes(b"damaged")
+    assert stylize(*job, **settings, crf=20, **options).read_bytes() == expected[20]
     assert "0000300.png is damaged" in caplog.text
 
 
@@ -140,10 +146,10 @@ def test_parallel_batch_survives_killed_node_and_corrupt_input(
 
     killer = NodeKiller(cluster, tmp_path / "out" / "frames.vidstyle")
     with pytest.raises(BatchError, match="1 of 3 failed"):
-        stylize_batch(inputs, style, tmp_path / "out", fast_settings(), progress=killer, workers=2)
+        stylize_batch(inputs, style, tmp_path / "out", progress=killer, workers=2, **FAST_KEYWORDS)
     assert killer.has_killed
     assert killer.steps == []  # the other node took over
-    stylize(inputs / "frames", style, tmp_path / "sequential", fast_settings())
+    stylize(inputs / "frames", style, tmp_path / "sequential", **FAST_KEYWORDS)
     assert sorted(path.name for path in (tmp_path / "out").iterdir()) == ["frames", "photo.png"]
     assert read_files(tmp_path / "out" / "frames") == read_files(tmp_path / "sequential")
 
@@ -166,11 +172,12 @@ def resources(monkeypatch: pytest.MonkeyPatch) -> dict[str, int]:
 @pytest.mark.usefixtures("resources")
 def test_worker_reads_an_edited_style_again(tmp_path: Path) -> None:
     photo, style = make_style(tmp_path / "photo.png"), tmp_path / "style.png"
-    job = photo, style, tmp_path / "out.png", fast_settings()
+    job = photo, style, tmp_path / "out.png"
+    settings = fast_keywords()
     for seed in (1, 2):
         make_style(style, seed)
-        result = stylize(*job, workers=1, overwrite=True).read_bytes()
-    assert result == stylize(*job, overwrite=True).read_bytes()
+        result = stylize(*job, **settings, workers=1, overwrite=True).read_bytes()
+    assert result == stylize(*job, **settings, overwrite=True).read_bytes()
 
 
 def test_head_and_workers_resolve_their_own_device(
@@ -178,10 +185,11 @@ def test_head_and_workers_resolve_their_own_device(
 ) -> None:
     """This process lacks the named GPU."""
     style = make_style(tmp_path / "style.png")
-    job = style, style, tmp_path / "out.png", fast_settings(run={"device": "cuda:99"})
+    job = style, style, tmp_path / "out.png"
+    settings = fast_keywords(device="cuda:99")
     with pytest.raises(UsageError, match="cuda:99 is not available"):
-        stylize(*job, workers=1)
+        stylize(*job, **settings, workers=1)
     resources["GPU"] = 1
     progress = Recorder()
-    assert stylize(*job, workers=1, progress=progress).exists()
+    assert stylize(*job, **settings, workers=1, progress=progress).exists()
     assert progress.steps == []

@@ -18,8 +18,8 @@ def style(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     make_style(Path("style.png"))
 
 
-def fingerprint(**sections: dict[str, str]) -> dict[str, str]:
-    return job.Job.create("style.png", "style.png", "a.png", fast_settings(**sections)).fingerprint
+def fingerprint(**keywords: object) -> dict[str, str]:
+    return job.Job.create("style.png", "style.png", "a.png", fast_settings(**keywords)).fingerprint
 
 
 @pytest.mark.parametrize("name", ["content", "farneback"])
@@ -35,11 +35,11 @@ def test_init_image_and_flow_files_are_hashed() -> None:
     Path("flow").mkdir()
     Path("flow/backward_2_1.flo").write_bytes(b"flow")
     make_style(Path("init.png"))
-    sections = {"optimize": {"init": "init.png"}, "flow": {"estimator": "flow"}}
-    before = fingerprint(**sections)
+    keywords = {"init": "init.png", "flow": "flow"}
+    before = fingerprint(**keywords)
     Path("flow/backward_2_1.flo").write_bytes(b"other flow")
     make_style(Path("init.png"), seed=4)
-    changed = {name for name, _ in fingerprint(**sections).items() - before.items()}
+    changed = {name for name, _ in fingerprint(**keywords).items() - before.items()}
     assert changed == {"--init", "--flow"}
 
 
@@ -53,10 +53,11 @@ def test_renaming_every_input_keeps_the_fingerprint() -> None:
         Path(name, "backward_2_1.flo").write_bytes(b"flow")
         image = shutil.copy("style.png", f"{name}/{name}.png")
         settings = fast_settings(
-            style={"schedule": f"0s: {image}, {time}: {image}", "keyframes": [image]},
-            mask={"paths": [image]},
-            optimize={"init": image},
-            flow={"estimator": name},
+            style_schedule=f"0s: {image}, {time}: {image}",
+            keyframes=[image],
+            mask=[image],
+            init=image,
+            flow=name,
         )
         return job.Job.create(name, [], "a.png", settings).fingerprint
 

@@ -15,12 +15,26 @@ import torch
 from PIL import Image
 
 import vidstyle
-from tests.api import stylize, stylize_batch
 from tests.pipeline.helpers import make_symlink, read_stack
 from tests.scenes import procedural_image
-from vidstyle import BatchError, Stylizer, UsageError, WorkspaceError, blocks, cli
+from vidstyle import (
+    BatchError,
+    Stylizer,
+    UsageError,
+    WorkspaceError,
+    blocks,
+    cli,
+    stylize,
+    stylize_batch,
+)
 from vidstyle.concurrency import TaskQueue
-from vidstyle.config.settings import Settings, flag_table
+from vidstyle.config.settings import (
+    FlowSettings,
+    OptimizeSettings,
+    Settings,
+    TemporalSettings,
+    flag_table,
+)
 from vidstyle.nst import weights
 from vidstyle.shots.cuts import split_shots
 
@@ -262,7 +276,11 @@ def test_every_setting_is_applied_or_refused(info, loaded_models, monkeypatch):
 
     def run(keywords):
         styles = [STYLE, OTHER_STYLE] if name == "style_blend" else STYLE
-        needs_video = info.section in ("temporal", "flow", "optimize") or name in (
+        needs_video = info.section in (
+            TemporalSettings,
+            FlowSettings,
+            OptimizeSettings,
+        ) or name in (
             "cuts",
             "contours",
         )
@@ -445,7 +463,7 @@ def test_pickled_stylizer_keeps_its_class_attributes_and_images(subclass):
 
 def test_other_public_objects_are_pickled_whole(network):
     errors = [error("message") for error in vidstyle.VidstyleError.__subclasses__()]
-    settings = Settings.load("draft").override({"run": {"end": "2f"}, "mask": {"select": ["1,2"]}})
+    settings = Settings.load("draft", end="2f", select=["1,2"])
     for original in (*errors, settings, network):
         restored = pickle.loads(pickle.dumps(original))
         assert repr(restored) == repr(original)
@@ -489,7 +507,7 @@ def test_every_path_argument_is_read_alike(path, tmp_path, monkeypatch):
     for keyword, name in names.items():
         expected = Settings.load(**{keyword: str(tmp_path / name)})
         assert Settings.load(**{keyword: path(f"~/{name}")}) == expected
-    settings = Settings.load(path("~/a.toml")).override({"mask": {"paths": [path("~/mask.png")]}})
+    settings = Settings.load(path("~/a.toml"), mask=[path("~/mask.png")])
     assert settings.input_paths == [tmp_path / "mask.png", tmp_path / "a.toml"]
     blocks.pretrained_vgg(path("~/vgg.safetensors"))
 

@@ -10,10 +10,16 @@ from typing import Any
 import numpy as np
 import pytest
 
-from tests.api import stylize
 from tests.clips import make_clip
-from tests.pipeline.helpers import fast_settings, make_style, read_stack, write_png
+from tests.pipeline.helpers import (
+    fast_keywords,
+    fast_settings,
+    make_style,
+    read_stack,
+    write_png,
+)
 from tests.scenes import Scene, procedural_image
+from vidstyle import stylize
 from vidstyle.errors import UsageError
 from vidstyle.media.sequences import format_frames
 from vidstyle.pipeline.job import Job
@@ -37,12 +43,12 @@ def make_video(directory: Path, *shots: tuple[Scene, Iterable[int]]) -> Path:
 
 
 def mask_settings(path: Path, mask: np.ndarray) -> dict[str, Any]:
-    return {"paths": [str(write_png(path, 255 * mask.astype(np.uint8)))], "track": True}
+    return {"mask": [str(write_png(path, 255 * mask.astype(np.uint8)))], "mask_track": True}
 
 
-def track(video: Path, **sections: dict[str, Any]) -> np.ndarray:
+def track(video: Path, **keywords: object) -> np.ndarray:
     """Returns the tracked boolean masks of all frames, (frames, H, W)."""
-    settings = fast_settings(**sections)
+    settings = fast_settings(**keywords)
     job = Job(video, (), video.with_name("out.mp4"), settings)
     track_masks(job, Progress())
     return read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
@@ -53,7 +59,7 @@ def test_mask_tracks_moving_object_and_restarts_in_each_shot(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     video = make_video(tmp_path, (SCENE, range(0, 15, 3)), (SECOND_SCENE, range(4)))
-    masks = track(video, mask=mask_settings(tmp_path / "mask.png", SCENE.on_disc(0)))
+    masks = track(video, **mask_settings(tmp_path / "mask.png", SCENE.on_disc(0)))
     assert iou(masks[3], SCENE.on_disc(9)) > 0.9  # a frame that the model skips
     assert iou(masks[4], SCENE.on_disc(12)) > 0.9
     assert iou(masks[5], SECOND_SCENE.on_disc(0)) > 0.9
@@ -68,7 +74,7 @@ def test_each_shot_starts_from_its_own_frame_of_a_mask_video(tmp_path: Path) -> 
     (tmp_path / "masks").mkdir()
     for index, scene in enumerate([SCENE] * 3 + [MOVED_SCENE] * 3):
         write_png(tmp_path / "masks" / f"{index}.png", scene.on_disc(0) * np.uint8(255))
-    masks = track(video, mask={"paths": [str(tmp_path / "masks")], "track": True})
+    masks = track(video, mask=[str(tmp_path / "masks")], mask_track=True)
     assert iou(masks[5], MOVED_SCENE.on_disc(2)) > 0.9
 
 
@@ -77,7 +83,7 @@ def test_point_in_input_pixels_selects_object_up_to_the_cut(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     video = make_video(tmp_path, (SCENE, range(3)), (MOVED_SCENE, range(3)))
-    masks = track(video, mask={"select": ["38,54"]}, run={"size": 48})
+    masks = track(video, select=["38,54"], size=48)
     assert masks.shape[1:] == SCENE.size  # tracked at the size of the input
     assert iou(masks[2], SCENE.on_disc(2)) > 0.85
     assert not masks[3:].any()
@@ -91,7 +97,7 @@ def test_warning_names_frames_from_which_object_is_absent(
 ) -> None:
     scene = Scene((144, 256), disc_start=(0.5, 0.5), disc_step=(6, 0), disc_radius=0.25)
     video = make_video(tmp_path, (scene, [12, 15, 18, 29, 30, 31, 18]))
-    masks = track(video, mask=mask_settings(tmp_path / "mask.png", scene.on_disc(12)))
+    masks = track(video, **mask_settings(tmp_path / "mask.png", scene.on_disc(12)))
     assert iou(masks[6], scene.on_disc(18)) > 0.9
     (message,) = caplog.messages
     assert message.startswith(f"--mask-track: the object of {tmp_path / 'mask.png'} is absent from")
@@ -100,7 +106,7 @@ def test_warning_names_frames_from_which_object_is_absent(
 def test_black_mask_is_rejected(tmp_path: Path) -> None:
     mask = mask_settings(tmp_path / "mask.png", np.zeros(SCENE.size))
     with pytest.raises(UsageError, match=r"mask\.png is black in its first frame"):
-        track(make_video(tmp_path, (SCENE, range(2))), mask=mask)
+        track(make_video(tmp_path, (SCENE, range(2))), **mask)
 
 
 @pytest.mark.slow
@@ -114,11 +120,11 @@ def test_job_interrupted_before_its_first_frame_does_not_track_again(
     video = make_video(tmp_path, (SCENE, range(2)))
     arguments = video, make_style(tmp_path / "style.png"), tmp_path / "out"
     for point in ("150,10", "38,54"):  # the masks of other settings are not reused
-        settings = fast_settings(mask={"select": [point], "invert": True})
+        settings = fast_keywords(select=[point], mask_invert=True)
         with pytest.raises(KeyboardInterrupt):
-            stylize(*arguments, settings, progress=Interrupt())
+            stylize(*arguments, progress=Interrupt(), **settings)
     monkeypatch.delattr("vidstyle.tracking.named.track")
-    change = np.abs(read_stack(stylize(*arguments, settings)) - read_stack(video))[1].mean(axis=2)
+    change = np.abs(read_stack(stylize(*arguments, **settings)) - read_stack(video))[1].mean(axis=2)
     assert np.median(change[SCENE.on_disc(1)]) == 0
     assert np.median(change[~SCENE.on_disc(1)]) > 2
 
@@ -131,7 +137,7 @@ def test_interrupted_tracking_keeps_its_masks(tmp_path: Path) -> None:
                 raise KeyboardInterrupt
 
     video = make_video(tmp_path, (SCENE, range(0, 15, 3)))
-    settings = fast_settings(mask={"select": ["38,54"]})
+    settings = fast_settings(select=["38,54"])
     job = Job(video, (), tmp_path / "out.mp4", settings)
     with pytest.raises(KeyboardInterrupt), job.workspace():
         track_masks(job, Interrupt())

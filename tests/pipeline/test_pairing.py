@@ -36,9 +36,9 @@ def record(directory, timing):
     return make_clip(path, images, pts=pts, time_base=Fraction(1, 120), rate=30)
 
 
-def create_job(source, **sections):
+def create_job(source, **keywords):
     style = write_png(source.with_name("style.png"), draw_bar(9))
-    return Job.create(source, style, source.with_name("out.mp4"), fast_settings(**sections))
+    return Job.create(source, style, source.with_name("out.mp4"), fast_settings(**keywords))
 
 
 @pytest.mark.parametrize("run", SELECTIONS, ids=str)
@@ -53,7 +53,7 @@ def test_mask_stays_on_its_object(timing, kind, run, tmp_path, caplog):
         masks.mkdir()
         for index, number in enumerate(TIMINGS[timing]):
             write_png(masks / f"{index}.png", draw_bar(number))
-    inputs = JobInputs(create_job(record(tmp_path, timing), mask={"paths": [str(masks)]}, run=run))
+    inputs = JobInputs(create_job(record(tmp_path, timing), mask=[str(masks)], **run))
     for frame in inputs.source.frames():
         mask = inputs.schedule.at(frame).masks[0, 0].numpy()
         np.testing.assert_array_equal(mask > 0.5, frame.rgb[..., 1] > 127)
@@ -69,7 +69,7 @@ def write_bars(directory, numbers_by_name):
 
 def assert_paired(source, masks, **run):
     """Asserts that the masks are accepted, and that each mask is on the bar of its frame."""
-    job = create_job(source, mask={"paths": [str(masks)]}, run=run)
+    job = create_job(source, mask=[str(masks)], **run)
     job.check_inputs()
     inputs = JobInputs(job)
     for frame in inputs.source.frames():
@@ -112,7 +112,7 @@ def test_directory_of_masks_is_paired_by_number(timing, run, masked, problem, tm
 @pytest.mark.parametrize("fps", [12, 50])
 def test_one_mask_per_stylized_frame_is_refused(fps, tmp_path):
     video, run = record(tmp_path, "variable rate"), {"start": "7f", "end": "30f", "fps": fps}
-    source = create_job(video, run=run).open_source()
+    source = create_job(video, **run).open_source()
     stems = (name.removesuffix(".png") for name in source.names)
     named = write_bars(tmp_path / "named", dict(zip(stems, source.numbers, strict=True)))
     with expect_refusal("starts at frame_000007.png"):
@@ -261,9 +261,9 @@ def test_masks_that_fit_no_rule_are_refused(count, tmp_path):
 def test_renaming_a_mask_for_another_frame_changes_the_fingerprint(tmp_path):
     source = write_bars(tmp_path / "in", {number: number for number in range(4)})
     masks = write_bars(tmp_path / "masks", {0: 0, 1: 1})
-    before = create_job(source, mask={"paths": [str(masks)]}).fingerprint
+    before = create_job(source, mask=[str(masks)]).fingerprint
     (masks / "0.png").rename(masks / "2.png")
-    assert create_job(source, mask={"paths": [str(masks)]}).fingerprint != before
+    assert create_job(source, mask=[str(masks)]).fingerprint != before
 
 
 @pytest.mark.parametrize("run", SELECTIONS, ids=str)
@@ -272,7 +272,7 @@ def test_keyframe_applies_to_its_frame_or_the_next(timing, run, tmp_path):
     keyframe = write_png(tmp_path / "frame_000036.png", 255 - draw_bar(0))
     if "end" in run:
         run = {"end": "1.7"}
-    job = create_job(record(tmp_path, timing), style={"keyframes": [str(keyframe)]}, run=run)
+    job = create_job(record(tmp_path, timing), keyframes=[str(keyframe)], **run)
     if timing == "variable rate" and run == {"start": "1.3"}:  # frame 36 begins at 1.25 s
         with pytest.raises(UsageError, match="outside the range"):
             JobInputs(job)
@@ -287,8 +287,8 @@ def test_flow_files_of_the_whole_input_are_refused_for_other_frames(run, tmp_pat
     (tmp_path / "flow").mkdir()
     for number in range(1, COUNT):
         (tmp_path / "flow" / f"backward_{number + 1}_{number}.flo").touch()
-    flow = {"estimator": str(tmp_path / "flow")}
-    job = create_job(record(tmp_path, "variable rate"), flow=flow, run=run)
+    flow = str(tmp_path / "flow")
+    job = create_job(record(tmp_path, "variable rate"), flow=flow, **run)
     if run.keys() <= {"end"}:
         job.check_inputs()
         return

@@ -24,7 +24,7 @@ from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preview import preview
 from vidstyle.progress import Progress
 
-PRESETS = {"one": fast_settings(), "two": fast_settings(color={"preserve": 1.0})}
+PRESETS = {"one": fast_settings(), "two": fast_settings(preserve_color=1.0)}
 
 
 def test_sheet_shows_middle_frame_with_every_preset(tmp_path):
@@ -74,9 +74,9 @@ def test_preview_refines_rough_mask_to_be_tracked(tmp_path, sam):
     clip = make_clip(tmp_path / "clip.mp4", [scene.frame(0)])
     rough = cv2.dilate(scene.on_disc(0).astype(np.uint8), np.ones((15, 15)))
     write_png(tmp_path / "rough.png", 255 * rough)
-    mask = {"paths": [str(tmp_path / "rough.png")], "track": True}
+    mask = {"mask": [str(tmp_path / "rough.png")], "mask_track": True}
     style = write_png(tmp_path / "red.png", np.full((64, 64, 3), (250, 20, 20), np.uint8))
-    preview(clip, [style], {"one": fast_settings(mask=mask)}, tmp_path / "sheet.png", Progress())
+    preview(clip, [style], {"one": fast_settings(**mask)}, tmp_path / "sheet.png", Progress())
     sheet = cv2.imread(str(tmp_path / "sheet.png")).astype(int)
     left = 24 + 2 * (256 + 24)  # after source and style
     change = np.abs(sheet[24:216, left : left + 256] - sheet[24:216, 24:280]).max(axis=2) > 30
@@ -108,10 +108,8 @@ def test_estimated_cost_is_close_to_actual_cost(tmp_path):
     panorama = panorama.repeat(4, axis=0).repeat(4, axis=1)
     images = [np.ascontiguousarray(panorama[:, left : left + 128]) for left in (0, 4, 8, 12)]
     clip = make_clip(tmp_path / "clip.mp4", images)
-    settings = Settings.from_mapping(
-        {"run": {"working_size": 64}, "optimize": {"iterations": 4, "network_width": "full"}}
-    )
-    source = open_source(clip, settings.run)
+    settings = Settings.load(working_size=64, iterations=4, network_width="full")
+    source = open_source(clip, settings)
     frame = next(source.frames())
     downscaled = replace(frame, image=resize(frame.rgb, (48, 64)))
     engine = Engine([read_style(style)], settings)

@@ -13,13 +13,13 @@ from typing import Any
 import numpy as np
 import pytest
 
-from tests.api import create_stylizer, stylize
 from tests.clips import make_clip, read_packets, read_times
 from tests.pipeline.helpers import (
+    FAST_KEYWORDS,
     FRAMES,
     Interrupted,
     Recorder,
-    fast_settings,
+    fast_keywords,
     make_style,
     make_take,
     make_video,
@@ -28,6 +28,7 @@ from tests.pipeline.helpers import (
     write_png,
 )
 from tests.scenes import procedural_image
+from vidstyle import Stylizer, stylize
 from vidstyle.errors import UsageError
 
 
@@ -47,7 +48,7 @@ def expected(video: Path, style: Path, tmp_path_factory: pytest.TempPathFactory)
     """The output frames of an uninterrupted job."""
     output = tmp_path_factory.mktemp("uninterrupted") / "out"
     progress = Recorder()
-    stylize(video, style, output, fast_settings(), progress=progress)
+    stylize(video, style, output, progress=progress, **FAST_KEYWORDS)
     assert progress.started == [(2 * FRAMES, 0)]
     assert progress.frames == list(range(2 * FRAMES))
     assert list(output.parent.iterdir()) == [output]
@@ -56,8 +57,8 @@ def expected(video: Path, style: Path, tmp_path_factory: pytest.TempPathFactory)
 
 KILL_WHILE_SAVING = """
 import os, sys
-from tests.pipeline.helpers import fast_settings
-from tests.api import stylize
+from tests.pipeline.helpers import fast_keywords
+from vidstyle import stylize
 from vidstyle.pipeline import workspace
 
 write = workspace._write_png
@@ -70,7 +71,7 @@ def write_or_exit(path, image):
 
 workspace._write_png = write_or_exit
 os.environ["OMP_NUM_THREADS"] = "1"  # saves the frames in order
-stylize(*sys.argv[1:], fast_settings(temporal={"keyframe_interval": 4}))
+stylize(*sys.argv[1:], **fast_keywords(keyframe_interval=4))
 """
 
 
@@ -79,13 +80,13 @@ def test_killed_job_resumes_from_checkpoint_with_identical_frames(
 ) -> None:
     """The process is killed while it is saving frame 6, after the keyframes 0 and 4."""
     take = make_take(tmp_path / "take.mkv", 13)
-    settings = fast_settings(temporal={"keyframe_interval": 4})
+    settings = fast_keywords(keyframe_interval=4)
     whole, resumed = Recorder(), Recorder()
-    stylize(take, style, tmp_path / "whole", settings, progress=whole)
+    stylize(take, style, tmp_path / "whole", progress=whole, **settings)
     output = tmp_path / "job" / "out"
     killed = subprocess.run([sys.executable, "-c", KILL_WHILE_SAVING, take, style, output])
     assert killed.returncode == 9
-    stylize(take, style, output, settings, progress=resumed)
+    stylize(take, style, output, progress=resumed, **settings)
     assert resumed.started == [(13, 6)]
     assert resumed.frames == list(range(6, 13))
     assert whole.steps[0] == 0
@@ -102,15 +103,15 @@ def test_job_with_another_end_or_style_scale_is_refused_and_loses_nothing(
     output = tmp_path / "out"
     stopped = Recorder(stop_after=4)
     with pytest.raises(Interrupted):
-        stylize(video, style, output, fast_settings(), progress=stopped)
+        stylize(video, style, output, progress=stopped, **FAST_KEYWORDS)
     assert stopped.is_closed  # otherwise a notebook keeps a stale progress bar
     with pytest.raises(UsageError, match=r"stylized with a different --style-scale"):
-        stylize(video, style, output, fast_settings(style={"scale": 2.0}))
+        stylize(video, style, output, **fast_keywords(style_scale=2.0))
     for end in ("2f", "5f"):
         with pytest.raises(UsageError, match=r"stylized with a different --end"):
-            stylize(video, style, output, fast_settings(run={"end": end}))
+            stylize(video, style, output, **fast_keywords(end=end))
     progress = Recorder()
-    stylize(video, style, output, fast_settings(run={"device": "cpu"}), progress=progress)
+    stylize(video, style, output, progress=progress, **fast_keywords(device="cpu"))
     assert read_files(output) == expected
     assert progress.frames == [4, 5]
 
@@ -123,22 +124,18 @@ def test_resuming_gives_identical_frames(
     if feature == "schedule":
         other = make_style(tmp_path / "other.png", seed=8)
         schedule = f"0s: {style}, 0.04s: {other}"
-        settings = fast_settings(style={"schedule": schedule, "fade": 0.1})
+        settings = fast_keywords(style_schedule=schedule, style_fade=0.1)
         styles = []
     else:
         mask = np.zeros((32, 48), np.uint8)
         mask[8:24, 12:36] = 255
         masks = [str(write_png(tmp_path / "mask.png", mask))]
-        settings = fast_settings(
-            mask={"paths": masks, "track": True},
-            temporal={"loop": True},
-            run={"end": f"{FRAMES}f"},
-        )
+        settings = fast_keywords(mask=masks, mask_track=True, loop=True, end=f"{FRAMES}f")
         styles = [style]
-    stylize(video, styles, tmp_path / "uninterrupted", settings)
+    stylize(video, styles, tmp_path / "uninterrupted", **settings)
     with pytest.raises(Interrupted):
-        stylize(video, styles, tmp_path / "out", settings, progress=Recorder(stop_after=2))
-    stylize(video, styles, tmp_path / "out", settings)
+        stylize(video, styles, tmp_path / "out", progress=Recorder(stop_after=2), **settings)
+    stylize(video, styles, tmp_path / "out", **settings)
     assert read_files(tmp_path / "out") == read_files(tmp_path / "uninterrupted")
 
 
@@ -147,24 +144,26 @@ def test_color_settings_reuse_frames_of_kept_workspace(
     video: Path, style: Path, tmp_path: Path
 ) -> None:
     output = tmp_path / "out"
-    stylize(video, style, output, fast_settings(), keep_workspace=True)
+    stylize(video, style, output, keep_workspace=True, **FAST_KEYWORDS)
     source = read_stack(video)
     stylized = read_stack(output)
 
     def recomposite(**color: object) -> Any:
         progress = Recorder()
-        settings = fast_settings(color=color)
+        settings = fast_keywords(**color)
         stylize(
-            video, style, output, settings, overwrite=True, keep_workspace=True, progress=progress
+            video, style, output, overwrite=True, keep_workspace=True, progress=progress, **settings
         )
         assert progress.frames == []
         return read_stack(output)
 
     np.testing.assert_array_equal(recomposite(strength=0.0), source)
     assert np.abs(recomposite(strength=0.5) - (source + stylized) / 2).max() <= 1
-    preserved = recomposite(preserve=1.0)
+    preserved = recomposite(preserve_color=1.0)
     assert np.abs(preserved.mean(axis=(1, 2)) - source.mean(axis=(1, 2))).max() < 3
-    assert np.abs(recomposite(preserve=0.25) - (0.75 * stylized + 0.25 * preserved)).max() <= 1
+    assert (
+        np.abs(recomposite(preserve_color=0.25) - (0.75 * stylized + 0.25 * preserved)).max() <= 1
+    )
 
 
 @pytest.mark.slow
@@ -173,7 +172,7 @@ def test_another_output_encodes_kept_frames_only_after_they_are_renamed(
 ) -> None:
     def is_optimised(name: str, **options: Any) -> bool:
         progress = Recorder()
-        stylize(video, style, tmp_path / name, fast_settings(), progress=progress, **options)
+        stylize(video, style, tmp_path / name, progress=progress, **FAST_KEYWORDS | options)
         return bool(progress.steps)
 
     assert is_optimised("a.mp4", end="2f", keep_workspace=True)
@@ -191,7 +190,7 @@ def test_only_masked_region_is_stylized(video: Path, style: Path, tmp_path: Path
     seams = {}
     for blend in ("alpha", "poisson"):
         output = tmp_path / blend
-        stylize(video, style, output, fast_settings(mask={"paths": masks, "blend": blend}))
+        stylize(video, style, output, **fast_keywords(mask=masks, mask_blend=blend))
         change = np.abs(read_stack(output) - read_stack(video))
         assert change[:, :, :24].max() == 0
         assert change[:, :, 24:].mean() > 2
@@ -207,7 +206,7 @@ def test_shots_and_stage_times_are_logged(
     mask[8:24, 12:36] = 255
     masks = [str(write_png(tmp_path / "mask.png", mask))]
     with caplog.at_level(logging.INFO, "vidstyle"):
-        stylize(video, style, tmp_path / "out", fast_settings(mask={"paths": masks, "track": True}))
+        stylize(video, style, tmp_path / "out", **fast_keywords(mask=masks, mask_track=True))
     assert "video.mkv: shot 1 starts at frame 0" in caplog.messages
     assert f"video.mkv: shot 2 starts at frame {FRAMES}" in caplog.messages
     stages = {message.partition(":")[0].removeprefix("time for ") for message in caplog.messages}
@@ -216,7 +215,7 @@ def test_shots_and_stage_times_are_logged(
 
 def test_timestamps_and_audio_are_preserved(style: Path, tmp_path: Path) -> None:
     clip = make_clip(tmp_path / "clip.mp4", 4, pts=[0, 1, 3, 4], audio="aac")
-    stylize(clip, style, tmp_path / "out.mp4", fast_settings())
+    stylize(clip, style, tmp_path / "out.mp4", **FAST_KEYWORDS)
     assert read_times(tmp_path / "out.mp4") == read_times(clip)
     assert read_packets(tmp_path / "out.mp4", "audio") == read_packets(clip, "audio")
 
@@ -229,10 +228,10 @@ def test_image_file_matches_stylizer_and_leaves_no_reference_cycle(
     try:
         progress = Recorder()
         reference = weakref.ref(progress)
-        stylize(photo, style, tmp_path / "stylized.png", fast_settings(), progress=progress)
+        stylize(photo, style, tmp_path / "stylized.png", progress=progress, **FAST_KEYWORDS)
         del progress
         assert reference() is None
     finally:
         gc.enable()
-    stylized = create_stylizer(style, fast_settings())(photo)
+    stylized = Stylizer(style, **FAST_KEYWORDS)(photo)
     np.testing.assert_array_equal(stylized, read_stack(tmp_path / "stylized.png")[0])

@@ -6,11 +6,11 @@ import cv2
 import numpy as np
 import pytest
 
-from tests.api import stylize
 from tests.clips import make_clip, moving
 from tests.pipeline.helpers import (
     Interrupted,
     Recorder,
+    fast_keywords,
     fast_settings,
     make_style,
     make_take,
@@ -20,6 +20,7 @@ from tests.pipeline.helpers import (
     write_png,
 )
 from tests.scenes import Scene
+from vidstyle import stylize
 from vidstyle.config.settings import TemporalSettings
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.cluster import plan_segments
@@ -33,10 +34,13 @@ LENGTH = 48
 SEAM = 24
 
 
-def make_settings(loop=False, **sections):
+def make_keywords(**keywords):
     """Starts from noise, so that frames which are stylized separately differ visibly."""
-    temporal = {"keyframe_interval": 8, "loop": loop}
-    return fast_settings(temporal=temporal, optimize={"init": "noise"}, **sections)
+    return fast_keywords(keyframe_interval=8, init="noise", **keywords)
+
+
+def make_settings(**keywords):
+    return fast_settings(**make_keywords(**keywords))
 
 
 @pytest.fixture(scope="module")
@@ -77,7 +81,7 @@ def run_segments(job, segments, stop_after=None):
 
 def run(job, stop_after=None):
     progress = Recorder(stop_after)
-    stylize(job.source, job.styles, job.output, job.settings, progress=progress)
+    stylize(job.source, job.styles, job.output, progress=progress, **make_keywords())
     return progress
 
 
@@ -93,7 +97,7 @@ def changes(frames):
         (150, {}, [85]),
         (143, {}, []),
         (400, {"keyframe_interval": 1}, []),
-        (3, {"keyframe_interval": 1, "weight": 0}, [11, 12]),
+        (3, {"keyframe_interval": 1, "temporal_weight": 0}, [11, 12]),
     ],
 )
 def test_segments_are_equal_and_not_too_short(length, temporal, starts):
@@ -135,7 +139,7 @@ def test_split_survives_resuming_with_other_workers_or_none(split_output, take, 
 
 def test_scans_are_saved_and_a_damaged_scan_is_repeated(style, tmp_path, caplog):
     job = Job.create(make_video(tmp_path / "video.mkv"), style, tmp_path / "out", make_settings())
-    whole = stylize(job.source, style, tmp_path / "whole", job.settings)
+    whole = stylize(job.source, style, tmp_path / "whole", **make_keywords())
     with pytest.raises(Interrupted):
         run(job, stop_after=1)
     scans = job.workspace_directory / "scans"
@@ -163,7 +167,7 @@ def test_shot_with_user_keyframe_is_not_split(region, take, style, tmp_path):
     image = read_stack(take)[0].astype(np.uint8)
     image[region] = 255 - image[region]
     keyframes = [str(write_png(tmp_path / "frame_000000.png", image))]
-    job = Job.create(take, style, tmp_path / "out", make_settings(style={"keyframes": keyframes}))
+    job = Job.create(take, style, tmp_path / "out", make_settings(keyframes=keyframes))
     assert len(plan(job, workers=2)) == 1
 
 
@@ -175,8 +179,8 @@ def test_loop_closes_only_last_shot_and_not_across_cut(ends_with_cut, style, tmp
     if not ends_with_cut:
         images += [scene.frame(t / 4) for t in range(4)]
     video = make_clip(tmp_path / "video.mkv", images, codec="ffv1", pix_fmt="bgr0")
-    plain = read_stack(stylize(video, style, tmp_path / "plain", make_settings()))
-    looped = read_stack(stylize(video, style, tmp_path / "looped", make_settings(loop=True)))
+    plain = read_stack(stylize(video, style, tmp_path / "plain", **make_keywords()))
+    looped = read_stack(stylize(video, style, tmp_path / "looped", **make_keywords(loop=True)))
     np.testing.assert_array_equal(looped[:8], plain[:8])
     if not ends_with_cut:
         assert changes(looped[[-1, 0]]) < changes(plain[[-1, 0]])
@@ -190,8 +194,8 @@ def test_loop_does_not_blend_into_black_first_frame(style, tmp_path):
     scene = Scene(size=(32, 48))
     images = [0 * scene.frame(0)] + [scene.frame(t / 4) for t in range(4)]
     video = make_clip(tmp_path / "video.mkv", images, codec="ffv1", pix_fmt="bgr0")
-    plain = stylize(video, style, tmp_path / "plain", make_settings())
-    looped = stylize(video, style, tmp_path / "looped", make_settings(loop=True))
+    plain = stylize(video, style, tmp_path / "plain", **make_keywords())
+    looped = stylize(video, style, tmp_path / "looped", **make_keywords(loop=True))
     assert read_files(looped) == read_files(plain)
 
 
@@ -204,9 +208,9 @@ def test_loop_with_flow_directory_resumes_with_identical_frames(style, tmp_path)
         for name, a, b in (("backward", t, t - 1), ("forward", t - 1, t)):
             path = tmp_path / "flow" / f"{name}_{a + 1}_{b + 1}.flo"
             assert cv2.writeOpticalFlow(str(path), scene.flow(a / 4, b / 4))
-    settings = make_settings(loop=True, flow={"estimator": str(tmp_path / "flow")})
-    whole = stylize(take, style, tmp_path / "whole", settings)
-    job = Job.create(take, style, tmp_path / "out", settings)
+    settings = make_keywords(loop=True, flow=str(tmp_path / "flow"))
+    whole = stylize(take, style, tmp_path / "whole", **settings)
+    job = Job.create(take, style, tmp_path / "out", fast_settings(**settings))
     for stop_after in (1, 4):
         with pytest.raises(Interrupted):
             run(job, stop_after)

@@ -7,20 +7,26 @@ import numpy as np
 import pytest
 import torch
 
-from tests.api import create_stylizer, stylize
 from tests.clips import make_clip
 from tests.helpers import STYLE, panning
-from tests.pipeline.helpers import Interrupted, Recorder, fast_settings, read_stack, write_png
+from tests.pipeline.helpers import (
+    Interrupted,
+    Recorder,
+    fast_keywords,
+    read_stack,
+    write_png,
+)
+from vidstyle import Stylizer, stylize
 from vidstyle.temporal import loop
 
 IMAGES = [frame.image for frame in panning(14, speed=4)]
-SETTINGS = fast_settings(temporal={"keyframe_interval": 4}, optimize={"keyframe_iterations": 2})
+SETTINGS = fast_keywords(keyframe_interval=4, keyframe_iterations=2)
 
 
 @pytest.fixture
 def job(tmp_path):
     clip = make_clip(tmp_path / "in.mkv", IMAGES, rate=24, codec="ffv1", pix_fmt="bgr0")
-    return clip, write_png(tmp_path / "style.png", STYLE), tmp_path / "out", SETTINGS
+    return clip, write_png(tmp_path / "style.png", STYLE), tmp_path / "out"
 
 
 @pytest.mark.parametrize("repeats", [1, pytest.param(20, marks=pytest.mark.slow)])
@@ -38,12 +44,12 @@ def test_job_has_the_pictures_and_steps_of_a_single_thread(job, repeats, monkeyp
 
     calling_thread, steps = threading.current_thread(), []
     monkeypatch.setattr(loop, "stylize_keyframe", record_thread)
-    expected = [*create_stylizer(STYLE, SETTINGS).video(IMAGES, on_step=steps.append)]
+    expected = [*Stylizer(STYLE, **SETTINGS).video(IMAGES, on_step=steps.append)]
     assert threads == {calling_thread}
     threads.clear()
     for _ in range(repeats):
         progress = Caller()
-        output = stylize(*job, overwrite=True, progress=progress)
+        output = stylize(*job, **SETTINGS, overwrite=True, progress=progress)
         np.testing.assert_array_equal(read_stack(output), expected)
         assert progress.steps == [step.frame for step in steps]
     assert calling_thread not in threads
@@ -69,7 +75,7 @@ def test_interrupt_abandons_the_running_keyframe_and_leaves_no_thread(job, netwo
     monkeypatch.setattr(loop, "stylize_keyframe", stall_second)
     before = set(threading.enumerate())
     with pytest.raises(Interrupted) as raised:
-        stylize(*job, progress=Interrupter())
+        stylize(*job, **SETTINGS, progress=Interrupter())
     assert raised.tb  # the traceback is alive, and with it the frames of the generators
     assert not has_finished
     assert set(threading.enumerate()) <= before

@@ -7,10 +7,10 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from tests.api import stylize
 from tests.clips import read_frames
 from tests.pipeline.helpers import (
     FRAMES,
+    fast_keywords,
     fast_settings,
     make_style,
     make_take,
@@ -18,6 +18,7 @@ from tests.pipeline.helpers import (
     read_stack,
     write_png,
 )
+from vidstyle import stylize
 from vidstyle.config.settings import RunSettings, Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
@@ -48,7 +49,7 @@ def keyframes(exported, tmp_path):
 
 def stylize_from_keyframes(video, keyframes, tmp_path):
     """Returns the frames stylized from the user keyframes alone, without a style image."""
-    stylize(video, [], tmp_path / "out", fast_settings(style={"keyframes": [str(keyframes)]}))
+    stylize(video, [], tmp_path / "out", **fast_keywords(keyframes=[str(keyframes)]))
     return [np.array(Image.open(path)) for path in sorted((tmp_path / "out").iterdir())]
 
 
@@ -82,8 +83,8 @@ def test_small_drawing_makes_whole_frame_a_keyframe(tmp_path):
     image[10:16, 20:26] = (250, 10, 250)
     keyframe = write_png(tmp_path / "frame_000000.png", image)
     style = make_style(tmp_path / "style.png")
-    settings = fast_settings(style={"keyframes": [str(keyframe)]})
-    frames = read_stack(stylize(take, style, tmp_path / "out", settings))
+    settings = fast_keywords(keyframes=[str(keyframe)])
+    frames = read_stack(stylize(take, style, tmp_path / "out", **settings))
     np.testing.assert_array_equal(frames[0], image)
     assert np.abs(frames[1] - image)[11:15, 21:25].max() < 60
 
@@ -95,11 +96,11 @@ def test_jpeg_counts_as_edited_only_with_drawing(quality, video, keyframes):
     drawn.paste((250, 10, 250), (20, 10, 26, 16))
     drawn.save(first.with_suffix(".jpg"), quality=quality)
     Image.open(second).save(second.with_suffix(".jpg"), quality=quality)
-    assert list(read_keyframes([str(keyframes)], open_source(video, Settings().run))) == [0]
+    assert list(read_keyframes([str(keyframes)], open_source(video, Settings()))) == [0]
 
 
 def test_renaming_keyframe_changes_fingerprint(video, keyframes, tmp_path):
-    settings = fast_settings(style={"keyframes": [str(keyframes)]})
+    settings = fast_settings(keyframes=[str(keyframes)])
     before = Job.create(video, [], tmp_path / "out", settings).fingerprint
     (keyframes / "frame_000000.png").rename(keyframes / "frame_000001.png")
     assert Job.create(video, [], tmp_path / "out", settings).fingerprint != before
@@ -132,7 +133,7 @@ def test_keyframes_are_numbered_in_the_whole_input(run, expected, video, keyfram
 
 
 def test_export_at_another_rate_keeps_the_input_numbers(video, keyframes, tmp_path):
-    export_keyframes(video, tmp_path / "fast", fast_settings(run={"fps": 50}), overwrite=False)
+    export_keyframes(video, tmp_path / "fast", fast_settings(fps=50), overwrite=False)
     assert max((tmp_path / "fast").iterdir()).name == max(keyframes.iterdir()).name
 
 

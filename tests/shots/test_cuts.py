@@ -10,10 +10,10 @@ import cv2
 import numpy as np
 import pytest
 
-from tests.api import create_stylizer
 from tests.clips import make_clip, read_frames
-from tests.pipeline.helpers import fast_settings
+from tests.pipeline.helpers import FAST_KEYWORDS
 from tests.scenes import Scene, procedural_image
+from vidstyle import Stylizer
 from vidstyle.config.settings import RunSettings, Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
@@ -197,7 +197,7 @@ def test_cuts_none_leaves_only_named_cuts(tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_cuts_none_applies_in_memory() -> None:
     def last_frame(**keywords: str) -> np.ndarray:
-        stylizer = create_stylizer(PAN[0], settings=fast_settings(), size=48, **keywords)
+        stylizer = Stylizer(PAN[0], size=48, **FAST_KEYWORDS | keywords)
         return [*stylizer.video(PAN[:2] + OTHER[:2])][-1]
 
     assert not np.array_equal(last_frame(), last_frame(cuts="none"))

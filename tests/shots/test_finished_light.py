@@ -8,10 +8,10 @@ import numpy as np
 import pytest
 
 from benchmarks.styles import SAMPLES
-from tests.api import create_stylizer
-from tests.api import stylize as stylize_file
 from tests.clips import make_clip, read_frames
-from tests.pipeline.helpers import fast_settings, read_stack
+from tests.pipeline.helpers import fast_keywords, read_stack
+from vidstyle import Stylizer
+from vidstyle import stylize as stylize_file
 from vidstyle.media.images import read_style
 from vidstyle.ops.resize import resize
 from vidstyle.shots.cuts import split_shots
@@ -27,7 +27,7 @@ SCENERY = np.s_[:, 18:36]
 
 
 def stylize(images, fps=12, keyframes=None, style=STYLE, **keywords):
-    stylizer = create_stylizer(style, fast_settings(flow={"estimator": "none"}), **keywords)
+    stylizer = Stylizer(style, **fast_keywords(flow="none") | keywords)
     return np.stack([*stylizer.video(images, fps=fps, keyframes=keyframes)]).astype(float)
 
 
@@ -223,7 +223,7 @@ def test_endless_source_streams_without_the_light(source, fps, monkeypatch):
             yield image * (source != "black")
 
     monkeypatch.delattr("vidstyle.stylizer.SpooledTemporaryFile")
-    stylizer = create_stylizer(STYLE, fast_settings(flow={"estimator": "none"}), follow_light=False)
+    stylizer = Stylizer(STYLE, follow_light=False, **fast_keywords(flow="none"))
     first = next(stylizer.video(film(), fps=fps))
     assert first[:8].any() == (source != "letterbox")
 
@@ -253,8 +253,10 @@ def test_fade_in_does_not_flash_without_the_light(is_file, leader_frames, tmp_pa
     images = light(np.r_[np.zeros(leader_frames - 1), np.linspace(0, 1, 20)[:13] * 0.6])
     if is_file:
         clip = make_clip(tmp_path / "in.avi", [*images], rate=12, codec="ffv1", pix_fmt="bgr0")
-        settings = fast_settings(method={"follow_light": False})
-        video = read_stack(stylize_file(clip, SAMPLES / "style.jpg", f"{tmp_path}/out/", settings))
+        settings = fast_keywords(follow_light=False)
+        video = read_stack(
+            stylize_file(clip, SAMPLES / "style.jpg", f"{tmp_path}/out/", **settings)
+        )
     else:
         video = stylize(images, follow_light=False)
     levels = means(video)

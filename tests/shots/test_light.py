@@ -12,13 +12,12 @@ import numpy as np
 import pytest
 
 from benchmarks.styles import SAMPLES
-from tests.api import create_stylizer, stylize
 from tests.clips import make_clip, read_frames
 from tests.helpers import make_engine, stack_images, to_frames
-from tests.pipeline.helpers import fast_settings, read_stack
+from tests.pipeline.helpers import fast_keywords, read_stack
 from tests.scenes import Scene
 from tests.shots.generated import GeneratedShot
-from vidstyle import Stylizer, UsageError
+from vidstyle import Stylizer, UsageError, stylize
 from vidstyle.config.settings import Settings
 from vidstyle.nst.skin import FaceTone
 from vidstyle.ops.resize import resize
@@ -329,7 +328,7 @@ def test_user_keyframe_in_dimmed_light_is_shown_as_painted_without_a_jump(gain):
 @pytest.mark.slow
 def test_job_resumes_exactly_and_segments_meet_while_the_light_changes():
     frames, _ = film("clip.mp4", 12, *plan_change("dip", 2))
-    engine = make_engine(temporal={"keyframe_interval": 10})
+    engine = make_engine(keyframe_interval=10)
     results = [*engine.stylize_shot(frames)]
     whole = stack_images(results)
     arrays = {name: np.array(value) for name, value in to_arrays(results[20].checkpoint).items()}
@@ -357,12 +356,10 @@ def test_api_equals_the_command(fps, follow_light, tmp_path):
     source = make_clip(tmp_path / "in.avi", images, rate=fps, codec="ffv1", pix_fmt="bgr0")
     style, settings = (
         Path(SAMPLES, "style.jpg"),
-        fast_settings(method={"follow_light": follow_light}),
+        fast_keywords(follow_light=follow_light),
     )
-    expected = read_stack(stylize(source, style, f"{tmp_path}/out/", settings))
-    np.testing.assert_array_equal(
-        [*create_stylizer(style, settings).video(images, fps=fps)], expected
-    )
+    expected = read_stack(stylize(source, style, f"{tmp_path}/out/", **settings))
+    np.testing.assert_array_equal([*Stylizer(style, **settings).video(images, fps=fps)], expected)
 
 
 @pytest.mark.parametrize("fps", [0, -24, float("nan"), float("inf"), "24", None])

@@ -47,7 +47,7 @@ FINAL_GAINS = {
 
 @pytest.fixture(scope="module")
 def engine():
-    return Engine([STYLE], Settings.from_mapping({"flow": {"estimator": "none"}}))
+    return Engine([STYLE], Settings.load(flow="none"))
 
 
 @pytest.fixture

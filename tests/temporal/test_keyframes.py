@@ -33,7 +33,7 @@ BLACK = np.zeros((*SIZE, 3), np.uint8)
 
 
 def keyframe_indices(frames: list[Frame], limit: int) -> list[int]:
-    results = make_engine(temporal={"keyframe_interval": limit}).stylize_shot(frames)
+    results = make_engine(keyframe_interval=limit).stylize_shot(frames)
     return [result.frame.index for result in results if result.checkpoint is not None]
 
 
@@ -57,7 +57,7 @@ def test_weight_of_the_previous_frame_lowers_the_warping_error() -> None:
     frames = to_frames([scene.frame(t) for t in range(8)])
     errors = []
     for weight in (0.1, 1, 10):
-        results = make_engine(temporal={"weight": weight}).stylize_shot(frames)
+        results = make_engine(temporal_weight=weight).stylize_shot(frames)
         errors.append(measure(frames, [result.image for result in results]).rms_errors[1] ** 2)
     assert errors[1] < 0.95 * errors[0]
     assert errors[2] < errors[1]
@@ -77,7 +77,7 @@ def stylize_towards_end(images: list[Any], interval: int = 24, **arguments: Any)
     """
     *frames, last = to_frames(images)
     target = 255 - last.image // 2
-    engine = make_engine(temporal={"keyframe_interval": interval})
+    engine = make_engine(keyframe_interval=interval)
     end = EndKeyframe(last, lambda: target, scan_uncut([last], Settings()))
     results = list(engine.stylize_shot(frames, end=end, **arguments))
     assert [result.frame.index for result in results] == list(range(len(frames)))
@@ -159,7 +159,7 @@ def test_short_loop_keeps_its_black_frames_and_user_keyframes(pattern: str, inte
     painted = {
         index: 255 - frames[index].image for index, kind in enumerate(pattern) if kind == "u"
     }
-    engine = make_engine(temporal={"keyframe_interval": interval})
+    engine = make_engine(keyframe_interval=interval)
     images = stack_images(stylize_loop(engine, frames, user_keyframes=painted))
     assert [image.any() for image in images] == [kind != "." for kind in pattern]
     for index, image in painted.items():
@@ -172,7 +172,7 @@ def test_short_loop_keeps_its_black_frames_and_user_keyframes(pattern: str, inte
 def test_tiny_and_thin_frames_are_stylized(size: tuple[int, int], interval: int) -> None:
     """Unrelated frames need new strokes."""
     frames = to_frames([random_blocks(seed, size, 2) for seed in range(4)])
-    results = make_engine(temporal={"keyframe_interval": interval}).stylize_shot(frames)
+    results = make_engine(keyframe_interval=interval).stylize_shot(frames)
     assert stack_images(results).shape == (4, *size, 3)
 
 
@@ -187,16 +187,14 @@ def test_frames_do_not_depend_on_the_number_of_threads(monkeypatch: pytest.Monke
     videos = []
     for threads in (1, 4):
         set_thread_count(monkeypatch, threads)
-        videos.append(
-            stack_images(make_engine(temporal={"keyframe_interval": 3}).stylize_shot(frames))
-        )
+        videos.append(stack_images(make_engine(keyframe_interval=3).stylize_shot(frames)))
     np.testing.assert_array_equal(*videos)
 
 
 def test_no_thread_outlives_an_abandoned_video(monkeypatch: pytest.MonkeyPatch) -> None:
     set_thread_count(monkeypatch, 3)
     before = set(threading.enumerate())
-    results: Any = make_engine(temporal={"keyframe_interval": 2}).stylize_shot(panning(30))
+    results: Any = make_engine(keyframe_interval=2).stylize_shot(panning(30))
     next(results)
     results.close()
     assert set(threading.enumerate()) <= before
@@ -218,6 +216,6 @@ def test_error_reaches_the_caller_and_ends_all_threads(
         monkeypatch.setattr("vidstyle.nst.objective.Objective.__call__", fail)
     before = set(threading.enumerate())
     with pytest.raises(OSError, match=failing) as caught:
-        list(make_engine(temporal={"keyframe_interval": 8}).stylize_shot(decode(), scan))
+        list(make_engine(keyframe_interval=8).stylize_shot(decode(), scan))
     assert caught.tb is not None  # it keeps the generators alive, as a notebook does
     assert set(threading.enumerate()) <= before

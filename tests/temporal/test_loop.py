@@ -26,10 +26,8 @@ def test_video_flickers_much_less_than_independent_frames() -> None:
     scene = Scene(size=(64, 96), pan=(0.7, -0.3), disc_radius=0)
     frames = to_frames([scene.frame(t) for t in range(12)])
     video, independent = (
-        measure(
-            frames, [result.image for result in make_engine(temporal=temporal).stylize_shot(frames)]
-        )
-        for temporal in ({"keyframe_interval": 5}, {"weight": 0})
+        measure(frames, [result.image for result in make_engine(**temporal).stylize_shot(frames)])
+        for temporal in ({"keyframe_interval": 5}, {"temporal_weight": 0})
     )
     assert video.normalized_error(1) < 0.3 * independent.normalized_error(1)
     assert video.normalized_error(10) < 0.3 * independent.normalized_error(10)
@@ -71,7 +69,7 @@ def test_snow_has_the_same_contrast_on_and_between_keyframes() -> None:
         for y, x in rng.integers(2, (60, 92), (10, 2)):
             flakes[y : y + 2, x : x + 2] = 1
     frames = to_frames([wall + 70 * flakes[..., None] for flakes in snow])
-    results = list(make_engine(temporal={"keyframe_interval": 4}).stylize_shot(frames))
+    results = list(make_engine(keyframe_interval=4).stylize_shot(frames))
     assert [bool(result.checkpoint) for result in results[1:]] == 2 * [False, False, False, True]
     images = stack_images(results)
     contrasts = np.array([(images[t] - images[0])[snow[t] > 0].mean() for t in range(1, 9)])
@@ -85,7 +83,7 @@ def test_static_background_is_constant_while_an_object_passes() -> None:
     images = [random_blocks(0, (96, 128), 16) for _ in range(9)]
     for index, image in enumerate(images[1:]):
         image[4:24, 14 * index : 14 * index + 20] = 240, 240, 20
-    engine = make_engine(temporal={"keyframe_interval": 4})
+    engine = make_engine(keyframe_interval=4)
     stylized = stack_images(engine.stylize_shot(to_frames(images)))
     assert np.abs(stylized[3] - stylized[0])[4:24, 28:48].mean() > 20
     assert (stylized[:, 56:] == stylized[0, 56:]).all()
@@ -104,7 +102,7 @@ def test_text_is_legible_in_the_frame_in_which_it_changes_at_five_times_the_work
     for image, text in zip(images, 2 * ["see you Monday"] + 4 * ["not until Friday"], strict=True):
         cv2.putText(image, text, (90, 140), cv2.FONT_HERSHEY_SIMPLEX, 0.6, (255, 255, 255))
     images[4][:2, :2] = 255  # so that the last frames are no repetitions
-    engine = make_engine(run={"working_size": 64})
+    engine = make_engine(working_size=64)
     results, renewed = find_renewed_pixels(engine.stylize_shot(to_frames(images)))
     stylized = stack_images(results)
 

@@ -17,7 +17,7 @@ def test_strokes_survive_a_pan_with_rising_exposure():
     """Without relighting, the seam between old and new strokes stops matching the frames."""
     photo = resize(read_style(SAMPLES / "photo.jpg"), (96, 160))[:64]
     images = [np.uint8((0.7 + 0.02 * t) * photo[:, 4 * t :][:, :96]) for t in range(15)]
-    engine = make_engine(temporal={"keyframe_interval": 6})
+    engine = make_engine(keyframe_interval=6)
     _, renewed = find_renewed_pixels(engine.stylize_shot(to_frames(images)))
     assert sum(mask[:, :76].mean() for mask in renewed.values()) < 0.35
 

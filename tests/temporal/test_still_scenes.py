@@ -88,7 +88,7 @@ def test_large_object_leaves_the_colors_of_the_scenery(stylize, pan_px):
 @pytest.mark.parametrize("images", [film_at_night(6), roll_credits()], ids=["night", "credits"])
 def test_still_scene_resumes_exactly(images):
     frames = to_frames(images)
-    engine = make_engine(temporal={"keyframe_interval": 8})
+    engine = make_engine(keyframe_interval=8)
     results = list(engine.stylize_shot(frames))
     arrays = {name: np.array(one) for name, one in to_arrays(results[8].checkpoint).items()}
     resumed = engine.stylize_shot(
@@ -104,7 +104,7 @@ def test_segment_has_the_color_reference_of_a_sequential_run(color_transfer):
     photo = resize(PHOTO, (24, 32))
     frames = dissolve(0.4 * photo, photo, np.interp(range(78), (66, 70), (0, 1)))
     frames[73].image[:] = 0
-    engine = make_engine(method={"color_transfer": color_transfer})
+    engine = make_engine(color_transfer=color_transfer)
     *_, sequential = engine.stylize_shot(frames)
     *_, segment = engine.stylize_shot(frames[76:], shot_frames=frames)
     references = (one.checkpoint.shot.reference.image for one in (sequential, segment))

@@ -30,12 +30,12 @@ SCENE = Scene(size=SIZE)
 
 
 def make_schedule(
-    styles: int, size: tuple[int, int] = SIZE, start: int = 0, **sections: dict[str, object]
+    styles: int, size: tuple[int, int] = SIZE, start: int = 0, **keywords: object
 ) -> StyleSchedule:
     """Returns the schedule for 100 frames at 24 frames per second, from frame `start` on."""
     source = open_source(make_blank_clip(size))
     source.info = replace(source.info, start=Fraction(start, 24))
-    return open_schedule(Settings.from_mapping(sections), styles, source)
+    return open_schedule(Settings.load(**keywords), styles, source)
 
 
 @cache
@@ -75,7 +75,7 @@ def left_mask(tmp_path: Path) -> str:
 
 def test_blend_weights_sum_to_1() -> None:
     assert make_schedule(4).at(frame(0)).weights == (0.25,) * 4
-    assert make_schedule(2, style={"blend": [1, 3]}).at(frame(0)).weights == (0.25, 0.75)
+    assert make_schedule(2, style_blend=[1, 3]).at(frame(0)).weights == (0.25, 0.75)
 
 
 @pytest.mark.parametrize(
@@ -96,14 +96,14 @@ def test_schedule_cross_fades_between_styles(
     """The weights do not depend on the order of access or on `--start`."""
     for start in (0, 240):
         styles = make_schedule(
-            schedule.count(":"), start=start, style={"schedule": schedule, "fade": fade}
+            schedule.count(":"), start=start, style_schedule=schedule, style_fade=fade
         )
         for t, weights in reversed(expected.items()):
             assert styles.at(frame(t, pts=start + t)).weights == pytest.approx(weights)
 
 
 def test_mask_is_resized_and_last_style_fills_the_background(left_mask: str) -> None:
-    schedule = make_schedule(2, mask={"paths": [left_mask]})
+    schedule = make_schedule(2, mask=[left_mask])
     assert schedule.composite_masks(frame(0)) is None
     for t in (3, 0):
         masks = masks_at(schedule, frame(t))
@@ -119,7 +119,7 @@ def test_transparent_mask_uses_its_alpha_channel(tmp_path: Path) -> None:
         rgba[:, :32, 3] = 255
         rgba[:, 32:, 3] = 0
         assert cv2.imwrite(str(tmp_path / f"{color}.png"), rgba)
-        schedule = make_schedule(1, mask={"paths": [str(tmp_path / f"{color}.png")]})
+        schedule = make_schedule(1, mask=[str(tmp_path / f"{color}.png")])
         mask = masks_at(schedule, frame(0))[0]
         assert (mask[:, :32] == 1).all()
         assert (mask[:, 32:] == 0).all()
@@ -130,28 +130,28 @@ def test_opaque_mask_uses_its_color_channels(tmp_path: Path) -> None:
     mask[:, :32] = 255
     mask[..., 3] = 255
     assert cv2.imwrite(str(tmp_path / "mask.png"), mask)
-    schedule = make_schedule(1, mask={"paths": [str(tmp_path / "mask.png")]})
+    schedule = make_schedule(1, mask=[str(tmp_path / "mask.png")])
     assert masks_at(schedule, frame(0))[0].mean() == pytest.approx(0.5)
 
 
 def test_background_is_unstylized_with_one_mask_per_style(left_mask: str) -> None:
-    schedule = make_schedule(1, mask={"paths": [left_mask]})
+    schedule = make_schedule(1, mask=[left_mask])
     assert schedule.composite_masks(frame(0)) is not None
     assert masks_at(schedule, frame(0)).mean() == pytest.approx(0.5, abs=0.01)
-    schedule = make_schedule(2, mask={"paths": [left_mask, left_mask]})
+    schedule = make_schedule(2, mask=[left_mask, left_mask])
     # Overlapping masks are normalised.
     np.testing.assert_allclose(masks_at(schedule, frame(0))[:, :, :31], 0.5)
 
 
 def test_feather_is_the_width_of_the_edge(left_mask: str) -> None:
-    schedule = make_schedule(1, mask={"paths": [left_mask], "feather": 10})
+    schedule = make_schedule(1, mask=[left_mask], mask_feather=10)
     row = masks_at(schedule, frame(0))[0, 24]
     assert 8 <= ((row > 0.1) & (row < 0.9)).sum() <= 12
 
 
 def test_mask_can_be_inverted(left_mask: str) -> None:
     plain, inverted = (
-        masks_at(make_schedule(1, mask={"paths": [left_mask], "invert": invert}), frame(0))
+        masks_at(make_schedule(1, mask=[left_mask], mask_invert=invert), frame(0))
         for invert in (False, True)
     )
     np.testing.assert_array_equal(inverted, 1 - plain)
@@ -171,7 +171,7 @@ def test_mask_video_supports_random_access(
         make_clip(tmp_path / "masks.mp4", images, rate=24),
         make_clip(tmp_path / "half.mp4", images[::2], rate=12),
     )
-    schedule = make_schedule(1, mask={"paths": [str(half_rate)]})
+    schedule = make_schedule(1, mask=[str(half_rate)])
     assert [
         ((masks_at(schedule, frame(t))[0] > 0.5) == discs[t // 2 * 2]).mean() > 0.99
         for t in range(4)
@@ -180,11 +180,11 @@ def test_mask_video_supports_random_access(
         make_blank_clip(SIZE),
         (),
         Path("out"),
-        Settings.from_mapping({"mask": {"paths": [str(video)]}}),
+        Settings.load(mask=[str(video)]),
     ).check_inputs()
     assert "ends 96 frames before the input" in caplog.messages[-1]
     for path in video, tmp_path / "masks":
-        schedule = make_schedule(1, mask={"paths": [str(path)]})
+        schedule = make_schedule(1, mask=[str(path)])
         for t in (0, 1, 1, 3, 2, 5):
             assert ((masks_at(schedule, frame(t))[0] > 0.5) == discs[min(t, 3)]).mean() > 0.99, (
                 path.name,
@@ -197,27 +197,25 @@ def test_mask_directory_stays_in_sync_at_another_frame_rate(tmp_path: Path) -> N
         mask = np.zeros(SIZE)
         mask[:, : 8 * t] = 1
         write_mask(tmp_path / f"{t}.png", mask)
-    settings = Settings.from_mapping(
-        {"mask": {"paths": [str(tmp_path)]}, "run": {"fps": 12, "start": "2f"}}
-    )
-    source = open_source(make_clip(tmp_path / "video.mp4", 8, rate=24), settings.run)
+    settings = Settings.load(mask=[str(tmp_path)], fps=12, start="2f")
+    source = open_source(make_clip(tmp_path / "video.mp4", 8, rate=24), settings)
     schedule = open_schedule(settings, 1, source)
     assert [round(8 * masks_at(schedule, frame(t)).mean()) for t in range(3)] == [2, 4, 6]
 
 
 def test_mismatched_weights_and_masks_are_rejected(left_mask: str) -> None:
-    for styles, sections, message in (
-        (2, {"style": {"blend": [1, 2, 3]}}, "3 weights for 2 styles"),
-        (1, {"mask": {"paths": [left_mask, left_mask]}}, "2 masks for 1 style"),
+    for styles, keywords, message in (
+        (2, {"style_blend": [1, 2, 3]}, "3 weights for 2 styles"),
+        (1, {"mask": [left_mask, left_mask]}, "2 masks for 1 style"),
         (
             2,
-            {"mask": {"paths": [left_mask]}, "style": {"blend": [1, 1]}},
+            {"mask": [left_mask], "style_blend": [1, 1]},
             "--mask: cannot be combined with --style-blend",
         ),
-        (1, {"mask": {"paths": ["gone.png"]}}, r"gone\.png"),
+        (1, {"mask": ["gone.png"]}, r"gone\.png"),
     ):
         with pytest.raises(UsageError, match=message):
-            make_schedule(styles, **sections)  # type: ignore[arg-type]
+            make_schedule(styles, **keywords)  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("kind", ["8-bit", "16-bit", "ignore", "palette"])
@@ -230,12 +228,12 @@ def test_label_map_selects_all_labels(kind: str, tmp_path: Path) -> None:
     if kind == "palette":
         image.putpalette([0, 0, 0, 128, 0, 0, 224, 224, 192])
     image.save(tmp_path / "mask.png")
-    schedule = make_schedule(1, mask={"paths": [str(tmp_path / "mask.png")]})
+    schedule = make_schedule(1, mask=[str(tmp_path / "mask.png")])
     np.testing.assert_array_equal(masks_at(schedule, frame(0))[0], labels > 0)
 
 
 def test_start_of_a_fade_is_not_a_label_map(tmp_path: Path) -> None:
     for t, level in enumerate([1] + [255] * 99):
         Image.fromarray(level * np.eye(*SIZE, dtype=np.uint8)).save(tmp_path / f"{t}.png")
-    schedule = make_schedule(1, mask={"paths": [str(tmp_path)]}, run={"end": "1f"})
+    schedule = make_schedule(1, mask=[str(tmp_path)], end="1f")
     assert masks_at(schedule, frame(0)).max() < 0.01

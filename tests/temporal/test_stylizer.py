@@ -39,9 +39,7 @@ def test_only_changed_regions_are_optimized() -> None:
     images = [wall.copy() for _ in range(6)]
     for index in (2, 3, 4):
         images[index][16:40, 16 * index : 16 * index + 20] = (240, 240, 20)
-    results, costs = measure_costs(
-        make_engine(run={"working_size": 128}).stylize_shot(to_frames(images))
-    )
+    results, costs = measure_costs(make_engine(working_size=128).stylize_shot(to_frames(images)))
     first, repeated, ball, *_, last = stack_images(results)
     np.testing.assert_array_equal(repeated, first)
     assert costs[1] == 0
@@ -59,9 +57,7 @@ def test_stylization_follows_camera_and_resumes_from_checkpoint() -> None:
     images = [frame.image for frame in panning(6) for _ in range(2)]
     images[5:7] = [np.zeros_like(images[0])] * 2
     frames = to_frames(images)
-    engine = make_engine(
-        STYLE, random_blocks(5), run={"working_size": 48}, temporal={"keyframe_interval": 4}
-    )
+    engine = make_engine(STYLE, random_blocks(5), working_size=48, keyframe_interval=4)
     results = list(engine.stylize_shot(frames))
     first, *_, last = stack_images(results)
     static_error = np.abs(last[:, 8:76] - first[:, 8:76]).mean()
@@ -108,7 +104,7 @@ def test_slow_zoom_does_not_stretch_strokes() -> None:
     for index in range(33):
         zoom = cv2.getRotationMatrix2D((48, 32), 0, 1.02**index)
         images.append(cv2.warpAffine(scene, zoom, (96, 64), flags=cv2.INTER_CUBIC))
-    engine = make_engine(temporal={"keyframe_interval": 2})
+    engine = make_engine(keyframe_interval=2)
     first, *_, last = stack_images(engine.stylize_shot(to_frames(images)))
     stretched = cv2.warpAffine(first.astype(np.float32), zoom, (96, 64), flags=cv2.INTER_CUBIC)
     strokes = np.diff([stretched, last], axis=2).reshape(2, -1)
@@ -135,7 +131,7 @@ def test_revealed_sky_does_not_repeat_adjacent_strokes() -> None:
     sky = cv2.GaussianBlur(random_blocks(3, (40, 128), 16), (0, 0), 10) // 8 + 170
     ground = random_blocks(4, (56, 96), 4)
     images = [np.vstack([sky[:, 4 * t : 4 * t + 96], ground]) for t in range(8)]
-    *_, last = stack_images(make_engine(run={"working_size": 96}).stylize_shot(to_frames(images)))
+    *_, last = stack_images(make_engine(working_size=96).stylize_shot(to_frames(images)))
     assert np.abs(last[4:32, 72:92] - last[4:32, 76:96]).mean() > 6
 
 
@@ -176,7 +172,7 @@ def test_star_field_and_black_image_are_stylized() -> None:
     black = np.zeros((128, 192, 3), np.uint8)
     stars = black.copy()
     stars[9::22, 7::25] = 200
-    engine = make_engine(run={"working_size": 48})
+    engine = make_engine(working_size=48)
     assert stack_images(engine.stylize_shot(to_frames([stars, stars]))).mean() > 20
     assert stylize_still(engine, black).mean() > 20
 
@@ -247,7 +243,7 @@ def test_static_video_follows_style_schedule() -> None:
 def test_loop_ends_like_its_first_frame() -> None:
     """The keyframe interval would otherwise make the last frame a keyframe."""
     frames = to_frames([PANORAMA[:, left : left + 96] for left in (0, 24, 0)])
-    engine = make_engine(temporal={"keyframe_interval": 2})
+    engine = make_engine(keyframe_interval=2)
     first, _, last = stack_images(stylize_loop(engine, frames))
     assert np.abs(last - first).mean() < 2
 
@@ -255,7 +251,7 @@ def test_loop_ends_like_its_first_frame() -> None:
 @pytest.mark.slow
 def test_zero_temporal_weight_stylizes_frames_independently() -> None:
     frames = panning(2)
-    _, second = make_engine(temporal={"weight": 0}).stylize_shot(frames)
+    _, second = make_engine(temporal_weight=0).stylize_shot(frames)
     np.testing.assert_array_equal(second.image, stylize_still(make_engine(), frames[1].image))
 
 
@@ -271,7 +267,7 @@ def test_user_keyframes_propagate_in_both_directions() -> None:
     """Propagation spans several keyframe intervals, and can be resumed."""
     frames = panning(12, speed=1)
     user_keyframes = {index: make_user_keyframe(frames[index], 40 - index) for index in (4, 9)}
-    engine = make_engine(temporal={"keyframe_interval": 2})
+    engine = make_engine(keyframe_interval=2)
     results = list(engine.stylize_shot(frames, user_keyframes=user_keyframes))
     for index, image in user_keyframes.items():
         np.testing.assert_array_equal(results[index].image, image)
@@ -298,7 +294,7 @@ def test_frames_between_user_keyframes_are_blended() -> None:
 
 def test_image_keeps_16_bits_and_reports_every_step() -> None:
     steps: list[Step] = []
-    settings = Settings.from_mapping({"optimize": {"iterations": 3}})
+    settings = Settings.load(iterations=3)
     image = PANORAMA[:, :96].astype(np.uint16) * 257
     stylized = stylize_still(Engine([STYLE], settings), image, on_step=steps.append)
     assert stylized.dtype == np.uint16
@@ -318,7 +314,7 @@ def test_tiny_image_raises() -> None:
 
 def test_style_layer_that_is_too_deep_for_the_image_raises() -> None:
     with pytest.raises(UsageError, match="relu5_1 is too deep for an image of 64×12 pixels"):
-        stylize_still(make_engine(style={"layers": ["relu5_1"]}), PANORAMA[:12, :64])
+        stylize_still(make_engine(style_layers=["relu5_1"]), PANORAMA[:12, :64])
 
 
 def test_keyframe_preserves_strokes_next_to_disocclusion() -> None:
@@ -331,10 +327,10 @@ def test_interleaved_videos_match_sequential_results() -> None:
     """The videos differ in colour and motion, but share the cached style activations."""
     dark_pan = to_frames([random_blocks(7, (80, 96))[2 * t : 2 * t + 64] // 2 for t in range(5)])
     videos = panning(5, speed=4), dark_pan
-    engine = make_engine(temporal={"keyframe_interval": 2})
+    engine = make_engine(keyframe_interval=2)
     iterators = [engine.stylize_shot(frames) for frames in videos]
     pairs = [[measure_cost(next, results) for results in iterators] for _ in range(5)]
-    engine = make_engine(temporal={"keyframe_interval": 2})
+    engine = make_engine(keyframe_interval=2)
     for index, frames in enumerate(videos):
         interleaved, interleaved_costs = zip(*(pair[index] for pair in pairs), strict=True)
         results = engine.stylize_shot(frames)

@@ -16,11 +16,17 @@ import torch
 from PIL import Image
 
 from benchmarks.styles import SAMPLES
-from tests.api import create_stylizer, stylize, stylize_batch
 from tests.clips import read_frames
-from tests.pipeline.helpers import fast_settings, make_style, read_files, read_stack, write_png
+from tests.pipeline.helpers import (
+    FAST_KEYWORDS,
+    fast_settings,
+    make_style,
+    read_files,
+    read_stack,
+    write_png,
+)
 from tests.tracking.helpers import COLORS, draw, find, replace_models, write_video
-from vidstyle import UsageError, WeightsError, cli
+from vidstyle import Stylizer, UsageError, WeightsError, cli, stylize, stylize_batch
 from vidstyle.config.classes import CLASS_NAMES
 from vidstyle.config.settings import Settings
 from vidstyle.pipeline.inputs import JobInputs
@@ -65,7 +71,7 @@ def edit_film(fps):
     ],
 )
 def test_plurals_name_their_class(text, name):
-    assert Settings.from_mapping({"mask": {"select": [text]}}).mask.names == [name]
+    assert Settings.load(select=[text]).selected_names == [name]
 
 
 @pytest.mark.parametrize("fps", [4, 12, 60])
@@ -90,7 +96,7 @@ def test_small_newcomer_is_tracked_back_further_than_a_large_lost_object(searche
 @pytest.mark.parametrize("word", ["man", "woman", "child", "kids", "girls", "faces"])
 def test_words_for_people_suggest_person(word):
     with pytest.raises(UsageError, match="the nearest names are person"):
-        Settings.from_mapping({"mask": {"select": [word]}})
+        Settings.load(select=[word])
 
 
 @pytest.mark.parametrize("fps", [12, 60])
@@ -115,7 +121,7 @@ def test_raised_hand_is_added_to_its_owner(searches, monkeypatch):
 def test_pixel_and_name_select_together(searches, tmp_path, monkeypatch):
     monkeypatch.setattr("vidstyle.pipeline.masks.segment", lambda image, *_: find(image, "lorry"))
     images = edit_film(4)
-    settings = fast_settings(mask={"select": ["person", "66,26"]})
+    settings = fast_settings(select=["person", "66,26"])
     job = Job(write_video(tmp_path / "in.mkv", images), (), tmp_path / "out.mp4", settings)
     track_masks(job, Progress())
     masks = read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
@@ -142,7 +148,7 @@ def test_killed_job_resumes_with_the_same_masks(
     monkeypatch.setattr(named, "track", drift)
     monkeypatch.setattr("vidstyle.pipeline.masks.segment", lambda image, *_: find(image, "ann"))
     video = write_video(tmp_path / "in.mkv", edit_film(4))
-    settings = fast_settings(mask={"select": [select]})
+    settings = fast_settings(select=[select])
     whole, killed = (Job(video, (), tmp_path / name, settings) for name in ("a.mp4", "b.mp4"))
     track_masks(whole, Progress())
     search_count = len(searches)
@@ -155,7 +161,7 @@ def test_killed_job_resumes_with_the_same_masks(
 
 
 def test_preview_searches_its_frame_once(searches, tmp_path):
-    settings = fast_settings(mask={"select": ["person"]})
+    settings = fast_settings(select=["person"])
     image = write_png(tmp_path / "in.png", draw("ann"))
     inputs = JobInputs(Job(image, (image,), tmp_path / "out.png", settings))
     for frame in 2 * [*inputs.source.frames()]:
@@ -187,7 +193,7 @@ def test_killed_job_keeps_its_masks(searches, tmp_path, caplog):
                 raise KeyboardInterrupt
 
     images = edit_film(4)
-    settings = fast_settings(mask={"select": ["people"]})
+    settings = fast_settings(select=["people"])
     job = Job(write_video(tmp_path / "in.mkv", images), (), tmp_path / "out.mp4", settings)
     with pytest.raises(KeyboardInterrupt), job.workspace():
         track_masks(job, Interrupt())
@@ -210,7 +216,7 @@ def test_input_without_the_object_fails_before_stylization(searches, tmp_path, m
     with pytest.raises(
         UsageError, match=r"in\.mkv has no car or bus in frames 0-24; found person, truck\."
     ):
-        stylize(video, style, tmp_path / "out.mp4", fast_settings(), select=["cars", "bus"])
+        stylize(video, style, tmp_path / "out.mp4", select=["cars", "bus"], **FAST_KEYWORDS)
     assert sorted(path.name for path in tmp_path.iterdir()) == ["in.mkv", "s.png"]
 
 
@@ -225,7 +231,7 @@ def test_batch_selects_in_every_kind_of_input_and_stylizes_a_landscape_whole(
     write_video(tmp_path / "in" / "c.mkv", [image] * 2)
     options = {"select": "person", "mask_invert": True, "codec": "ffv1"}
     style = make_style(tmp_path / "style.png")
-    stylize_batch(tmp_path / "in", style, tmp_path / "out", fast_settings(), **options)
+    stylize_batch(tmp_path / "in", style, tmp_path / "out", **FAST_KEYWORDS | options)
     assert "b.png has no person in frame 0; found truck; stylizing everything" in caplog.text
     assert np.abs(read_stack(tmp_path / "out" / "b.png") - draw("lorry")).mean() > 3
     for name in "a.png", "c.mkv", "frames":
@@ -237,8 +243,8 @@ def test_batch_selects_in_every_kind_of_input_and_stylizes_a_landscape_whole(
 def test_stylizer_selects_like_the_command(searches, tmp_path, caplog):
     images, style = edit_film(4)[-10:], make_style(tmp_path / "style.png")
     video = write_video(tmp_path / "in.mkv", images)
-    expected = read_stack(stylize(video, style, tmp_path / "out", fast_settings(), select="person"))
-    stylizer = create_stylizer(style, fast_settings(), select="person")
+    expected = read_stack(stylize(video, style, tmp_path / "out", select="person", **FAST_KEYWORDS))
+    stylizer = Stylizer(style, select="person", **FAST_KEYWORDS)
     for image, *results in zip(images, stylizer.video(images, fps=4), expected, strict=True):
         for result in results:  # the strokes can differ, since a job saves its masks in 8 bits
             is_changed = np.abs(result.astype(int) - image).max(axis=2) > 3

@@ -44,7 +44,7 @@ def test_one_point_selects_whole_object(clip, sam):
 
 
 def test_points_on_different_objects_select_both(clip, sam):
-    (select,) = object_selectors(fast_settings(mask={"select": ["270,110", "450,80"]}), clip)
+    (select,) = object_selectors(fast_settings(select=["270,110", "450,80"]), clip)
     mask = select(next(clip.frames()))
     assert mask[DOG].mean() > 0.9
     assert mask[40:120, 440:480].mean() > 0.9  # the door frame
@@ -84,7 +84,7 @@ def test_memory_is_bounded(sam, monkeypatch):
 def test_missing_package_is_reported_before_the_job_starts(tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "transformers", None)
     inputs = make_clip(tmp_path / "clip.mp4", 1), make_style(tmp_path / "style.png")
-    job = Job.create(*inputs, tmp_path / "out.mp4", fast_settings(mask={"select": [(1, 1)]}))
+    job = Job.create(*inputs, tmp_path / "out.mp4", fast_settings(select=[(1, 1)]))
     with pytest.raises(UsageError, match="requires Transformers: pip install"):
         job.check()
 

@@ -30,9 +30,9 @@ def test_flags_override_the_config_which_overrides_the_preset(tmp_path):
     config.write_text("style_scale = 3.0\nsize = 64\n")
     assert settings_of() == Settings()
     settings = settings_of("--preset", str(preset), "--config", str(config), "--style-scale", "1")
-    assert settings.style.weight == 2
-    assert settings.run.size == 64
-    assert settings.style.scale == 1
+    assert settings.style_weight == 2
+    assert settings.size == 64
+    assert settings.style_scale == 1
 
 
 @pytest.mark.parametrize(
@@ -84,7 +84,7 @@ def test_flags_and_paths_can_be_interleaved():
 def test_preserve_color_takes_an_optional_amount(words, amount):
     arguments = cli.parse(words.split())
     assert (arguments.source, arguments.styles) == (Path("clip"), [Path("a")])
-    assert cli.settings_of(arguments).color.preserve == amount
+    assert cli.settings_of(arguments).preserve_color == amount
 
 
 def test_help_is_short_and_help_all_has_every_setting(capsys, monkeypatch):
@@ -114,7 +114,7 @@ def test_formatted_command_is_quoted_for_the_shell(monkeypatch):
 
 
 def test_formatted_command_keeps_every_user_keyframe():
-    settings = Settings.from_mapping({"style": {"keyframes": ["a.png", "b.png"]}})
+    settings = Settings.load(keyframes=["a.png", "b.png"])
     words = format_command(Path("clip.mp4"), [Path("style.jpg")], Path("a.mp4"), settings).split()
     arguments = cli.parse(words[1:])
     assert arguments.styles == [Path("style.jpg")]

@@ -7,11 +7,16 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.api import stylize, stylize_batch
 from tests.clips import make_clip
 from tests.media.helpers import convert
-from tests.pipeline.helpers import fast_settings, make_style, make_symlink, make_video
-from vidstyle import cli
+from tests.pipeline.helpers import (
+    FAST_KEYWORDS,
+    fast_settings,
+    make_style,
+    make_symlink,
+    make_video,
+)
+from vidstyle import cli, stylize, stylize_batch
 from vidstyle.errors import UsageError
 from vidstyle.media import decode
 from vidstyle.pipeline.job import Job
@@ -129,7 +134,7 @@ def test_trial_reads_the_input_once(first, monkeypatch):
         total = sum(1 for _ in container.demux())
     shift = Mock(wraps=decode._shift)  # called for each packet that is read
     monkeypatch.setattr(decode, "_shift", shift)
-    stylize(clip, "style.png", "b.mkv", fast_settings(), start=f"{first}f", end=f"{first + 1}f")
+    stylize(clip, "style.png", "b.mkv", start=f"{first}f", end=f"{first + 1}f", **FAST_KEYWORDS)
     assert total * 0.9 < shift.call_count < total * 1.3
 
 

@@ -352,8 +352,8 @@ def test_tracking_bar_only_advances(studio, tmp_path, sam):
 
 def test_all_people_are_selected_by_name(studio):
     shut_down(studio)
-    mask = replace(studio.parameters, select_people=True).job.settings.mask
-    assert (mask.names, mask.invert, mask.paths) == (["person"], True, ())
+    settings = replace(studio.parameters, select_people=True).job.settings
+    assert (settings.selected_names, settings.mask_invert, settings.mask) == (["person"], True, ())
 
 
 @pytest.fixture
@@ -772,8 +772,8 @@ def test_job_started_in_chromium_continues_after_tab_is_closed(tmp_path, monkeyp
 
 def test_device_applies_to_preview_and_job():
     studio = Studio(bundled_styles(), "cpu")
-    assert studio.parameters.preview_job.settings.run.device == "cpu"
-    assert studio.parameters.job.settings.run.device == "cpu"
+    assert studio.parameters.preview_job.settings.device == "cpu"
+    assert studio.parameters.job.settings.device == "cpu"
 
 
 def test_out_of_memory_is_reported_in_one_line(studio, monkeypatch):

@@ -12,9 +12,14 @@ from pathlib import Path
 import pytest
 import torch
 
-from tests.api import stylize
-from tests.pipeline.helpers import fast_settings, make_style, make_take, read_files, read_stack
-from vidstyle import ProgressBar, cli
+from tests.pipeline.helpers import (
+    FAST_KEYWORDS,
+    make_style,
+    make_take,
+    read_files,
+    read_stack,
+)
+from vidstyle import ProgressBar, cli, stylize
 from vidstyle.device import resolve_device, suggest_cpu
 from vidstyle.errors import MediaError, UsageError
 
@@ -69,7 +74,7 @@ def hold_open(monkeypatch, pattern, refusals):
 @pytest.mark.parametrize("pattern", ["out.mp4", "0000000-*", "0000001.png", "job.json"])
 def test_file_that_is_open_for_a_moment_does_not_stop_a_job(pattern, monkeypatch):
     hold_open(monkeypatch, pattern, refusals=2)
-    assert len(read_stack(stylize("clip.mkv", "style.png", "out.mp4", fast_settings()))) == 3
+    assert len(read_stack(stylize("clip.mkv", "style.png", "out.mp4", **FAST_KEYWORDS))) == 3
 
 
 def test_spent_frame_that_stays_open_does_not_stop_a_job(monkeypatch):
@@ -81,7 +86,7 @@ def test_spent_frame_that_stays_open_does_not_stop_a_job(monkeypatch):
         unlink(path, **keywords)
 
     monkeypatch.setattr(Path, "unlink", refuse_frames)
-    assert len(read_stack(stylize("clip.mkv", "style.png", "out.mp4", fast_settings()))) == 3
+    assert len(read_stack(stylize("clip.mkv", "style.png", "out.mp4", **FAST_KEYWORDS))) == 3
 
 
 @pytest.mark.slow
@@ -90,9 +95,9 @@ def test_output_that_stays_open_is_named_and_the_job_resumes(output, monkeypatch
     with monkeypatch.context() as patch:
         hold_open(patch, output, refusals=100)
         with pytest.raises(MediaError, match=f"{output} is open in another program.*are kept"):
-            stylize("clip.mkv", "style.png", output, fast_settings())
+            stylize("clip.mkv", "style.png", output, **FAST_KEYWORDS)
     monkeypatch.delattr("vidstyle.engine.Engine.stylize_shot")
-    assert len(read_stack(stylize("clip.mkv", "style.png", output, fast_settings()))) == 3
+    assert len(read_stack(stylize("clip.mkv", "style.png", output, **FAST_KEYWORDS))) == 3
 
 
 @needs_windows
@@ -134,7 +139,7 @@ def test_progress_bar_needs_no_stderr(is_missing, monkeypatch):
     closed = io.StringIO()
     closed.close()
     monkeypatch.setattr(sys, "stderr", None if is_missing else closed)
-    assert stylize("clip.mkv", "style.png", "out.mp4", fast_settings(), progress=ProgressBar())
+    assert stylize("clip.mkv", "style.png", "out.mp4", progress=ProgressBar(), **FAST_KEYWORDS)
 
 
 @pytest.mark.skipif(torch.backends.cuda.is_built(), reason="needs a build without CUDA")

@@ -33,17 +33,17 @@ def _argparse_options(info: FlagInfo) -> dict[str, Any]:
     """Returns the keyword arguments of `add_argument` for a setting's flag."""
     if info.annotation is bool:
         return {"action": argparse.BooleanOptionalAction}
-    if info.key == "keyframes":  # one value per flag, so that a positional STYLE can follow
+    if info.keyword == "keyframes":  # one value per flag, so that a positional STYLE can follow
         return {"action": "append", "metavar": "PATH"}
-    if info.key == "select":
+    if info.keyword == "select":
         return {"action": "append", "metavar": "NAME|X,Y"}
-    if info.key == "preserve":  # `expand_bare_flags` supplies a missing amount
+    if info.keyword == "preserve_color":  # `expand_bare_flags` supplies a missing amount
         return {"metavar": "AMOUNT", "nargs": "?"}
-    if info.key == "workspace":
+    if info.keyword == "workspace":
         return {"metavar": "DIR"}
     if "tuple" in str(info.annotation):
-        return {"action": "extend", "metavar": info.key.upper(), "nargs": "+"}
-    return {"metavar": info.key.upper()}
+        return {"action": "extend", "metavar": info.keyword.split("_")[-1].upper(), "nargs": "+"}
+    return {"metavar": info.keyword.split("_")[-1].upper()}
 
 
 def expand_bare_flags(argv: Sequence[str]) -> list[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import tomllib
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -79,14 +79,14 @@ _REQUIREMENTS = {
 """Pydantic error type → phrase that completes "must be …" in an error message."""
 
 
-def describe_error(error: ValidationError, labels: Mapping[Any, str]) -> str:
+def describe_error(error: ValidationError, spell: Callable[[str], str] = str) -> str:
     """Describes the first validation error: `--size: must be an integer, not 'big'`.
 
     Args:
-        labels: the section and key of each setting, `("run", "size")` → the label, `--size`.
+        spell: a function that turns a setting's keyword into the name that the message uses.
     """
     first = error.errors()[0]
-    name = labels[first["loc"][:2]]
+    name = spell(str(first["loc"][0]))
     context = first.get("ctx", {})
     if first["type"] == "value_error":
         return f"{name}: {context['error']}"

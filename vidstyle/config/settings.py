@@ -214,16 +214,14 @@ Weight = Annotated[float, Field(ge=0)]
 # Sections -----------------------------------------------------------------------------------------
 
 
-def _setting(
-    default: Any, flag: str, help: str, *, affects_frames: bool = True, **limits: Any
-) -> Any:
-    """Defines a setting: a pydantic field that carries a command-line flag and a help text.
+def _setting(default: Any, help: str, *, affects_frames: bool = True, **limits: Any) -> Any:
+    """Defines a setting: a pydantic field that carries a help text.
 
     Args:
         affects_frames: whether changing the setting invalidates the stylized frames in a workspace.
         **limits: constraints of pydantic's `Field`, such as `ge=0`.
     """
-    extra: dict[str, Any] = {"flag": flag, "help": help, "affects_frames": affects_frames}
+    extra: dict[str, Any] = {"help": help, "affects_frames": affects_frames}
     return Field(default, json_schema_extra=extra, **limits)
 
 
@@ -236,78 +234,67 @@ class _Section(BaseModel):
 class StyleSettings(_Section):
     """The style images and the style loss."""
 
-    weight: Weight = _setting(
+    style_weight: Weight = _setting(
         1.0,
-        "--style-weight",
         "strength of the style: 0 is the input, 10 is abstract but keeps faces",
     )
-    loss: Literal["nearest", "gram", "gatys", "histogram"] = _setting(
+    style_loss: Literal["nearest", "gram", "gatys", "histogram"] = _setting(
         "nearest",
-        "--style-loss",
         "style loss: nearest (matches each feature with its nearest neighbour in the style image), "
         "gram (Gram matrices), gatys (Gram matrices with the original layer weighting), or "
         "histogram (feature histograms)",
     )
-    layers: Layers = _setting(
+    style_layers: Layers = _setting(
         ("relu1_1", "relu2_1", "relu3_1", "relu4_1", "relu5_1"),
-        "--style-layers",
         "VGG layers of the style loss: shallow layers capture colour and fine texture, deep layers "
         "capture large structures",
     )
-    scale: float = _setting(
+    style_scale: float = _setting(
         1.0,
-        "--style-scale",
         "stroke size, as a factor from 0.25 to 4: 2 doubles the size",
         ge=0.25,
         le=4,
     )
-    blend: tuple[Weight, ...] | None = _setting(
+    style_blend: tuple[Weight, ...] | None = _setting(
         None,
-        "--style-blend",
         "weights for blending several styles, one per STYLE (default: equal)",
     )
-    schedule: ScheduleText | None = _setting(
+    style_schedule: ScheduleText | None = _setting(
         None,
-        "--style-schedule",
         "styles that change over time, instead of STYLE: '0s: a.jpg, 3s: b.jpg' (times refer to "
         "the output)",
     )
-    fade: float = _setting(
+    style_fade: float = _setting(
         1.0,
-        "--style-fade",
         "duration of the cross-fade between the styles of --style-schedule, in seconds",
         ge=0,
     )
     keyframes: tuple[PathText, ...] = _setting(
         (),
-        "--keyframes",
         "a frame from --export-keyframes that you have painted over, or a directory of such "
         "frames; the edits are propagated through the video",
     )
-    recolor: bool = _setting(
+    recolor_style: bool = _setting(
         False,
-        "--recolor-style",
         "transfer the input's colours to the style image before stylization",
     )
 
     @property
     def scheduled_paths(self) -> list[Path]:
-        """The style images that `schedule` names."""
-        entries = schedule_entries(self.schedule) if self.schedule else []
+        """The style images that `style_schedule` names."""
+        entries = schedule_entries(self.style_schedule) if self.style_schedule else []
         return [to_path(name) for _, name in entries]
 
 
 class ContentSettings(_Section):
     """The content loss."""
 
-    weight: Weight = _setting(
+    content_weight: Weight = _setting(
         1.0,
-        "--content-weight",
         "protection of the content, from 0 to 4: below 1, faces dissolve too",
     )
-    layers: Layers = _setting(
+    content_layers: Layers = _setting(
         ("relu2_1", "relu3_1", "relu4_2"),
-        "--content-layers",
         "VGG layers of the content loss",
     )
 
@@ -317,44 +304,36 @@ class MethodSettings(_Section):
 
     color_transfer: bool = _setting(
         True,
-        "--color-transfer",
         "give the content image the style's colours and contrast before optimisation",
     )
     saliency: bool = _setting(
         True,
-        "--saliency",
         "raise the content weight on faces and salient objects",
     )
     patches: bool = _setting(
         True,
-        "--patches",
         "replace patches of the image by similar patches of the style image, rotated to follow the "
         "contours",
     )
     contours: bool = _setting(
         True,
-        "--contours",
         "smooth faces, skin and the optimiser's fine strokes along the contours of the input",
     )
     coarse_to_fine: bool = _setting(
         True,
-        "--coarse-to-fine",
         "optimise on an image pyramid, for larger strokes",
     )
     refine: bool = _setting(
         True,
-        "--refine",
         "optimise with all VGG layers only up to --working-size, then upsample and refine with the "
         "shallow layers; with --no-refine, all layers run at the output size",
     )
     keep_bars: bool = _setting(
         True,
-        "--keep-bars",
         "keep letterbox and pillarbox bars black",
     )
     follow_light: bool = _setting(
         True,
-        "--follow-light",
         "show fades, black frames, lamps and flashes in the result, for which each shot is read "
         "whole before it is stylized",
     )
@@ -363,78 +342,70 @@ class MethodSettings(_Section):
 class MaskSettings(_Section):
     """Masks that assign styles to regions."""
 
-    paths: tuple[PathText, ...] = _setting(
+    mask: tuple[PathText, ...] = _setting(
         (),
-        "--mask",
         "mask image, video or directory that is white where a style applies; give one mask per "
         "STYLE, or one fewer to let the last style fill the rest",
     )
     select: tuple[Annotated[Pixel | str, PlainValidator(Pixel.parse)], ...] = _setting(
         (),
-        "--select",
         "stylize all objects of a class, such as person or dog, or the one at pixel X,Y of the "
         "first frame; --mask-invert spares them. Can be repeated",
     )
-    invert: bool = _setting(
+    mask_invert: bool = _setting(
         False,
-        "--mask-invert",
         "apply the style where the mask is black instead of white, or everywhere except on the "
         "object of --select",
     )
-    feather: float = _setting(
+    mask_feather: float = _setting(
         0.0,
-        "--mask-feather",
         "width of the feathered edge of a mask, in pixels; a narrower region fades away",
         ge=0,
         le=1000,
     )
-    blend: Literal["alpha", "poisson"] = _setting(
+    mask_blend: Literal["alpha", "poisson"] = _setting(
         "alpha",
-        "--mask-blend",
         "how the stylized region is composited over the input: alpha, or poisson (matches the "
         "input's lighting and colours)",
         affects_frames=False,
     )
-    track: bool = _setting(
+    mask_track: bool = _setting(
         False,
-        "--mask-track",
         "track the objects that --mask marks in the first frame of each shot; rough masks are "
         "sufficient",
     )
 
     @property
-    def count(self) -> int:
+    def mask_count(self) -> int:
         """The number of masks. All values of `select` together count as one mask."""
-        return len(self.paths) + bool(self.select)
+        return len(self.mask) + bool(self.select)
 
     @property
-    def points(self) -> list[Pixel]:
+    def selected_points(self) -> list[Pixel]:
         """The values of `select` that are pixels."""
         return [value for value in self.select if isinstance(value, Pixel)]
 
     @property
-    def names(self) -> list[str]:
+    def selected_names(self) -> list[str]:
         """The values of `select` that are class names."""
         return [value for value in self.select if isinstance(value, str)]
 
     @property
     def tracks_objects(self) -> bool:
         """Whether the masks come from tracking objects with the segmentation model SAM 2."""
-        return self.track or bool(self.select)
+        return self.mask_track or bool(self.select)
 
 
 class TemporalSettings(_Section):
     """Temporal consistency within a shot."""
 
-    weight: Weight = _setting(
+    temporal_weight: Weight = _setting(
         1.0,
-        "--temporal-weight",
         "weight of the temporal loss, and of the previous frame relative to the keyframes: 0 "
         "stylizes every frame independently; above 0, higher values flicker only slightly less",
     )
     keyframe_interval: int = _setting(
         24,
-        "--keyframe-interval",
         "number of frames from one keyframe to the next; keyframes are stylized ahead as "
         "long-term references. The interval before a painted keyframe or the end of a loop can be "
         "longer. 1 uses no keyframes, and optimises all pixels of every frame",
@@ -443,7 +414,6 @@ class TemporalSettings(_Section):
     )
     loop: bool = _setting(
         False,
-        "--loop",
         "blend the last frames into the first, for a video that loops",
     )
 
@@ -451,19 +421,18 @@ class TemporalSettings(_Section):
 class FlowSettings(_Section):
     """Optical flow between the input frames."""
 
-    estimator: FlowName = _setting(
+    flow: FlowName = _setting(
         "farneback",
-        "--flow",
         "optical flow estimator: farneback (with refinement), raft, none, or a directory of .flo "
         "files (backward_2_1.flo, forward_1_2.flo, …; 1 is the first stylized frame)",
     )
 
     @property
-    def files(self) -> list[Path]:
-        """The precomputed .flo files if `estimator` is a directory, or else an empty list."""
-        if self.estimator in FLOW_ESTIMATORS:
+    def flow_files(self) -> list[Path]:
+        """The precomputed .flo files if `flow` is a directory, or else an empty list."""
+        if self.flow in FLOW_ESTIMATORS:
             return []
-        return sorted(Path(self.estimator).glob("*.flo"))
+        return sorted(Path(self.flow).glob("*.flo"))
 
 
 class OptimizeSettings(_Section):
@@ -471,53 +440,45 @@ class OptimizeSettings(_Section):
 
     optimizer: Literal["lbfgs", "adam"] = _setting(
         "lbfgs",
-        "--optimizer",
         "optimisation algorithm: lbfgs or adam",
     )
     iterations: int = _setting(
         10,
-        "--iterations",
         "optimiser steps per scale for an image or a shot's first frame: 6 is a draft, and 24 is "
         "finer and slower",
         ge=1,
     )
     keyframe_iterations: int = _setting(
         3,
-        "--keyframe-iterations",
         "optimiser steps per scale on the new regions of a video's later keyframes, which more "
         "steps change only slightly. With --keyframe-interval 1, the steps of every later frame",
         ge=1,
     )
     frame_iterations: int = _setting(
         2,
-        "--frame-iterations",
         "optimiser steps on the changed regions of the frames between keyframes; many steps wash "
         "out moving subjects. Not used with --keyframe-interval 1 or --no-refine",
         ge=0,
     )
     network_width: Literal["full", "auto", "pruned"] = _setting(
         "auto",
-        "--network-width",
         "VGG channels to use: full, pruned (a quarter of the channels: several times faster, with "
         "weaker strokes), or auto (pruned for previews and for the larger scales of keyframes "
         "after a shot's first frame)",
     )
     bfloat16: bool = _setting(
         True,
-        "--bfloat16",
         "run VGG in bfloat16, which is faster, if the CPU supports AVX-512 BF16. Individual "
         "strokes then differ from the float32 result; other CPUs use float32, and GPUs the default "
         "of torch, which is TF32 in the convolutions of recent NVIDIA cards",
     )
     init: PathText = _setting(
         "content",
-        "--init",
         "starting point of the optimisation for an image or a shot's first frame: content, noise, "
         "style, or the path of an image",
     )
     tv_weight: Weight = _setting(
         1.0,
-        "--tv-weight",
         "weight of the total variation loss, which smooths: 0 to 3 differ little, and 100 blurs",
     )
 
@@ -530,9 +491,8 @@ class OptimizeSettings(_Section):
 class ColorSettings(_Section):
     """Colour adjustments applied after stylization."""
 
-    preserve: float = _setting(
+    preserve_color: float = _setting(
         0.0,
-        "--preserve-color",
         "how much of the input's colours to keep, from 0 to 1; 1, or the flag without a number, "
         "takes only the luminance from the stylized frame",
         affects_frames=False,
@@ -541,7 +501,6 @@ class ColorSettings(_Section):
     )
     strength: float = _setting(
         1.0,
-        "--strength",
         "opacity of the stylized frame over the input, from 0 to 1",
         affects_frames=False,
         ge=0,
@@ -554,21 +513,18 @@ class EncodeSettings(_Section):
 
     codec: str | None = _setting(
         None,
-        "--codec",
         "video encoder, such as libx264, libx265, libsvtav1, libvpx-vp9, prores_ks, dnxhd or ffv1 "
         "(default: depends on the output's extension)",
         affects_frames=False,
     )
     codec_profile: str | None = _setting(
         None,
-        "--codec-profile",
         "profile of the video encoder, such as hq or 4444 for ProRes, dnxhr_hqx for dnxhd, or "
         "main10",
         affects_frames=False,
     )
     crf: float | None = _setting(
         None,
-        "--crf",
         "constant rate factor of the video encoder, 0 to 51 for H.264; lower means higher quality "
         "(default: depends on the codec)",
         affects_frames=False,
@@ -576,7 +532,6 @@ class EncodeSettings(_Section):
     )
     pix_fmt: str | None = _setting(
         None,
-        "--pix-fmt",
         "pixel format of the output video, such as yuv420p or yuv444p10le (default: depends on the "
         "codec)",
         affects_frames=False,
@@ -588,14 +543,12 @@ class RunSettings(_Section):
 
     size: int | None = _setting(
         None,
-        "--size",
         "longer side of the output in pixels (default: the input's size)",
         ge=16,
         le=2**15,
     )
     working_size: int = _setting(
         384,
-        "--working-size",
         "longer side in pixels of the working resolution, at which the large strokes are created: "
         "smaller is faster, but protects faces less",
         ge=32,
@@ -603,50 +556,42 @@ class RunSettings(_Section):
     )
     start: Timestamp | None = _setting(
         None,
-        "--start",
         "start time: seconds, [HH:]MM:SS.mmm, or a frame from 0, such as 48f",
     )
     end: Timestamp | None = _setting(
         None,
-        "--end",
         "end time (exclusive): seconds, [HH:]MM:SS.mmm, or a frame, such as 96f",
     )
     cuts: tuple[Cut, ...] = _setting(
         (),
-        "--cuts",
         "scene cuts to add to the detected cuts: the first frame of each new shot, in the formats "
         "of --start; none turns cut detection off",
     )
     fps: float | None = _setting(
         None,
-        "--fps",
         "frame rate of the output (default: the input's frame rate)",
         ge=0.001,
         le=1000,
     )
     model: Annotated[PathText, AfterValidator(_check_model)] = _setting(
         "vgg16",
-        "--model",
         "pretrained network: vgg16 or vgg19, with torchvision's weights from Hugging Face, or a "
         "file with the weights of either; prefer-vgg19 falls back to vgg16 if vgg19 cannot be "
         "downloaded",
     )
     device: str = _setting(
         "auto",
-        "--device",
         "compute device: auto, cpu, cuda, cuda:1, or mps",
         affects_frames=False,
     )
     seed: int = _setting(
         0,
-        "--seed",
         "random seed: another seed gives other strokes. Needs --patches or --init noise",
         ge=0,
         lt=2**63,
     )
     workspace: NewPath | None = _setting(
         None,
-        "--workspace",
         "directory, for example on another disk, that holds the job's temporary files until the "
         "output is written (default: the output's directory)",
         affects_frames=False,
@@ -676,23 +621,24 @@ class Balance(NamedTuple):
     """Factor by which the style outweighs all but faces: the style weight, and at least 1."""
 
 
-class Settings(_Section):
-    """All settings of a stylization, with one section per stage, as in `settings.style.scale`.
+class Settings(
+    StyleSettings,
+    ContentSettings,
+    MethodSettings,
+    MaskSettings,
+    TemporalSettings,
+    FlowSettings,
+    OptimizeSettings,
+    ColorSettings,
+    EncodeSettings,
+    RunSettings,
+):
+    """All settings of a stylization. `settings.style_scale` is the flag `--style-scale`.
 
     Settings are immutable, and unknown keys are rejected. `Settings()` has the defaults; for other
-    values, use `load`. The sections are internal: users know each setting by its flag or keyword.
+    values, use `load`. The base classes are the sections, by which the help is grouped.
     """
 
-    style: StyleSettings = StyleSettings()
-    content: ContentSettings = ContentSettings()
-    method: MethodSettings = MethodSettings()
-    mask: MaskSettings = MaskSettings()
-    temporal: TemporalSettings = TemporalSettings()
-    flow: FlowSettings = FlowSettings()
-    optimize: OptimizeSettings = OptimizeSettings()
-    color: ColorSettings = ColorSettings()
-    encode: EncodeSettings = EncodeSettings()
-    run: RunSettings = RunSettings()
     _files: tuple[Path, ...] = ()
     """The presets and settings files that the values were read from."""
 
@@ -704,65 +650,53 @@ class Settings(_Section):
         return hash(tuple(self))
 
     @classmethod
-    def from_mapping(cls, *layers: Mapping[str, Mapping[str, Any]]) -> Self:
-        """Creates settings from nested mappings, such as `{"style": {"scale": 2}}`.
-
-        Later layers override earlier ones key by key. Missing keys keep their defaults.
+    def load(cls, preset: Presets = None, /, **keywords: Any) -> Self:
+        """Applies presets (`draft`) or settings files (`custom.toml`) in order, then `keywords`.
 
         Raises:
-            UsageError: a section or key is unknown, or a value is invalid.
+            UsageError: a preset or a keyword is unknown, or a value is invalid.
         """
-        merged: dict[str, Mapping[str, Any]] = {}
-        for layer in layers:
-            for section, values in layer.items():
-                previous = merged.get(section)
-                merged[section] = {**previous, **values} if previous else values
-        try:
-            return cls.model_validate(merged)
-        except ValidationError as error:
-            flags = {(info.section, info.key): info.flag for info in flag_table()}
-            raise UsageError(describe_error(error, flags)) from None
-
-    @classmethod
-    def load(cls, preset: Presets = None, /, **keywords: Any) -> Self:
-        """Applies presets (`draft`) or settings files (`custom.toml`) in order, then `keywords`."""
         names: Any = preset if isinstance(preset, list | tuple) else [preset]
-        files = tuple(preset_file(name) for name in names if name is not None)
-        settings = cls.from_mapping(*map(_read_settings_file, files), _group_by_section(keywords))
+        files = [preset_file(name) for name in names if name is not None]
+        values: dict[str, Any] = {}
+        for file in files:
+            values |= _read_settings_file(file)
+        try:
+            settings = cls.model_validate(values | _normalize_keywords(keywords))
+        except ValidationError as error:
+            raise UsageError(describe_error(error, to_flag)) from None
         settings._files = tuple(file.absolute() for file in files)
         return settings
 
-    def override(self, values: Mapping[str, Mapping[str, Any]]) -> Self:
-        """Returns a copy with `values`, such as `{"style": {"scale": 2}}`, applied."""
-        settings = self.from_mapping({section: dict(fields) for section, fields in self}, values)
-        settings._files = self._files
-        return settings
+    def override(self, **changes: object) -> Self:
+        """Returns a copy with other values, which are neither parsed nor validated."""
+        return self.model_copy(update=changes)
 
     @property
     def balance(self) -> Balance:
         """The strength of the style, and the protection of the content, outside the loss."""
-        style, content = self.style.weight, self.content.weight
+        style, content = self.style_weight, self.content_weight
         abstraction = max(style, 1)
         return Balance(min(style, 1), min(content, 1), min(content / abstraction, 1), abstraction)
 
     @property
     def input_paths(self) -> list[Path]:
         """The files and directories that the settings name as inputs, or were read from."""
-        paths = [Path(name) for name in self.style.keyframes + self.mask.paths]
-        model_file = None if self.run.model in MODELS else Path(self.run.model)
-        paths += filter(None, [self.optimize.init_image, model_file])
-        return [*paths, *self.style.scheduled_paths, *self.flow.files, *self._files]
+        paths = [Path(name) for name in self.keyframes + self.mask]
+        model_file = None if self.model in MODELS else Path(self.model)
+        paths += filter(None, [self.init_image, model_file])
+        return [*paths, *self.scheduled_paths, *self.flow_files, *self._files]
 
-    def style_weights(self, num_styles: int, num_masks: int = 0) -> tuple[float, ...]:
+    def blend_weights(self, num_styles: int, num_masks: int = 0) -> tuple[float, ...]:
         """Returns the blend weight of each style, normalised to sum to 1.
 
         Raises:
             UsageError: the number of weights or masks does not match `num_styles`, all weights are
                 0, or masks are combined with blend weights or a schedule.
         """
-        weights = self.style.blend or (1.0,) * num_styles
-        mask_setting = "--select" if self.mask.select else "--mask"
-        if self.mask.select and self.mask.paths:
+        weights = self.style_blend or (1.0,) * num_styles
+        mask_setting = "--select" if self.select else "--mask"
+        if self.select and self.mask:
             raise UsageError("--select: cannot be combined with --mask; use only one of them")
         if len(weights) != num_styles or (num_styles and not sum(weights)):
             raise UsageError(
@@ -774,7 +708,7 @@ class Settings(_Section):
                 f"{mask_setting}: got {num_masks} masks for {num_styles} styles; "
                 "give one per style, or one fewer to let the last style fill the rest"
             )
-        if num_masks and (self.style.blend or self.style.schedule):
+        if num_masks and (self.style_blend or self.style_schedule):
             raise UsageError(
                 f"{mask_setting}: cannot be combined with --style-blend or --style-schedule; "
                 "use only one of them"
@@ -790,7 +724,7 @@ class Settings(_Section):
         return {
             info.flag: str(info.value_in(self))
             for info in flag_table()
-            if not info.affects_frames and info.section != "run"
+            if not info.affects_frames and info.section is not RunSettings
         }
 
 
@@ -798,47 +732,50 @@ class Settings(_Section):
 class FlagInfo:
     """The metadata of one setting, including its command-line flag."""
 
-    section: str
-    """Name of the setting's section in `Settings`, such as `style`."""
-    key: str
-    """Name of the setting within the section, such as `scale`."""
+    section: type[BaseModel]
+    """The base class of `Settings` that defines the setting."""
+    keyword: str
+    """Name of the field, of the keyword argument and of the key in a file: `style_scale`."""
     annotation: Any
     """Type annotation of the setting's field."""
     default: Any
-    flag: str
-    """Command-line flag, such as `--style-scale`."""
     help: str
     affects_frames: bool
     """Whether changing the setting invalidates the stylized frames in a workspace."""
 
     @property
-    def keyword(self) -> str:
-        """The flag as a keyword argument, or as a key of a settings file, such as `style_scale`."""
-        return self.flag.removeprefix("--").replace("-", "_")
+    def flag(self) -> str:
+        """The setting's command-line flag, such as `--style-scale`."""
+        return to_flag(self.keyword)
 
     def value_in(self, settings: Settings) -> Any:
         """Returns the value that this setting has in `settings`."""
-        return getattr(getattr(settings, self.section), self.key)
+        return getattr(settings, self.keyword)
+
+
+def to_flag(keyword: str) -> str:
+    """Returns the command-line flag for a keyword: `--style-scale` for `style_scale`."""
+    return "--" + keyword.replace("_", "-")
 
 
 def flag_table() -> list[FlagInfo]:
     """Returns the metadata of all settings, in the order of their definition."""
     table = []
-    for section, values in Settings():
-        for key, field in type(values).model_fields.items():
+    for section in Settings.__bases__:
+        for key, field in section.model_fields.items():
             extra: Any = field.json_schema_extra
             table.append(FlagInfo(section, key, field.annotation, field.default, **extra))
     return table
 
 
-def _group_by_section(keywords: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
-    """Converts `{"style_scale": 2}` to `{"style": {"scale": 2}}`, without validating the values.
+def _normalize_keywords(keywords: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns unvalidated values, in which one value of a list setting has become a list.
 
     Raises:
         UsageError: a keyword is unknown.
     """
     infos = {info.keyword: info for info in flag_table()}
-    sections: dict[str, dict[str, Any]] = {}
+    values = {}
     for keyword, value in keywords.items():
         if keyword in _JOB_KEYWORDS:
             raise UsageError(f"{keyword} is no setting; only the command and `stylize` take it")
@@ -852,11 +789,11 @@ def _group_by_section(keywords: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
             value = [value]  # like a flag with one value
         elif type(value).__name__ == "device":  # importing torch would take seconds
             value = str(value)
-        sections.setdefault(info.section, {})[info.key] = value
-    return sections
+        values[keyword] = value
+    return values
 
 
-def _read_settings_file(file: Path) -> dict[str, dict[str, Any]]:
+def _read_settings_file(file: Path) -> dict[str, Any]:
     """Reads and validates a preset or a settings file, whose paths are relative to the file.
 
     Raises:
@@ -877,11 +814,10 @@ def _read_settings_file(file: Path) -> dict[str, dict[str, Any]]:
 
     values = preset_values(file)
     try:
-        sections = _group_by_section({key: locate(key, value) for key, value in values.items()})
-        Settings.model_validate(sections)
+        values = _normalize_keywords({key: locate(key, value) for key, value in values.items()})
+        Settings.model_validate(values)
     except ValidationError as error:
-        keys = {(info.section, info.key): info.keyword for info in flag_table()}
-        raise UsageError(f"{file}: {describe_error(error, keys)}") from None
+        raise UsageError(f"{file}: {describe_error(error)}") from None
     except (UsageError, ValueError) as error:
         raise UsageError(f"{file}: {error}") from None
-    return sections
+    return values

@@ -54,7 +54,7 @@ of .flo files."""
 
 
 def create_flow_estimator(name: str, device: str = "cpu") -> FlowEstimator:
-    """Creates the flow estimator for a value of the setting `flow.estimator` (`--flow`).
+    """Creates the flow estimator for a value of the setting `flow` (`--flow`).
 
     Args:
         name: "raft", a key of `ESTIMATORS`, or the path of a directory of .flo files.

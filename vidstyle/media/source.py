@@ -95,7 +95,7 @@ class Source:
     names: list[str]
     """File name of each selected frame. Video frames get numbered names."""
     numbers: list[int]
-    """Zero-based number in the whole input of each selected frame. `run.fps` can skip or repeat
+    """Zero-based number in the whole input of each selected frame. `fps` can skip or repeat
     numbers."""
     times: list[Fraction]
     """Presentation time of each selected frame in seconds."""
@@ -104,7 +104,7 @@ class Source:
     input_times: Sequence[Fraction]
     """Start of each frame of the whole input, followed by the end of the last frame, in seconds."""
     input_rate: Fraction
-    """Nominal frames per second of the input, before `run.fps` drops or repeats frames."""
+    """Nominal frames per second of the input, before `fps` drops or repeats frames."""
     input_stop: int
     """Number of frames that the whole input has before the end of the selected range."""
 
@@ -229,7 +229,7 @@ class ImageSequenceReader:
     Attributes:
         paths: the image files, in the order of the frames.
         first_number: the number in the first file name of a numbered sequence, and otherwise 0.
-        rate: frames per second: `run.fps`, or 24 by default.
+        rate: frames per second: `fps`, or 24 by default.
         times: the start time of every frame, followed by the end of the last frame, in seconds.
 
     Raises:
@@ -317,13 +317,13 @@ def fill_transparent_pixels(image: ImageArray) -> ImageArray:
 
 
 def check_init_image(settings: Settings) -> None:
-    """Checks the initial image, if `settings.optimize.init` is a path.
+    """Checks the initial image, if `settings.init` is a path.
 
     Raises:
         UsageError: the path does not name a still image.
         MediaError: the image's header cannot be read.
     """
-    path = settings.optimize.init_image
+    path = settings.init_image
     if path is None:
         return
     check_not_stream(path)

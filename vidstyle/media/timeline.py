@@ -43,7 +43,7 @@ class TimelineEntry(NamedTuple):
 def build_timeline(
     times: Sequence[Fraction], rate: Fraction, run: RunSettings
 ) -> list[TimelineEntry]:
-    """Returns the timeline of an input, trimmed to `run.start` and `run.end`.
+    """Returns the timeline of an input, trimmed to `start` and `end`.
 
     The timeline is empty if the range contains no frame.
 
@@ -65,7 +65,7 @@ def build_timeline(
 
 
 def cut_numbers(times: Sequence[Fraction], run: RunSettings) -> list[int]:
-    """Returns the zero-based number of the first frame after each cut in `run.cuts`, ascending.
+    """Returns the zero-based number of the first frame after each cut in `cuts`, ascending.
 
     Args:
         times: the start time of every frame, followed by the end of the last frame, in seconds.

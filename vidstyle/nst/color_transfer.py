@@ -184,7 +184,7 @@ class ShotColors:
         self.detect_skin = SkinDetector(reference_frame, face)
         self._amount = settings.balance.style
         self.transfers = []
-        if settings.method.color_transfer and self._amount:
+        if settings.color_transfer and self._amount:
             self.transfers = [
                 ColorTransfer(style, reference_frame, self.detect_skin) for style in styles
             ]

@@ -59,10 +59,10 @@ class ImageStylizer:
     Args:
         bank: the style images and the network, which shots may share.
         colors: the shot's colour transfer.
-        init_image: the initial image, if the `optimize.init` setting names a file.
+        init_image: the initial image, if the `init` setting names a file.
 
     Attributes:
-        settings: the settings in effect. With a style weight of 0, all `method` settings are off.
+        settings: the settings in effect. With a style weight of 0, all `MethodSettings` are off.
 
     Raises:
         UsageError: both the content loss and the style loss are disabled.
@@ -75,14 +75,13 @@ class ImageStylizer:
         colors: ShotColors,
         init_image: torch.Tensor | None = None,
     ) -> None:
-        if not (settings.content.weight or settings.style.weight):
+        if not (settings.content_weight or settings.style_weight):
             raise UsageError(
                 "there is neither a style nor a content loss; "
                 "give a style image, or raise --content-weight"
             )
-        if not settings.style.weight:  # content reconstruction: the additions all serve a style
-            disabled = MethodSettings(**dict.fromkeys(MethodSettings.model_fields, False))
-            settings = settings.model_copy(update={"method": disabled})
+        if not settings.style_weight:  # content reconstruction: the additions all serve a style
+            settings = settings.override(**dict.fromkeys(MethodSettings.model_fields, False))
         self.settings = settings
         self._colors = colors
         self._init_image = init_image
@@ -107,7 +106,7 @@ class ImageStylizer:
         content = self._colors.apply(frame, blend)
         size = schedule.coarse[-1].size
         initial = resize(self._initialize(content, schedule.coarse[0].size, blend), size)
-        if self.settings.optimize.init == "content":  # a weak style must not start from a blur
+        if self.settings.init == "content":  # a weak style must not start from a blur
             initial = torch.lerp(resize(content, size), initial, self.settings.balance.style)
         ones = torch.ones_like(initial[:, :1])
         masks = UpdateMasks(update=ones, reinitialize=ones, temporal=0 * ones)
@@ -144,7 +143,7 @@ class ImageStylizer:
         reinitialize = resize(masks.reinitialize, size, "bilinear")
         initial = resize(warped, size)
         filled = resize(content, size)
-        if self.settings.method.color_transfer:
+        if self.settings.color_transfer:
             filled = inpaint_colors(filled, initial, reinitialize)
         blurred = low_pass(filled, schedule.coarse[0].size)
         filled = torch.lerp(filled, blurred, self.settings.balance.style)
@@ -194,12 +193,12 @@ class ImageStylizer:
             faces = dilate(skin, _ABSTRACTION_PX)  # eyes and lips lack the colour of skin
             kept = (balance.faces * faces).clamp_min(balance.objects)
             colors = torch.lerp(blur(colors, _ABSTRACTION_PX), colors, kept)
-        weight = self.settings.content.weight * masks.reinitialize
+        weight = self.settings.content_weight * masks.reinitialize
         saliency = Saliency(weight, foreground=skin, faces=skin, people=skin, skin=skin)
         inputs = StylizationInputs(blend, colors, warped, *masks, *saliency)
         strokes = self._runner.sample_strokes(level, colors, inputs)
         # The style's patches would replace a painting's colours, and would slow a draft down.
-        if not inpaint and self.settings.optimize.network_width != "pruned":
+        if not inpaint and self.settings.network_width != "pruned":
             strokes += self._find_large_strokes(level, inputs)
 
         atlas = Atlas(masks.update, level.size)
@@ -318,14 +317,14 @@ class ImageStylizer:
             smoothed = to_tensor(smooth_along_contours(*arrays)).clamp(0, 1)
             return torch.lerp(crop(image, tile), smoothed, crop(subject, tile))
 
-        return update_tiles(image, subject, smooth) if self.settings.method.contours else image
+        return update_tiles(image, subject, smooth) if self.settings.contours else image
 
     def _initialize(self, content: torch.Tensor, size: Size, blend: StyleBlend) -> torch.Tensor:
-        """Returns the initial image that the `optimize.init` setting selects, at `size`."""
-        init = self.settings.optimize.init
+        """Returns the initial image that the `init` setting selects, at `size`."""
+        init = self.settings.init
         image = content if self._init_image is None else self._init_image
         if init == "noise":
-            generator = torch.Generator().manual_seed(self.settings.run.seed)
+            generator = torch.Generator().manual_seed(self.settings.seed)
             noise = torch.randn((1, 3, *size), generator=generator)
             image = (0.5 + _INITIAL_NOISE_STD * noise).clamp(0, 1)
         elif init == "style" and blend.weights:

@@ -94,7 +94,7 @@ class StylizationInputs(NamedTuple):
     """Per-pixel weight of the temporal loss, in [0, 1]: 0 where the warp is not valid."""
     # The fields of `Saliency`:
     content_weight: torch.Tensor
-    """Per-pixel weight of the content loss, including the `content.weight` setting."""
+    """Per-pixel weight of the content loss, including the `content_weight` setting."""
     foreground: torch.Tensor
     """Protection of each pixel from large strokes and patches, in [0, 1]."""
     faces: torch.Tensor

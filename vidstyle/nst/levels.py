@@ -103,12 +103,12 @@ class LevelRunner:
             initial=image,
             style_mask=weights * (level.context_weight + (1 - level.context_weight) * mask),
             styles=self.bank.features(network, level.size, level.style_layers),
-            style_loss=STYLE_LOSSES[self.settings.style.loss],
+            style_loss=STYLE_LOSSES[self.settings.style_loss],
             colors=self.colors,
             content_energies=self._measure_energies(level, network, inputs.blend),
         )
         optimized = self._minimize(tile, progress)
-        if level.is_fine and self.settings.method.contours:
+        if level.is_fine and self.settings.contours:
             optimized = _smooth_change(image, optimized, inputs.content)
         return torch.lerp(image, optimized, mask)
 
@@ -122,7 +122,7 @@ class LevelRunner:
         `StrokeSampler.sample` for the method.
         """
         strokes = torch.zeros(1, 3, *level.size)
-        if level.stroke_blend is None or not self.settings.method.patches:
+        if level.stroke_blend is None or not self.settings.patches:
             return strokes
         amount = self.settings.balance.style * _spare_subjects(level.stroke_blend, inputs)
         # Independent strokes add up in variance.
@@ -144,7 +144,7 @@ class LevelRunner:
             on_cpu: whether to search on the CPU. A small search does not repay transfers to a GPU.
         """
         blend = level.patch_blend
-        if blend is None or not self.settings.method.patches:
+        if blend is None or not self.settings.patches:
             return image
 
         def update(region: Region, *_: object) -> torch.Tensor:
@@ -167,7 +167,7 @@ class LevelRunner:
                     parts,
                     level.patch_px,
                     level.patch_search,
-                    self.settings.run.seed,
+                    self.settings.seed,
                     "cpu" if on_cpu else self.bank.network.device,
                 )
                 after = torch.lerp(guide, matched, _spare_subjects(blend, tile))
@@ -193,7 +193,7 @@ class LevelRunner:
         def on_step(image: torch.Tensor) -> None:
             progress(next(step_numbers) / level.steps, image, objective.losses)
 
-        optimize = OPTIMIZERS[self.settings.optimize.optimizer]
+        optimize = OPTIMIZERS[self.settings.optimizer]
         max_step = math.inf
         if level.is_pruned:  # a subtle style has no strokes to hide specks in
             max_step = level.max_pruned_step * (self.settings.balance.style or 1)

@@ -6,7 +6,7 @@ is a perfect match, 1 is the error of an all-zero input.
 
 To add a style loss, write a statistic of activations and a distance of two statistics, and add a
 row to `STYLE_LOSSES`, which the tests check. Then add its name to the choices and the text of
-`StyleSettings.loss`. With several styles, the mean of their statistics is used.
+`StyleSettings.style_loss`. With several styles, the mean of their statistics is used.
 """
 
 from __future__ import annotations

@@ -50,12 +50,12 @@ class Saliency(NamedTuple):
     """
 
     content_weight: torch.Tensor
-    """Weight of the content loss: from 0.2 on a sky to 10 on a face, times `content.weight`."""
+    """Weight of the content loss: from 0.2 on a sky to 10 on a face, times `content_weight`."""
     foreground: torch.Tensor
     """Protection from large strokes and patches. With the default content weight, the protection is
     near 1 on faces, up to a quarter on salient objects, and near 0 elsewhere."""
     faces: torch.Tensor
-    """Confidence that a pixel belongs to a face, lowered if `content.weight` is below 1."""
+    """Confidence that a pixel belongs to a face, lowered if `content_weight` is below 1."""
     people: torch.Tensor
     """Mask of faces, and of skin on salient objects."""
     skin: torch.Tensor
@@ -75,8 +75,8 @@ class SaliencyEstimator:
         self._network = network
         self._reference_frame = reference_frame
         self._settings = settings
-        self._size = fit_size(size_of(reference_frame), settings.run.working_size)
-        if settings.optimize.network_width == "pruned":
+        self._size = fit_size(size_of(reference_frame), settings.working_size)
+        if settings.network_width == "pruned":
             self._size = fit_size(self._size, _DRAFT_SIDE_PX)
         self._layers = FACE_LAYER, max(network.convolutions)
 
@@ -93,10 +93,10 @@ class SaliencyEstimator:
             mask: the region of interest, (1, 1, h, w) of any size. Faces and objects are searched
                 only in the tiles that cover its nonzero pixels.
         """
-        content = self._settings.content
-        if not (self._settings.method.saliency and content.weight):
+        content_weight = self._settings.content_weight
+        if not (self._settings.saliency and content_weight):
             zeros = torch.zeros_like(mask)
-            return Saliency(zeros + content.weight, zeros, zeros, zeros, zeros)
+            return Saliency(zeros + content_weight, zeros, zeros, zeros, zeros)
         frame = resize(frame, self._size)
         objects, faces = self._detect(frame, resize(mask, self._size, "bilinear"))
         skin = detect_skin(frame)
@@ -105,7 +105,7 @@ class SaliencyEstimator:
         # A style weight above 1 outweighs objects and skin, but not faces.
         abstraction = self._settings.balance.abstraction
         subjects = torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), people) / abstraction
-        weight = content.weight * torch.maximum(subjects, _MAX_SALIENCY * faces)
+        weight = content_weight * torch.maximum(subjects, _MAX_SALIENCY * faces)
         faces = self._settings.balance.faces * faces
         protection = 1 - 1 / (1 + (weight / _MAX_OBJECT_SALIENCY) ** 2)
         people = (people / _MAX_OBJECT_SALIENCY - 1).clamp(0, 1)  # drops weak detections

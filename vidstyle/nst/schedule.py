@@ -40,13 +40,13 @@ class LossWeights(NamedTuple):
         The weight of the content term stays, since the content weight map includes that setting.
         """
         # A weak style has little grain to smooth. A reconstruction has no style, but much grain.
-        smoothing = settings.optimize.tv_weight * (settings.balance.style or 1)
+        smoothing = settings.tv_weight * (settings.balance.style or 1)
         return self._replace(
-            style=self.style * settings.style.weight,
-            nearest=self.nearest * settings.style.weight,
-            temporal=self.temporal * settings.temporal.weight,
+            style=self.style * settings.style_weight,
+            nearest=self.nearest * settings.style_weight,
+            temporal=self.temporal * settings.temporal_weight,
             total_variation=self.total_variation * smoothing,
-            edge=self.edge * settings.content.weight,
+            edge=self.edge * settings.content_weight,
         )
 
 
@@ -215,9 +215,9 @@ class _Budget(NamedTuple):
 
 def plan_image(settings: Settings, size: Size) -> Schedule:
     """Returns the schedule of an image, or of a shot's first frame, of `size` (height, width)."""
-    steps = settings.optimize.iterations
+    steps = settings.iterations
     budget = _Budget(steps, steps, max(steps // _FINE_STEP_DIVISOR, 1), draft_search=_DRAFT_SEARCH)
-    if settings.method.coarse_to_fine:
+    if settings.coarse_to_fine:
         budget = budget._replace(working_steps=max(steps // _WORKING_STEP_DIVISOR, 1))
     return _plan(settings, size, budget)
 
@@ -233,15 +233,15 @@ def plan_keyframe(
         size: (height, width) of the result, in pixels.
         coarse_weights: the loss weights of the coarse levels, before the user's settings apply.
     """
-    steps = settings.optimize.keyframe_iterations
+    steps = settings.keyframe_iterations
     budget = _Budget(steps, steps, steps, coarse_weights)
-    if settings.method.coarse_to_fine:
+    if settings.coarse_to_fine:
         budget = budget._replace(
             working_steps=max(steps // _WORKING_STEP_DIVISOR, 1),
-            fine_steps=max(settings.optimize.iterations // _FINE_STEP_DIVISOR, 1),
+            fine_steps=max(settings.iterations // _FINE_STEP_DIVISOR, 1),
             max_optimized_scale=_MAX_KEYFRAME_OPTIMIZED_SCALE,
         )
-    if settings.optimize.network_width == "auto":
+    if settings.network_width == "auto":
         budget = budget._replace(
             max_unpruned_scale=_MAX_KEYFRAME_UNPRUNED_SCALE, search=_KEYFRAME_SEARCH
         )
@@ -251,11 +251,11 @@ def plan_keyframe(
 def plan_all_pixels(settings: Settings, size: Size) -> Schedule:
     """Returns the schedule of a later frame in a video without keyframes (Ruder et al. 2016).
 
-    Each level gets `optimize.keyframe_iterations` steps, with two exceptions: fine levels above
+    Each level gets `keyframe_iterations` steps, with two exceptions: fine levels above
     `MAX_OPTIMIZED_SCALE` get only patches, and a count of 1 becomes 0 on the coarse levels after
     the first. With the `ruder` preset, there is only one level.
     """
-    steps = settings.optimize.keyframe_iterations
+    steps = settings.keyframe_iterations
     return _plan(settings, size, _Budget(steps, steps, steps))
 
 
@@ -266,14 +266,14 @@ def plan_new_pixels(settings: Settings, size: Size) -> Schedule:
     fast subject. Its size may be smaller than `size`. With refinement disabled, the schedule has
     coarse levels instead.
     """
-    if not settings.method.refine:
+    if not settings.refine:
         weights = _COARSE_WEIGHTS._replace(temporal=_NEW_PIXEL_WEIGHTS.temporal)
         return plan_keyframe(settings, size, weights)
-    size = fit_size(size, round(_MAX_NEW_PIXEL_SCALE * settings.run.working_size), MIN_SIDE_PX)
+    size = fit_size(size, round(_MAX_NEW_PIXEL_SCALE * settings.working_size), MIN_SIDE_PX)
     layers = _select_shallow_layers(settings)[:_NEW_PIXEL_LAYERS]
     level = Level(
         size,
-        settings.optimize.frame_iterations,
+        settings.frame_iterations,
         _NEW_PIXEL_WEIGHTS.scale(settings),
         is_pruned=True,
         style_layers=layers,
@@ -302,13 +302,13 @@ def _plan(settings: Settings, size: Size, budget: _Budget) -> Schedule:
 
     With refinement disabled, there are no fine levels, and the coarse levels go up to `size`.
     """
-    if settings.optimize.network_width == "pruned":
+    if settings.network_width == "pruned":
         budget = budget._replace(max_unpruned_scale=0, search=budget.draft_search)
-    if not settings.method.refine:
+    if not settings.refine:
         weights = budget.coarse_weights._replace(total_variation=_FINE_WEIGHTS.total_variation)
         budget = budget._replace(coarse_weights=weights)
         return Schedule(size, _plan_coarse(settings, fit_size(size, max(size)), budget), [])
-    working_size = fit_size(size, settings.run.working_size)
+    working_size = fit_size(size, settings.working_size)
     fine = [
         _plan_fine(settings, fine_size, budget)
         for fine_size in _upsampling_sizes(working_size, size)
@@ -323,7 +323,7 @@ def _plan_coarse(settings: Settings, working_size: Size, budget: _Budget) -> lis
     patches = _COARSE_PATCHES._replace(amount=max(_COARSE_PATCHES.amount, abstraction))
     layout_patches = patches._replace(amount=abstraction) if abstraction else None
     levels: list[Level] = []
-    for size in pyramid if settings.method.coarse_to_fine else [working_size]:
+    for size in pyramid if settings.coarse_to_fine else [working_size]:
         steps = budget.working_steps if size == working_size else budget.pyramid_steps
         if levels and steps == 1:  # L-BFGS does not check a single step, which leaves specks
             steps = 0
@@ -331,9 +331,9 @@ def _plan_coarse(settings: Settings, working_size: Size, budget: _Budget) -> lis
             size,
             steps,
             budget.coarse_weights.scale(settings),
-            is_pruned=max(size) > budget.max_unpruned_scale * settings.run.working_size,
-            style_layers=settings.style.layers if settings.style.weight else (),
-            content_layers=settings.content.layers if settings.content.weight else (),
+            is_pruned=max(size) > budget.max_unpruned_scale * settings.working_size,
+            style_layers=settings.style_layers if settings.style_weight else (),
+            content_layers=settings.content_layers if settings.content_weight else (),
             patch_blend=layout_patches if size == pyramid[0] else patches,
             patch_search=budget.search,
             # One patch size for all coarse levels gives longer strokes on the smaller levels.
@@ -347,15 +347,15 @@ def _plan_coarse(settings: Settings, working_size: Size, budget: _Budget) -> lis
 
 
 def _plan_fine(settings: Settings, size: Size, budget: _Budget) -> Level:
-    scale = max(size) / settings.run.working_size
-    has_only_patches = settings.method.patches and scale > budget.max_optimized_scale
+    scale = max(size) / settings.working_size
+    has_only_patches = settings.patches and scale > budget.max_optimized_scale
     return Level(
         size,
         0 if has_only_patches else budget.fine_steps,
         _FINE_WEIGHTS.scale(settings),
         is_pruned=scale > budget.max_unpruned_scale,
         style_layers=_select_shallow_layers(settings),
-        stroke_blend=_PRUNED_STROKES if settings.optimize.network_width == "pruned" else None,
+        stroke_blend=_PRUNED_STROKES if settings.network_width == "pruned" else None,
         patch_blend=_FINE_PATCHES,
         patch_search=budget.search,
         patch_px=_choose_patch_px(size),
@@ -364,7 +364,7 @@ def _plan_fine(settings: Settings, size: Size, budget: _Budget) -> Level:
 
 def _select_shallow_layers(settings: Settings) -> tuple[str, ...]:
     """Returns the style layers before `_FIRST_DEEP_LAYER`, or else the shallowest style layer."""
-    first, *others = sorted(settings.style.layers)
+    first, *others = sorted(settings.style_layers)
     return first, *(name for name in others if name < _FIRST_DEEP_LAYER)
 
 

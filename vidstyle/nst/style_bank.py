@@ -53,13 +53,13 @@ class ScaledStyle:
 
     Attributes:
         gamut: the range of the style's colours, without outliers.
-        scale: the setting `style.scale`, with which patches grow like the strokes that they hold.
+        scale: the setting `style_scale`, with which patches grow like the strokes that they hold.
     """
 
     def __init__(self, image: torch.Tensor, size: Size, settings: Settings) -> None:
         self._size = size
-        self._seed = settings.run.seed
-        self.scale = settings.style.scale
+        self._seed = settings.seed
+        self.scale = settings.style_scale
         self.image = image
         self.gamut = Gamut(image)
 
@@ -107,18 +107,18 @@ class StyleBank:
     def __init__(self, images: Sequence[torch.Tensor], settings: Settings, network: VGG) -> None:
         self.images = images
         self._float32_network = network
-        self._uses_bfloat16 = settings.optimize.bfloat16 and has_native_bfloat16(network.device)
+        self._uses_bfloat16 = settings.bfloat16 and has_native_bfloat16(network.device)
         self.network = copy_to_bfloat16(network) if self._uses_bfloat16 else network
         layers = {
-            "--style-layers": settings.style.layers,
-            "--content-layers": settings.content.layers,
+            "--style-layers": settings.style_layers,
+            "--content-layers": settings.content_layers,
         }
         for flag, names in layers.items():
             for name in sorted(names - network.convolutions.keys()):
                 raise UsageError(f"{flag}: VGG-16 has no {name}; use {name[:-1]}3")
-        self._last_layer = max(settings.style.layers + settings.content.layers)
+        self._last_layer = max(settings.style_layers + settings.content_layers)
         self._settings = settings
-        self._statistic = STYLE_LOSSES[settings.style.loss].statistic
+        self._statistic = STYLE_LOSSES[settings.style_loss].statistic
         self._scaled: dict[Size, list[ScaledStyle]] = {}
         self._features: dict[object, list[StyleFeatures]] = {}
 
@@ -135,7 +135,7 @@ class StyleBank:
     def scaled(self, size: Size) -> list[ScaledStyle]:
         """Returns each style, scaled for stylizing an image of `size`, (height, width).
 
-        A style with more pixels than the image is shrunk to the image's area. The `style.scale`
+        A style with more pixels than the image is shrunk to the image's area. The `style_scale`
         setting is then applied. To bound memory, only bands are kept of a style that then exceeds
         both the image's area and a quarter of `_MAX_STYLE_PIXELS`.
         """
@@ -172,7 +172,7 @@ class StyleBank:
         height, width = size_of(style)
         equal_area_scale = (size[0] * size[1] / (height * width)) ** 0.5
         max_scale = (_MAX_STYLE_PIXELS / (height * width)) ** 0.5
-        stroke_scale = self._settings.style.scale
+        stroke_scale = self._settings.style_scale
         scale = min(equal_area_scale, 1.0, max_scale) * stroke_scale
         max_scale = min(max(equal_area_scale, max_scale / 2), max_scale)
         if scale > max_scale:
@@ -180,7 +180,7 @@ class StyleBank:
             height, width = size_of(style)
         scaled_size = max(16, round(height * scale)), max(16, round(width * scale))
         style = resize(style, scaled_size).clamp(0, 1)
-        if self._settings.method.patches and stroke_scale > 1:
+        if self._settings.patches and stroke_scale > 1:
             style = style.lerp(_sharpen_strokes(style, stroke_scale), min(stroke_scale - 1, 1))
         return style
 

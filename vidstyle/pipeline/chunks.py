@@ -188,7 +188,7 @@ class ChunkStore:
         frame_count = info.frames - len(self.workspace.finished_frames())
         required_bytes = 0.0
         if self._kind == "video":  # other outputs are as large as their frames
-            video_bytes = estimate_video_bytes(self._job.output, self._job.settings.encode, info)
+            video_bytes = estimate_video_bytes(self._job.output, self._job.settings, info)
             required_bytes = video_bytes * (1 + frame_count / info.frames)  # joining copies chunks
             if not self._keep_frames:
                 frame_count = min(frame_count, CHUNK_FRAMES + MAX_BACKLOG_FRAMES)
@@ -266,7 +266,7 @@ class ChunkStore:
             return
         # The last frames of a loop, or of the previous segment, will blend into these frames.
         end_keyframes = self.workspace.split_frames()
-        if self._job.settings.temporal.loop:
+        if self._job.settings.loop:
             end_keyframes.add(0)
         for index in self.workspace.saved_frames() - end_keyframes:
             if self.chunk_of(index) in chunks:

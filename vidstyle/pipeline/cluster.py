@@ -84,7 +84,7 @@ class _Submission:
         self._resources = resources
         threads = max(int(resources["CPU"]), 1)
         # Another machine may be able to download another model.
-        job = job.with_run(model=resolve_model(job.settings.run.model))
+        job = job.override(model=resolve_model(job.settings.model))
         self._order = _WorkOrder(job, uuid4(), keep_workspace, os.getcwd(), threads)
         try:
             info = job.check_inputs()
@@ -190,7 +190,7 @@ def stylize_on_ray(
     Ray for the duration of the call.
     """
     with _connect_ray() as ray, ExitStack() as locks:
-        device = jobs[0].settings.run.device
+        device = jobs[0].settings.device
         resources = task_resources(_live_nodes(ray), workers, device)
         if not resources["GPU"]:
             resolve_device(device)  # raises, rather than let every worker fall back to its CPU
@@ -211,9 +211,9 @@ def on_local_device(job: Job) -> Job:
     The head node may have no GPU, and Ray shows each worker its own GPU as `cuda:0`.
     """
     try:
-        resolve_device(job.settings.run.device)
+        resolve_device(job.settings.device)
     except UsageError:
-        return job.with_run(device="auto")
+        return job.override(device="auto")
     return job
 
 
@@ -271,7 +271,7 @@ def plan_segments(
     Args:
         frames_per_worker: the target length of a segment, in frames.
     """
-    keyframes = read_keyframes(job.settings.style.keyframes, source)
+    keyframes = read_keyframes(job.settings.keyframes, source)
     finished = workspace.finished_frames()
     for shot in scan_shots(job, source, workspace, progress):
         frames = shot.frames
@@ -280,7 +280,7 @@ def plan_segments(
             last_finished = max(finished.intersection(frames), default=frames.start - 1)
             count = round(len(frames) / frames_per_worker)
             unfinished = range(last_finished + 1, frames.stop)
-            if starts := split_evenly(unfinished, count, job.settings.temporal):
+            if starts := split_evenly(unfinished, count, job.settings):
                 workspace.save_split(shot.first, starts)
         yield from reversed(load_segments(workspace, shot))
 

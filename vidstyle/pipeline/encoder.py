@@ -132,9 +132,7 @@ class ChunkEncoder:
 
         job, info = self._inputs.job, self._inputs.output_info
         times = self._inputs.source.times
-        return write_chunk(
-            directory, stem, job.output, report_frames, times, info, job.settings.encode
-        )
+        return write_chunk(directory, stem, job.output, report_frames, times, info, job.settings)
 
     @cached_property
     def _schedule(self) -> StyleSchedule:

@@ -47,8 +47,8 @@ class JobInputs:
         self.source = job.open_source()
         if max_side is not None:
             self.source = self.source.downscale(max_side)
-        keyframes = read_keyframes(settings.style.keyframes, self.source)
-        if settings.style.keyframes and not keyframes:
+        keyframes = read_keyframes(settings.keyframes, self.source)
+        if settings.keyframes and not keyframes:
             raise UsageError(
                 "--keyframes: no keyframe was edited; "
                 "paint over one and save it under the same name"

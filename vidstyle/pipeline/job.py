@@ -75,7 +75,7 @@ class Job:
     ) -> Self:
         """Creates a job from the arguments of `vidstyle.stylize`.
 
-        If `styles` is empty, the styles are taken from `style.schedule`. For texture synthesis (a
+        If `styles` is empty, the styles are taken from `style_schedule`. For texture synthesis (a
         content weight of 0), the style defaults to the source.
 
         Raises:
@@ -84,16 +84,16 @@ class Job:
         is_single = is_path(styles) or not isinstance(styles, Iterable)
         names: Any = [styles] if is_single else styles
         style_paths = [to_path(name) for name in names]
-        if settings.style.schedule is not None:
+        if settings.style_schedule is not None:
             if style_paths:
                 raise UsageError(
                     "--style-schedule: already names the styles; "
                     f"remove either {style_paths[0]} or the schedule"
                 )
-            style_paths = settings.style.scheduled_paths
-        if not style_paths and not settings.content.weight:
+            style_paths = settings.scheduled_paths
+        if not style_paths and not settings.content_weight:
             style_paths = [to_path(source)]
-        if settings.style.weight and not (style_paths or settings.style.keyframes):
+        if settings.style_weight and not (style_paths or settings.keyframes):
             raise UsageError("no style image given; pass one after the input video or image")
         return cls(to_path(source), tuple(style_paths), output_path(output), settings)
 
@@ -101,15 +101,15 @@ class Job:
     def workspace_directory(self) -> Path:
         """The absolute path of the job's workspace: `OUTPUT.vidstyle`, beside the output.
 
-        If `run.workspace` is set, the workspace lies in that directory, and its name starts with a
+        If `workspace` is set, the workspace lies in that directory, and its name starts with a
         hash of the output's path.
         """
         stem = self.output.absolute()
-        if self.settings.run.workspace is not None:
+        if self.settings.workspace is not None:
             # Outputs of the same name in different directories must not share a workspace.
             output = Path(os.path.normcase(os.path.realpath(self.output)))
             digest = hashlib.sha256(bytes(output)).hexdigest()
-            stem = self.settings.run.workspace.absolute() / f"{digest[:8]}-{output.name}"
+            stem = self.settings.workspace.absolute() / f"{digest[:8]}-{output.name}"
         return stem.parent / f"{shorten_name(stem.name)}.vidstyle"
 
     @property
@@ -124,8 +124,8 @@ class Job:
         return [*written_paths(self.output, self.source), workspace, *workspace.rglob("*")]
 
     def open_source(self) -> Source:
-        """Opens the job's input, with the frame range, rate and size of `settings.run`."""
-        return open_source(self.source, self.settings.run)
+        """Opens the job's input, with the frame range, rate and size of `settings`."""
+        return open_source(self.source, self.settings)
 
     def check(self, overwrite: bool = False) -> None:
         """Validates all paths and settings, without loading torch.
@@ -136,12 +136,12 @@ class Job:
         """
         info = self.check_inputs()
         check_no_overlap(self.outputs, self.inputs)
-        check_output(self.output, self.settings.encode, overwrite, info)
+        check_output(self.output, self.settings, overwrite, info)
         if sys.platform == "win32":
             names = [file.name for file in existing_frames(self.source)]
             names += [self.output.name] * is_sequence(self.output)
             Workspace(self.workspace_directory).check_windows_limit(names)
-        directory = self.settings.run.workspace
+        directory = self.settings.workspace
         try:
             if directory is not None:
                 check_parent_writable(directory / self.output.name)
@@ -163,25 +163,25 @@ class Job:
         source = self.open_source()
         warn_about_gaps(existing_frames(self.source))
         self.check_styles()
-        check_keyframes(self.settings.style.keyframes, source)
-        for mask in map(Path, self.settings.mask.paths):
-            check_mask(mask, source.info.size, self.settings.mask.invert)
+        check_keyframes(self.settings.keyframes, source)
+        for mask in map(Path, self.settings.mask):
+            check_mask(mask, source.info.size, self.settings.mask_invert)
             masks = open_source(mask)
             uncovered = sum(number >= masks.info.frames for number in pair_masks(masks, source))
-            if uncovered > 1 and not self.settings.mask.track:  # tracking reads one mask per shot
+            if uncovered > 1 and not self.settings.mask_track:  # tracking reads one mask per shot
                 logger.warning(
                     "--mask: %s ends %d frames before the input; repeating the last mask",
                     mask,
                     uncovered,
                 )
-        flow_count = 1 + sum(file.name.startswith("backward") for file in self.settings.flow.files)
+        flow_count = 1 + sum(file.name.startswith("backward") for file in self.settings.flow_files)
         count = source.info.frames
         if flow_count not in (1, count) and source.numbers != [*range(count)]:
             raise UsageError(
-                f"--flow: {self.settings.flow.estimator} has the flow of {flow_count} frames, but "
+                f"--flow: {self.settings.flow} has the flow of {flow_count} frames, but "
                 f"{count} are stylized; compute the flow of just those, numbered from 1"
             )
-        for point in self.settings.mask.points:
+        for point in self.settings.selected_points:
             height, width = open_source(self.source).info.size
             if point.x >= width or point.y >= height:
                 raise UsageError(
@@ -209,12 +209,12 @@ class Job:
             read_image_size(path)  # raises if the file is not an image, despite its suffix
         if self.styles:
             # Raises if the number of weights or masks does not match.
-            self.settings.style_weights(len(self.styles), self.settings.mask.count)
-        if self.settings.mask.track and not self.settings.mask.count:
+            self.settings.blend_weights(len(self.styles), self.settings.mask_count)
+        if self.settings.mask_track and not self.settings.mask_count:
             raise UsageError(
                 "--mask-track: no mask to track; pass one with --mask, or a point with --select"
             )
-        if self.settings.mask.tracks_objects:
+        if self.settings.tracks_objects:
             check_installed()
 
     def stamp_inputs(self, has_workers: bool) -> Self:
@@ -224,9 +224,9 @@ class Job:
             has_workers: whether workers run the job, each of which reads the styles anew too.
         """
         settings = self.settings
-        paths: list[Any] = [self.source, *settings.mask.paths, *settings.flow.files]
+        paths: list[Any] = [self.source, *settings.mask, *settings.flow_files]
         if has_workers:
-            paths += [*self.styles, *settings.style.keyframes, settings.optimize.init_image]
+            paths += [*self.styles, *settings.keyframes, settings.init_image]
         files = (file for path in paths if path for file in frame_files(Path(path)).values())
         return replace(self, stamps={file: stamp_file(file) for file in files})
 
@@ -253,21 +253,21 @@ class Job:
 
         settings = self.settings
         values = settings.frame_values()
-        values["--mask"] = _hash_files(settings.mask.paths)
-        if settings.optimize.init_image:
-            values["--init"] = _hash_files([settings.optimize.init_image])
-        if settings.style.schedule:
-            times = [time for time, _ in schedule_entries(settings.style.schedule)]
+        values["--mask"] = _hash_files(settings.mask)
+        if settings.init_image:
+            values["--init"] = _hash_files([settings.init_image])
+        if settings.style_schedule:
+            times = [time for time, _ in schedule_entries(settings.style_schedule)]
             values["--style-schedule"] = str(times)
-        if settings.style.keyframes:
+        if settings.keyframes:
             source = self.open_source()
-            files = sorted(find_keyframe_files(settings.style.keyframes, source))
+            files = sorted(find_keyframe_files(settings.keyframes, source))
             used = [(n, _hash_files([file])) for n, file in files if n <= source.numbers[-1]]
             values["--keyframes"] = str(used)
-        if flows := settings.flow.files:
+        if flows := settings.flow_files:
             values["--flow"] = _hash_files(flows) + str([file.stem for file in flows])
         # Only the content of the weights matters, not how the file was selected.
-        with weights_file(settings.run.model).open("rb") as weights:
+        with weights_file(settings.model).open("rb") as weights:
             values["--model"] = hashlib.sha256(weights.read(_HASHED_WEIGHTS_BYTES)).hexdigest()
         return {
             "input": _hash_files([self.source]),
@@ -291,10 +291,9 @@ class Job:
         """Returns the job's workspace, without creating or locking it."""
         return Workspace(self.workspace_directory, self.fingerprint)
 
-    def with_run(self, **changes: object) -> Self:
-        """Returns a copy of the job with changed fields in `settings.run`, without validation."""
-        run = self.settings.run.model_copy(update=changes)
-        return replace(self, settings=self.settings.model_copy(update={"run": run}))
+    def override(self, **changes: object) -> Self:
+        """Returns a copy of the job with other settings, which are neither parsed nor validated."""
+        return replace(self, settings=self.settings.override(**changes))
 
 
 def check_workers(workers: int | None) -> None:

@@ -54,33 +54,33 @@ def tracked_masks_path(job: Job) -> Path:
 def track_masks(job: Job, progress: Progress) -> None:
     """Tracks the selected objects through a job's video, and saves one mask per object and frame.
 
-    The points of `mask.select` select an object in the first frame of the video, the masks of
-    `mask.paths` in the first frame of each shot, and class names anywhere. Tracking writes to
+    The points of `select` select an object in the first frame of the video, the masks of
+    `mask` in the first frame of each shot, and class names anywhere. Tracking writes to
     `tracked_masks_path`. An interrupted job continues from its last search for a class, or else
     from the start of its last shot, and gets the same masks. The function does nothing if no object
     is to be tracked.
 
     Raises:
-        UsageError: no object is selected in any shot. With `mask.invert`, a class that is not found
+        UsageError: no object is selected in any shot. With `mask_invert`, a class that is not found
             causes only a warning.
         WeightsError: SAM 2 or the detector cannot be loaded.
         WorkspaceError: a mask cannot be written.
     """
     settings = job.settings
-    if not settings.mask.tracks_objects:
+    if not settings.tracks_objects:
         return
-    # Ignore `run.size`, so that SAM 2 sees the source's detail even if the output is small.
-    source = job.with_run(size=None).open_source().downscale(MAX_MASK_SIDE_PX)
+    # Ignore `size`, so that SAM 2 sees the source's detail even if the output is small.
+    source = job.override(size=None).open_source().downscale(MAX_MASK_SIDE_PX)
     info = source.info
     indices = range(info.frames)
-    names = settings.mask.paths or (" ".join(map(str, settings.mask.select)),)
-    flag = "--select" if settings.mask.select else "--mask-track"
+    names = settings.mask or (" ".join(map(str, settings.select)),)
+    flag = "--select" if settings.select else "--mask-track"
     for number, select in enumerate(object_selectors(settings, source)):
         name = names[number]
         masks = MaskDirectory(tracked_masks_path(job) / str(number))
         if all(masks.file(index).exists() for index in indices):
             continue
-        with suggest_cpu(resolve_device(settings.run.device)):
+        with suggest_cpu(resolve_device(settings.device)):
             shot_starts = _track_shots(source, settings, select, masks, progress)
         try:
             job.check_unchanged()
@@ -89,23 +89,23 @@ def track_masks(job: Job, progress: Progress) -> None:
             raise
         is_present = (_read_mask(masks.file(index)).any() for index in indices)
         # A class may come and go, so only the object of a pixel or a mask is reported as absent.
-        presence = [any(is_present)] if settings.mask.names else [*is_present]
+        presence = [any(is_present)] if settings.selected_names else [*is_present]
         if not any(presence):
-            if settings.mask.names and settings.mask.invert:
+            if settings.selected_names and settings.mask_invert:
                 logger.warning(
                     "--select: %s; stylizing everything", _describe_miss(source, settings)
                 )
                 continue
             shutil.rmtree(masks.path.parent)  # or the next run would accept the empty masks
-            if settings.mask.names:
+            if settings.selected_names:
                 miss = _describe_miss(source, settings)
                 raise UsageError(f"--select: {miss}. Choose another name, or a pixel X,Y")
-            problem = "is on no object" if settings.mask.select else "is black"
+            problem = "is on no object" if settings.select else "is black"
             raise UsageError(
                 f"{flag}: {name} {problem} in its first frame; mark the object to track"
             )
         cuts = [info.number + index for index in shot_starts[1:]]
-        if cuts and settings.mask.paths and open_source(Path(name)).info.frames == 1:
+        if cuts and settings.mask and open_source(Path(name)).info.frames == 1:
             logger.warning(
                 "--mask-track: %s was applied anew after a cut, at %s, and may select "
                 "something else there; check it, or give a mask video, "
@@ -136,7 +136,7 @@ def _track_shots(
     def report(index: int) -> None:
         progress.stage("tracking", index, source.info.frames)
 
-    device, names = resolve_device(settings.run.device), settings.mask.names
+    device, names = resolve_device(settings.device), settings.selected_names
     shot_starts = []
     for shot in split_shots(source.frames()):
         shot_starts.append(shot.first)
@@ -149,12 +149,12 @@ def _track_shots(
 def _describe_miss(source: Source, settings: Settings) -> str:
     """Says which frames lack the selected classes, and which classes a few of the frames show."""
     count = source.info.frames
-    device = resolve_device(settings.run.device)
+    device = resolve_device(settings.device)
     samples = source.frames_at({0, count // 2, count - 1})
     seen = {name for frame in samples for name, _ in detect(frame.rgb, device)}
     searched = format_frames(range(source.numbers[0], source.numbers[-1] + 1))
     return (
-        f"{source.info.path} has no {' or '.join(settings.mask.names)} in {searched}; "
+        f"{source.info.path} has no {' or '.join(settings.selected_names)} in {searched}; "
         f"found {', '.join(sorted(seen)) or 'nothing'}"
     )
 
@@ -169,44 +169,46 @@ def open_masks(job: Job, source: Source) -> list[MaskReader]:
     @cache  # a preview composites its frame after every optimiser step
     def select_matte(select: Callable[[Frame], BoolMask], index: int) -> Mask:
         frame = next(source.frames(index))
-        device = resolve_device(settings.run.device)
-        ((_, mask),) = track_shot(iter([frame]), settings.mask.names, device, select)
+        device = resolve_device(settings.device)
+        ((_, mask),) = track_shot(iter([frame]), settings.selected_names, device, select)
         return matte(frame.rgb, mask)
 
-    if not settings.mask.tracks_objects:
-        return [MaskSequence(Path(path), source).at for path in settings.mask.paths]
+    if not settings.tracks_objects:
+        return [MaskSequence(Path(path), source).at for path in settings.mask]
     directory = tracked_masks_path(job)
     if not directory.is_dir():
         return [
             lambda frame, select=select: select_matte(select, frame.index)  # type: ignore[misc]
             for select in object_selectors(settings, source)
         ]
-    numbers = range(settings.mask.count)
+    numbers = range(settings.mask_count)
     return [MaskDirectory(directory / str(number)).read_scaled for number in numbers]
 
 
 def object_selectors(settings: Settings, source: Source) -> list[Callable[[Frame], BoolMask]]:
     """Returns one function per mask, which segments the object in the first frame of a shot.
 
-    Each function returns a boolean mask of `coarse_size`. The points of `mask.select` refer to
+    Each function returns a boolean mask of `coarse_size`. The points of `select` refer to
     frame 0, so they select nothing in other frames.
     """
-    device = resolve_device(settings.run.device)
+    device = resolve_device(settings.device)
 
     def from_mask(sequence: MaskSequence, frame: Frame) -> BoolMask:
         return refine_mask(frame.rgb, sequence.at(frame), device)
 
     def from_points(frame: Frame) -> BoolMask:
-        if frame.index or not settings.mask.points:
+        if frame.index or not settings.selected_points:
             return select_nothing(frame)
         unscaled = open_source(source.info.path).info
-        points = [Point(p.x / unscaled.width, p.y / unscaled.height) for p in settings.mask.points]
+        points = [
+            Point(p.x / unscaled.width, p.y / unscaled.height) for p in settings.selected_points
+        ]
         # One prompt per point, since a joint prompt fails for points on different objects.
         return np.logical_or.reduce([segment(frame.rgb, [point], device) for point in points])
 
-    if settings.mask.select:
+    if settings.select:
         return [from_points]
-    sequences = [MaskSequence(Path(path), source) for path in settings.mask.paths]
+    sequences = [MaskSequence(Path(path), source) for path in settings.mask]
     return [partial(from_mask, sequence) for sequence in sequences]
 
 

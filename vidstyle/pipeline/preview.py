@@ -32,7 +32,7 @@ _MIN_CAPTION_WIDTH_PX = 200
 _COLUMNS = 4
 """Largest number of cells in a row of the contact sheet."""
 MAX_PREVIEW_STEPS = 6
-"""Upper limit on `optimize.iterations` in a preview that uses the pruned network."""
+"""Upper limit on `iterations` in a preview that uses the pruned network."""
 
 
 def preview(
@@ -45,7 +45,7 @@ def preview(
 ) -> None:
     """Stylizes one downscaled frame with each preset, and writes a contact sheet.
 
-    Uses the frame at `run.start` if that is set, else the middle frame.
+    Uses the frame at `start` if that is set, else the middle frame.
 
     Args:
         source: a video, an image, a directory of frames, or a pattern such as `shot.%04d.png`.
@@ -80,8 +80,8 @@ def preview(
         settings = job.settings
         preview_job = replace(job, settings=preview_settings(settings))
         inputs = JobInputs(preview_job, max_side=_MAX_THUMBNAIL_SIDE_PX)
-        is_prompted = settings.mask.points or settings.mask.track  # prompts refer to frame 0
-        index = 0 if settings.run.start or is_prompted else info.frames // 2
+        is_prompted = settings.selected_points or settings.mask_track  # prompts refer to frame 0
+        index = 0 if settings.start or is_prompted else info.frames // 2
         cache_key = str((job.styles, settings.frame_values()))
         if cache_key not in cache:  # presets that differ only in compositing share one result
             cache[cache_key] = inputs.stylize_frame(index)
@@ -100,11 +100,10 @@ def preview_settings(settings: Settings) -> Settings:
     The settings are returned unchanged if such a preview would not predict the full result: when
     the network width is set explicitly, or the method uses no colour transfer.
     """
-    if settings.optimize.network_width != "auto" or not settings.method.color_transfer:
+    if settings.network_width != "auto" or not settings.color_transfer:
         return settings
-    steps = min(settings.optimize.iterations, MAX_PREVIEW_STEPS)
-    changes = {"network_width": "pruned", "iterations": steps}
-    return settings.override({"optimize": changes})
+    steps = min(settings.iterations, MAX_PREVIEW_STEPS)
+    return settings.override(network_width="pruned", iterations=steps)
 
 
 def _draw_contact_sheet(cells: Sequence[tuple[ImageArray, str]]) -> ImageArray:

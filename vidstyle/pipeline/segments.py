@@ -144,15 +144,15 @@ def find_gaps(workspace: Workspace, frames: range) -> list[range]:
     return gaps
 
 
-def split_evenly(frames: range, count: int, temporal: TemporalSettings) -> list[int]:
+def split_evenly(frames: range, count: int, settings: TemporalSettings) -> list[int]:
     """Returns the frame indices at which to split `frames` into up to `count` equal segments.
 
     There are fewer segments if they would be too short. An empty list means no split.
     """
-    if temporal.weight:
-        if temporal.keyframe_interval == 1:  # the published method has no frames to blend
+    if settings.temporal_weight:
+        if settings.keyframe_interval == 1:  # the published method has no frames to blend
             return []
-        min_length = max(_MIN_SEGMENT_INTERVALS * temporal.keyframe_interval, 2 * END_BLEND_FRAMES)
+        min_length = max(_MIN_SEGMENT_INTERVALS * settings.keyframe_interval, 2 * END_BLEND_FRAMES)
     else:
         min_length = 1
     count = min(count, len(frames) // min_length)
@@ -211,8 +211,8 @@ def _end_keyframe(inputs: JobInputs, segment: Segment, workspace: Workspace) -> 
 def _closes_loop(inputs: JobInputs, shot: range) -> bool:
     """Returns whether a shot ends a loop, and leads into the first frame without a cut."""
     last = inputs.source.info.frames - 1
-    if not (inputs.job.settings.temporal.loop and last in shot):
+    if not (inputs.job.settings.loop and last in shot):
         return False
-    # Reset `section`: the cuts of `run.cuts` lie inside the video, not between its two ends.
+    # Reset `section`: the cuts of `cuts` lie inside the video, not between its two ends.
     ends = (replace(frame, section=0) for frame in inputs.source.frames_at([last, 0]))
     return 0 in shot or len([*split_shots(ends)]) == 1

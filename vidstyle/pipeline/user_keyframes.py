@@ -55,7 +55,7 @@ def export_keyframes(
 
     The files may replace neither `styles` nor any other input of the job.
     """
-    video = open_source(source, settings.run)
+    video = open_source(source, settings)
     names = video.input_names
     files = [directory / f"{Path(names[number]).stem}.png" for number in video.numbers]
     check_no_overlap([directory, *set(files)], [source, *styles, *settings.input_paths])
@@ -81,7 +81,7 @@ def read_keyframes(paths: Iterable[str], source: Source) -> dict[int, UserKeyfra
     """Reads the edited user keyframes in the source's selected range, keyed by frame index.
 
     A keyframe counts as edited if it differs from its content frame by more than JPEG artefacts.
-    If `run.fps` drops a keyframe's frame, the keyframe applies to the next frame.
+    If `fps` drops a keyframe's frame, the keyframe applies to the next frame.
     `paths` must have passed `check_keyframes`.
 
     Raises:

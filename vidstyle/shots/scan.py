@@ -65,7 +65,7 @@ class ShotScan(NamedTuple):
 def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
     """Reads all frames of a shot, and returns the shot's extent, bars, light and reference frame.
 
-    A still image has a light and an opacity of 1. So has any shot without `method.follow_light`.
+    A still image has a light and an opacity of 1. So has any shot without `follow_light`.
 
     Args:
         frames: one or more frames from `split_shots`, which has found their bars.
@@ -74,7 +74,7 @@ def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
     first = next(frames)
     frames = chain([first], frames)
     # Precomputed flow files cover the whole frame, so the bars cannot be cropped.
-    crops_bars = settings.method.keep_bars and settings.flow.estimator in FLOW_ESTIMATORS
+    crops_bars = settings.keep_bars and settings.flow in FLOW_ESTIMATORS
     areas: list[Region] = []
     seconds = 0.0
 
@@ -87,7 +87,7 @@ def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
     statistics = measure_frames(map(record, frames))
     fps = (len(statistics) - 1) / seconds if seconds > 0 else 1
     start = int(np.argmin(statistics["is_black"]))
-    if first.is_still or not settings.method.follow_light:
+    if first.is_still or not settings.follow_light:
         light = np.ones((len(statistics), 3), np.float32)
         opacity = light[:, 0]
     else:

@@ -53,7 +53,7 @@ class ShotState(NamedTuple):
         small = resize(frame.rgb, size_of(self.image))
         image = small / np.float32(255)
         reference, faces = self.reference, self.faces
-        if settings.method.color_transfer and not (frame.is_black or is_black(small)):
+        if settings.color_transfer and not (frame.is_black or is_black(small)):
             reference = reference.follow(image, seconds)
             # An adaptation of the colours has begun or ended.
             is_new_scene = reference.is_adapting != self.reference.is_adapting
@@ -80,7 +80,7 @@ def analyze_shot(
     position = min(max(reference - first.index, 0), MAX_HELD_FRAMES)
     start = [first, *islice(frames, position + _NOISE_FRAMES - 1)]
     image = start[position].rgb
-    small = resize(image, fit_size(size_of(image), settings.run.working_size)) / np.float32(255)
+    small = resize(image, fit_size(size_of(image), settings.working_size)) / np.float32(255)
     face = measure_faces(small)
     state = ShotState(
         ColorReference.start(small),

@@ -32,12 +32,12 @@ def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) 
         info: the properties of the full job's source.
         settings: the full job's settings, before `preview_settings`.
     """
-    size = scale_size(info.size, settings.run.size)
+    size = scale_size(info.size, settings.size)
     preview_side = max(size_of(stylized.frame.rgb))
     handling_cost = _FRAME_HANDLING_COST * info.frames * max(size) / preview_side
     schedule = plan_image(settings, size)
     optimized_sides = [max(level.size) for level in schedule.coarse + schedule.fine if level.steps]
     scale = max(optimized_sides) / preview_side
     if preview_settings(settings) != settings:
-        scale *= _PRUNING_SPEEDUP * max(settings.optimize.iterations / MAX_PREVIEW_STEPS, 1)
+        scale *= _PRUNING_SPEEDUP * max(settings.iterations / MAX_PREVIEW_STEPS, 1)
     return scale * (1 + _LATER_FRAME_COST * (info.frames - 1)) + handling_cost

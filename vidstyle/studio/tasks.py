@@ -140,10 +140,10 @@ class VideoJob(Task):
             UsageError: only the people are to be stylized, and there are none.
         """
         # With an inverted mask, a clip without people is no error in the words of the command.
-        track_masks(replace(job, settings=job.settings.override({"mask": {"invert": True}})), self)
+        track_masks(job.override(mask_invert=True), self)
         directory = tracked_masks_path(job) / "0"
         if not any(mask.any() for mask in read_masks(directory)):
-            if not job.settings.mask.invert:
+            if not job.settings.mask_invert:
                 raise UsageError(
                     "No person found in these frames, so nothing would be stylized. "
                     "Untick “Select all people”."

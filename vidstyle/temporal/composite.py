@@ -7,7 +7,7 @@ import numpy as np
 import torch
 from torch.nn import functional
 
-from vidstyle.config.settings import ColorSettings, Settings
+from vidstyle.config.settings import Settings
 from vidstyle.ops.color import transfer_luminance
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.types import Frame, ImageArray
@@ -22,7 +22,7 @@ def shows_content(has_masks: bool, settings: Settings) -> bool:
 
     If not, `composite` returns the stylized image unchanged.
     """
-    return has_masks or settings.color != ColorSettings()
+    return has_masks or settings.preserve_color > 0 or settings.strength < 1
 
 
 def composite(
@@ -30,29 +30,27 @@ def composite(
 ) -> ImageArray:
     """Composites a stylized image over the input frame.
 
-    The opacity of the stylized image is `color.strength` times the sum of the style masks.
-    `color.preserve` blends linearly towards stylizing only the luminance (Gatys et al. 2016,
+    The opacity of the stylized image is `strength` times the sum of the style masks.
+    `preserve_color` blends linearly towards stylizing only the luminance (Gatys et al. 2016,
     "Preserving Color in Neural Artistic Style Transfer").
 
     Args:
         stylized: the stylized image, (H, W, 3), at the size of `frame`.
         masks: the style masks, (num_styles, 1, H, W) in [0, 1]. None if the styles cover the frame.
-        settings: the job's settings, of which only `color` and `mask.blend` are used.
 
     Returns:
         The composite, with the shape and dtype of `stylized`.
     """
     if not shows_content(masks is not None, settings):
         return stylized
-    color = settings.color
     image = to_tensor(stylized)
     content = to_tensor(frame.image)
-    if color.preserve:
-        image = torch.lerp(image, transfer_luminance(image, content), color.preserve)
-    opacity = torch.tensor(color.strength)
+    if settings.preserve_color:
+        image = torch.lerp(image, transfer_luminance(image, content), settings.preserve_color)
+    opacity = torch.tensor(settings.strength)
     if masks is not None:
         coverage = masks.sum(dim=0, keepdim=True).clamp(0, 1)
-        if settings.mask.blend == "poisson":
+        if settings.mask_blend == "poisson":
             image = blend_poisson(image, content, coverage)
         opacity = opacity * coverage
     return to_array(torch.lerp(content, image, opacity), stylized.dtype)

@@ -188,7 +188,7 @@ def _analyze_frames(
     Args:
         shot: the measurements of the shot before the first of `scenes`.
     """
-    interval = context.settings.temporal.keyframe_interval
+    interval = context.settings.keyframe_interval
     previous = checkpoint.content if checkpoint else None
     return map_ahead(
         partial(describe_frames, shot=shot, previous=previous, context=context),
@@ -214,7 +214,7 @@ def _add_keyframes(
     Args:
         start: the checkpoint before the intervals. None at the start of a shot.
     """
-    has_keyframes = optimizer.settings.temporal.keyframe_interval > 1
+    has_keyframes = optimizer.settings.keyframe_interval > 1
     content, keyframe = (start.content, start.state.keyframe) if start else (None, None)
     for interval in intervals:
         if content and has_keyframes:
@@ -275,7 +275,7 @@ def _stylize_interval(
     last = interval.frames[-1]
     if state is None or last.given_keyframe is not None:
         states = loop.approach_keyframe(interval, state, keyframe, optimizer)
-    elif optimizer.settings.temporal.keyframe_interval == 1:
+    elif optimizer.settings.keyframe_interval == 1:
         states = ruder.stylize_frames(interval, state, optimizer)
     else:
         states = loop.stylize_interval(interval, state, keyframe, optimizer)

@@ -41,7 +41,7 @@ class FrameOptimizer:
         If the frame has a `given_keyframe`, that image is used, and nothing is optimised.
         """
         # Without keyframes, 8-bit rounding errors would accumulate from frame to frame.
-        has_keyframes = self.settings.temporal.keyframe_interval > 1
+        has_keyframes = self.settings.keyframe_interval > 1
         dtype = np.uint8 if has_keyframes and frame.source.image.dtype == np.uint8 else np.float32
         if frame.given_keyframe is not None:
             image = to_tensor(frame.given_keyframe)
@@ -107,8 +107,8 @@ class FrameOptimizer:
         array = resize(to_array(scale * image, dtype), frame.size)
         content = frame.content
         settings = self.get_stylizer(frame.colors).settings
-        is_large = max(frame.size) > MAX_OPTIMIZED_SCALE * settings.run.working_size
-        lacks_edge_loss = is_large and settings.method.refine and settings.content.weight
+        is_large = max(frame.size) > MAX_OPTIMIZED_SCALE * settings.working_size
+        lacks_edge_loss = is_large and settings.refine and settings.content_weight
         if lacks_edge_loss and frame.given_keyframe is None:
             array = restore_thin_edges(array, content.detail, size_of(content.image))
         variance = measure_variance(array, size_of(content.image))

@@ -68,7 +68,7 @@ def split_into_intervals(
     """Groups the frames of a shot into keyframe intervals.
 
     An interval ends at the next user keyframe, if that lies within the lookahead, or else after
-    `temporal.keyframe_interval` frames.
+    `keyframe_interval` frames.
 
     Args:
         first_length: the number of frames of a shot's first interval, usually 1, or 0 if a
@@ -76,7 +76,7 @@ def split_into_intervals(
         read_end: if the last of `analyses` is an `EndKeyframe`, the function that returns its
             stylized scene. The last `END_BLEND_FRAMES` frames are then kept in one interval.
     """
-    max_length = context.settings.temporal.keyframe_interval
+    max_length = context.settings.keyframe_interval
     lookahead = max(max_length, _USER_KEYFRAME_LOOKAHEAD_FRAMES) if context.user_keyframes else 0
     reserve = END_BLEND_FRAMES if read_end else 0
     pending: list[FrameAnalysis] = []

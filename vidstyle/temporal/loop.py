@@ -50,7 +50,7 @@ from vidstyle.temporal.warm_start import (
 
 _KEYFRAME_WEIGHT = 1.5
 """Combined weight of the two keyframes in the blend that starts a frame. The previous frame has the
-weight `temporal.weight`."""
+weight `temporal_weight`."""
 _GIVEN_KEYFRAME_DOMINANCE = 15
 """Combined weight of the two keyframes in `approach_keyframe`, as a multiple of the previous
 frame's weight. High, so that the frames reach a given keyframe without lag."""
@@ -93,7 +93,7 @@ def stylize_frame(
     references = [*keyframes]
     if previous is not None:
         reference = warp_reference(frame, previous, frame.backward_flow)
-        references.append(reference._replace(weight=optimizer.settings.temporal.weight))
+        references.append(reference._replace(weight=optimizer.settings.temporal_weight))
     warped, confidence = blend_references(references)
 
     # Mask what no reference shows: disocclusions, and changed detail such as text.
@@ -148,7 +148,7 @@ def approach_keyframe(
     """
     previous = state.previous if state else None
     start = Keyframe.without_history(previous) if previous else None
-    weight = _GIVEN_KEYFRAME_DOMINANCE * optimizer.settings.temporal.weight
+    weight = _GIVEN_KEYFRAME_DOMINANCE * optimizer.settings.temporal_weight
     with closing(warp_keyframes(interval.changed, start, end, weight)) as references:
         for frame, keyframes in islice(references, len(interval.changed) - 1):
             previous = stylize_frame(frame, previous, keyframes, optimizer)

@@ -23,8 +23,8 @@ class StyleSchedule:
     Args:
         masks: a mask reader per style. With one reader fewer, the last style fills the rest of the
             frame. With no readers, the styles cover the whole frame.
-        rate: the frame rate in frames per second, for positions in `style.schedule`.
-        start: the presentation time of frame 0 in seconds, for positions in `style.schedule`.
+        rate: the frame rate in frames per second, for positions in `style_schedule`.
+        start: the presentation time of frame 0 in seconds, for positions in `style_schedule`.
 
     Attributes:
         shows_content: whether every style has a mask, so that pixels outside the masks stay
@@ -43,10 +43,10 @@ class StyleSchedule:
         self._readers = masks
         self._rate = rate
         self._start = start
-        self._weights = settings.style_weights(num_styles, len(masks))
+        self._weights = settings.blend_weights(num_styles, len(masks))
         self._style_starts: list[Position] = []
-        if settings.style.schedule:
-            self._style_starts = [start for start, _ in schedule_entries(settings.style.schedule)]
+        if settings.style_schedule:
+            self._style_starts = [start for start, _ in schedule_entries(settings.style_schedule)]
         self._has_background_style = len(masks) < num_styles
         self.shows_content = bool(masks) and not self._has_background_style
 
@@ -67,10 +67,10 @@ class StyleSchedule:
         if not self._readers:
             return StyleBlend(self._weights)
         masks = np.stack([read(frame) for read in self._readers])
-        if self._settings.mask.invert:
+        if self._settings.mask_invert:
             masks = 1 - masks
-        if self._settings.mask.feather:
-            masks = _feather(masks, self._settings.mask.feather)
+        if self._settings.mask_feather:
+            masks = _feather(masks, self._settings.mask_feather)
         masks = masks / np.maximum(masks.sum(axis=0), 1)
         if self._has_background_style:
             background = 1 - masks.sum(axis=0, keepdims=True)
@@ -78,8 +78,8 @@ class StyleSchedule:
         return StyleBlend(self._weights, torch.from_numpy(masks)[:, None])
 
     def _scheduled_weights(self, frame: Frame) -> tuple[float, ...]:
-        """Returns a frame's style weights. Styles fade in linearly over `style.fade` seconds."""
-        fade = self._settings.style.fade
+        """Returns a frame's style weights. Styles fade in linearly over `style_fade` seconds."""
+        fade = self._settings.style_fade
         weights = [1.0]
         for start in self._style_starts[1:]:
             alpha = float(np.interp(self._seconds_since(start, frame), (0, fade), (0, 1)))
