@@ -23,7 +23,7 @@ from PIL import Image
 
 from benchmarks.report import ROOT, SAMPLES
 from vidstyle import cli
-from vidstyle.config.settings import RunSettings
+from vidstyle.config.settings import SourceSettings
 from vidstyle.media.source import VIDEO_SUFFIXES, open_source
 
 SHOWN_FRAMES = 4
@@ -45,7 +45,7 @@ def stylize(checkout: Path, argv: list[str], output: Path) -> bool:
     return not subprocess.run(command, env=os.environ | {"PYTHONPATH": str(checkout)}).returncode
 
 
-def compare(clip: Path, run: RunSettings, old: Path, new: Path) -> tuple[str, str]:
+def compare(clip: Path, run: SourceSettings, old: Path, new: Path) -> tuple[str, str]:
     """Returns a summary of the difference between two results, and HTML with changed frames."""
     sources = open_source(clip, run), open_source(old), open_source(new)
     _, before, after = (source.info for source in sources)

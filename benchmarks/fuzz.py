@@ -31,7 +31,7 @@ import vidstyle.pipeline.batch
 import vidstyle.pipeline.inputs  # noqa: F401  (loads torch once, before forking)
 from tests.clips import make_clip, moving
 from vidstyle import cli
-from vidstyle.config.settings import RunSettings
+from vidstyle.config.settings import SourceSettings
 from vidstyle.media.images import write_image
 from vidstyle.media.source import open_source
 
@@ -139,7 +139,7 @@ def run_command(inputs: list[str], output: str, directory: Path, log: Path, time
     unused_weights = ["--model", "../originals/rgb.png"]  # saves their download
     code = cli.main([*inputs, "-o", output, "--quiet", "--style-weight", "0", *unused_weights])
     if code == 0:
-        for _ in open_source(Path(output), RunSettings()).frames():
+        for _ in open_source(Path(output), SourceSettings()).frames():
             pass
     sys.exit(code)
 

@@ -15,7 +15,7 @@ import numpy as np
 from benchmarks.metrics import GAPS, measure
 from benchmarks.report import SAMPLES
 from vidstyle import cli
-from vidstyle.config.settings import RunSettings
+from vidstyle.config.settings import SourceSettings
 from vidstyle.media.source import open_source
 from vidstyle.types import Frame
 
@@ -67,7 +67,7 @@ def main() -> None:
     parser.add_argument("--methods", nargs="+", choices=METHODS, default=[*METHODS])
     names = parser.parse_args().methods
     cli.configure_runtime()
-    frames = [*open_source(CLIP, RunSettings()).frames()]
+    frames = [*open_source(CLIP, SourceSettings()).frames()]
     print("| | time | pixels optimised | error, 1 frame | 10 frames | sharpness | detail left |")
     print("|---" * 7 + "|")
     print_row(frames, [frame.rgb for frame in frames], "source", "", "")

@@ -45,7 +45,7 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from vidstyle.config.settings import RunSettings
+from vidstyle.config.settings import SourceSettings
 from vidstyle.errors import MediaError, UsageError, VidstyleError
 from vidstyle.flow.estimators import read_flow_file
 from vidstyle.media.images import read_image
@@ -336,7 +336,7 @@ def report(arguments: argparse.Namespace) -> str:
         raise UsageError("--flow and --occlusions need each other; give both directories")
     source, stylized = open_source(arguments.source), open_source(arguments.stylized)
     if stylized.info.kind != "video" or stylized.info.frames != source.info.frames:
-        stylized = open_source(arguments.stylized, RunSettings(fps=float(source.info.rate)))
+        stylized = open_source(arguments.stylized, SourceSettings(fps=float(source.info.rate)))
     count, total = stylized.info.frames, source.info.frames
     if count > total:
         raise UsageError(

@@ -18,7 +18,7 @@ import numpy as np
 
 from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES, add_caption, stack_rows
-from vidstyle.config.settings import RunSettings, Settings
+from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.source import open_source
@@ -31,7 +31,7 @@ SYNTHETIC_FRAMES = 100
 
 
 def read_clip(path: Path, first: int = 0) -> Images:
-    return (frame.rgb for frame in open_source(path, RunSettings()).frames(first))
+    return (frame.rgb for frame in open_source(path, SourceSettings()).frames(first))
 
 
 def move_camera(name: str, zoom: float, path: Callable[[int], tuple[float, float]]) -> Images:

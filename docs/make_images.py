@@ -14,7 +14,7 @@ from pathlib import Path
 from PIL import Image, ImageDraw, ImageFont, ImageOps
 
 from vidstyle import cli
-from vidstyle.config.settings import RunSettings
+from vidstyle.config.settings import SourceSettings
 from vidstyle.media.source import open_source
 
 ROOT = Path(__file__).parent.parent
@@ -39,13 +39,13 @@ def run(command: str) -> tuple[list[Image.Image], Path, Path, float]:
         print(command, flush=True)
         program = [sys.executable, "-m", "vidstyle"]
         subprocess.run([*program, *argv, "--output", output], cwd=ROOT, check=True)
-    duration = 1000 / open_source(output, RunSettings()).info.rate
+    duration = 1000 / open_source(output, SourceSettings()).info.rate
     return read_frames(output), ROOT / arguments.source, ROOT / arguments.styles[0], float(duration)
 
 
 def read_frames(path: Path) -> list[Image.Image]:
     """Returns the frames of a video or image."""
-    return [Image.fromarray(frame.rgb) for frame in open_source(path, RunSettings()).frames()]
+    return [Image.fromarray(frame.rgb) for frame in open_source(path, SourceSettings()).frames()]
 
 
 def make_tile(image: Image.Image, size: tuple[int, int], label: str) -> Image.Image:

@@ -1,10 +1,12 @@
-"""Generates `docs/options.md` from the settings: `python docs/make_options.py`."""
+"""Generates `options.md` and a list in `stability.md`: `python docs/make_options.py`."""
 
+import re
 from pathlib import Path
 from typing import Any
 
+from vidstyle.config.flags import describe_flag
 from vidstyle.config.loading import presets
-from vidstyle.config.settings import flag_table
+from vidstyle.config.settings import FLAG_TABLE
 
 HEADER = """\
 # Options
@@ -16,6 +18,8 @@ defaults. Repeated presets apply in order: `--preset draft --preset bold` is a b
 Every boolean setting has a negation: `--no-loop` turns off `loop = true` from a preset or a file.
 For the flags that are not settings, such as `--batch` and `--workers`, run `vidstyle --help-all`.
 `--preview` compares presets, or [a directory of styles](recipes.md#choosing-a-style), on one frame.
+A flag that cannot act, such as `--loop` for a photo, gets a warning; a value from a preset or a
+file does not. A setting that is marked as not [stable](stability.md) can change in any release.
 """
 
 
@@ -23,7 +27,7 @@ def page() -> str:
     """Returns the page as Markdown."""
     lines = [HEADER]
     section = ""
-    for info in flag_table():
+    for info in FLAG_TABLE.values():
         if info.section != section:
             section = info.section
             summary = section.__doc__
@@ -35,10 +39,16 @@ def page() -> str:
             ]
             lines += ["| flag | default | description |", "|---|---|---|"]
         default = format_default(info.default)
-        lines.append(f"| `{info.flag}` | {default} | {info.help} |")
+        lines.append(f"| `{info.flag}` | {default} | {describe_flag(info)} |")
     lines += ["## Presets", "", "| preset | description |", "|---|---|"]
     lines += [f"| `{name}` | {description} |" for name, description in presets().items()]
     return "\n".join(lines).replace("|\n## ", "|\n\n## ") + "\n"
+
+
+def update_stability(text: str) -> str:
+    """Returns the text of `stability.md` with the current list of flags that are not stable."""
+    flags = ", ".join(f"`{info.flag}`" for info in FLAG_TABLE.values() if not info.is_stable)
+    return re.sub(r"(tune the optimiser:\*\*).*", rf"\1 {flags}.", text)
 
 
 def format_default(default: Any) -> str:
@@ -54,3 +64,5 @@ def format_default(default: Any) -> str:
 
 if __name__ == "__main__":
     Path(__file__).with_name("options.md").write_text(page(), encoding="utf-8", newline="\n")
+    stability = Path(__file__).with_name("stability.md")
+    stability.write_text(update_stability(stability.read_text("utf-8")), "utf-8", newline="\n")

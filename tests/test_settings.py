@@ -4,9 +4,9 @@ import pytest
 
 from vidstyle.config.loading import presets
 from vidstyle.config.settings import (
+    FLAG_TABLE,
     Position,
     Settings,
-    flag_table,
     schedule_entries,
 )
 from vidstyle.errors import UsageError
@@ -82,6 +82,6 @@ def test_every_preset_is_valid_and_has_a_description():
 
 
 def test_every_flag_is_unique_and_has_help():
-    table = flag_table()
+    table = FLAG_TABLE.values()
     assert len({info.flag for info in table}) == len(table)
     assert all(info.help for info in table)

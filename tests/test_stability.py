@@ -15,7 +15,7 @@ from tests.clips import make_clip
 from tests.pipeline.helpers import Interrupted, Recorder, make_style
 from vidstyle import cli
 from vidstyle.config.loading import presets
-from vidstyle.config.settings import Settings, flag_table
+from vidstyle.config.settings import FLAG_TABLE, Settings
 
 ROOT = Path(__file__).parent.parent
 COMMAND_FLAGS = """
@@ -63,10 +63,11 @@ def list_public(value):
 def test_flags_settings_and_presets():
     (line,) = re.findall(".*tune the optimiser:.*", (ROOT / "docs/stability.md").read_text("utf-8"))
     unstable = re.findall("`(--.*?)`", line)
-    stable = {info.keyword for info in flag_table() if info.flag not in unstable}
+    stable = {info.keyword for info in FLAG_TABLE.values() if info.flag not in unstable}
     assert stable == {*SETTINGS.split()}
+    assert stable == {info.keyword for info in FLAG_TABLE.values() if info.is_stable}
     flags = {flag for flag in cli.build_parser()._option_string_actions if "--no-" not in flag}
-    assert flags - {info.flag for info in flag_table()} == {*COMMAND_FLAGS.split()}
+    assert flags - {info.flag for info in FLAG_TABLE.values()} == {*COMMAND_FLAGS.split()}
     assert {*presets()} == {*PRESETS.split()}
 
 

@@ -29,9 +29,11 @@ from vidstyle._version import __version__
 from vidstyle.config.flags import add_setting_flags, expand_bare_flags, flag_values
 from vidstyle.config.loading import presets
 from vidstyle.config.settings import (
+    FLAG_TABLE,
     RENAMED_SETTINGS,
     Settings,
-    flag_table,
+    SourceSettings,
+    to_flag,
 )
 from vidstyle.console import (
     ProgressBar,
@@ -68,11 +70,7 @@ _EXPORT_FLAGS = [
     "--styles",
     "--preset",
     "--config",
-    "--size",
-    "--start",
-    "--end",
-    "--fps",
-    "--cuts",
+    *map(to_flag, SourceSettings.model_fields),
     "--overwrite",
     "--quiet",
     "--verbose",
@@ -83,18 +81,7 @@ _FLAGS_WITHOUT_PREVIEW = [
     "--workers",
     "--fresh",
     "--keep-workspace",
-    "--workspace",
-    "--codec",
-    "--codec-profile",
-    "--crf",
-    "--pix-fmt",
-    "--loop",
-    "--cuts",
-    "--flow",
-    "--temporal-weight",
-    "--keyframe-interval",
-    "--keyframe-iterations",
-    "--frame-iterations",
+    *(info.flag for info in FLAG_TABLE.values() if "full run" in info.needs),
 ]
 """The flags that do not apply to `--preview`."""
 _MAX_NEIGHBOR_STYLES = 4
@@ -196,7 +183,7 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
         raise UsageError(f"unknown flag {flag}; did you mean {closest}? See --help-all")
     _check_files_not_taken(arguments)
     given = [name for name, value in vars(arguments).items() if value != parser.get_default(name)]
-    _check_flags_apply([f"--{name.replace('_', '-')}" for name in given])
+    _check_flags_apply([*map(to_flag, given)])
     if arguments.source is None:
         raise UsageError(f"no input given; use {parser.usage}")
     return arguments
@@ -205,10 +192,9 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
 def _check_files_not_taken(arguments: argparse.Namespace) -> None:
     """Raises UsageError if a flag with several values has consumed INPUT or STYLE."""
     has_style = arguments.styles or arguments.keyframes
-    for info in flag_table():
+    for info in FLAG_TABLE.values():
         values = getattr(arguments, info.keyword)
-        takes_files = info.keyword in ("mask", "keyframes")
-        if not isinstance(values, list) or (takes_files and has_style and arguments.source):
+        if not isinstance(values, list) or (info.is_path and has_style and arguments.source):
             continue
         for file in filter(os.path.isfile, values[1:]):
             raise UsageError(f"{info.flag} took {file} as a value; put INPUT and STYLE first")
@@ -463,7 +449,8 @@ def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
     variants = {" --preset ".join(names): settings_of(arguments, names) for names in choices}
     sheet = Path(arguments.output or f"{arguments.source.stem}.preview.png")
     overwrite = arguments.overwrite or not arguments.output
-    preview(arguments.source, arguments.styles, variants, sheet, progress, overwrite)
+    given = flag_values(arguments)
+    preview(arguments.source, arguments.styles, variants, sheet, progress, overwrite, given)
     return f"Wrote {sheet}. To apply a tile: vidstyle INPUT STYLE --preset NAME -o FILE"
 
 

@@ -23,7 +23,7 @@ import torch
 from PIL import Image
 
 from vidstyle.config.loading import Presets
-from vidstyle.config.settings import Settings, flag_table
+from vidstyle.config.settings import FLAG_TABLE, Need, Settings
 from vidstyle.device import default_torch_state
 from vidstyle.engine import Engine
 from vidstyle.errors import UsageError, WorkspaceError, translate_memory_errors
@@ -73,23 +73,6 @@ Masks = MaskLike | Sequence[MaskLike]
 """A single mask, or a sequence of masks that assigns styles to regions."""
 ImageT = TypeVar("ImageT", Image.Image, npt.NDArray[Any], torch.Tensor)
 
-_FILE_SETTINGS = (
-    "--style-schedule",
-    "--style-fade",
-    "--keyframes",
-    "--mask-track",
-    "--loop",
-    "--codec",
-    "--codec-profile",
-    "--crf",
-    "--pix-fmt",
-    "--start",
-    "--end",
-    "--fps",
-    "--workspace",
-)
-"""Flags that `Stylizer` rejects, because the settings need timestamps, a second pass over the
-input, or an output file."""
 _MAX_UNSPOOLED_BYTES = 2**26
 """Size, in bytes, up to which the frames of a shot wait for stylization in memory, not on disk."""
 
@@ -122,8 +105,8 @@ class Stylizer:
         **keywords: Any,
     ) -> None:
         settings = Settings.load(preset, **keywords)
-        for info in flag_table():
-            if info.flag in _FILE_SETTINGS and info.value_in(settings) != info.default:
+        for info in FLAG_TABLE.values():
+            if "files" in info.needs and info.value_in(settings) != info.default:
                 raise UsageError(f"{info.flag}: applies only to files; use vidstyle.stylize")
         if settings.selected_points:
             raise UsageError("--select: X,Y applies only to files; use a name, or vidstyle.stylize")
@@ -137,6 +120,7 @@ class Stylizer:
         settings.blend_weights(len(styles), settings.mask_count)  # raises if the counts differ
         check_init_image(settings)
         self._settings = settings
+        self._unchecked_keywords = set(keywords)
         with translate_memory_errors(), default_torch_state():
             self._engine = Engine([load_style(image) for image in styles], settings)
 
@@ -238,6 +222,11 @@ class Stylizer:
         if self._settings.selected_names and not masks:
             frames = self._select_by_name(frames, mattes)
             masks = [lambda frame: mattes[frame.index]]
+        unmet: set[Need] = set() if masks else {"mask"}
+        if is_still:
+            unmet.add("video input")
+        self._settings.warn_about_ignored(self._unchecked_keywords, unmet)
+        self._unchecked_keywords.clear()  # a data set must not get a warning for each image
         schedule = StyleSchedule(self._settings, len(engine.styles), masks)
         stylize_shot = partial(
             engine.stylize_shot, schedule=schedule, user_keyframes=user_keyframes, on_step=on_step
@@ -302,7 +291,14 @@ class Stylizer:
             )
 
     def _select_by_name(self, frames: Iterator[Frame], mattes: dict[int, Mask]) -> Iterator[Frame]:
-        """Yields each frame, once the matte of the selected classes is in `mattes` by index."""
+        """Tracks the object classes that `--select` names, and yields the frames unchanged.
+
+        Logs a warning at the end if no frame has such an object.
+
+        Args:
+            mattes: a dictionary that this method fills. Before a frame is yielded, the frame's
+                index gets the opacity of the selected objects, (H, W) in [0, 1].
+        """
         names, is_found = self._settings.selected_names, False
         for frame, mask in track_selection(frames, names, self._engine.device):
             mattes[frame.index] = matte(frame.rgb, mask)

@@ -11,7 +11,7 @@ import numpy as np
 import numpy.typing as npt
 
 from tests.clips import moving
-from vidstyle.config.settings import EncodeSettings, RunSettings
+from vidstyle.config.settings import EncodeSettings, SourceSettings
 from vidstyle.media.encode import check_output, join_chunks, write_chunk
 from vidstyle.media.source import open_source
 from vidstyle.types import Frame, MediaInfo
@@ -19,7 +19,7 @@ from vidstyle.types import Frame, MediaInfo
 
 def read(path: Path, **run: Any) -> list[Frame]:
     """Returns all frames of an input."""
-    return list(open_source(path, RunSettings(**run)).frames())
+    return list(open_source(path, SourceSettings(**run)).frames())
 
 
 def write_frames(
@@ -42,7 +42,7 @@ def convert(
 ) -> Path:
     """Transcodes an input, including its audio, subtitles and metadata."""
     encoding = EncodeSettings(**(encode or {}))
-    opened = open_source(source, RunSettings(**run))
+    opened = open_source(source, SourceSettings(**run))
     check_output(output, encoding, overwrite, opened.info)
     write_frames(output, opened.frames(), opened.info, encoding)
     return output

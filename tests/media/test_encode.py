@@ -18,7 +18,7 @@ from tests.clips import make_clip, moving, quadrants, read_frames, read_times
 from tests.media.helpers import convert, matches_frame, mean_abs_error, read, write_frames
 from tests.pipeline.helpers import make_symlink
 from tests.scenes import procedural_image
-from vidstyle.config.settings import EncodeSettings, RunSettings
+from vidstyle.config.settings import EncodeSettings, SourceSettings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.animation import write_animation
 from vidstyle.media.encode import (
@@ -190,7 +190,7 @@ def test_animation_timing_is_preserved(tmp_path: Path, suffix: str) -> None:
     assert [float(frame.time) for frame in frames] == pytest.approx(expected, abs=0.0051)
     assert matches_frame(frames[9].rgb, 9)
     fast = convert(make_clip(tmp_path / "fast.mp4", 30, rate=60), tmp_path / f"b{suffix}")
-    assert open_source(fast, RunSettings()).info.duration == Fraction(1, 2)
+    assert open_source(fast, SourceSettings()).info.duration == Fraction(1, 2)
 
 
 def paint_still_scene() -> list[np.ndarray]:
@@ -301,7 +301,7 @@ def test_parts_of_a_video_add_up_to_the_whole(tmp_path: Path) -> None:
     """The boundary lies inside an ordinary frame, and then inside a held frame."""
     video = make_clip(tmp_path / "in.mp4", 8, pts=[0, 1, 2, 3, 9, 10, 11, 12], rate=10)
     for boundary in "0.25", "0.55":
-        parts = [open_source(video, RunSettings(**{key: boundary})) for key in ("end", "start")]
+        parts = [open_source(video, SourceSettings(**{key: boundary})) for key in ("end", "start")]
         assert sum(part.info.duration for part in parts) == open_source(video).info.duration
 
 

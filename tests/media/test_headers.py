@@ -15,7 +15,7 @@ from PIL import Image, ImageCms, PngImagePlugin
 
 from tests.clips import make_clip, moving, read_frames, read_times
 from tests.media.helpers import convert, write_frames
-from vidstyle.config.settings import EncodeSettings, RunSettings, Settings
+from vidstyle.config.settings import EncodeSettings, Settings, SourceSettings
 from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_output
 from vidstyle.media.source import open_source
@@ -23,7 +23,7 @@ from vidstyle.pipeline.job import Job
 
 
 def check(path, **run):
-    info = open_source(path, RunSettings(**run)).info
+    info = open_source(path, SourceSettings(**run)).info
     check_output(path.with_name("out.mkv"), EncodeSettings(), False, info)
 
 
@@ -32,8 +32,8 @@ def test_dropped_frames_of_an_avi_hold_the_one_before(tmp_path, codec):
     pts = [0, 1, 2, 13, 14, 15]
     path = make_clip(tmp_path / "a.avi", 6, pts=pts, codec=codec, options={"bf": "0"})
     assert [time * 25 for time in read_times(convert(path, tmp_path / "a.mp4"))] == pts
-    held, following, *_ = open_source(path, RunSettings(start="0.2")).frames()
-    everything = list(open_source(path, RunSettings()).frames())
+    held, following, *_ = open_source(path, SourceSettings(start="0.2")).frames()
+    everything = list(open_source(path, SourceSettings()).frames())
     assert np.array_equal(held.image, everything[2].image)
     assert np.array_equal(following.image, everything[3].image)
 
@@ -41,7 +41,7 @@ def test_dropped_frames_of_an_avi_hold_the_one_before(tmp_path, codec):
 @pytest.mark.parametrize("start", [None, "2f"])
 def test_crop_of_the_container_is_applied(tmp_path, start):
     path = make_clip(tmp_path / "a.mov", 4, aspect=Fraction(1))
-    whole = next(open_source(path, RunSettings(start=start)).frames()).image
+    whole = next(open_source(path, SourceSettings(start=start)).frames()).image
     data = bytearray(path.read_bytes())
     clap = struct.pack(">I4s8i", 40, b"clap", 56, 1, 32, 1, 2, 1, -4, 1)
     position = data.rindex(b"pasp") - 4
@@ -49,7 +49,7 @@ def test_crop_of_the_container_is_applied(tmp_path, start):
         box = data.rindex(name, 0, position) - 4
         struct.pack_into(">I", data, box, struct.unpack_from(">I", data, box)[0] + len(clap))
     path.write_bytes(data[:position] + clap + data[position:])
-    cropped = next(open_source(path, RunSettings(start=start)).frames()).image
+    cropped = next(open_source(path, SourceSettings(start=start)).frames()).image
     assert np.array_equal(cropped, whole[4:36, 6:62])
 
 
@@ -111,14 +111,14 @@ def test_ordinary_headers_cause_no_warning(tmp_path, caplog):
     chunks.add(b"gAMA", struct.pack(">I", 50994))  # as FFmpeg writes for BT.709
     image.save(tmp_path / "frame.png", pnginfo=chunks)
     for path in tmp_path.iterdir():
-        open_source(path, RunSettings())
+        open_source(path, SourceSettings())
     assert not caplog.text
 
 
 @pytest.mark.parametrize("fps", [None, 25])
 def test_variable_rate_is_named_for_image_files(tmp_path, caplog, fps):
     path = make_clip(tmp_path / "a.mkv", 6, pts=[0, 1, 2, 13, 14, 15])
-    info = open_source(path, RunSettings(fps=fps)).info
+    info = open_source(path, SourceSettings(fps=fps)).info
     check_output(tmp_path / "frames", EncodeSettings(), False, info)
     assert ("variable frame rate" in caplog.text) == (fps is None)
 
@@ -126,14 +126,14 @@ def test_variable_rate_is_named_for_image_files(tmp_path, caplog, fps):
 def test_primaries_of_an_exr_are_named(tmp_path, caplog):
     header = {"chromaticities": (0.713, 0.293, 0.165, 0.83, 0.128, 0.044, 0.32168, 0.33767)}
     OpenEXR.File(header, {"RGB": np.ones((32, 32, 3), np.float16)}).write(str(tmp_path / "a.exr"))
-    open_source(tmp_path / "a.exr", RunSettings())
+    open_source(tmp_path / "a.exr", SourceSettings())
     assert "primaries" in caplog.text
 
 
 @pytest.fixture
 def source(tmp_path):
     Image.fromarray(moving(0, 256, 128)).save(tmp_path / "a.png")
-    return open_source(tmp_path / "a.png", RunSettings())
+    return open_source(tmp_path / "a.png", SourceSettings())
 
 
 @pytest.mark.parametrize(
@@ -178,7 +178,7 @@ def test_exr_without_openexr_is_refused_before_the_work(tmp_path, source, monkey
         check_output(tmp_path / "%04d.exr", EncodeSettings(), False, source.info)
     (tmp_path / "a.exr").touch()
     with pytest.raises(UsageError, match="pip install openexr"):
-        open_source(tmp_path / "a.exr", RunSettings())
+        open_source(tmp_path / "a.exr", SourceSettings())
 
 
 def test_ignored_crf_is_named(tmp_path, source, caplog):

@@ -12,7 +12,7 @@ from PIL import Image
 
 from tests.clips import make_clip, moving
 from tests.media.helpers import convert, matches_frame, read, write_frames
-from vidstyle.config.settings import EncodeSettings, RunSettings
+from vidstyle.config.settings import EncodeSettings, SourceSettings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.images import read_image, write_image
 from vidstyle.media.source import open_source
@@ -57,9 +57,9 @@ def test_mixed_sizes_or_no_images_raise_media_error(tmp_path: Path) -> None:
     path = make_sequence(tmp_path / "in", "a.png", "b.png")
     write_image(path / "c.png", moving(0, 48, 64))
     with pytest.raises(MediaError, match=r"b\.png and c\.png have different sizes"):
-        open_source(path, RunSettings())
+        open_source(path, SourceSettings())
     with pytest.raises(MediaError, match="contains no images; to stylize the videos in it"):
-        open_source(tmp_path, RunSettings())
+        open_source(tmp_path, SourceSettings())
 
 
 def test_names_bit_depth_and_alpha_are_preserved(tmp_path: Path) -> None:
@@ -105,7 +105,7 @@ def test_interruption_keeps_the_existing_frames(tmp_path: Path, target: str) -> 
     """Temporary files stay inside the output directory, which may be a separate file system."""
     out = make_sequence(tmp_path / "out", "s.1.png")
     source = open_source(
-        make_sequence(tmp_path / "in", "s.1.png", "s.2.png") / "s.%d.png", RunSettings()
+        make_sequence(tmp_path / "in", "s.1.png", "s.2.png") / "s.%d.png", SourceSettings()
     )
 
     def interrupt_after_frames() -> Iterator[Frame]:

@@ -15,7 +15,7 @@ from PIL import Image
 
 from tests.clips import corrupt_packets, make_clip, make_variable_size_clip, moving, quadrants
 from tests.media.helpers import matches_frame, mean_abs_error, read
-from vidstyle.config.settings import RunSettings
+from vidstyle.config.settings import SourceSettings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.color import to_srgb
 from vidstyle.media.source import input_kind, open_source
@@ -64,7 +64,7 @@ def test_timestamps_are_exact(tmp_path: Path) -> None:
     variable = make_clip(tmp_path / "a.mp4", 8, pts=times, time_base=Fraction(1, 90))
     assert [frame.time * 90 for frame in read(variable)] == times
     rate = Fraction(24000, 1001)
-    source = open_source(make_clip(tmp_path / "b.mkv", 40, rate=rate), RunSettings())
+    source = open_source(make_clip(tmp_path / "b.mkv", 40, rate=rate), SourceSettings())
     assert [frame.time * rate for frame in source.frames()] == list(range(40))
     assert (source.info.rate, source.info.duration) == (rate, 40 / rate)
 
@@ -82,7 +82,7 @@ def test_timestamps_are_exact(tmp_path: Path) -> None:
 def test_range_is_selected_in_seconds_or_frames(
     clip: Path, start: str | None, end: str | None, first: int, stop: int
 ) -> None:
-    source = open_source(clip, RunSettings(start=start, end=end))
+    source = open_source(clip, SourceSettings(start=start, end=end))
     frames = list(source.frames())
     assert [frame.time * 24 for frame in frames] == list(range(first, stop))
     assert [frame.index for frame in frames] == list(range(stop - first))
@@ -93,7 +93,7 @@ def test_range_is_selected_in_seconds_or_frames(
 def test_empty_range_raises_usage_error(clip: Path) -> None:
     for start, end in (("60f", None), ("2.5", "3"), ("20f", "10f")):
         with pytest.raises(UsageError, match=r"no frame between .* input has 60 frames, 2\.50 s\)"):
-            open_source(clip, RunSettings(start=start, end=end))
+            open_source(clip, SourceSettings(start=start, end=end))
 
 
 def test_start_time_matches_video_players(tmp_path: Path) -> None:
@@ -105,7 +105,7 @@ def test_start_time_matches_video_players(tmp_path: Path) -> None:
     assert all(matches_frame(frame.rgb, 5 + frame.index) for frame in frames)
 
     recording = make_clip(tmp_path / "screen.mp4", 6, pts=[0, 1, 2, 300, 301, 302])
-    source = open_source(recording, RunSettings(start="5", end="7"))
+    source = open_source(recording, SourceSettings(start="5", end="7"))
     (held,) = source.frames()
     assert (held.time, source.info.duration) == (5, 2)
     assert matches_frame(held.rgb, 2)
@@ -118,7 +118,7 @@ def test_start_time_matches_video_players(tmp_path: Path) -> None:
 def test_random_access_matches_sequential_decoding(tmp_path: Path, run: dict[str, Any]) -> None:
     """A resumed job depends on this to get identical frames."""
     path = make_clip(tmp_path / "a.mkv", 120, rate=4, size=(32, 32), options={"g": "12"})
-    source = open_source(path, RunSettings(**run))
+    source = open_source(path, SourceSettings(**run))
     all_frames = list(source.frames())
     for frame in source.frames_at([0, 1, 50, 99]):
         assert frame.time == all_frames[frame.index].time
@@ -148,7 +148,7 @@ def test_display_matrix_is_applied(tmp_path: Path, rotation: int, mirrored: bool
 def test_frames_have_square_pixels(tmp_path: Path) -> None:
     wide = make_clip(tmp_path / "wide.mp4", 1, aspect=Fraction(4, 3))
     assert read(wide)[0].rgb.shape == (48, 85, 3)
-    source = open_source(wide, RunSettings(size=50))
+    source = open_source(wide, SourceSettings(size=50))
     assert (source.info.width, source.info.height) == (50, 28)
     assert next(source.frames()).rgb.shape == (28, 50, 3)
 
@@ -246,7 +246,7 @@ def test_animations_are_read_as_videos(tmp_path: Path, suffix: str) -> None:
     path = tmp_path / f"a{suffix}"
     first.save(path, save_all=True, append_images=others, duration=[100, 50, 300])
     assert input_kind(path) == "video"
-    source = open_source(path, RunSettings())
+    source = open_source(path, SourceSettings())
     frames = list(source.frames())
     assert source.info.duration == Fraction(45, 100)
     assert [frame.time for frame in frames] == [0, Fraction(1, 10), Fraction(15, 100)]
@@ -271,7 +271,7 @@ def test_corrupt_frames_are_replaced_to_keep_audio_in_sync(
     corrupt_start = read(corrupt_packets(clip, tmp_path / "late.mp4", [0]))
     assert len(corrupt_start) == 60
     assert matches_frame(corrupt_start[50].rgb, 50)
-    source = open_source(corrupt_packets(clip, tmp_path / "b.mp4", range(24, 60)), RunSettings())
+    source = open_source(corrupt_packets(clip, tmp_path / "b.mp4", range(24, 60)), SourceSettings())
     *_, last = source.frames()
     assert last.index == 59
     assert matches_frame(last.rgb, 23)
@@ -283,7 +283,7 @@ def test_truncated_file_logs_a_warning(
 ) -> None:
     path = make_clip(tmp_path / name, 50, options={"g": "1"}, container_options=options)
     path.write_bytes(path.read_bytes()[: path.stat().st_size // 2])
-    assert open_source(path, RunSettings()).info.frames < 30
+    assert open_source(path, SourceSettings()).info.frames < 30
     assert f"{name} is truncated" in caplog.text
     assert "of 2.00 s" in caplog.text
 
@@ -330,10 +330,10 @@ def test_process_can_fork_while_a_thread_decodes(clip: Path) -> None:
 import subprocess, threading
 from pathlib import Path
 from vidstyle.media.source import open_source
-from vidstyle.config.settings import RunSettings
+from vidstyle.config.settings import SourceSettings
 
 def read():
-    source = open_source(Path({str(clip)!r}), RunSettings())
+    source = open_source(Path({str(clip)!r}), SourceSettings())
     next(source.frames())
     has_read.set()
     forked.wait()

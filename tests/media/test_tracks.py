@@ -13,7 +13,7 @@ import pytest
 
 from tests.clips import make_clip, moving, read_packets, read_times
 from tests.media.helpers import convert
-from vidstyle.config.settings import EncodeSettings, RunSettings
+from vidstyle.config.settings import EncodeSettings, SourceSettings
 from vidstyle.media.encode import check_output
 from vidstyle.media.source import open_source
 
@@ -149,7 +149,9 @@ def test_one_warning_names_what_is_lost_before_the_work(
     lost: str,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    info = open_source(make_clip(tmp_path / source, 30, **contents), RunSettings(start=start)).info
+    info = open_source(
+        make_clip(tmp_path / source, 30, **contents), SourceSettings(start=start)
+    ).info
     check_output(tmp_path / target, EncodeSettings(), False, info)
     expected = f"{tmp_path / target} will lack these parts of {tmp_path / source}: {lost}"
     assert caplog.messages == ([expected] if lost else [])
@@ -351,7 +353,7 @@ def test_damaged_audio_logs_a_warning_before_the_work(
     original = make_clip(tmp_path / "in.mp4", audio="aac")
     _, packet = read_packets(original, "audio")[5]
     original.write_bytes(original.read_bytes().replace(packet, b"\x5a" * len(packet)))
-    info = open_source(original, RunSettings()).info
+    info = open_source(original, SourceSettings()).info
     check_output(tmp_path / "a.webm", EncodeSettings(), False, info)
     assert "in.mp4: skipping 1 audio packets that are damaged or out of order" in caplog.text
 

@@ -14,7 +14,7 @@ import pytest
 
 from tests.clips import make_clip, moving
 from tests.scenes import Scene, procedural_image
-from vidstyle.config.settings import RunSettings, Settings
+from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.media.source import open_source
 from vidstyle.progress import Progress, Step
 from vidstyle.types import Frame, ImageArray
@@ -80,7 +80,7 @@ def read_files(directory: Path) -> list[bytes]:
 
 def read_stack(path: Path) -> Any:
     """Returns the frames of a video or directory as (N, H, W, 3) int."""
-    source = open_source(path, RunSettings())
+    source = open_source(path, SourceSettings())
     return np.stack([frame.rgb for frame in source.frames()]).astype(int)
 
 

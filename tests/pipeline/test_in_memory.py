@@ -29,11 +29,11 @@ from vidstyle import (
 )
 from vidstyle.concurrency import TaskQueue
 from vidstyle.config.settings import (
+    FLAG_TABLE,
     FlowSettings,
     OptimizeSettings,
     Settings,
     TemporalSettings,
-    flag_table,
 )
 from vidstyle.nst import weights
 from vidstyle.shots.cuts import split_shots
@@ -264,7 +264,7 @@ PREREQUISITES = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("info", flag_table(), ids=lambda info: info.keyword)
+@pytest.mark.parametrize("info", FLAG_TABLE.values(), ids=lambda info: info.keyword)
 def test_every_setting_is_applied_or_refused(info, loaded_models, monkeypatch):
     name = info.keyword
     monkeypatch.setattr("vidstyle.nst.style_bank.has_native_bfloat16", lambda _: name == "bfloat16")

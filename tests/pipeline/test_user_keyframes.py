@@ -19,7 +19,7 @@ from tests.pipeline.helpers import (
     write_png,
 )
 from vidstyle import stylize
-from vidstyle.config.settings import RunSettings, Settings
+from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
@@ -129,7 +129,7 @@ def test_invalid_keyframes_are_rejected(video, keyframes, tmp_path):
 def test_keyframes_are_numbered_in_the_whole_input(run, expected, video, keyframes):
     for file in keyframes.iterdir():
         write_png(file, 255 - np.array(Image.open(file)))
-    assert list(read_keyframes([keyframes], open_source(video, RunSettings(**run)))) == expected
+    assert list(read_keyframes([keyframes], open_source(video, SourceSettings(**run)))) == expected
 
 
 def test_export_at_another_rate_keeps_the_input_numbers(video, keyframes, tmp_path):
@@ -143,6 +143,6 @@ def test_export_at_another_rate_keeps_the_input_numbers(video, keyframes, tmp_pa
 def test_part_of_a_number_matches_no_frame(name, message, tmp_path):
     for number in range(12):
         make_style(tmp_path / f"{number}.png")
-    source = open_source(tmp_path, RunSettings(end="3f"))
+    source = open_source(tmp_path, SourceSettings(end="3f"))
     with pytest.raises(UsageError, match=message):
         read_keyframes([make_style(tmp_path / f"{name}.jpg")], source)

@@ -14,7 +14,7 @@ from tests.clips import make_clip, read_frames
 from tests.pipeline.helpers import FAST_KEYWORDS
 from tests.scenes import Scene, procedural_image
 from vidstyle import Stylizer
-from vidstyle.config.settings import RunSettings, Settings
+from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
 from vidstyle.shots.cuts import split_shots
@@ -121,13 +121,13 @@ def test_single_outlier_frame_is_not_a_cut() -> None:
 
 def test_named_cuts_add_to_detected_ones_in_either_direction(tmp_path: Path) -> None:
     clip = make_clip(tmp_path / "clip.mkv", PAN[:8] + OTHER[:4], codec="ffv1", pix_fmt="bgr0")
-    source = open_source(clip, RunSettings(start="2f", cuts=["8f", "1f", "5f"]))
+    source = open_source(clip, SourceSettings(start="2f", cuts=["8f", "1f", "5f"]))
     frames = list(source.frames())
     shots = [(shot.index, source.names[shot.first]) for shot in split_shots(frames)]
     assert shots == [(0, "frame_000002.png"), (1, "frame_000005.png"), (2, "frame_000008.png")]
     assert [source.info.number + shot.first for shot in split_shots(frames[::-1])] == [11, 7, 4]
     with pytest.raises(UsageError, match="12f is after the last frame, which is 11f"):
-        open_source(clip, RunSettings(cuts=["12f"]))
+        open_source(clip, SourceSettings(cuts=["12f"]))
 
 
 def test_flashes_fades_and_subtitles_are_not_cuts() -> None:
@@ -190,7 +190,7 @@ def test_zoom_on_black_is_one_uncropped_shot(margins: range, times: int) -> None
 def test_cuts_none_leaves_only_named_cuts(tmp_path: Path) -> None:
     clip = make_clip(tmp_path / "clip.mkv", PAN[:8] + OTHER[:4])
     for named, expected in ([], [0, 8]), (["none"], [0]), (["none", "3f"], [0, 3]):
-        frames = open_source(clip, RunSettings(cuts=named)).frames()
+        frames = open_source(clip, SourceSettings(cuts=named)).frames()
         assert [shot.first for shot in split_shots(frames)] == expected
 
 

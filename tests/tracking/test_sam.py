@@ -10,7 +10,7 @@ import pytest
 from tests.clips import make_clip
 from tests.pipeline.helpers import fast_settings, make_style
 from tests.scenes import Scene
-from vidstyle.config.settings import RunSettings
+from vidstyle.config.settings import SourceSettings
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, WeightsError
 from vidstyle.media.source import open_source
@@ -35,7 +35,7 @@ DOG = cv2.fillPoly(np.zeros((360, 640), np.uint8), [DOG_OUTLINE], 1) > 0
 
 @pytest.fixture
 def clip():
-    return open_source(MEDIA / "clip.mp4", RunSettings(end="2f"))
+    return open_source(MEDIA / "clip.mp4", SourceSettings(end="2f"))
 
 
 def test_one_point_selects_whole_object(clip, sam):

@@ -12,7 +12,7 @@ from PIL import Image
 from tests.clips import moving
 from tests.pipeline.helpers import make_symlink
 from vidstyle import cli
-from vidstyle.config.settings import RunSettings
+from vidstyle.config.settings import SourceSettings
 from vidstyle.media.images import write_image
 from vidstyle.media.source import open_source
 
@@ -165,7 +165,7 @@ def test_transparency_after_an_opaque_frame(name):
     image[:, :20, 3] = 0
     write_image(Path("wipe/1.png"), image)
     assert run("wipe", "-o", name) == 0
-    first, last = open_source(Path(name), RunSettings()).frames()
+    first, last = open_source(Path(name), SourceSettings()).frames()
     assert first.alpha is None or first.alpha.min() > 250
     assert last.alpha[:, :16].max() < 5
 

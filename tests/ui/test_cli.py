@@ -12,7 +12,7 @@ from PIL import Image
 from tests.clips import make_clip, read_frames
 from vidstyle import cli
 from vidstyle.config.flags import format_command
-from vidstyle.config.settings import Settings, flag_table
+from vidstyle.config.settings import FLAG_TABLE, Settings
 from vidstyle.errors import UsageError
 
 FEW_STEPS = ["--keyframe-iterations", "1", "--iterations", "1"]
@@ -36,7 +36,9 @@ def test_flags_override_the_config_which_overrides_the_preset(tmp_path):
 
 
 @pytest.mark.parametrize(
-    "info", [info for info in flag_table() if info.annotation is bool], ids=lambda info: info.flag
+    "info",
+    [info for info in FLAG_TABLE.values() if isinstance(info.default, bool)],
+    ids=lambda info: info.flag,
 )
 def test_negated_flag_overrides_a_preset(info, tmp_path):
     preset = tmp_path / "preset.toml"
@@ -96,7 +98,14 @@ def test_help_is_short_and_help_all_has_every_setting(capsys, monkeypatch):
     assert "--select" in text
     cli.main(["--help-all"])
     text = capsys.readouterr().out
-    assert all(info.flag in text for info in flag_table())
+    assert all(info.flag in text for info in FLAG_TABLE.values())
+
+
+def test_help_marks_what_is_not_stable():
+    actions = cli.build_parser(full_help=True)._option_string_actions
+    assert actions["--iterations"].help.endswith("(not stable)")
+    assert "raft (not stable" in actions["--flow"].help
+    assert "stable" not in actions["--style-scale"].help
 
 
 def test_studio_has_its_own_help(capsys):

@@ -11,7 +11,7 @@ pytest.importorskip("gradio")
 from tests.clips import make_clip
 from tests.pipeline.helpers import read_stack
 from tests.scenes import Scene
-from vidstyle.config.settings import RunSettings
+from vidstyle.config.settings import SourceSettings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
 from vidstyle.studio.selection import Selection
@@ -41,7 +41,7 @@ def open_squares(directory, blue_left):
         image[square(30, t)] = 200, 60, 40
         image[square(blue_left, t)] = 40, 60, 200
     clip = make_clip(directory / "clip.mkv", images, codec="ffv1", pix_fmt="bgr0")
-    return Selection(open_source(clip, RunSettings()))
+    return Selection(open_source(clip, SourceSettings()))
 
 
 def tracked_masks(selection):

@@ -7,11 +7,11 @@ import shlex
 import subprocess
 import sys
 from collections.abc import Container, Sequence
-from itertools import pairwise
+from itertools import groupby, pairwise
 from pathlib import Path
 from typing import Any
 
-from vidstyle.config.settings import FlagInfo, Settings, flag_table
+from vidstyle.config.settings import FLAG_TABLE, FlagInfo, Settings
 
 
 def add_setting_flags(
@@ -22,37 +22,42 @@ def add_setting_flags(
     Values are left as strings, for `Settings` to parse and validate.
 
     Args:
-        visible: the flags that the help lists. By default, the help lists every flag.
+        visible: the flags that the help lists. By default, the help lists all, by section.
     """
-    for info in flag_table():
-        text = info.help if visible is None or info.flag in visible else argparse.SUPPRESS
-        parser.add_argument(info.flag, help=text, **_argparse_options(info))
+    for section, infos in groupby(FLAG_TABLE.values(), lambda info: info.section):
+        group = parser if visible else parser.add_argument_group(description=section.__doc__)
+        for info in infos:
+            text = describe_flag(info) if not visible or info.flag in visible else argparse.SUPPRESS
+            group.add_argument(info.flag, help=text, **_argparse_options(info))
+
+
+def describe_flag(info: FlagInfo) -> str:
+    """Returns the help text of a setting, with a mark if the setting is not stable."""
+    return info.help if info.is_stable else f"{info.help} (not stable)"
 
 
 def _argparse_options(info: FlagInfo) -> dict[str, Any]:
     """Returns the keyword arguments of `add_argument` for a setting's flag."""
-    if info.annotation is bool:
+    if isinstance(info.default, bool):
         return {"action": argparse.BooleanOptionalAction}
-    if info.keyword == "keyframes":  # one value per flag, so that a positional STYLE can follow
-        return {"action": "append", "metavar": "PATH"}
-    if info.keyword == "select":
-        return {"action": "append", "metavar": "NAME|X,Y"}
-    if info.keyword == "preserve_color":  # `expand_bare_flags` supplies a missing amount
+    if info.has_bare_flag:  # `expand_bare_flags` supplies a missing amount
         return {"metavar": "AMOUNT", "nargs": "?"}
-    if info.keyword == "workspace":
-        return {"metavar": "DIR"}
-    if "tuple" in str(info.annotation):
-        return {"action": "extend", "metavar": info.keyword.split("_")[-1].upper(), "nargs": "+"}
-    return {"metavar": info.keyword.split("_")[-1].upper()}
+    metavar = info.metavar or info.keyword.split("_")[-1].upper()
+    if info.has_single_values:
+        return {"action": "append", "metavar": metavar}
+    if info.is_list:
+        return {"action": "extend", "metavar": metavar, "nargs": "+"}
+    return {"metavar": metavar}
 
 
 def expand_bare_flags(argv: Sequence[str]) -> list[str]:
-    """Returns `argv` with each `--preserve-color` that lacks a number set to the amount 1.
+    """Returns `argv` with the amount 1 for each bare flag, such as `--preserve-color`.
 
     With argparse's `const`, a path after the flag would be taken for the amount.
     """
+    flags = [info.flag for info in FLAG_TABLE.values() if info.has_bare_flag]
     return [
-        f"{word}=1" if word == "--preserve-color" and not _is_number(following) else word
+        f"{word}=1" if word in flags and not _is_number(following) else word
         for word, following in pairwise([*argv, ""])
     ]
 
@@ -67,8 +72,8 @@ def _is_number(word: str) -> bool:
 
 def flag_values(arguments: argparse.Namespace) -> dict[str, Any]:
     """Returns the settings that were given as flags, as unvalidated keywords."""
-    values = {info.keyword: getattr(arguments, info.keyword) for info in flag_table()}
-    return {keyword: value for keyword, value in values.items() if value is not None}
+    values = vars(arguments)
+    return {keyword: values[keyword] for keyword in FLAG_TABLE if values[keyword] is not None}
 
 
 def format_command(
@@ -82,7 +87,7 @@ def format_command(
     base = Settings.load(preset)
     if base != Settings():
         words += ["--preset", preset]
-    for info in flag_table():
+    for info in FLAG_TABLE.values():
         value = info.value_in(settings)
         if value == info.value_in(base):
             continue

@@ -79,7 +79,7 @@ _REQUIREMENTS = {
 """Pydantic error type → phrase that completes "must be …" in an error message."""
 
 
-def describe_error(error: ValidationError, spell: Callable[[str], str] = str) -> str:
+def describe_error(error: ValidationError, spell: Callable[[str], str]) -> str:
     """Describes the first validation error: `--size: must be an integer, not 'big'`.
 
     Args:

@@ -8,10 +8,12 @@ schema. `config.loading` reads the settings files.
 from __future__ import annotations
 
 import difflib
+import logging
 import os
 import re
+import sys
 import typing
-from collections.abc import Mapping
+from collections.abc import Container, Iterator, Mapping, Set
 from contextlib import suppress
 from dataclasses import dataclass
 from fractions import Fraction
@@ -26,12 +28,15 @@ from pydantic import (
     Field,
     PlainValidator,
     ValidationError,
+    ValidationInfo,
 )
 
 from vidstyle.config.classes import parse_class_name
 from vidstyle.config.loading import Presets, describe_error, preset_file, preset_values
 from vidstyle.errors import UsageError
-from vidstyle.paths import expand_path, is_path, to_path
+from vidstyle.paths import expand_path, is_path
+
+logger = logging.getLogger(__name__)
 
 VggLayer = Literal[
     "relu1_1",
@@ -64,15 +69,16 @@ RENAMED_SETTINGS = {"first_iterations": "iterations", "weights": "model", "setti
 """Keyword before 1.0 → its successor, where the most similar keyword would be a wrong hint."""
 _JOB_KEYWORDS = ("preset", "overwrite", "fresh", "keep_workspace", "progress", "workers")
 """Keywords of `stylize` that are no settings, but are suggested for a misspelt keyword too."""
-_PATH_SETTINGS = {
-    "keyframes": (),
-    "mask": (),
-    "workspace": (),
-    "flow": FLOW_ESTIMATORS,
-    "init": _INITS,
-    "model": MODELS,
-}
-"""Keyword of each setting that takes a path → the values of the setting that are no paths."""
+Need = Literal["files", "full run", "video input", "video output", "frame rate", "mask"]
+"""Something without which a setting has no effect.
+
+`Stylizer` has no *files*, and `--preview` is no *full run*; both refuse a setting that needs more.
+A job that lacks one of the others only warns. A *frame rate* comes with a video input or output.
+"""
+_MOTION = "video input", "full run"
+"""The needs of a setting that acts from one frame to the next."""
+_ENCODER = "video output", "full run", "files"
+"""The needs of a setting of the video encoder."""
 
 
 # Values parsed from strings -----------------------------------------------------------------------
@@ -156,9 +162,9 @@ def schedule_entries(text: str) -> list[tuple[Position, str]]:
     return entries
 
 
-def _check_schedule(text: str) -> str:
-    schedule_entries(text)
-    return text
+def _check_schedule(text: str, field: ValidationInfo) -> str:
+    entries = schedule_entries(text)
+    return ", ".join(f"{time}: {_locate_path(name, field)}" for time, name in entries)
 
 
 def _check_flow(name: str) -> str:
@@ -185,17 +191,20 @@ def _check_path(path: Path) -> Path:
     return path
 
 
-def _expand_if_path(value: object) -> object:
-    return expand_path(value) if is_path(value) else value
+def _locate_path(value: object, field: Any) -> object:
+    """Expands `~` in a path, and joins the path to the directory of its settings file, if any."""
+    if not is_path(value) or value in FLAG_TABLE[field.field_name].names:
+        return value
+    return os.path.join(field.context or "", expand_path(value))
 
 
 def _parse_cut(value: object) -> Position | str:
     return "none" if value == "none" else Position.parse(value)
 
 
-NewPath = Annotated[Path, BeforeValidator(_expand_if_path), AfterValidator(_check_path)]
+NewPath = Annotated[Path, BeforeValidator(_locate_path), AfterValidator(_check_path)]
 """A valid path that need not exist yet, with `~` expanded."""
-PathText = Annotated[str, BeforeValidator(_expand_if_path)]
+PathText = Annotated[str, BeforeValidator(_locate_path)]
 """A string that may be a path, with `~` expanded."""
 FlowName = Annotated[PathText, AfterValidator(_check_flow)]
 """The name of an optical flow estimator, or a directory of .flo files."""
@@ -214,15 +223,50 @@ Weight = Annotated[float, Field(ge=0)]
 # Sections -----------------------------------------------------------------------------------------
 
 
-def _setting(default: Any, help: str, *, affects_frames: bool = True, **limits: Any) -> Any:
-    """Defines a setting: a pydantic field that carries a help text.
+class FlagInfo(NamedTuple):
+    """The metadata of one setting, from which its flag, its checks and its documentation follow."""
+
+    section: type[BaseModel]
+    """The base class of `Settings` that defines the setting."""
+    keyword: str
+    """Name of the field, of the keyword argument and of the key in a file: `style_scale`."""
+    flag: str
+    """Command-line flag, such as `--style-scale`."""
+    default: Any
+    is_list: bool
+    """Whether the setting takes several values."""
+    help: str
+    is_stable: bool = True
+    """Whether the setting is kept until the next major release."""
+    is_path: bool = False
+    """Whether the setting's values are paths, except for those in `names`."""
+    names: tuple[str, ...] = ()
+    """Words that the setting takes in place of a path."""
+    needs: tuple[Need, ...] = ()
+    """What a job must have for the setting to act. A need that only warns comes first."""
+    affects_frames: bool = True
+    """Whether changing the setting invalidates the stylized frames in a workspace."""
+    has_bare_flag: bool = False
+    """Whether the flag without a number stands for the amount 1."""
+    has_single_values: bool = False
+    """Whether the flag is repeated for each value of a list, so that STYLE can follow the flag."""
+    metavar: str = ""
+    """Name of the flag's value in the help. By default, the last word of the keyword."""
+
+    def value_in(self, settings: Settings) -> Any:
+        """Returns the value that this setting has in `settings`."""
+        return getattr(settings, self.keyword)
+
+
+def _setting(default: Any, help: str, **properties: Any) -> Any:
+    """Defines a setting: a pydantic field that carries the metadata of a `FlagInfo`.
 
     Args:
-        affects_frames: whether changing the setting invalidates the stylized frames in a workspace.
-        **limits: constraints of pydantic's `Field`, such as `ge=0`.
+        **properties: fields of `FlagInfo`, such as `is_stable=False`, and constraints of pydantic's
+            `Field`, such as `ge=0`.
     """
-    extra: dict[str, Any] = {"help": help, "affects_frames": affects_frames}
-    return Field(default, json_schema_extra=extra, **limits)
+    metadata = {name: properties.pop(name) for name in FlagInfo._fields if name in properties}
+    return Field(default, json_schema_extra={"help": help, **metadata}, **properties)
 
 
 class _Section(BaseModel):
@@ -236,18 +280,20 @@ class StyleSettings(_Section):
 
     style_weight: Weight = _setting(
         1.0,
-        "strength of the style: 0 is the input, 10 is abstract but keeps faces",
+        "strength of the style, typically 0 (the input) to 10 (abstract)",
     )
     style_loss: Literal["nearest", "gram", "gatys", "histogram"] = _setting(
         "nearest",
         "style loss: nearest (matches each feature with its nearest neighbour in the style image), "
         "gram (Gram matrices), gatys (Gram matrices with the original layer weighting), or "
         "histogram (feature histograms)",
+        is_stable=False,
     )
     style_layers: Layers = _setting(
         ("relu1_1", "relu2_1", "relu3_1", "relu4_1", "relu5_1"),
         "VGG layers of the style loss: shallow layers capture colour and fine texture, deep layers "
         "capture large structures",
+        is_stable=False,
     )
     style_scale: float = _setting(
         1.0,
@@ -263,16 +309,22 @@ class StyleSettings(_Section):
         None,
         "styles that change over time, instead of STYLE: '0s: a.jpg, 3s: b.jpg' (times refer to "
         "the output)",
+        needs=("files",),
     )
     style_fade: float = _setting(
         1.0,
         "duration of the cross-fade between the styles of --style-schedule, in seconds",
         ge=0,
+        needs=("video input", "files"),
     )
     keyframes: tuple[PathText, ...] = _setting(
         (),
         "a frame from --export-keyframes that you have painted over, or a directory of such "
         "frames; the edits are propagated through the video",
+        is_path=True,
+        needs=("files",),
+        has_single_values=True,
+        metavar="PATH",
     )
     recolor_style: bool = _setting(
         False,
@@ -283,7 +335,7 @@ class StyleSettings(_Section):
     def scheduled_paths(self) -> list[Path]:
         """The style images that `style_schedule` names."""
         entries = schedule_entries(self.style_schedule) if self.style_schedule else []
-        return [to_path(name) for _, name in entries]
+        return [Path(name) for _, name in entries]
 
 
 class ContentSettings(_Section):
@@ -291,11 +343,12 @@ class ContentSettings(_Section):
 
     content_weight: Weight = _setting(
         1.0,
-        "protection of the content, from 0 to 4: below 1, faces dissolve too",
+        "protection of the content, typically 0 to 2: below 1, faces dissolve",
     )
     content_layers: Layers = _setting(
         ("relu2_1", "relu3_1", "relu4_2"),
         "VGG layers of the content loss",
+        is_stable=False,
     )
 
 
@@ -309,24 +362,29 @@ class MethodSettings(_Section):
     saliency: bool = _setting(
         True,
         "raise the content weight on faces and salient objects",
+        is_stable=False,
     )
     patches: bool = _setting(
         True,
         "replace patches of the image by similar patches of the style image, rotated to follow the "
         "contours",
+        is_stable=False,
     )
     contours: bool = _setting(
         True,
         "smooth faces, skin and the optimiser's fine strokes along the contours of the input",
+        is_stable=False,
     )
     coarse_to_fine: bool = _setting(
         True,
         "optimise on an image pyramid, for larger strokes",
+        is_stable=False,
     )
     refine: bool = _setting(
         True,
         "optimise with all VGG layers only up to --working-size, then upsample and refine with the "
         "shallow layers; with --no-refine, all layers run at the output size",
+        is_stable=False,
     )
     keep_bars: bool = _setting(
         True,
@@ -336,6 +394,7 @@ class MethodSettings(_Section):
         True,
         "show fades, black frames, lamps and flashes in the result, for which each shot is read "
         "whole before it is stylized",
+        needs=("video input",),
     )
 
 
@@ -346,33 +405,41 @@ class MaskSettings(_Section):
         (),
         "mask image, video or directory that is white where a style applies; give one mask per "
         "STYLE, or one fewer to let the last style fill the rest",
+        is_path=True,
+        metavar="PATH",
     )
     select: tuple[Annotated[Pixel | str, PlainValidator(Pixel.parse)], ...] = _setting(
         (),
         "stylize all objects of a class, such as person or dog, or the one at pixel X,Y of the "
         "first frame; --mask-invert spares them. Can be repeated",
+        has_single_values=True,
+        metavar="NAME|X,Y",
     )
     mask_invert: bool = _setting(
         False,
         "apply the style where the mask is black instead of white, or everywhere except on the "
         "object of --select",
+        needs=("mask",),
     )
     mask_feather: float = _setting(
         0.0,
         "width of the feathered edge of a mask, in pixels; a narrower region fades away",
         ge=0,
         le=1000,
+        needs=("mask",),
     )
     mask_blend: Literal["alpha", "poisson"] = _setting(
         "alpha",
         "how the stylized region is composited over the input: alpha, or poisson (matches the "
         "input's lighting and colours)",
         affects_frames=False,
+        needs=("mask",),
     )
     mask_track: bool = _setting(
         False,
         "track the objects that --mask marks in the first frame of each shot; rough masks are "
         "sufficient",
+        needs=("files",),
     )
 
     @property
@@ -403,6 +470,7 @@ class TemporalSettings(_Section):
         1.0,
         "weight of the temporal loss, and of the previous frame relative to the keyframes: 0 "
         "stylizes every frame independently; above 0, higher values flicker only slightly less",
+        needs=_MOTION,
     )
     keyframe_interval: int = _setting(
         24,
@@ -411,10 +479,12 @@ class TemporalSettings(_Section):
         "longer. 1 uses no keyframes, and optimises all pixels of every frame",
         ge=1,
         le=100,
+        needs=_MOTION,
     )
     loop: bool = _setting(
         False,
         "blend the last frames into the first, for a video that loops",
+        needs=(*_MOTION, "files"),
     )
 
 
@@ -423,8 +493,12 @@ class FlowSettings(_Section):
 
     flow: FlowName = _setting(
         "farneback",
-        "optical flow estimator: farneback (with refinement), raft, none, or a directory of .flo "
-        "files (backward_2_1.flo, forward_1_2.flo, …; 1 is the first stylized frame)",
+        "optical flow estimator: farneback (with refinement), raft (not stable: it has never run "
+        "with its weights), none, or a directory of .flo files (backward_2_1.flo, "
+        "forward_1_2.flo, …; 1 is the first stylized frame)",
+        is_path=True,
+        names=FLOW_ESTIMATORS,
+        needs=_MOTION,
     )
 
     @property
@@ -441,45 +515,65 @@ class OptimizeSettings(_Section):
     optimizer: Literal["lbfgs", "adam"] = _setting(
         "lbfgs",
         "optimisation algorithm: lbfgs or adam",
+        is_stable=False,
     )
     iterations: int = _setting(
         10,
         "optimiser steps per scale for an image or a shot's first frame: 6 is a draft, and 24 is "
         "finer and slower",
         ge=1,
+        is_stable=False,
     )
     keyframe_iterations: int = _setting(
         3,
         "optimiser steps per scale on the new regions of a video's later keyframes, which more "
         "steps change only slightly. With --keyframe-interval 1, the steps of every later frame",
         ge=1,
+        is_stable=False,
+        needs=_MOTION,
     )
     frame_iterations: int = _setting(
         2,
         "optimiser steps on the changed regions of the frames between keyframes; many steps wash "
         "out moving subjects. Not used with --keyframe-interval 1 or --no-refine",
         ge=0,
+        is_stable=False,
+        needs=_MOTION,
+    )
+    working_size: int = _setting(
+        384,
+        "longer side in pixels of the working resolution, at which the large strokes are created: "
+        "smaller is faster, but protects faces less",
+        ge=32,
+        le=4096,
+        is_stable=False,
     )
     network_width: Literal["full", "auto", "pruned"] = _setting(
         "auto",
         "VGG channels to use: full, pruned (a quarter of the channels: several times faster, with "
         "weaker strokes), or auto (pruned for previews and for the larger scales of keyframes "
         "after a shot's first frame)",
+        is_stable=False,
     )
     bfloat16: bool = _setting(
         True,
         "run VGG in bfloat16, which is faster, if the CPU supports AVX-512 BF16. Individual "
         "strokes then differ from the float32 result; other CPUs use float32, and GPUs the default "
         "of torch, which is TF32 in the convolutions of recent NVIDIA cards",
+        is_stable=False,
     )
     init: PathText = _setting(
         "content",
         "starting point of the optimisation for an image or a shot's first frame: content, noise, "
         "style, or the path of an image",
+        is_path=True,
+        names=_INITS,
     )
     tv_weight: Weight = _setting(
         1.0,
-        "weight of the total variation loss, which smooths: 0 to 3 differ little, and 100 blurs",
+        "weight of the total variation loss, which smooths: typical values of 0 to 3 differ "
+        "little, and 100 blurs",
+        is_stable=False,
     )
 
     @property
@@ -498,6 +592,7 @@ class ColorSettings(_Section):
         affects_frames=False,
         ge=0,
         le=1,
+        has_bare_flag=True,
     )
     strength: float = _setting(
         1.0,
@@ -516,30 +611,34 @@ class EncodeSettings(_Section):
         "video encoder, such as libx264, libx265, libsvtav1, libvpx-vp9, prores_ks, dnxhd or ffv1 "
         "(default: depends on the output's extension)",
         affects_frames=False,
+        needs=_ENCODER,
     )
     codec_profile: str | None = _setting(
         None,
         "profile of the video encoder, such as hq or 4444 for ProRes, dnxhr_hqx for dnxhd, or "
         "main10",
         affects_frames=False,
+        needs=_ENCODER,
     )
     crf: float | None = _setting(
         None,
-        "constant rate factor of the video encoder, 0 to 51 for H.264; lower means higher quality "
-        "(default: depends on the codec)",
+        "constant rate factor of the video encoder, typically 12 to 30 for H.264; lower means "
+        "higher quality (default: depends on the codec)",
         affects_frames=False,
         ge=0,
+        needs=_ENCODER,
     )
     pix_fmt: str | None = _setting(
         None,
         "pixel format of the output video, such as yuv420p or yuv444p10le (default: depends on the "
         "codec)",
         affects_frames=False,
+        needs=_ENCODER,
     )
 
 
-class RunSettings(_Section):
-    """Time range, resolution, model and device."""
+class SourceSettings(_Section):
+    """The size, range, cuts and rate of the frames that are read."""
 
     size: int | None = _setting(
         None,
@@ -547,37 +646,41 @@ class RunSettings(_Section):
         ge=16,
         le=2**15,
     )
-    working_size: int = _setting(
-        384,
-        "longer side in pixels of the working resolution, at which the large strokes are created: "
-        "smaller is faster, but protects faces less",
-        ge=32,
-        le=4096,
-    )
     start: Timestamp | None = _setting(
         None,
         "start time: seconds, [HH:]MM:SS.mmm, or a frame from 0, such as 48f",
+        needs=("video input", "files"),
     )
     end: Timestamp | None = _setting(
         None,
         "end time (exclusive): seconds, [HH:]MM:SS.mmm, or a frame, such as 96f",
+        needs=("video input", "files"),
     )
     cuts: tuple[Cut, ...] = _setting(
         (),
         "scene cuts to add to the detected cuts: the first frame of each new shot, in the formats "
         "of --start; none turns cut detection off",
+        needs=_MOTION,
     )
     fps: float | None = _setting(
         None,
         "frame rate of the output (default: the input's frame rate)",
         ge=0.001,
         le=1000,
+        needs=("frame rate", "files"),
     )
+
+
+class RunSettings(_Section):
+    """The model, the device, the seed and the temporary files."""
+
     model: Annotated[PathText, AfterValidator(_check_model)] = _setting(
         "vgg16",
         "pretrained network: vgg16 or vgg19, with torchvision's weights from Hugging Face, or a "
         "file with the weights of either; prefer-vgg19 falls back to vgg16 if vgg19 cannot be "
         "downloaded",
+        is_path=True,
+        names=MODELS,
     )
     device: str = _setting(
         "auto",
@@ -595,6 +698,9 @@ class RunSettings(_Section):
         "directory, for example on another disk, that holds the job's temporary files until the "
         "output is written (default: the output's directory)",
         affects_frames=False,
+        is_path=True,
+        needs=("full run", "files"),
+        metavar="DIR",
     )
 
 
@@ -631,6 +737,7 @@ class Settings(
     OptimizeSettings,
     ColorSettings,
     EncodeSettings,
+    SourceSettings,
     RunSettings,
 ):
     """All settings of a stylization. `settings.style_scale` is the flag `--style-scale`.
@@ -658,13 +765,10 @@ class Settings(
         """
         names: Any = preset if isinstance(preset, list | tuple) else [preset]
         files = [preset_file(name) for name in names if name is not None]
-        values: dict[str, Any] = {}
+        settings = cls()
         for file in files:
-            values |= _read_settings_file(file)
-        try:
-            settings = cls.model_validate(values | _normalize_keywords(keywords))
-        except ValidationError as error:
-            raise UsageError(describe_error(error, to_flag)) from None
+            settings = settings.override(**_read_settings_file(file))
+        settings = settings.override(**_parse_values(keywords))
         settings._files = tuple(file.absolute() for file in files)
         return settings
 
@@ -715,42 +819,32 @@ class Settings(
             )
         return tuple(weight / sum(weights) for weight in weights)
 
+    def warn_about_ignored(self, keywords: Container[str], unmet: Set[Need]) -> None:
+        """Logs one warning that names all settings that were given, but cannot act.
+
+        Args:
+            keywords: the settings that the user has given directly, and not through a preset.
+            unmet: the needs that the job does not meet.
+        """
+        flags = []
+        for info in FLAG_TABLE.values():
+            is_unset = not info.default and info.value_in(self) == info.default  # `end=None`
+            if info.keyword in keywords and not (is_unset or unmet.isdisjoint(info.needs)):
+                flags.append(f"{info.flag} (no {info.needs[0]})")
+        if flags:
+            logger.warning("ignoring %s", ", ".join(flags))
+
     def frame_values(self) -> dict[str, str]:
         """Returns flag → value for the settings whose change invalidates the stylized frames."""
-        return {info.flag: str(info.value_in(self)) for info in flag_table() if info.affects_frames}
+        return {to_flag(key): str(value) for key, value in self if FLAG_TABLE[key].affects_frames}
 
     def output_values(self) -> dict[str, str]:
         """Returns flag → value for the settings that affect only compositing and encoding."""
         return {
-            info.flag: str(info.value_in(self))
-            for info in flag_table()
-            if not info.affects_frames and info.section is not RunSettings
+            to_flag(key): str(value)
+            for key, value in self
+            if not FLAG_TABLE[key].affects_frames and key not in RunSettings.model_fields
         }
-
-
-@dataclass(frozen=True, slots=True)
-class FlagInfo:
-    """The metadata of one setting, including its command-line flag."""
-
-    section: type[BaseModel]
-    """The base class of `Settings` that defines the setting."""
-    keyword: str
-    """Name of the field, of the keyword argument and of the key in a file: `style_scale`."""
-    annotation: Any
-    """Type annotation of the setting's field."""
-    default: Any
-    help: str
-    affects_frames: bool
-    """Whether changing the setting invalidates the stylized frames in a workspace."""
-
-    @property
-    def flag(self) -> str:
-        """The setting's command-line flag, such as `--style-scale`."""
-        return to_flag(self.keyword)
-
-    def value_in(self, settings: Settings) -> Any:
-        """Returns the value that this setting has in `settings`."""
-        return getattr(settings, self.keyword)
 
 
 def to_flag(keyword: str) -> str:
@@ -758,66 +852,58 @@ def to_flag(keyword: str) -> str:
     return "--" + keyword.replace("_", "-")
 
 
-def flag_table() -> list[FlagInfo]:
-    """Returns the metadata of all settings, in the order of their definition."""
-    table = []
+def _describe_fields() -> Iterator[FlagInfo]:
     for section in Settings.__bases__:
-        for key, field in section.model_fields.items():
-            extra: Any = field.json_schema_extra
-            table.append(FlagInfo(section, key, field.annotation, field.default, **extra))
-    return table
+        for key, field in section.model_fields.items():  # type: ignore[attr-defined]
+            types = field.annotation, *typing.get_args(field.annotation)  # or an optional tuple
+            is_list = tuple in map(typing.get_origin, types)
+            yield FlagInfo(
+                section, key, to_flag(key), field.default, is_list, **field.json_schema_extra
+            )
 
 
-def _normalize_keywords(keywords: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns unvalidated values, in which one value of a list setting has become a list.
+FLAG_TABLE = {info.keyword: info for info in _describe_fields()}
+"""Keyword → the metadata of each setting, in the order of their definition."""
+
+
+def _parse_values(keywords: Mapping[str, Any], directory: Path | None = None) -> dict[str, Any]:
+    """Parses and validates the values of settings, and returns the values by keyword.
+
+    Args:
+        directory: the directory of the settings file that has the values, if any. Paths are then
+            relative to the directory, and errors name keys instead of flags.
 
     Raises:
-        UsageError: a keyword is unknown.
+        UsageError: a keyword is unknown, or a value is invalid.
     """
-    infos = {info.keyword: info for info in flag_table()}
-    values = {}
+    values = dict(keywords)
+    torch = sys.modules.get("torch")  # importing torch would take seconds
     for keyword, value in keywords.items():
+        if directory and isinstance(value, dict):
+            raise UsageError(
+                f"[{keyword}]: keys have no sections; write them as in style_scale = 2"
+            )
         if keyword in _JOB_KEYWORDS:
             raise UsageError(f"{keyword} is no setting; only the command and `stylize` take it")
-        if keyword not in infos:
-            known = [*infos, *_JOB_KEYWORDS]
-            closest = difflib.get_close_matches(keyword, known, n=1, cutoff=0.0)[0]
+        if keyword not in FLAG_TABLE:
+            closest = difflib.get_close_matches(keyword, [*FLAG_TABLE, *_JOB_KEYWORDS], cutoff=0)[0]
             closest = RENAMED_SETTINGS.get(keyword, closest)
             raise UsageError(f"unknown setting {keyword}; did you mean {closest}?")
-        info = infos[keyword]
-        if "tuple" in str(info.annotation) and is_path(value):
-            value = [value]  # like a flag with one value
-        elif type(value).__name__ == "device":  # importing torch would take seconds
-            value = str(value)
-        values[keyword] = value
-    return values
+        if FLAG_TABLE[keyword].is_list and is_path(value):
+            values[keyword] = [value]  # like a flag with one value
+        elif isinstance(value, getattr(torch, "device", ())):
+            values[keyword] = str(value)
+    try:
+        settings = Settings.model_validate(values, context=directory)
+    except ValidationError as error:
+        raise UsageError(describe_error(error, str if directory else to_flag)) from None
+    return {keyword: getattr(settings, keyword) for keyword in values}
 
 
 def _read_settings_file(file: Path) -> dict[str, Any]:
-    """Reads and validates a preset or a settings file, whose paths are relative to the file.
-
-    Raises:
-        UsageError: the file cannot be read, or a key or value is invalid.
-    """
-    directory = file.absolute().parent
-
-    def locate(key: str, value: Any) -> Any:
-        if isinstance(value, dict):
-            raise UsageError(f"[{key}]: keys have no sections; write them as in style_scale = 2")
-        if key in _PATH_SETTINGS and isinstance(value, list):
-            return [locate(key, item) for item in value]
-        if key == "style_schedule":
-            entries = schedule_entries(str(value))
-            return ", ".join(f"{time}: {directory / to_path(name)}" for time, name in entries)
-        is_relative = key in _PATH_SETTINGS and is_path(value) and value not in _PATH_SETTINGS[key]
-        return directory / to_path(value) if is_relative else value
-
+    """Returns the parsed values of a preset or a settings file. Raises UsageError if invalid."""
     values = preset_values(file)
     try:
-        values = _normalize_keywords({key: locate(key, value) for key, value in values.items()})
-        Settings.model_validate(values)
-    except ValidationError as error:
-        raise UsageError(f"{file}: {describe_error(error)}") from None
-    except (UsageError, ValueError) as error:
+        return _parse_values(values, file.absolute().parent)
+    except UsageError as error:
         raise UsageError(f"{file}: {error}") from None
-    return values

@@ -109,7 +109,7 @@ def output_kind(path: Path) -> MediaKind:
     )
 
 
-def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: MediaInfo) -> None:
+def check_output(path: Path, settings: EncodeSettings, overwrite: bool, info: MediaInfo) -> None:
     """Checks that the frames of a source can be written to the output `path`.
 
     Logs a warning that names the parts of the source, such as audio, that the output will lack.
@@ -137,7 +137,7 @@ def check_output(path: Path, encode: EncodeSettings, overwrite: bool, info: Medi
     else:
         check_file(path, overwrite)
     if kind == "video":
-        _check_video(path, encode, info)
+        _check_video(path, settings, info)
     elif kind == "image" and info.frames > 1 and path.suffix.lower() not in ANIMATED_SUFFIXES:
         raise UsageError(
             f"{path}: this format holds only one frame, but {info.path} has {info.frames};"
@@ -195,7 +195,7 @@ def check_no_overlap(outputs: Iterable[Path], inputs: Iterable[Path]) -> None:
         written.add(target)
 
 
-def _check_video(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
+def _check_video(path: Path, settings: EncodeSettings, info: MediaInfo) -> None:
     """Test-encodes a black frame with the source's tracks. Raises UsageError if FFmpeg fails.
 
     The test reveals unusable encoder settings before any frame is stylized.
@@ -206,7 +206,7 @@ def _check_video(path: Path, encode: EncodeSettings, info: MediaInfo) -> None:
     try:
         with capture_ffmpeg_log(av.logging.ERROR) as log, scratch as directory:
             chunk = Path(directory, "chunk")
-            encode_video_chunk(chunk, path, [black], one_frame, encode)
+            encode_video_chunk(chunk, path, [black], one_frame, settings)
             join_video_chunks(Path(os.devnull), path, [chunk], [info.start], info)
     except (av.FFmpegError, ValueError) as error:
         reason = " ".join(word for *_, message in log[:2] for word in message.split())
@@ -226,7 +226,7 @@ def write_chunk(
     read_frames: Callable[[], Iterable[Frame]],
     times: Sequence[Fraction],
     info: MediaInfo,
-    encode: EncodeSettings,
+    settings: EncodeSettings,
 ) -> list[Path]:
     """Encodes consecutive frames in the format of `output`, which must have passed `check_output`.
 
@@ -256,7 +256,7 @@ def write_chunk(
         write_image(file, stack_alpha(frame), **metadata)
     else:
         with atomic_write(file) as temporary:
-            encode_video_chunk(temporary, output, read_frames(), info, encode)
+            encode_video_chunk(temporary, output, read_frames(), info, settings)
     return sorted(directory.iterdir())
 
 

@@ -16,7 +16,7 @@ import numpy as np
 import numpy.typing as npt
 from PIL import ImageSequence
 
-from vidstyle.config.settings import RunSettings, Settings
+from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.decode import VideoDecoder, index_video
 from vidstyle.media.exr import has_srgb_display
@@ -50,8 +50,8 @@ VIDEO_SUFFIXES = frozenset(
 """Lower-case suffixes by which videos are recognised in a directory."""
 DEFAULT_FPS = 24.0
 """Frames per second of an image sequence, unless `--fps` is given."""
-_WHOLE_INPUT = RunSettings()
-"""Default run settings, which select every frame of an input at the original size and rate."""
+_WHOLE_INPUT = SourceSettings()
+"""Default settings, which select every frame of an input at the original size and rate."""
 
 
 def input_kind(path: Path) -> MediaKind:
@@ -74,12 +74,12 @@ def input_kind(path: Path) -> MediaKind:
     return "video"
 
 
-def open_source(path: Path, run: RunSettings = _WHOLE_INPUT) -> Source:
-    """Opens an input of any kind, with the range, frame rate and size given in `run`."""
+def open_source(path: Path, settings: SourceSettings = _WHOLE_INPUT) -> Source:
+    """Opens an input of any kind, with the range, frame rate and size given in `settings`."""
     kind = input_kind(path)
     if kind == "image":
-        run = run.model_copy(update={"start": None, "end": None})
-    return Source(path, kind, run)
+        settings = settings.model_copy(update={"start": None, "end": None})
+    return Source(path, kind, settings)
 
 
 class Source:
@@ -108,10 +108,10 @@ class Source:
     input_stop: int
     """Number of frames that the whole input has before the end of the selected range."""
 
-    def __init__(self, path: Path, kind: MediaKind, run: RunSettings) -> None:
-        self._reader = reader = _open_reader(path, kind, run)
+    def __init__(self, path: Path, kind: MediaKind, settings: SourceSettings) -> None:
+        self._reader = reader = _open_reader(path, kind, settings)
         self.input_times, self.input_rate = reader.times, reader.rate
-        timeline = build_timeline(reader.times, reader.rate, run)
+        timeline = build_timeline(reader.times, reader.rate, settings)
         if not timeline:
             length = f"{len(reader.times) - 1} frames, {float(reader.times[-1]):.2f} s"
             raise UsageError(
@@ -119,11 +119,11 @@ class Source:
                 "choose another range"
             )
         self.input_stop = timeline[-1].number + 1
-        if run.fps:
-            timeline = resample_timeline(timeline, exact_rate(run.fps))
+        if settings.fps:
+            timeline = resample_timeline(timeline, exact_rate(settings.fps))
         self.times = [entry.start for entry in timeline]
-        self._cuts = cut_numbers(reader.times, run)
-        self._detect_cuts = "none" not in run.cuts
+        self._cuts = cut_numbers(reader.times, settings)
+        self._detect_cuts = "none" not in settings.cuts
         self.numbers = [entry.number for entry in timeline]
         number = self.numbers[0]
         self.names = [frame_name(number + index) for index in range(len(timeline))]
@@ -136,13 +136,13 @@ class Source:
         first = next(reader.read([0]))
         height, width, channels = first.shape
         self._aspect_ratio = Fraction(width, height)
-        height, width = scale_size((height, width), run.size)
+        height, width = scale_size((height, width), settings.size)
         self.info = MediaInfo(
             path,
             kind,
             width,
             height,
-            rate=exact_rate(run.fps) if run.fps else reader.rate,
+            rate=exact_rate(settings.fps) if settings.fps else reader.rate,
             frames=len(timeline),
             duration=timeline[-1].end - timeline[0].start,
             start=timeline[0].start,
@@ -216,10 +216,10 @@ class Source:
 
 
 def _open_reader(
-    path: Path, kind: MediaKind, run: RunSettings
+    path: Path, kind: MediaKind, settings: SourceSettings
 ) -> VideoDecoder | AnimationReader | ImageSequenceReader:
     if kind != "video":
-        return ImageSequenceReader(path, run)
+        return ImageSequenceReader(path, settings)
     return AnimationReader(path) if path.suffix.lower() in READABLE_SUFFIXES else index_video(path)
 
 
@@ -236,7 +236,7 @@ class ImageSequenceReader:
         MediaError: there are no images, or their sizes differ.
     """
 
-    def __init__(self, path: Path, run: RunSettings) -> None:
+    def __init__(self, path: Path, settings: SourceSettings) -> None:
         files = frame_files(path)
         if not files:
             raise MediaError(f"{path} contains no images; to stylize the videos in it, use --batch")
@@ -244,7 +244,7 @@ class ImageSequenceReader:
             logger.warning("%s also contains videos; to stylize them, use --batch", path)
         self.paths = list(files.values())
         self.first_number = min(files)
-        self.rate = exact_rate(run.fps or DEFAULT_FPS)
+        self.rate = exact_rate(settings.fps or DEFAULT_FPS)
         self.times = [number / self.rate for number in range(len(self.paths) + 1)]
         sizes = {read_image_size(file): file.name for file in self.paths}
         if len(sizes) > 1:

@@ -13,7 +13,7 @@ from fractions import Fraction
 from itertools import pairwise
 from typing import NamedTuple
 
-from vidstyle.config.settings import Position, RunSettings
+from vidstyle.config.settings import Position, SourceSettings
 from vidstyle.errors import UsageError
 
 _TIMESTAMP_TOLERANCE_SECONDS = Fraction(1, 1000)
@@ -41,7 +41,7 @@ class TimelineEntry(NamedTuple):
 
 
 def build_timeline(
-    times: Sequence[Fraction], rate: Fraction, run: RunSettings
+    times: Sequence[Fraction], rate: Fraction, settings: SourceSettings
 ) -> list[TimelineEntry]:
     """Returns the timeline of an input, trimmed to `start` and `end`.
 
@@ -51,8 +51,8 @@ def build_timeline(
         times: the start time of every frame, followed by the end of the last frame, in seconds.
         rate: the input's nominal frames per second.
     """
-    start = _to_seconds(run.start, times) if run.start else times[0]
-    end = _to_seconds(run.end, times) if run.end else times[-1]
+    start = _to_seconds(settings.start, times) if settings.start else times[0]
+    end = _to_seconds(settings.end, times) if settings.end else times[-1]
     min_rest = 1 / min(rate, _MAX_NOMINAL_FPS)
     entries = []
     for number, (frame_start, frame_end) in enumerate(pairwise(times)):
@@ -64,7 +64,7 @@ def build_timeline(
     return entries
 
 
-def cut_numbers(times: Sequence[Fraction], run: RunSettings) -> list[int]:
+def cut_numbers(times: Sequence[Fraction], settings: SourceSettings) -> list[int]:
     """Returns the zero-based number of the first frame after each cut in `cuts`, ascending.
 
     Args:
@@ -75,7 +75,7 @@ def cut_numbers(times: Sequence[Fraction], run: RunSettings) -> list[int]:
     """
     numbers = []
     last = len(times) - 2
-    for cut in run.cuts:
+    for cut in settings.cuts:
         if cut == "none":
             continue
         number = bisect_left(times, _to_seconds(cut, times))

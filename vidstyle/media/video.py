@@ -96,9 +96,9 @@ def has_container(info: MediaInfo) -> bool:
     return info.kind == "video" and info.path.suffix.lower() not in READABLE_SUFFIXES
 
 
-def estimate_video_bytes(output: Path, encode: EncodeSettings, info: MediaInfo) -> float:
+def estimate_video_bytes(output: Path, settings: EncodeSettings, info: MediaInfo) -> float:
     """Returns the rough size of the stylized video of a source, judged by the kind of codec."""
-    codec = av.Codec(encode.codec or CONTAINERS[output.suffix.lower()][1], "w")
+    codec = av.Codec(settings.codec or CONTAINERS[output.suffix.lower()][1], "w")
     lossless, intra_frame, inter_frame = _BYTES_PER_PIXEL
     lossy = intra_frame if codec.intra_only else inter_frame
     return (lossy if codec.lossy else lossless) * info.width * info.height * info.frames
@@ -113,7 +113,7 @@ def has_variable_rate(info: MediaInfo) -> bool:
 
 
 def encode_video_chunk(
-    file: Path, output: Path, frames: Iterable[Frame], info: MediaInfo, encode: EncodeSettings
+    file: Path, output: Path, frames: Iterable[Frame], info: MediaInfo, settings: EncodeSettings
 ) -> None:
     """Encodes consecutive frames into `file`, and reads the file back to count its frames.
 
@@ -127,7 +127,7 @@ def encode_video_chunk(
     """
     frame_count = 0
     with _open_container(file, output) as container:
-        stream = _add_encoder(container, output, encode, info)
+        stream = _add_encoder(container, output, settings, info)
         for video_frame in _to_video_frames(frames, stream.codec_context, info):
             container.mux(stream.encode(video_frame))
             frame_count += 1
@@ -157,14 +157,14 @@ def _clock(info: MediaInfo) -> Fraction:
 
 
 def _add_encoder(
-    container: OutputContainer, output: Path, encode: EncodeSettings, info: MediaInfo
+    container: OutputContainer, output: Path, settings: EncodeSettings, info: MediaInfo
 ) -> VideoStream:
     """Adds the video stream to a container, and opens the stream's encoder.
 
     Raises:
         ValueError, av.FFmpegError: the encoder does not exist or rejects the settings.
     """
-    name = encode.codec or CONTAINERS[output.suffix.lower()][1]
+    name = settings.codec or CONTAINERS[output.suffix.lower()][1]
     try:
         encoder = av.Codec(name, "w")
     except ValueError:
@@ -173,16 +173,16 @@ def _add_encoder(
     if encoder.type != "video":
         raise ValueError(f"{codec} is not a video codec")
     options = dict(_ENCODER_OPTIONS.get(codec, {}))
-    if encode.codec_profile is not None:
-        options["profile"] = encode.codec_profile
+    if settings.codec_profile is not None:
+        options["profile"] = settings.codec_profile
     listed = [pixel_format.name for pixel_format in encoder.video_formats or ()]
     fallback = "yuv420p" if "yuv420p" in listed or not listed else listed[0]
     pix_fmts = _PIX_FMTS.get(options.get("profile", "")) or _PIX_FMTS.get(codec) or (fallback,)
     stream: Any = container.add_stream(codec, rate=info.rate, options=options)
     context = stream.codec_context
-    if encode.crf is not None:
+    if settings.crf is not None:
         if any(option.name == "crf" for option in context.supported_options.private):
-            context.options["crf"] = f"{encode.crf:g}"
+            context.options["crf"] = f"{settings.crf:g}"
         else:
             logger.warning("%s: %s ignores --crf", output, codec)
     context.width = info.width
@@ -190,7 +190,7 @@ def _add_encoder(
     if codec.startswith("libx26"):  # few players support odd dimensions
         context.width -= info.width % 2
         context.height -= info.height % 2
-    context.pix_fmt = encode.pix_fmt or pix_fmts[-1 if info.has_alpha else 0]
+    context.pix_fmt = settings.pix_fmt or pix_fmts[-1 if info.has_alpha else 0]
     context.time_base = stream.time_base = _clock(info)
     is_rgb = context.format.is_rgb
     context.colorspace = 0 if is_rgb else BT709

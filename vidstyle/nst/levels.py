@@ -85,11 +85,16 @@ class LevelRunner:
         weights: torch.Tensor,
         progress: ProgressCallback,
     ) -> torch.Tensor:
-        """Returns a tile of a level, or an atlas of regions, after the level's optimiser steps.
+        """Minimises the losses on a part of a frame, and returns the part's pixels, (1, 3, h, w).
+
+        The part, called a tile, is either a rectangle that was cut out of the frame, or several
+        small regions that an `Atlas` has packed into one image.
 
         Args:
+            level: the resolution of the whole frame, the loss weights and the number of steps.
             image: the initial pixels of the tile, (1, 3, h, w) in [0, 1].
-            inputs: the inputs for the same pixels. Only pixels in the update mask change.
+            inputs: the content image, the warped previous frame and the masks, cut out like
+                `image`. Only pixels in `inputs.update_mask` change.
             weights: the weight of each pixel in the style statistics, (h, w) in [0, 1]. The weights
                 are 0 along the edges at which the tile was cut out of the frame.
         """

@@ -220,7 +220,14 @@ def _match_skin_hue(rgb: FloatArray) -> FloatArray:
 
 
 def _match_skin_range(rgb: FloatArray) -> FloatArray:
-    """Returns the generic likelihood of skin, (H, W). It ignores the brightness of (H, W, 3)."""
+    """Returns how likely each pixel is to show skin of any tone, (H, W) in [0, 1].
+
+    The likelihood follows from hue and saturation, which light and dark skin share, and needs no
+    detected face.
+
+    Args:
+        rgb: an unstylized image, (H, W, 3) in [0, 1].
+    """
     _, saturation, value = cv2.split(cv2.cvtColor(rgb, cv2.COLOR_RGB2HSV))
     saturation *= value / (value + 0.1)  # the saturation of nearly black pixels is noise
     likelihood = _match_skin_hue(rgb) * np.interp(saturation, _SATURATIONS, (0, 1, 1, 0))

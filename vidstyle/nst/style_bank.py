@@ -133,11 +133,15 @@ class StyleBank:
         return copy_to_bfloat16(pruned) if self._uses_bfloat16 else pruned
 
     def scaled(self, size: Size) -> list[ScaledStyle]:
-        """Returns each style, scaled for stylizing an image of `size`, (height, width).
+        """Returns the style images, resized so that their strokes suit a content image's size.
 
-        A style with more pixels than the image is shrunk to the image's area. The `style_scale`
-        setting is then applied. To bound memory, only bands are kept of a style that then exceeds
-        both the image's area and a quarter of `_MAX_STYLE_PIXELS`.
+        A style image with more pixels than the content image is first shrunk to the same area. Its
+        sides are then multiplied by the setting `style_scale`. An enlarged style could exhaust the
+        memory, so evenly spaced strips of the style stand in for a style that would exceed both
+        the content image's area and a quarter of `_MAX_STYLE_PIXELS`. The result is cached.
+
+        Args:
+            size: (height, width) of the content image, in pixels.
         """
         styles = self._scaled.get(size)
         if styles is None:

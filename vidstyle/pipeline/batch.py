@@ -61,6 +61,7 @@ def stylize_batch(
     inputs = {path for job in jobs for path in job.inputs}
     check_no_overlap({path for job in jobs for path in job.outputs}, inputs)
     check_workers(workers)
+    settings.warn_about_ignored(keywords, set.intersection(*map(Job.find_unmet_needs, jobs)))
     pending = []
     for job in jobs:
         if overwrite or not _is_finished(job):

@@ -7,6 +7,7 @@ import logging
 import os
 import sys
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from importlib.util import find_spec
@@ -15,8 +16,8 @@ from typing import Any, Self
 from zlib import crc32
 
 from vidstyle._version import __version__
-from vidstyle.config.settings import Settings, schedule_entries
-from vidstyle.errors import MediaError, UsageError
+from vidstyle.config.settings import Need, Settings, schedule_entries
+from vidstyle.errors import MediaError, UsageError, VidstyleError
 from vidstyle.media.encode import (
     check_no_overlap,
     check_output,
@@ -126,6 +127,18 @@ class Job:
     def open_source(self) -> Source:
         """Opens the job's input, with the frame range, rate and size of `settings`."""
         return open_source(self.source, self.settings)
+
+    def find_unmet_needs(self) -> set[Need]:
+        """Returns what some settings need in order to act, and this job lacks."""
+        unmet: set[Need] = set() if self.settings.mask_count else {"mask"}
+        with suppress(VidstyleError):  # `check` reports an invalid path
+            if output_kind(self.output) != "video":
+                unmet.add("video output")
+            if input_kind(self.source) == "image":
+                unmet.add("video input")
+        if unmet >= {"video input", "video output"}:
+            unmet.add("frame rate")
+        return unmet
 
     def check(self, overwrite: bool = False) -> None:
         """Validates all paths and settings, without loading torch.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import replace
 from itertools import product
 from pathlib import Path
@@ -42,6 +42,7 @@ def preview(
     sheet: Path,
     progress: Progress,
     overwrite: bool = False,
+    keywords: Container[str] = (),
 ) -> None:
     """Stylizes one downscaled frame with each preset, and writes a contact sheet.
 
@@ -53,6 +54,7 @@ def preview(
             get one cell each.
         presets: the settings to compare, keyed by the name to show in the caption.
         sheet: the path of the output image.
+        keywords: the settings that were given as flags, for a warning if they cannot act.
 
     Raises:
         UsageError: a path or setting is invalid.
@@ -70,6 +72,7 @@ def preview(
         check_no_overlap(job.outputs, job.inputs)
     check_parent_writable(sheet)
     check_file(sheet, overwrite)
+    job.settings.warn_about_ignored(keywords, job.find_unmet_needs())
 
     from vidstyle.pipeline.inputs import JobInputs  # after validation: torch takes seconds to load
 

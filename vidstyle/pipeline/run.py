@@ -71,6 +71,7 @@ def stylize(
         WeightsError: the model weights cannot be loaded.
     """
     job = Job.create(source, style, output, Settings.load(preset, **keywords))
+    job.settings.warn_about_ignored(keywords, job.find_unmet_needs())
     return run_job(job, to_progress(progress), overwrite, fresh, keep_workspace, workers)
 
 

@@ -1,0 +1,67 @@
+"""Tests the warning about flags and keywords that cannot act."""
+
+import re
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from tests.clips import make_clip, moving
+from tests.pipeline.helpers import write_png
+from vidstyle import Stylizer, cli, stylize
+
+VIDEO_FLAGS = (
+    "--start 0 --end 1 --fps 12 --loop --crf 0 --codec libx264 --pix-fmt yuv444p --flow none "
+    "--temporal-weight 0 --keyframe-interval 24"
+)
+MASK_FLAGS = "--mask-invert --mask-feather 2"
+
+
+@pytest.fixture(autouse=True)
+def files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for directory in map(Path, [".", "photos", "mixed"]):
+        directory.mkdir(exist_ok=True)
+        for name in "a.png", "b.png":
+            write_png(directory / name, moving(0))
+    make_clip(Path("mixed/clip.mp4"), 2)
+    Path("a.toml").write_text("loop = true\nmask_invert = true")
+
+
+def find_flags(text):
+    return sorted(re.findall("--[a-z-]+", text))
+
+
+@pytest.mark.parametrize(
+    ("command", "ignored"),
+    [
+        (f"a.png -o out.png {VIDEO_FLAGS} {MASK_FLAGS}", f"{VIDEO_FLAGS} {MASK_FLAGS}"),
+        ("a.png -o out.mp4 --fps 1 --crf 20 --loop", "--loop"),
+        ("a.png -o out.png --preset draft --config a.toml", ""),
+        ("a.png --preview --start 1 --mask-invert", "--start --mask-invert"),
+        (f"a.png b.png -o out.png --mask b.png {MASK_FLAGS}", ""),
+        (f"mixed/clip.mp4 -o out.mp4 {VIDEO_FLAGS} {MASK_FLAGS}", MASK_FLAGS),
+        (f"photos -o out.gif {VIDEO_FLAGS}", "--crf --codec --pix-fmt"),
+        (f"photos --batch -o out {VIDEO_FLAGS}", VIDEO_FLAGS),
+        (f"mixed --batch -o out {VIDEO_FLAGS}", ""),
+    ],
+)
+def test_one_warning_names_all_ignored_flags(command, ignored, caplog):
+    assert cli.main([*command.split(), "--style-weight", "0"]) == 0
+    warnings = [find_flags(message) for message in caplog.messages if "ignoring" in message]
+    assert warnings == [find_flags(ignored)] * bool(ignored)
+
+
+def test_keywords_that_ask_for_nothing_get_no_warning(caplog):
+    stylize("a.png", [], "out.png", style_weight=0, end=None, loop=False, mask_feather=0)
+    assert not caplog.messages
+
+
+def test_stylizer_warns_once(caplog):
+    keywords = {"style_weight": 0, "flow": "none", "mask_invert": True}
+    list(Stylizer("b.png", **keywords).video([moving(0)], mask=np.ones((48, 64))))
+    assert not caplog.messages
+    stylizer = Stylizer("b.png", **keywords)
+    stylizer("a.png")
+    stylizer("a.png")
+    assert caplog.messages == ["ignoring --mask-invert (no mask), --flow (no video input)"]
