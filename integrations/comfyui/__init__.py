@@ -109,8 +109,8 @@ def device_input() -> Any:
     )
 
 
-def selection_inputs() -> list[Any]:
-    """Returns the inputs that select objects by name. They come last, like the device."""
+def later_inputs() -> list[Any]:
+    """Returns the inputs of later releases. They come last, so that older workflows stay valid."""
     return [
         io.String.Input(
             "select",
@@ -125,6 +125,26 @@ def selection_inputs() -> list[Any]:
             optional=True,
             default=False,
             tooltip="Stylize everything except the mask or the selected objects.",
+        ),
+        io.Float.Input(
+            "preserve_brightness",
+            INPUT_LABELS["--preserve-brightness"],
+            optional=True,
+            default=0,
+            min=0,
+            max=1,
+            step=0.05,
+            tooltip="How much of the input's brightness to keep. With 1, a night stays dark.",
+        ),
+        io.Float.Input(
+            "preserve_skin",
+            INPUT_LABELS["--preserve-skin"],
+            optional=True,
+            default=1,
+            min=0,
+            max=1,
+            step=0.05,
+            tooltip="How much of its own tone skin keeps. With 0, it takes the style's colours.",
         ),
     ]
 
@@ -178,7 +198,7 @@ class StylizeVideo(io.ComfyNode):
             node_id="VidstyleStylizeVideo",
             display_name="Stylize Video",
             category="vidstyle",
-            inputs=[video, *common_inputs(), device_input(), *selection_inputs()],
+            inputs=[video, *common_inputs(), device_input(), *later_inputs()],
             outputs=[io.Video.Output(display_name="stylized")],
             description="Transfers the style of an image to a video. The result is temporally "
             "consistent and keeps the audio.",
@@ -221,7 +241,7 @@ class StylizeImages(io.ComfyNode):
             node_id="VidstyleStylizeImages",
             display_name="Stylize Images",
             category="vidstyle",
-            inputs=[images, *common_inputs(), as_video, device_input(), fps, *selection_inputs()],
+            inputs=[images, *common_inputs(), as_video, device_input(), fps, *later_inputs()],
             outputs=[io.Image.Output(display_name="stylized")],
             description="Transfers the style of an image to a batch of images, either "
             "independently or as temporally consistent video frames.",

@@ -32,6 +32,8 @@ from vidstyle.types import BoolMask, Frame, ImageArray, Mask
 
 INPUT_LABELS = {
     "--preserve-color": "preserve colours",
+    "--preserve-brightness": "preserve brightness",
+    "--preserve-skin": "preserve skin tones",
     "--strength": "strength",
     "--mask": "mask",
     "--select": "select",
@@ -191,6 +193,8 @@ def _parse_inputs(
     scale: float = 1,
     strength: float = 1,
     preserve_color: float = 0,
+    preserve_brightness: float = 0,
+    preserve_skin: float = 1,
     size: int = 0,
     select: str = "",
     invert: bool = False,
@@ -226,6 +230,8 @@ def _parse_inputs(
         "style_scale": scale * base.style_scale,
         "strength": strength,
         "preserve_color": preserve_color,
+        "preserve_brightness": preserve_brightness,
+        "preserve_skin": preserve_skin,
         "select": [*filter(str.strip, select.split(","))],
         "mask_invert": invert,
         "size": size or None,

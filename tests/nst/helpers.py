@@ -40,7 +40,7 @@ def content_error(network, image, other, layer):
 def transfer_colors(style, frame):
     """Returns a frame after the colour transfer that is fitted to it, without a known face."""
     skin = SkinDetector(frame, FaceTone())
-    return ColorTransfer(style, frame, skin).apply(frame, skin)
+    return ColorTransfer(style, frame, skin, preserve_skin=1).apply(frame, skin)
 
 
 def stripes(size):

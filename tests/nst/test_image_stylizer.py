@@ -131,7 +131,7 @@ def test_region_is_assigned_style_pixels_of_similar_color():
     style = torch.full((1, 3, 32, 32), 0.2)
     style[..., :8, :] = 0.8
     frame = torch.linspace(1, 0, 32).view(32, 1).expand(1, 3, 32, 32)
-    transfer = ColorTransfer(style, frame, SkinDetector(frame, FaceTone()))
+    transfer = ColorTransfer(style, frame, SkinDetector(frame, FaceTone()), preserve_skin=1)
     sky = torch.zeros(1, 1, 32, 32)
     sky[..., :4, :] = 1
     for region, bright_fraction in ((sky, 1.0), (torch.ones_like(sky), 0.25)):

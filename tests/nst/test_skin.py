@@ -201,3 +201,23 @@ def test_underexposed_skin_brightens():
     portrait = make_portrait(MONK_TONES[4]) // 5
     result = transfer_colors("composition", portrait)
     assert measure_lab(result[FACE])[0] > measure_lab(portrait[FACE])[0] + MAX_SHIFT
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("tone", [MONK_TONES[4], MONK_TONES[7]])
+def test_unpreserved_skin_takes_the_colours_of_the_style_in_every_frame(tone):
+    """The face enters the view, so it consists of new pixels and of later keyframes."""
+    canvas = np.pad(make_portrait(tone), ((0, 0), (96, 0), (0, 0)), "edge")
+    images = [canvas[:, offset : offset + SIDE] for offset in range(0, 97, 12)]
+
+    def measure_warmth(amount):
+        settings = fast_settings(preserve_skin=amount, keyframe_interval=4)
+        engine = Engine([read_sample_style("starry-night")], settings)
+        video = stack_images(engine.stylize_shot(to_frames(images)))
+        faces = np.stack([np.roll(video[n], 12 * n - 96, axis=1)[FACE] for n in range(4, 9)])
+        return (faces[..., 0] - faces[..., 2]).mean(axis=(1, 2))
+
+    own, half, painted = map(measure_warmth, (1, 0.5, 0))
+    assert (own > half).all()
+    assert (half > painted).all()
+    assert (own - painted).min() > 20

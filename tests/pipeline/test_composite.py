@@ -1,11 +1,14 @@
-"""Tests for Poisson blending."""
+"""Tests for Poisson blending and `--preserve-brightness`."""
 
 import numpy as np
+import pytest
 import torch
 
+from tests.pipeline.helpers import FAST_KEYWORDS
 from tests.scenes import procedural_image
+from vidstyle import Stylizer
 from vidstyle.ops.convert import to_tensor
-from vidstyle.temporal.composite import blend_poisson
+from vidstyle.temporal.composite import blend_poisson, transfer_brightness
 
 
 def test_poisson_blending_removes_brightness_offset_in_any_region():
@@ -16,3 +19,50 @@ def test_poisson_blending_removes_brightness_offset_in_any_region():
         blended = blend_poisson(content + 0.3, content, mask)
         assert blended.shape == content.shape
         assert float(((blended - content) * mask).abs().max()) < 3 / 255
+
+
+def draw_strokes(level):
+    """Returns stripes that are a tenth above and below a level, (1, 3, 96, 192)."""
+    return (level * torch.tensor([0.9, 1.1])).repeat(1, 3, 96, 96)
+
+
+@pytest.mark.parametrize(("stylized", "content"), [(0.7, 0.15), (0.2, 0.8)])
+def test_brightness_follows_the_amount_and_keeps_the_strokes(stylized, content):
+    image = draw_strokes(stylized)
+    none, half, full = (transfer_brightness(image, 0 * image + content, a) for a in (0, 0.5, 1))
+    torch.testing.assert_close(none, image)
+    assert float(half.mean()) == pytest.approx((stylized + content) / 2, abs=0.05)
+    assert float(full.mean()) == pytest.approx(content, abs=0.03)
+    assert (full[..., 1::2] - full[..., ::2]).min() > 0.02
+
+
+def test_bright_subject_gets_no_halo():
+    content = torch.full((1, 3, 96, 192), 0.1)
+    content[..., 96:] = 0.9
+    result = transfer_brightness(0 * content + 0.5, content, 1)
+    assert (result - content).abs().max() < 0.08  # a plain blur would be off by 0.4
+
+
+@pytest.mark.parametrize("size", [(1, 1), (2, 900), (40, 48)])
+def test_brightness_stays_in_range_between_black_and_white(size):
+    image = torch.rand(1, 3, *size, generator=torch.Generator().manual_seed(0)).round()
+    for content in 0 * image, 1 - image, 0 * image + 1:
+        result = transfer_brightness(image, content, 1)
+        assert 0 <= result.min() <= result.max() <= 1 + 1e-6
+
+
+def test_night_stays_dark_with_a_mask_transparency_and_16_bits():
+    alpha = np.tile(np.linspace(0, 65535, 48, dtype=np.uint16), (40, 1))
+    night = np.dstack([procedural_image(40, 48).astype(np.uint16) * 50, alpha])
+    mask = np.tile(np.arange(48) >= 16, (40, 1))
+    style = 128 + procedural_image(40, 40, seed=2) // 2
+    plain, kept = (
+        Stylizer(style, preserve_brightness=amount, **FAST_KEYWORDS)(night, mask=mask)
+        for amount in (0, 1)
+    )
+    level = night[mask, :3].mean()
+    assert plain[mask, :3].mean() > 3 * level
+    assert kept[mask, :3].mean() == pytest.approx(level, abs=0.06 * 65535)
+    assert (kept[mask, :3] % 257).any()
+    np.testing.assert_array_equal(kept[:, 1:16], night[:, 1:16])
+    np.testing.assert_array_equal(kept[..., 3], alpha)

@@ -227,6 +227,8 @@ APPLIED = {
     "init": Path("other.png"),
     "tv_weight": 9,
     "preserve_color": 1,
+    "preserve_brightness": 1,
+    "preserve_skin": 0,
     "strength": 0.5,
     "size": 32,
     "working_size": 40,

@@ -159,6 +159,10 @@ def test_color_settings_reuse_frames_of_kept_workspace(
 
     np.testing.assert_array_equal(recomposite(strength=0.0), source)
     assert np.abs(recomposite(strength=0.5) - (source + stylized) / 2).max() <= 1
+    assert (
+        np.abs(recomposite(preserve_brightness=1) - source).mean()
+        < np.abs(stylized - source).mean()
+    )
     preserved = recomposite(preserve_color=1.0)
     assert np.abs(preserved.mean(axis=(1, 2)) - source.mean(axis=(1, 2))).max() < 3
     assert (

@@ -89,6 +89,13 @@ def test_preserve_color_takes_an_optional_amount(words, amount):
     assert cli.settings_of(arguments).preserve_color == amount
 
 
+@pytest.mark.parametrize("name", ["brightness", "skin"])
+def test_bare_flag_overrides_the_preset_film(name):
+    arguments = cli.parse([f"--preserve-{name}", "clip", "a", "--preset", "film"])
+    assert arguments.source == Path("clip")
+    assert getattr(cli.settings_of(arguments), f"preserve_{name}") == 1
+
+
 def test_help_is_short_and_help_all_has_every_setting(capsys, monkeypatch):
     monkeypatch.setenv("COLUMNS", "100")
     with pytest.raises(SystemExit):

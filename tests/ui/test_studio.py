@@ -133,6 +133,18 @@ def test_strength_change_reuses_preview(studio):
     np.testing.assert_array_equal(*preview_arrays(studio))
 
 
+def test_brightness_reuses_the_preview_and_skin_does_not(studio):
+    wait_for_preview(studio)
+    before, (_, stylized) = studio.preview, preview_arrays(studio)
+    properties_of(studio, "preserve-brightness")["on_input"](1)
+    assert studio.preview is before
+    assert (preview_arrays(studio)[1] != stylized).any()
+    properties_of(studio, "preserve-skin")["on_input"](0)
+    assert studio.preview is not before
+    command = properties_of(studio, "command")["value"]
+    assert command.endswith("--preserve-brightness 1.0 --preserve-skin 0.0")
+
+
 def test_result_of_a_range_stays_until_the_next_replaces_it(studio):
     studio.update(first_frame=2, last_frame=3)
     studio.start()

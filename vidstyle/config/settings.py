@@ -206,18 +206,16 @@ NewPath = Annotated[Path, BeforeValidator(_locate_path), AfterValidator(_check_p
 """A valid path that need not exist yet, with `~` expanded."""
 PathText = Annotated[str, BeforeValidator(_locate_path)]
 """A string that may be a path, with `~` expanded."""
-FlowName = Annotated[PathText, AfterValidator(_check_flow)]
-"""The name of an optical flow estimator, or a directory of .flo files."""
 Layers = Annotated[tuple[VggLayer, ...], Field(min_length=1)]
 """The names of one or more VGG layers."""
 Timestamp = Annotated[Position, PlainValidator(Position.parse)]
 """An offset into a video, parsed from seconds, `[HH:]MM:SS.mmm` or a frame number (`48f`)."""
 Cut = Annotated[Position | Literal["none"], PlainValidator(_parse_cut)]
 """The start of a new shot, or `none`, which turns cut detection off."""
-ScheduleText = Annotated[str, AfterValidator(_check_schedule)]
-"""A validated style schedule, such as `0s: a.jpg, 3s: b.jpg`."""
 Weight = Annotated[float, Field(ge=0)]
 """A non-negative weight of a loss term or a style."""
+Amount = Annotated[float, Field(ge=0, le=1)]
+"""A fraction from 0 to 1."""
 
 
 # Sections -----------------------------------------------------------------------------------------
@@ -305,7 +303,7 @@ class StyleSettings(_Section):
         None,
         "weights for blending several styles, one per STYLE (default: equal)",
     )
-    style_schedule: ScheduleText | None = _setting(
+    style_schedule: Annotated[str, AfterValidator(_check_schedule)] | None = _setting(
         None,
         "styles that change over time, instead of STYLE: '0s: a.jpg, 3s: b.jpg' (times refer to "
         "the output)",
@@ -491,7 +489,7 @@ class TemporalSettings(_Section):
 class FlowSettings(_Section):
     """Optical flow between the input frames."""
 
-    flow: FlowName = _setting(
+    flow: Annotated[PathText, AfterValidator(_check_flow)] = _setting(
         "farneback",
         "optical flow estimator: farneback (with refinement), raft (not stable: it has never run "
         "with its weights), none, or a directory of .flo files (backward_2_1.flo, "
@@ -583,23 +581,32 @@ class OptimizeSettings(_Section):
 
 
 class ColorSettings(_Section):
-    """Colour adjustments applied after stylization."""
+    """How much of the input's colours and brightness the result keeps."""
 
-    preserve_color: float = _setting(
+    preserve_color: Amount = _setting(
         0.0,
         "how much of the input's colours to keep, from 0 to 1; 1, or the flag without a number, "
         "takes only the luminance from the stylized frame",
         affects_frames=False,
-        ge=0,
-        le=1,
         has_bare_flag=True,
     )
-    strength: float = _setting(
+    preserve_brightness: Amount = _setting(
+        0.0,
+        "how much of the input's brightness to keep, from 0 to 1; with 1, or the flag without a "
+        "number, nights and title cards stay dark",
+        affects_frames=False,
+        has_bare_flag=True,
+    )
+    preserve_skin: Amount = _setting(
+        1.0,
+        "how much of its own tone skin keeps, from 0 to 1; with 0, skin, fur and wood take the "
+        "style's colours, and a bright style makes dark skin lighter",
+        has_bare_flag=True,
+    )
+    strength: Amount = _setting(
         1.0,
         "opacity of the stylized frame over the input, from 0 to 1",
         affects_frames=False,
-        ge=0,
-        le=1,
     )
 
 
@@ -786,7 +793,7 @@ class Settings(
     @property
     def input_paths(self) -> list[Path]:
         """The files and directories that the settings name as inputs, or were read from."""
-        paths = [Path(name) for name in self.keyframes + self.mask]
+        paths = [*map(Path, self.keyframes + self.mask)]
         model_file = None if self.model in MODELS else Path(self.model)
         paths += filter(None, [self.init_image, model_file])
         return [*paths, *self.scheduled_paths, *self.flow_files, *self._files]

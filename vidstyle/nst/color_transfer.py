@@ -70,6 +70,7 @@ class ColorTransfer:
         style: the style image.
         reference_frame: the unstylized frame that stands for the colours of the shot.
         skin: the skin detector for the reference frame.
+        preserve_skin: how much of its own hue and tone skin keeps, in [0, 1].
 
     Attributes:
         contrast_gain: the factor by which the mapping scales the standard deviation of the
@@ -78,8 +79,13 @@ class ColorTransfer:
     """
 
     def __init__(
-        self, style: torch.Tensor, reference_frame: torch.Tensor, skin: SkinDetector
+        self,
+        style: torch.Tensor,
+        reference_frame: torch.Tensor,
+        skin: SkinDetector,
+        preserve_skin: float,
     ) -> None:
+        self._preserve_skin = preserve_skin
         self._style = style
         self._gamut = Gamut(style)
         self.full_gamut = Gamut(style, outlier_fraction=0.0)
@@ -107,7 +113,8 @@ class ColorTransfer:
         """Returns an image in the colours of the style, (1, 3, H, W) in [0, 1].
 
         A linear map matches the mean and covariance of the colours. Weak detail is then amplified,
-        and colours move halfway towards the style's palette. Skin keeps its hue and tone.
+        and colours move halfway towards the style's palette. Skin keeps its hue and tone, as far
+        as `preserve_skin` says.
 
         Args:
             image: an unstylized frame of the shot, (1, 3, H, W) in [0, 1].
@@ -120,8 +127,9 @@ class ColorTransfer:
         if use_palette:
             target = (target + _apply_lut(self._palette, target)) / 2  # the full LUT flattens faces
         original = _to_analysis_size(image)
-        skin = detect_skin(original)
-        target = self._skin_limits.limit_shadows(target, original, detect_skin.face)
+        skin = self._preserve_skin * detect_skin(original)
+        shaded = self._skin_limits.limit_shadows(target, original, detect_skin.face)
+        target = torch.lerp(target, shaded, self._preserve_skin)
         target = torch.lerp(target, self._skin_limits.limit_skin(target, original), skin)
         result = mapped + resize(target - small, size_of(image))
         skin = resize(skin, size_of(image), "bilinear")
@@ -186,7 +194,8 @@ class ShotColors:
         self.transfers = []
         if settings.color_transfer and self._amount:
             self.transfers = [
-                ColorTransfer(style, reference_frame, self.detect_skin) for style in styles
+                ColorTransfer(style, reference_frame, self.detect_skin, settings.preserve_skin)
+                for style in styles
             ]
         self.contrast_gain = max([1.0, *(transfer.contrast_gain for transfer in self.transfers)])
 

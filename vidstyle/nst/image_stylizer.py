@@ -260,7 +260,7 @@ class ImageStylizer:
         if self._colors.transfers:
             # Arms are not salient, but in a shot with a face, skin colours are likely to be skin.
             people = small.people.clamp_min(self._colors.detect_skin.face.confidence)
-            skin = small.skin * people * small.reinitialize_mask
+            skin = self.settings.preserve_skin * small.skin * people * small.reinitialize_mask
             image = restore_skin_tone(image, inputs.content, skin)
         update_mask = resize(inputs.update_mask, schedule.size, "bilinear")
         return torch.lerp(image, self._colors.clamp_chroma(image, inputs.blend), update_mask)

@@ -43,6 +43,10 @@ class Parameters:
     """Opacity of the stylized frame over the input, in [0, 1]."""
     preserve_color: float = 0.0
     """Fraction of the input's colours to keep, in [0, 1]."""
+    preserve_brightness: float = 0.0
+    """Fraction of the input's brightness to keep, in [0, 1]."""
+    preserve_skin: float = 1.0
+    """Fraction of its own tone that skin keeps, in [0, 1]."""
     size: int = 0
     """Longest side of the output in pixels. 0 keeps the size of the input."""
     preset: str = "balanced"
@@ -111,6 +115,7 @@ class Parameters:
             self.selection.directory,
             strength=self.strength,
             preserve_color=self.preserve_color,
+            preserve_brightness=self.preserve_brightness,
             size=self.size or None,
             **span if len(self.frames) < info.frames else {},
         )
@@ -126,7 +131,12 @@ class Parameters:
         """
         styles = [*self.styles]
         keyframes = [*self.user_keyframes.values()]
-        keywords.update(style_weight=self.weight, style_scale=self.scale, keyframes=keyframes)
+        keywords.update(
+            style_weight=self.weight,
+            style_scale=self.scale,
+            preserve_skin=self.preserve_skin,
+            keyframes=keyframes,
+        )
         if self.selection.objects or self.select_people:
             styles = styles or [*keyframes]  # each mask belongs to a style
             paths = [mask_path] * len(styles)

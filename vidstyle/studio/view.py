@@ -214,21 +214,11 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
             step=0.05,
             label="Style scale",
         )
-        control(
-            _Slider,
-            "strength",
-            maximum=1,
-            step=0.05,
-            label="Strength",
-            info="Fades the result to the original.",
-        )
-        control(
-            _Slider,
-            "preserve-color",
-            maximum=1,
-            step=0.05,
-            label="Preserve colours",
-        )
+        amount_slider = partial(control, _Slider, maximum=1, step=0.05)
+        amount_slider("strength", label="Strength", info="Fades the result to the original.")
+        amount_slider("preserve-color", label="Preserve colours")
+        amount_slider("preserve-brightness", label="Preserve brightness")
+        amount_slider("preserve-skin", label="Preserve skin tones")
         with declare(gr.Row, "output"):
             sizes = [(f"{input_side} (original)", 0), *smaller_sides]
             control(

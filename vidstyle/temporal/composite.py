@@ -10,11 +10,23 @@ from torch.nn import functional
 from vidstyle.config.settings import Settings
 from vidstyle.ops.color import transfer_luminance
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.types import Frame, ImageArray
+from vidstyle.ops.filters import guided_filter
+from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.types import FloatArray, Frame, ImageArray
 
 _POISSON_PADDING_PX = 8
 """Padding around the images for Poisson blending, in pixels. The padding keeps the image border
 from acting as a boundary of the blended region."""
+_BRIGHTNESS_SIDE_PX = 240
+"""Longest side, in pixels, at which the local mean brightness of an image is measured."""
+_BRIGHTNESS_RADIUS_FRACTION = 1 / 24
+"""Radius of the window of the local mean brightness, as a fraction of the image's longer side. In a
+smaller window, large strokes would count as shading, and be evened out."""
+_EDGE_CONTRAST = 0.1
+"""Local standard deviation of the input's brightness, in RGB units, above which the local mean
+follows an edge. A mean across the edge would cause a halo."""
+_ODDS_OFFSET = 0.02
+"""Margin beyond black and white, in RGB units, which bounds the gain of `transfer_brightness`."""
 
 
 def shows_content(has_masks: bool, settings: Settings) -> bool:
@@ -22,7 +34,9 @@ def shows_content(has_masks: bool, settings: Settings) -> bool:
 
     If not, `composite` returns the stylized image unchanged.
     """
-    return has_masks or settings.preserve_color > 0 or settings.strength < 1
+    return any(
+        [has_masks, settings.preserve_color, settings.preserve_brightness, settings.strength < 1]
+    )
 
 
 def composite(
@@ -32,7 +46,8 @@ def composite(
 
     The opacity of the stylized image is `strength` times the sum of the style masks.
     `preserve_color` blends linearly towards stylizing only the luminance (Gatys et al. 2016,
-    "Preserving Color in Neural Artistic Style Transfer").
+    "Preserving Color in Neural Artistic Style Transfer"). For `preserve_brightness`, see
+    `transfer_brightness`.
 
     Args:
         stylized: the stylized image, (H, W, 3), at the size of `frame`.
@@ -45,6 +60,8 @@ def composite(
         return stylized
     image = to_tensor(stylized)
     content = to_tensor(frame.image)
+    if settings.preserve_brightness:
+        image = transfer_brightness(image, content, settings.preserve_brightness)
     if settings.preserve_color:
         image = torch.lerp(image, transfer_luminance(image, content), settings.preserve_color)
     opacity = torch.tensor(settings.strength)
@@ -54,6 +71,34 @@ def composite(
             image = blend_poisson(image, content, coverage)
         opacity = opacity * coverage
     return to_array(torch.lerp(content, image, opacity), stylized.dtype)
+
+
+def transfer_brightness(image: torch.Tensor, content: torch.Tensor, amount: float) -> torch.Tensor:
+    """Moves the local mean brightness of a stylized image towards the content image's.
+
+    A level x becomes g·x / (1 + (g − 1)·x), which multiplies the odds x / (1 − x) by the gain g,
+    and so cannot clip (Schlick 1994, "Fast Alternatives to Perlin's Bias and Gain Functions").
+    The gain is smooth except at the content's edges, so the strokes are kept.
+
+    Args:
+        image, content: the stylized image and the input frame, (1, 3, H, W) in [0, 1].
+        amount: the exponent of the gain: 0 changes nothing, and 1 matches the content.
+
+    Returns:
+        The adjusted image, (1, 3, H, W) in [0, 1].
+    """
+    guide = content[0].mean(dim=0).numpy()
+    size = fit_size(size_of(guide), _BRIGHTNESS_SIDE_PX, min_side=1)
+    radius = round(_BRIGHTNESS_RADIUS_FRACTION * max(size))
+
+    def measure_odds(brightness: FloatArray) -> FloatArray:
+        small = resize(brightness, size, "area")
+        mean = guided_filter(small, guide, radius, _EDGE_CONTRAST**2).clip(0, 1)
+        return (mean + _ODDS_OFFSET) / (1 + _ODDS_OFFSET - mean)
+
+    ratio = measure_odds(guide) / measure_odds(image[0].mean(dim=0).numpy())
+    scaled = image * torch.from_numpy(ratio**amount)
+    return scaled / (1 - image + scaled)
 
 
 def blend_poisson(image: torch.Tensor, content: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
