@@ -863,7 +863,7 @@ def _describe_fields() -> Iterator[FlagInfo]:
     for section in Settings.__bases__:
         for key, field in section.model_fields.items():  # type: ignore[attr-defined]
             types = field.annotation, *typing.get_args(field.annotation)  # or an optional tuple
-            is_list = tuple in map(typing.get_origin, types)
+            is_list = any(typing.get_origin(option) is tuple for option in types)
             yield FlagInfo(
                 section, key, to_flag(key), field.default, is_list, **field.json_schema_extra
             )

@@ -52,7 +52,9 @@ class Objective:
             VidstyleError: the loss or the gradient is NaN or infinite.
         """
         variable = image.detach().requires_grad_()
-        clamped = variable.clamp(0, 1)
+        # In torch 2.16, `clamp` has no gradient at its limits, which would freeze black and white.
+        limited = image.detach().clamp(0, 1)
+        clamped = torch.where(limited == image, variable, limited)
         seen = clamped
         if self._network.is_pruned:
             seen = _damp_chroma_gradient(clamped)
