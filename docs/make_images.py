@@ -101,16 +101,18 @@ def write_animation(commands: list[str], path: Path) -> None:
 
 
 def write_sheet(commands: list[str], path: Path) -> None:
-    """Shows a photo and its results."""
-    tiles = []
-    columns = math.ceil(math.sqrt(len(commands) + 1)) if len(commands) > 2 else 3
-    width = SHEET_WIDTH_PX // columns
+    """Shows a photo and its results in a grid, or a few frames and their results in rows."""
+    rows = {}
     for command in commands:
-        (result,), source, _, _ = run(command)
-        size = width, round(width * result.height / result.width)
-        tiles.append(make_tile(result, size, label_of(command)))
-    content = make_tile(read_frames(source)[0], size, "content")
-    join([content, *tiles], columns).save(path, quality=82)
+        rows[label_of(command)], source, _, _ = run(command)
+    contents = read_frames(source)
+    columns = min(math.ceil(math.sqrt(len(commands) + 1)), 4) if len(commands) > 2 else 3
+    columns = max(columns, len(contents))
+    width = SHEET_WIDTH_PX // columns
+    size = width, round(width * contents[0].height / contents[0].width)
+    rows = {"content": contents, **rows}
+    tiles = [make_tile(frame, size, label) for label, frames in rows.items() for frame in frames]
+    join(tiles, columns).save(path, quality=82)
 
 
 def main() -> None:

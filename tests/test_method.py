@@ -107,7 +107,7 @@ def test_style_with_zero_weight_pastes_nothing():
 
 @pytest.mark.parametrize("preset", ["gatys", "ruder"])
 def test_published_presets_disable_every_addition(preset):
-    assert Settings.load(preset).method == Settings.load(**ALL_OFF).method
+    assert Settings.load(preset) == Settings.load(preset, **ALL_OFF)
 
 
 @pytest.mark.parametrize("keep_bars", [True, False])
