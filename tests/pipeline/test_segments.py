@@ -27,6 +27,7 @@ from vidstyle.pipeline.cluster import plan_segments
 from vidstyle.pipeline.encoder import ChunkEncoder
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.run import run_job
 from vidstyle.pipeline.segments import split_evenly, stylize_segment
 from vidstyle.shots.scan import scan_shot
 
@@ -81,7 +82,7 @@ def run_segments(job, segments, stop_after=None):
 
 def run(job, stop_after=None):
     progress = Recorder(stop_after)
-    stylize(job.source, job.styles, job.output, progress=progress, **make_keywords())
+    run_job(job, progress)
     return progress
 
 
