@@ -151,12 +151,12 @@ class Engine:
 
     @cached_property
     def device(self) -> torch.device:
-        """The device that `device` names on this machine."""
+        """The device that the setting `device` names on this machine."""
         return resolve_device(self.settings.device)
 
     @cached_property
     def estimate_flow(self) -> FlowEstimator:
-        """The optical flow estimator that `flow` names."""
+        """The optical flow estimator that the setting `flow` names."""
         return create_flow_estimator(self.settings.flow, str(self.device))
 
     @cached_property

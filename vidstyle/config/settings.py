@@ -241,7 +241,7 @@ class FlagInfo(NamedTuple):
     names: tuple[str, ...] = ()
     """Words that the setting takes in place of a path."""
     needs: tuple[Need, ...] = ()
-    """What a job must have for the setting to act. A need that only warns comes first."""
+    """Conditions under which the setting acts. `warn_about_ignored` names the first condition."""
     affects_frames: bool = True
     """Whether changing the setting invalidates the stylized frames in a workspace."""
     has_bare_flag: bool = False
@@ -581,7 +581,7 @@ class OptimizeSettings(_Section):
 
 
 class ColorSettings(_Section):
-    """How much of the input's colours and brightness the result keeps."""
+    """The colours and the brightness that the result keeps of the input."""
 
     preserve_color: Amount = _setting(
         0.0,

@@ -213,6 +213,6 @@ def _closes_loop(inputs: JobInputs, shot: range) -> bool:
     last = inputs.source.info.frames - 1
     if not (inputs.job.settings.loop and last in shot):
         return False
-    # Reset `section`: the cuts of `cuts` lie inside the video, not between its two ends.
+    # Reset `section`: the cuts of `--cuts` lie inside the video, not between its two ends.
     ends = (replace(frame, section=0) for frame in inputs.source.frames_at([last, 0]))
     return 0 in shot or len([*split_shots(ends)]) == 1
