@@ -17,8 +17,6 @@ import numpy as np
 import pytest
 import torch
 
-from vidstyle.studio import launch
-
 pytest.importorskip("gradio")
 
 from tests.clips import make_clip, moving, read_frames
@@ -29,7 +27,7 @@ from vidstyle.config.loading import preset_values
 from vidstyle.config.settings import Settings
 from vidstyle.errors import VidstyleError
 from vidstyle.pipeline.inputs import JobInputs
-from vidstyle.studio import bundled_styles, delete_expired_uploads
+from vidstyle.studio import bundled_styles, delete_expired_uploads, launch
 from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
 from vidstyle.studio.state import Studio
 from vidstyle.studio.tasks import FramePreview, VideoJob
