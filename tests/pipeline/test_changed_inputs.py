@@ -7,7 +7,8 @@ import pytest
 
 from tests.clips import make_clip, moving
 from tests.pipeline.helpers import make_style, write_png
-from vidstyle import MediaError, Progress, stylize
+from vidstyle import BatchError, MediaError, Progress, stylize, stylize_batch
+from vidstyle.media import encode
 
 FAST = {"iterations": 1, "style_layers": "relu1_1", "content_layers": "relu1_1"}
 
@@ -64,3 +65,31 @@ def test_half_written_input_is_named_as_changed():
 def test_style_is_read_only_once_and_may_change():
     progress = Changer("analysing the shot", Path("style.png").unlink)
     assert stylize("clip.mp4", "style.png", "out.mp4", progress=progress, **FAST).exists()
+
+
+def test_change_while_the_audio_is_copied_leaves_the_earlier_output(monkeypatch):
+    join = encode.join_video_chunks
+
+    def change_and_join(*arguments):
+        shutil.copy("other.mp4", "clip.mp4")
+        join(*arguments)
+
+    monkeypatch.setattr(encode, "join_video_chunks", change_and_join)
+    Path("out.mp4").write_bytes(b"earlier")
+    with pytest.raises(MediaError, match=r"^clip.mp4 has changed during the job"):
+        stylize("clip.mp4", "style.png", "out.mp4", overwrite=True, **FAST)
+    assert Path("out.mp4").read_bytes() == b"earlier"
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore")  # Ray warns about its own files and processes
+def test_workers_of_a_batch_save_nothing_from_a_changed_input():
+    pytest.importorskip("ray")
+    Path("clips").mkdir()
+    shutil.copy("clip.mp4", "clips")
+    progress = Changer("analysing the shot", lambda: shutil.copy("other.mp4", "clips/clip.mp4"))
+    with pytest.raises(BatchError):
+        stylize_batch("clips", "style.png", "out", workers=1, progress=progress, **FAST)
+    shutil.copy("clip.mp4", "clips")
+    [resumed] = stylize_batch("clips", "style.png", "out", **FAST)
+    assert resumed.read_bytes() == stylize("clip.mp4", "style.png", "a.mp4", **FAST).read_bytes()

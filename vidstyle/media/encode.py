@@ -261,7 +261,11 @@ def write_chunk(
 
 
 def join_chunks(
-    output: Path, files: Sequence[Path], times: Sequence[Fraction], info: MediaInfo
+    output: Path,
+    files: Sequence[Path],
+    times: Sequence[Fraction],
+    info: MediaInfo,
+    check_source: Callable[[], None] = lambda: None,
 ) -> None:
     """Turns the files of all chunks into the output, and flushes the output to disk.
 
@@ -272,6 +276,8 @@ def join_chunks(
         files: the results of `write_chunk`, in the order of the chunks.
         times: the presentation time of each frame in the source, in seconds.
         info: the properties of the source, whose audio, subtitles and metadata a video output gets.
+        check_source: a function that raises an error if the source has changed. The function runs
+            after the audio is copied, and before a video gets its final name.
 
     Raises:
         MediaError: the output cannot be written.
@@ -282,6 +288,7 @@ def join_chunks(
             with atomic_write(output) as temporary:
                 join_video_chunks(temporary, output, files, times, info)
                 flush_to_disk(temporary)
+                check_source()
         else:
             for file, target in zip(files, targets, strict=True):
                 if file.exists():

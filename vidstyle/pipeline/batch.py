@@ -87,6 +87,7 @@ def stylize_batch(
     if workers is not None and pending:
         from vidstyle.pipeline.cluster import on_local_device, stylize_on_ray  # loads torch
 
+        pending = [job.stamp_inputs(has_workers=True) for job in pending]
         ready = stylize_on_ray(pending, workers, progress, keep_workspace)
         settings = on_local_device(jobs[0]).settings
     outputs, failures = [], {}

@@ -178,7 +178,7 @@ class ChunkStore:
         if self._kind == "frames":
             with translate_disk_errors(self.workspace.chunk_directory):
                 self.workspace.move_marker.touch()
-        join_chunks(self._job.output, files, times, self._info)
+        join_chunks(self._job.output, files, times, self._info, self._job.check_unchanged)
         if self._keep_frames:  # otherwise, the marker goes with the workspace
             self.workspace.move_marker.unlink(missing_ok=True)
 

@@ -114,10 +114,10 @@ def run_job(
             try:
                 _complete_chunks(inputs, chunks, progress)
                 progress.stage("joining the chunks")
-            finally:  # a half-written input causes errors of any kind
+                chunks.join(inputs.source.times)
+            except Exception:  # a half-written input causes errors of any kind
                 job.check_unchanged()
-            chunks.join(inputs.source.times)
-            job.check_unchanged()  # joining reads the audio
+                raise
             if not keep_workspace:
                 workspace.remove()
     return job.output
