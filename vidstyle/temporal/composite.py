@@ -96,9 +96,9 @@ def transfer_brightness(image: torch.Tensor, content: torch.Tensor, amount: floa
         mean = guided_filter(small, guide, radius, _EDGE_CONTRAST**2).clip(0, 1)
         return (mean + _ODDS_OFFSET) / (1 + _ODDS_OFFSET - mean)
 
-    ratio = measure_odds(guide) / measure_odds(image[0].mean(dim=0).numpy())
-    scaled = image * torch.from_numpy(ratio**amount)
-    return scaled / (1 - image + scaled)
+    ratio = measure_odds(image[0].mean(dim=0).numpy()) / measure_odds(guide)
+    inverse_gain = torch.from_numpy(ratio**amount)
+    return image / torch.lerp(inverse_gain, torch.ones(()), image)
 
 
 def blend_poisson(image: torch.Tensor, content: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
