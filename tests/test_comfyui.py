@@ -77,6 +77,13 @@ def test_images_are_stylized_only_inside_mask(options, as_video, sam):
     assert column_differences[40:].max() < 0.001
 
 
+@pytest.mark.parametrize("count", [2, 4])
+def test_wrong_number_of_masks_is_refused(options, count):
+    images, mask = torch.zeros(3, 48, 64, 3), torch.ones(count, 48, 64)
+    with pytest.raises(UsageError, match=f"got {count} masks for 3 images"):
+        stylize_images(images, ignore_progress, mask=mask, **options)
+
+
 def test_names_and_frame_rate_reach_the_stylizer(options, monkeypatch):
     stylizer = Mock(**{"return_value.video.return_value": [torch.zeros(3, 4, 4)]})
     monkeypatch.setattr("vidstyle.Stylizer", stylizer)

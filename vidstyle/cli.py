@@ -414,29 +414,24 @@ def _run_stylization(arguments: argparse.Namespace, progress: Progress) -> str:
 def _check_no_wildcard(arguments: argparse.Namespace) -> None:
     """Raises UsageError if the shell has spread a wildcard's images over INPUT and STYLE.
 
-    The signs are many styles from the input's directory, or an output for several frames together
-    with every file that `*.png` or `*[0-9].png` matches there.
+    The signs are several styles that lie beside an input image, and either an output for several
+    frames, or more such styles than anyone would blend.
     """
     from vidstyle.media.encode import output_kind, output_path
-    from vidstyle.media.images import ANIMATED_SUFFIXES
-    from vidstyle.media.sequences import list_images
     from vidstyle.media.source import input_kind
 
     source, settings = arguments.source, settings_of(arguments)
-    neighbors = [style.name for style in arguments.styles[:-1] if style.parent == source.parent]
-    is_meant = settings.style_blend or settings.mask_count >= len(arguments.styles) - 1
-    if is_meant or not neighbors or input_kind(source) != "image":
+    extra_styles = arguments.styles[:-1]
+    if settings.style_blend or settings.mask_count >= len(extra_styles):
         return
-    # If the last style lies in the same directory, a wildcard for numbered files leaves it out.
-    pattern = ("*[0-9]" if source.stem[-1].isdigit() else "*") + source.suffix
-    matches = {file.name for file in list_images(source.parent) if file.match(pattern)}
-    is_expansion = {source.name} < matches <= {source.name, *neighbors}
+    neighbor_count = sum(style.parent == source.parent for style in extra_styles)
     output = output_path(arguments.output)
-    takes_frames = output_kind(output) != "image" or output.suffix.lower() in ANIMATED_SUFFIXES
-    if len(neighbors) > _MAX_NEIGHBOR_STYLES or (is_expansion and takes_frames):
+    is_still = output_kind(output) == "image" and output.suffix.lower() not in (".gif", ".apng")
+    limit = _MAX_NEIGHBOR_STYLES if is_still else 0
+    if neighbor_count > limit and input_kind(source) == "image":
         raise UsageError(
             f"only {source} would be stylized, with the other files as styles; "
-            f"{advise_directory(source)}. To blend these styles, add --style-blend"
+            f"{advise_directory(source)}. To blend the styles, add --style-blend with a weight each"
         )
 
 

@@ -162,6 +162,10 @@ def stylize_images(
 ) -> torch.Tensor:
     """Like `stylize`, from IMAGE to IMAGE in memory. Without `as_video`, images are independent."""
     styles, masks, keywords = _parse_inputs(**inputs)
+    if masks and len(masks[0]) not in (1, len(images)):
+        raise UsageError(
+            f"mask: got {len(masks[0])} masks for {len(images)} images; give one, or one per image"
+        )
     styles = [_to_rgb(style) for style in styles]
     cuts = [] if as_video else [f"{index}f" for index in range(1, len(images))]  # for `select`
     keywords |= {"device": device, "temporal_weight": float(as_video), "cuts": cuts}

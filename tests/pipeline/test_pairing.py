@@ -301,3 +301,11 @@ def test_masks_that_share_only_the_first_file_number_with_their_frames_are_refus
     masks = write_bars(tmp_path / "masks", {f"matte.{1001 + n}": n for n in range(10)})
     with expect_refusal("is not numbered like the first frames"):
         assert_paired(source, masks, end="10f")
+
+
+@pytest.mark.parametrize(("numbers", "problem"), [([0, 1, 2], None), ([0, 2, 3], "gaps")])
+def test_frame_number_need_not_end_the_name(numbers, problem, tmp_path):
+    frames = write_bars(tmp_path / "frames", {number: number for number in range(3)})
+    masks = write_bars(tmp_path / "masks", {f"{number}_obj1": number for number in numbers})
+    with expect_refusal(problem):
+        assert_paired(frames, masks)

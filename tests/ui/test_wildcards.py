@@ -32,6 +32,8 @@ def run_in_shell(command):
     "command",
     [
         "frames/*.png style.jpg -o out.mp4",
+        "frames/[0-2].png style.jpg -o out.mp4",
+        "[ab].jpg style.jpg -o out/",
         "frames/[0-5].png style.jpg -o out.png",
         "photos/*.jpg style.jpg -o out/",
         "photos/*.jpg a.jpg b.jpg -o out.gif",
@@ -53,7 +55,8 @@ def test_wildcard_is_refused_with_advice(command, capsys):
     "command",
     [
         "a.jpg b.jpg style.jpg -o out.png",
-        "a.jpg b.jpg style.jpg -o out/",
+        "a.jpg b.jpg style.jpg -o out.webp",
+        "photos/ann.jpg a.jpg b.jpg -o out/",
         "photos/ann.jpg photos/bob.jpg style.jpg -o out.png",
         "photos/ann.jpg photos/bob.jpg style.jpg -o out/ --style-blend 1 1",
         "frames/[0-4].png style.jpg -o out.png",

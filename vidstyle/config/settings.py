@@ -115,7 +115,7 @@ class Position:
     def __str__(self) -> str:
         if self.frames is not None:
             return f"{self.frames}f"
-        return f"{float(self.seconds):.10g}"
+        return f"{float(self.seconds):.10f}".rstrip("0").rstrip(".")  # `parse` reads no exponent
 
 
 @dataclass(frozen=True, slots=True)
@@ -817,7 +817,8 @@ class Settings(
         if num_masks and num_masks not in (num_styles, num_styles - 1):
             raise UsageError(
                 f"{mask_setting}: got {num_masks} masks for {num_styles} styles; "
-                "give one per style, or one fewer to let the last style fill the rest"
+                "give one per style, or one fewer to let the last style fill the rest; "
+                "for a mask per frame, pass the directory"
             )
         if num_masks and (self.style_blend or self.style_schedule):
             raise UsageError(

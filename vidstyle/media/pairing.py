@@ -47,5 +47,5 @@ def pair_masks(masks: Source, source: Source) -> list[int]:
         problem = f"has {count} images"
     raise UsageError(
         f"--mask: {masks.info.path} {problem}; give one mask for each frame of the whole input "
-        f"({frame_count}), black where nothing is selected"
+        f"({frame_count}), or up to --end, black where nothing is selected"
     )

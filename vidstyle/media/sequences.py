@@ -7,7 +7,7 @@ import os
 import re
 import sys
 from collections.abc import Iterable
-from itertools import groupby, pairwise
+from itertools import groupby, pairwise, zip_longest
 from pathlib import Path
 from unicodedata import normalize
 
@@ -101,11 +101,11 @@ def existing_frames(path: Path) -> list[Path]:
 
 
 def parse_numbers(names: Iterable[str]) -> list[int]:
-    """Returns the last number in each file name, or no numbers if the names differ in more."""
-    matches = [re.fullmatch("(.*?)([0-9]+)([^0-9]*)", Path(name).stem) for name in names]
-    if len({match and match.group(1, 3) for match in matches}) > 1:
-        return []
-    return [int(match[2]) for match in matches if match]
+    """Returns the one number in which file names differ, or [] if the names differ otherwise."""
+    parts = [re.split("([0-9]+)", Path(name).stem) for name in names]
+    varying = [column for column in zip_longest(*parts, fillvalue="") if len(set(column)) > 1]
+    is_numbered = len(varying) == 1 and all(map(str.isdecimal, varying[0]))
+    return [*map(int, varying[0])] if is_numbered else []
 
 
 def measure_steps(numbers: Iterable[int]) -> list[int]:
