@@ -106,7 +106,7 @@ class Stylizer:
     ) -> None:
         settings = Settings.load(preset, **keywords)
         for info in FLAG_TABLE.values():
-            if "files" in info.needs and info.value_in(settings) != info.default:
+            if "files" in info.needs and getattr(settings, info.keyword) != info.default:
                 raise UsageError(f"{info.flag}: applies only to files; use vidstyle.stylize")
         if settings.selected_points:
             raise UsageError("--select: X,Y applies only to files; use a name, or vidstyle.stylize")

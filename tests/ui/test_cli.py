@@ -44,9 +44,9 @@ def test_negated_flag_overrides_a_preset(info, tmp_path):
     preset = tmp_path / "preset.toml"
     preset.write_text(f"{info.keyword} = true\n")
     negation = "--no-" + info.flag.removeprefix("--")
-    assert info.value_in(settings_of(info.flag)) is True
-    assert info.value_in(settings_of("--preset", str(preset))) is True
-    assert info.value_in(settings_of("--preset", str(preset), negation)) is False
+    assert getattr(settings_of(info.flag), info.keyword) is True
+    assert getattr(settings_of("--preset", str(preset)), info.keyword) is True
+    assert getattr(settings_of("--preset", str(preset), negation), info.keyword) is False
 
 
 @pytest.mark.parametrize(

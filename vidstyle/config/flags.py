@@ -88,8 +88,8 @@ def format_command(
     if base != Settings():
         words += ["--preset", preset]
     for info in FLAG_TABLE.values():
-        value = info.value_in(settings)
-        if value == info.value_in(base):
+        value = getattr(settings, info.keyword)
+        if value == getattr(base, info.keyword):
             continue
         if isinstance(value, bool):
             words.append(info.flag if value else info.flag.replace("--", "--no-", 1))

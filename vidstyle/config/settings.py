@@ -251,10 +251,6 @@ class FlagInfo(NamedTuple):
     metavar: str = ""
     """Name of the flag's value in the help. By default, the last word of the keyword."""
 
-    def value_in(self, settings: Settings) -> Any:
-        """Returns the value that this setting has in `settings`."""
-        return getattr(settings, self.keyword)
-
 
 def _setting(default: Any, help: str, **properties: Any) -> Any:
     """Defines a setting: a pydantic field that carries the metadata of a `FlagInfo`.
@@ -836,7 +832,9 @@ class Settings(
         """
         flags = []
         for info in FLAG_TABLE.values():
-            is_unset = not info.default and info.value_in(self) == info.default  # `end=None`
+            is_unset = (
+                not info.default and getattr(self, info.keyword) == info.default
+            )  # `end=None`
             if info.keyword in keywords and not (is_unset or unmet.isdisjoint(info.needs)):
                 flags.append(f"{info.flag} (no {info.needs[0]})")
         if flags:

@@ -131,7 +131,7 @@ class SkinDetector:
         diameter = round(_HOLE_FRACTION * min(size_of(rgb))) | 1
         disc = cv2.getStructuringElement(cv2.MORPH_ELLIPSE, (diameter, diameter))
         levels = cv2.convertScaleAbs(likelihood, alpha=255)  # morphology is faster in 8 bits
-        return to_tensor(np.asarray(cv2.morphologyEx(levels, cv2.MORPH_CLOSE, disc), np.uint8))
+        return to_tensor(cv2.morphologyEx(levels, cv2.MORPH_CLOSE, disc))
 
     def _match_face(self, rgb: FloatArray) -> FloatArray | float:
         """Returns the likelihood of skin, (H, W), according to the colour of the detected faces."""

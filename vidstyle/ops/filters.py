@@ -89,7 +89,7 @@ def guided_filter(
     result = resize(blur(offset), size_of(guide), "bilinear")
     for slope, channel in zip(slopes, cv2.split(guide), strict=True):
         result += resize(blur(slope), size_of(guide), "bilinear") * channel
-    return np.asarray(result, np.float32)
+    return result
 
 
 def grow_mask(mask: Mask, radius: int) -> Mask:

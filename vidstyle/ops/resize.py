@@ -36,7 +36,7 @@ and in some versions the forward pass too.
 def size_of(image: npt.NDArray[Any] | torch.Tensor) -> Size:
     """Returns the (height, width) of an array, (H, W, ...), or a tensor, (..., H, W)."""
     height, width = image.shape[:2] if isinstance(image, np.ndarray) else image.shape[-2:]
-    return int(height), int(width)
+    return height, width
 
 
 def fit_size(size: Size, max_side: int, min_side: int = 16) -> Size:

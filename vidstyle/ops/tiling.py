@@ -98,8 +98,7 @@ def update_tiles(
 
 def crop(image: torch.Tensor, tile: Region) -> torch.Tensor:
     """Returns the part of a tensor, (..., H, W), that lies in a tile, as a view without a copy."""
-    rows, columns = tile
-    return image[..., rows, columns]
+    return image[..., *tile]
 
 
 def feather_weights(tile: Region, size: Size) -> torch.Tensor:
@@ -145,7 +144,7 @@ def _bounding_tile(region: Region, mask: npt.NDArray[np.uint8]) -> Region:
 
 def _area(region: Region) -> int:
     rows, columns = region
-    return int((rows.stop - rows.start) * (columns.stop - columns.start))
+    return (rows.stop - rows.start) * (columns.stop - columns.start)
 
 
 def _ramp(span: slice, length: int) -> torch.Tensor:

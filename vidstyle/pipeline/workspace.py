@@ -266,13 +266,9 @@ class Workspace:
 
     # Shots and segments -----------------------------------------------------------------------
 
-    def load_scan(self, shot_start: int) -> dict[str, Any]:
-        """Returns the arrays of a shot's scan, or no arrays if the scan is missing or damaged."""
-        return read_arrays(self._scan_file(shot_start), "scanning the shot again")
-
-    def save_scan(self, shot_start: int, arrays: Mapping[str, Any]) -> None:
-        """Saves the arrays of a shot's scan, for `load_scan`."""
-        write_arrays(self._scan_file(shot_start), arrays)
+    def scan_file(self, shot_start: int) -> Path:
+        """Returns the path of the saved scan of the shot that starts at this frame index."""
+        return self.directory / "scans" / f"{shot_start:07}.npz"
 
     def load_split(self, shot_start: int) -> list[int]:
         """Returns the frame indices at which a shot is split into segments, if there are any.
@@ -295,9 +291,6 @@ class Workspace:
         """Returns the frame indices at which any shot of the job is split into segments."""
         shot_starts = map(int, self._list("splits", "[0-9]*.json"))
         return {index for shot_start in shot_starts for index in self.load_split(shot_start)}
-
-    def _scan_file(self, shot_start: int) -> Path:
-        return self.directory / "scans" / f"{shot_start:07}.npz"
 
     def _split_file(self, shot_start: int) -> Path:
         return self.directory / "splits" / f"{shot_start:07}.json"

@@ -114,7 +114,7 @@ def find_untracked_pixels(frames: Sequence[FrameAnalysis]) -> Mask:
     if first is last:
         # With no earlier frame to match, only pixels that have entered the view count as tracked.
         return 1 - out_of_view_mask(last.backward_flow).astype(np.float32)
-    steps = [0 * first.backward_flow, *(frame.backward_flow for frame in frames[1:])]
+    steps = [frame.backward_flow for frame in frames[1:]]
     flow = _accumulate_flows(steps)[-1]
     flow, confidence = select_flow(
         last.content.descriptor, first.content.descriptor, flow, False, last.content.noise.margin

@@ -123,7 +123,8 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     skipped = new * find_untracked_pixels(interval.frames)
     update = grow_mask(clean_mask(new - skipped), _TRANSITION_PX)
     masks = UpdateMasks(update, reinitialize=new * update, temporal=confidence * (1 - new))
-    optimized = optimizer.optimize(frame, warped.correct(frame.content), masks, plan_keyframe)
+    warm_start = warped._replace(image=warped.render(frame.content))
+    optimized = optimizer.optimize(frame, warm_start, masks, plan_keyframe)
     return Keyframe(
         warped.blend(optimized, update),
         log_magnification=magnification * (1 - new),

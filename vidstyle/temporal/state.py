@@ -107,10 +107,6 @@ class Stylization(NamedTuple):
             content.detail, depicted, size_of(self.descriptor), content.noise.fine
         )
 
-    def correct(self, content: FrameContent) -> Stylization:
-        """Returns a copy whose image is the result of `render`. The other fields are unchanged."""
-        return self._replace(image=self.render(content))
-
     def render(self, content: FrameContent) -> npt.NDArray[Any]:
         """Returns the stylized scene to show for a frame, (H, W, 3) in [0, 255].
 

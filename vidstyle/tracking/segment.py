@@ -180,7 +180,7 @@ def coarse_size(size: Size) -> Size:
 
 def to_coarse_mask(logits: FloatArray, size: Size) -> BoolMask:
     """Resizes logits, (h, w), to the `coarse_size` of an image, and thresholds them at 0."""
-    return np.asarray(resize(logits, coarse_size(size), "bilinear") > 0)
+    return resize(logits, coarse_size(size), "bilinear") > 0
 
 
 @torch.inference_mode()
