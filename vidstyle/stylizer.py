@@ -18,7 +18,6 @@ from tempfile import SpooledTemporaryFile, gettempdir
 from typing import IO, Any, TypeVar, overload
 
 import numpy as np
-import numpy.typing as npt
 import torch
 from PIL import Image
 
@@ -59,6 +58,7 @@ from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.tracking.named import track_selection
 from vidstyle.tracking.segment import matte
 from vidstyle.types import (
+    AnyArray,
     Frame,
     ImageArray,
     Mask,
@@ -71,7 +71,7 @@ logger = logging.getLogger(__name__)
 
 Masks = MaskLike | Sequence[MaskLike]
 """A single mask, or a sequence of masks that assigns styles to regions."""
-ImageT = TypeVar("ImageT", Image.Image, npt.NDArray[Any], torch.Tensor)
+ImageT = TypeVar("ImageT", Image.Image, AnyArray, torch.Tensor)
 
 _MAX_UNSPOOLED_BYTES = 2**26
 """Size, in bytes, up to which the frames of a shot wait for stylization in memory, not on disk."""

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from fractions import Fraction
 from functools import cached_property
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
 import numpy as np
 import numpy.typing as npt
@@ -25,11 +25,17 @@ Region = tuple[slice, slice]
 WHOLE_IMAGE: Region = slice(0, sys.maxsize), slice(0, sys.maxsize)
 """The region that covers an image of any size."""
 
-ImageArray = npt.NDArray[np.uint8] | npt.NDArray[np.uint16]
-"""RGB image, (H, W, 3), full range, with 8 or 16 bits per channel."""
+AnyArray = npt.NDArray[Any]
+"""Array of any data type, shape and range."""
 
 ImageUint8 = npt.NDArray[np.uint8]
 """RGB image, (H, W, 3), with 8 bits per channel."""
+
+ImageUint16 = npt.NDArray[np.uint16]
+"""RGB image, (H, W, 3), with 16 bits per channel."""
+
+ImageArray = ImageUint8 | ImageUint16
+"""RGB image, (H, W, 3), full range, with 8 or 16 bits per channel."""
 
 FloatArray = npt.NDArray[np.float32]
 """Array of float32, of any shape and range."""
@@ -52,7 +58,7 @@ def to_uint8(image: ImageArray) -> ImageUint8:
     return ((image.astype(np.uint32) + 128) // 257).astype(np.uint8)
 
 
-def to_uint16(image: ImageArray) -> npt.NDArray[np.uint16]:
+def to_uint16(image: ImageArray) -> ImageUint16:
     """Converts a uint8 or uint16 image to uint16, scaling 255 to 65535."""
     if image.dtype == np.uint16:
         return np.asarray(image, np.uint16)
@@ -133,6 +139,9 @@ class Shot:
     frames: Iterator[Frame]
     """The shot's frames, which are read lazily and can be iterated only once."""
 
+
+ObjectSelector = Callable[[Frame], BoolMask]
+"""A function that segments the object to track in a frame, at the tracker's coarse size."""
 
 MaskReader = Callable[[Frame], Mask]
 """Function that returns the mask of a frame, (H, W) in [0, 1], at the frame's size."""

@@ -202,7 +202,7 @@ def _preprocess(image: ImageUint8) -> Gray:
     return _pad_to(np.asarray(blurred, np.uint8), DIS_MIN_SIDE_PX, DIS_MIN_SIDE_PX)
 
 
-def _pad_to(values: npt.NDArray[np.uint8], height: int, width: int) -> npt.NDArray[np.uint8]:
+def _pad_to(values: Gray, height: int, width: int) -> Gray:
     """Pads an image to at least `height` × `width` by replicating the last row and column."""
     bottom = max(height - values.shape[0], 0)
     right = max(width - values.shape[1], 0)

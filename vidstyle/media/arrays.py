@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-import numpy.typing as npt
 import torch
 from PIL import Image, ImageOps
 
@@ -25,6 +24,7 @@ from vidstyle.media.source import input_kind
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.paths import PathLike, is_path, to_path
 from vidstyle.types import (
+    AnyArray,
     FloatArray,
     Frame,
     ImageArray,
@@ -33,13 +33,13 @@ from vidstyle.types import (
     to_uint8,
 )
 
-ImageLike = PathLike | Image.Image | npt.NDArray[Any] | torch.Tensor
+ImageLike = PathLike | Image.Image | AnyArray | torch.Tensor
 """An image as a caller passes it: a path, a Pillow image, an array or a tensor.
 
 Arrays are (H, W, C) and tensors are (C, H, W) or (1, C, H, W), with C = 3 (RGB) or 4 (RGBA). Values
 are uint8, uint16, or floats in [0, 1].
 """
-MaskLike = npt.NDArray[Any] | torch.Tensor
+MaskLike = AnyArray | torch.Tensor
 """A mask as a caller passes it, in [0, 1]: (H, W) for all frames, or (T, H, W) for T frames."""
 Restorer = Callable[[ImageArray], Any]
 """A function that converts a stylized image to the type, dtype and device of the caller's image."""
@@ -142,7 +142,7 @@ def mask_reader(mask: MaskLike) -> MaskReader:
     return read
 
 
-def _to_unit_range(values: npt.NDArray[Any], name: str) -> FloatArray:
+def _to_unit_range(values: AnyArray, name: str) -> FloatArray:
     """Returns float32 clipped to [0, 1]. Raises UsageError for values clearly outside [0, 1]."""
     if not -_RANGE_TOLERANCE <= values.min() <= values.max() <= 1 + _RANGE_TOLERANCE:
         raise UsageError(

@@ -6,12 +6,11 @@ from functools import cache
 from typing import Any
 
 import numpy as np
-import numpy.typing as npt
 from av.video.format import VideoFormat
 from av.video.frame import VideoFrame
 from av.video.reformatter import ColorPrimaries, ColorRange, ColorTrc, Interpolation
 
-from vidstyle.types import FloatArray, ImageArray, to_uint8, to_uint16
+from vidstyle.types import AnyArray, FloatArray, ImageArray, ImageUint16, to_uint8, to_uint16
 
 PQ = ColorTrc.SMPTE2084
 """FFmpeg's code for the perceptual quantizer (SMPTE ST 2084), an HDR transfer function."""
@@ -189,7 +188,7 @@ def _tone_curve_lut(transfer: int) -> FloatArray:
 # Linear light, for EXR ------------------------------------------------------------------------
 
 
-def linear_to_srgb(linear: FloatArray) -> npt.NDArray[np.uint16]:
+def linear_to_srgb(linear: FloatArray) -> ImageUint16:
     """Encodes linear light, clipped to [0, 1], as 16-bit sRGB (IEC 61966-2-1)."""
     clipped = np.nan_to_num(linear).clip(0, 1)
     power_segment = 1.055 * clipped ** np.float32(1 / 2.4) - 0.055
@@ -197,12 +196,12 @@ def linear_to_srgb(linear: FloatArray) -> npt.NDArray[np.uint16]:
     return quantize(encoded)
 
 
-def quantize(values: npt.NDArray[Any]) -> npt.NDArray[np.uint16]:
+def quantize(values: AnyArray) -> ImageUint16:
     """Scales floats in [0, 1] to uint16 in [0, 65535], with rounding but without clipping."""
     return (values * 65535).round().astype(np.uint16)
 
 
-def srgb_to_linear(image: npt.NDArray[np.uint16]) -> FloatArray:
+def srgb_to_linear(image: ImageUint16) -> FloatArray:
     """Decodes 16-bit sRGB to linear light in [0, 1] (IEC 61966-2-1)."""
     encoded = image / np.float32(65535)
     power_segment = ((encoded + 0.055) / 1.055) ** np.float32(2.4)

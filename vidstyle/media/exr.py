@@ -8,11 +8,10 @@ from typing import Any
 
 import cv2
 import numpy as np
-import numpy.typing as npt
 
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.color import linear_to_srgb, quantize, srgb_to_linear
-from vidstyle.types import ImageArray, Size, to_uint16
+from vidstyle.types import ImageArray, ImageUint16, Size, to_uint16
 
 
 def import_openexr() -> Any:
@@ -39,7 +38,7 @@ def has_srgb_display(path: Path) -> bool:
     return is_srgb and header.get("pixelAspectRatio", 1) == 1
 
 
-def read_exr(path: Path) -> npt.NDArray[np.uint16]:
+def read_exr(path: Path) -> ImageUint16:
     """Reads an EXR image as uint16 sRGB, (H, W, 3), or (H, W, 4) with straight alpha.
 
     Linear values above 1 are clipped.

@@ -9,11 +9,9 @@ from copy import copy
 from dataclasses import replace
 from fractions import Fraction
 from pathlib import Path
-from typing import Any
 
 import cv2
 import numpy as np
-import numpy.typing as npt
 from PIL import ImageSequence
 
 from vidstyle.config.settings import Settings, SourceSettings
@@ -39,7 +37,7 @@ from vidstyle.media.sequences import (
 from vidstyle.media.timeline import build_timeline, cut_numbers, exact_rate, resample_timeline
 from vidstyle.ops.resize import resize
 from vidstyle.paths import advise_directory
-from vidstyle.types import Frame, ImageArray, MediaInfo, MediaKind, Size
+from vidstyle.types import AnyArray, Frame, ImageArray, MediaInfo, MediaKind, Size
 
 logger = logging.getLogger(__name__)
 
@@ -156,7 +154,7 @@ class Source:
         """Yields the selected frames from index `first` onwards, at the size given in `info`."""
         yield from self.to_frames(self.read(self.numbers[first:]), first)
 
-    def to_frames(self, images: Iterable[npt.NDArray[Any]], first: int = 0) -> Iterator[Frame]:
+    def to_frames(self, images: Iterable[AnyArray], first: int = 0) -> Iterator[Frame]:
         """Wraps images, (H, W, 3 or 4), as `Frame`s with the times and names of this source.
 
         Args:
@@ -174,7 +172,7 @@ class Source:
                 alpha=scaled[..., 3] if scaled.shape[2] == 4 else None,
             )
 
-    def read(self, numbers: list[int]) -> Iterator[npt.NDArray[Any]]:
+    def read(self, numbers: list[int]) -> Iterator[AnyArray]:
         """Yields frames by number as (H, W, 3 or 4) sRGB, at the size given in `info`.
 
         Args:
@@ -191,7 +189,7 @@ class Source:
             numbers = [number for number in numbers if has_alpha_channel(reader.paths[number])]
         return any(image.shape[2] == 4 for image in reader.read(numbers))
 
-    def _fit(self, image: ImageArray) -> npt.NDArray[Any]:
+    def _fit(self, image: ImageArray) -> AnyArray:
         """Scales an image to `info.size`, with black bars if the aspect ratio has changed."""
         height, width = self.info.size
         relative_width = Fraction(image.shape[1], image.shape[0]) / self._aspect_ratio

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import cv2
 import numpy as np
 import numpy.typing as npt
 import torch
 
+from vidstyle.types import AnyArray
 
-def to_tensor(array: npt.NDArray[Any], device: torch.device | str = "cpu") -> torch.Tensor:
+
+def to_tensor(array: AnyArray, device: torch.device | str = "cpu") -> torch.Tensor:
     """Converts an image array, (H, W) or (H, W, C), to a float32 tensor, (1, C, H, W).
 
     uint8 and uint16 values are scaled to [0, 1]. float32 values are not scaled.
@@ -21,7 +21,7 @@ def to_tensor(array: npt.NDArray[Any], device: torch.device | str = "cpu") -> to
     return torch.from_numpy(channels_first)[None].to(device)
 
 
-def to_array(image: torch.Tensor, dtype: npt.DTypeLike = np.uint8) -> npt.NDArray[Any]:
+def to_array(image: torch.Tensor, dtype: npt.DTypeLike = np.uint8) -> AnyArray:
     """Converts an image tensor, (1, C, H, W), on any device, to an array of `dtype`, (H, W, C).
 
     For uint8 and uint16, values are clamped to [0, 1] and scaled to the full range of the type.

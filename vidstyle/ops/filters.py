@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import cv2
 import numpy as np
 import numpy.typing as npt
 
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.types import FloatArray, Mask
+from vidstyle.types import AnyArray, FloatArray, Mask
 
 if TYPE_CHECKING:
     import torch
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 # torch is imported late, so that shot detection does not load it.
 
 
-def gaussian_blur(array: npt.NDArray[Any], sigma: float) -> FloatArray:
+def gaussian_blur(array: AnyArray, sigma: float) -> FloatArray:
     """Returns the Gaussian blur of an array as float32, with a standard deviation in pixels."""
     return np.asarray(cv2.GaussianBlur(array, (0, 0), sigma), np.float32)
 
@@ -57,9 +57,7 @@ def soft_threshold(array: FloatArray, threshold: float) -> FloatArray:
     return array - array.clip(-threshold, threshold)
 
 
-def guided_filter(
-    array: FloatArray, guide: npt.NDArray[Any], radius: int, epsilon: float
-) -> FloatArray:
+def guided_filter(array: FloatArray, guide: AnyArray, radius: int, epsilon: float) -> FloatArray:
     """Smooths an array while following the edges of a guide image, and returns (H, W) float32.
 
     In each window, the array is fitted by a linear function of the guide (He et al. 2010, "Guided
@@ -97,9 +95,7 @@ def grow_mask(mask: Mask, radius: int) -> Mask:
     return np.asarray(cv2.dilate(mask, np.ones((2 * radius + 1,) * 2)), np.float32)
 
 
-def add_saturated(
-    first: npt.NDArray[Any], second: npt.NDArray[Any], dtype: npt.DTypeLike
-) -> npt.NDArray[Any]:
+def add_saturated(first: AnyArray, second: AnyArray, dtype: npt.DTypeLike) -> AnyArray:
     """Adds two arrays of equal shape, whose data types may differ.
 
     If `dtype` is uint8, the sum is rounded and clipped to [0, 255]. Otherwise, the sum is float32.
@@ -107,7 +103,7 @@ def add_saturated(
     return cv2.add(first, second, dtype=cv2.CV_8U if dtype == np.uint8 else cv2.CV_32F)
 
 
-def blend_images(start: npt.NDArray[Any], end: npt.NDArray[Any], alpha: Mask) -> npt.NDArray[Any]:
+def blend_images(start: AnyArray, end: AnyArray, alpha: Mask) -> AnyArray:
     """Interpolates linearly between two images, (H, W) or (H, W, C), both uint8 or float32.
 
     `alpha`, (H, W) in [0, 1], is the weight of `end`. Pixels that are equal in both images stay

@@ -7,9 +7,8 @@ from typing import TYPE_CHECKING, Any, Literal, overload
 
 import cv2
 import numpy as np
-import numpy.typing as npt
 
-from vidstyle.types import Size
+from vidstyle.types import AnyArray, Size
 
 if TYPE_CHECKING:
     import torch
@@ -33,7 +32,7 @@ and in some versions the forward pass too.
 """
 
 
-def size_of(image: npt.NDArray[Any] | torch.Tensor) -> Size:
+def size_of(image: AnyArray | torch.Tensor) -> Size:
     """Returns the (height, width) of an array, (H, W, ...), or a tensor, (..., H, W)."""
     height, width = image.shape[:2] if isinstance(image, np.ndarray) else image.shape[-2:]
     return height, width
@@ -50,7 +49,7 @@ def fit_size(size: Size, max_side: int, min_side: int = 16) -> Size:
 
 
 @overload
-def resize(image: npt.NDArray[Any], size: Size, mode: Interpolation = ...) -> npt.NDArray[Any]: ...
+def resize(image: AnyArray, size: Size, mode: Interpolation = ...) -> AnyArray: ...
 @overload
 def resize(image: torch.Tensor, size: Size, mode: Interpolation = ...) -> torch.Tensor: ...
 def resize(image: Any, size: Size, mode: Interpolation = "bicubic") -> Any:

@@ -83,7 +83,7 @@ def stylize_batch(
         for job in pending:
             job.workspace().clear()
 
-    ready: Generator[tuple[Job, Exception | None], None, None] = ((job, None) for job in pending)
+    ready: Generator[tuple[Job, Exception | None]] = ((job, None) for job in pending)
     if workers is not None and pending:
         from vidstyle.pipeline.cluster import on_local_device, stylize_on_ray  # loads torch
 

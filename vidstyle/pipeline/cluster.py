@@ -177,7 +177,7 @@ class _Submission:
 
 def stylize_on_ray(
     jobs: Sequence[Job], workers: int, progress: Progress, keep_workspace: bool
-) -> Generator[tuple[Job, Exception | None], None, None]:
+) -> Generator[tuple[Job, Exception | None]]:
     """Stylizes and encodes jobs into their workspaces with Ray, without joining the chunks.
 
     All jobs must name the same device. Each workspace is locked until the job's tasks have ended.

@@ -38,7 +38,7 @@ from vidstyle.tracking.segment import (
     refine_mask,
     segment,
 )
-from vidstyle.types import BoolMask, Frame, Mask, MaskReader
+from vidstyle.types import BoolMask, Frame, Mask, MaskReader, ObjectSelector
 
 logger = logging.getLogger(__name__)
 
@@ -127,7 +127,7 @@ def track_masks(job: Job, progress: Progress) -> None:
 def _track_shots(
     source: Source,
     settings: Settings,
-    select: Callable[[Frame], BoolMask],
+    select: ObjectSelector,
     masks: MaskDirectory,
     progress: Progress,
 ) -> list[int]:
@@ -167,7 +167,7 @@ def open_masks(job: Job, source: Source) -> list[MaskReader]:
     settings = job.settings
 
     @cache  # a preview composites its frame after every optimiser step
-    def select_matte(select: Callable[[Frame], BoolMask], index: int) -> Mask:
+    def select_matte(select: ObjectSelector, index: int) -> Mask:
         frame = next(source.frames(index))
         device = resolve_device(settings.device)
         ((_, mask),) = track_shot(iter([frame]), settings.selected_names, device, select)
@@ -185,7 +185,7 @@ def open_masks(job: Job, source: Source) -> list[MaskReader]:
     return [MaskDirectory(directory / str(number)).read_scaled for number in numbers]
 
 
-def object_selectors(settings: Settings, source: Source) -> list[Callable[[Frame], BoolMask]]:
+def object_selectors(settings: Settings, source: Source) -> list[ObjectSelector]:
     """Returns one function per mask, which segments the object in the first frame of a shot.
 
     Each function returns a boolean mask of `coarse_size`. The points of `select` refer to
@@ -245,7 +245,7 @@ class MaskDirectory:
         self,
         frames: Iterator[Frame],
         read_from: Callable[[int], Iterator[Frame]],
-        select: Callable[[Frame], BoolMask],
+        select: ObjectSelector,
         device: torch.device,
         names: Collection[str] = (),
         on_frame: Callable[[int], object] = ignore_progress,

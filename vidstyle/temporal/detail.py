@@ -10,7 +10,6 @@ In this module, `working_size` is the working resolution, (h, w), which sets the
 from __future__ import annotations
 
 import math
-from typing import Any
 
 import cv2
 import numpy as np
@@ -18,7 +17,7 @@ import numpy.typing as npt
 
 from vidstyle.ops.filters import add_saturated
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.types import ImageUint8, Size
+from vidstyle.types import AnyArray, ImageUint8, Size
 
 Detail = npt.NDArray[np.uint8]
 """High-pass filtered luma at the output size, (H, W), stored as `128 + high_pass / 2`."""
@@ -75,9 +74,7 @@ def detail_change_mask(
     return np.asarray(cv2.blur(mask, (side, side)), np.uint8)
 
 
-def restore_thin_edges(
-    image: npt.NDArray[Any], detail: Detail, working_size: Size
-) -> npt.NDArray[Any]:
+def restore_thin_edges(image: AnyArray, detail: Detail, working_size: Size) -> AnyArray:
     """Copies strong content edges that vanish at the working resolution into a stylized image.
 
     This keeps subtitles legible in frames that are much larger than the working resolution.
@@ -95,12 +92,12 @@ def restore_thin_edges(
 
 
 def replace_detail(
-    image: npt.NDArray[Any],
-    depicted: npt.NDArray[Any],
+    image: AnyArray,
+    depicted: AnyArray,
     detail: Detail,
     mask: ImageUint8,
     working_size: Size,
-) -> npt.NDArray[Any]:
+) -> AnyArray:
     """Replaces the content detail that a stylized image shows by new detail, within a mask.
 
     The image's high frequencies are split into the depicted detail and the rest, which is the brush
@@ -127,14 +124,14 @@ def replace_detail(
     return result
 
 
-def _distance_from_range(detail: Detail, other: Detail) -> npt.NDArray[Any]:
+def _distance_from_range(detail: Detail, other: Detail) -> AnyArray:
     """Returns how far each pixel of `detail` lies outside the 3 × 3 value range of `other`."""
     above = cv2.subtract(detail, cv2.dilate(other, np.ones((3, 3))))
     below = cv2.subtract(cv2.erode(other, np.ones((3, 3))), detail)
     return cv2.max(above, below)
 
 
-def _low_pass(image: npt.NDArray[Any], working_size: Size) -> npt.NDArray[Any]:
+def _low_pass(image: AnyArray, working_size: Size) -> AnyArray:
     """Blurs an image to remove the frequencies that count as detail.
 
     Two box filters approximate a Gaussian, at a cost that does not depend on the filter size.

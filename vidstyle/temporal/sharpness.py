@@ -7,15 +7,12 @@ with the image. For the output, the band is amplified to reach the recorded vari
 
 from __future__ import annotations
 
-from typing import Any
-
 import cv2
 import numpy as np
-import numpy.typing as npt
 
 from vidstyle.ops.filters import add_saturated
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.types import FloatArray, Size
+from vidstyle.types import AnyArray, FloatArray, Size
 
 _BAND_PX = 3, 3
 """Size of the binomial filter that separates the finest frequency band, in output pixels."""
@@ -29,7 +26,7 @@ _FLAT_VARIANCE = 1.0
 keeps rounding errors in flat regions from being amplified."""
 
 
-def measure_variance(image: npt.NDArray[Any], size: Size) -> FloatArray:
+def measure_variance(image: AnyArray, size: Size) -> FloatArray:
     """Returns the local variance of an image's finest luma band, (h, w) in squared 8-bit levels.
 
     Args:
@@ -39,7 +36,7 @@ def measure_variance(image: npt.NDArray[Any], size: Size) -> FloatArray:
     return resize(np.square(_extract_band(image)), size, "area")
 
 
-def restore_variance(image: npt.NDArray[Any], target: FloatArray) -> npt.NDArray[Any]:
+def restore_variance(image: AnyArray, target: FloatArray) -> AnyArray:
     """Amplifies an image's finest luma band where the band's local variance is below a target.
 
     The amplitude is never reduced, and is raised by at most `_MAX_GAIN`.
@@ -56,7 +53,7 @@ def restore_variance(image: npt.NDArray[Any], target: FloatArray) -> npt.NDArray
     return add_saturated(image, cv2.merge([band] * 3), image.dtype)
 
 
-def _extract_band(image: npt.NDArray[Any]) -> FloatArray:
+def _extract_band(image: AnyArray) -> FloatArray:
     """Returns the finest frequency band of an RGB image's luma, (H, W), centred on 0."""
     luma = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY).astype(np.float32)
     return np.asarray(luma - cv2.GaussianBlur(luma, _BAND_PX, 0), np.float32)

@@ -12,11 +12,10 @@ output size, (H, W), by `temporal.detail`.
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import cv2
 import numpy as np
-import numpy.typing as npt
 
 from vidstyle.ops.filters import (
     add_saturated,
@@ -28,7 +27,7 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.temporal.analysis import FrameContent
 from vidstyle.temporal.detail import detail_change_mask, replace_detail
 from vidstyle.temporal.sharpness import restore_variance
-from vidstyle.types import FloatArray, ImageUint8, Mask
+from vidstyle.types import AnyArray, FloatArray, ImageUint8, Mask
 
 _CHANGE_SIGMA_PX = 0.6
 """Sigma of the blur on the colour change that `Stylization.render` adds, in working-resolution
@@ -52,10 +51,10 @@ class Stylization(NamedTuple):
     and what `render` has to correct.
     """
 
-    image: npt.NDArray[Any]
+    image: AnyArray
     """The stylized scene, (H, W, 3) RGB in [0, 255]. The dtype is uint8, or float32 for more
     precision."""
-    detail: npt.NDArray[Any]
+    detail: AnyArray
     """High-pass filtered luma of the content that the image depicts, (H, W). The values are encoded
     as in `Detail`, but have the image's dtype."""
     descriptor: FloatArray
@@ -107,7 +106,7 @@ class Stylization(NamedTuple):
             content.detail, depicted, size_of(self.descriptor), content.noise.fine
         )
 
-    def render(self, content: FrameContent) -> npt.NDArray[Any]:
+    def render(self, content: FrameContent) -> AnyArray:
         """Returns the stylized scene to show for a frame, (H, W, 3) in [0, 255].
 
         The strokes get back the contrast that warping has removed. Then the colour difference

@@ -22,7 +22,7 @@ from vidstyle.shots.cuts import split_shots
 from vidstyle.tracking.detect import detect
 from vidstyle.tracking.segment import coarse_size, segment_detection
 from vidstyle.tracking.track import track
-from vidstyle.types import BoolMask, Frame
+from vidstyle.types import BoolMask, Frame, ObjectSelector
 
 _OUTLINE_TOLERANCE = 0.01
 """Distance, as a fraction of the frame's longer side, by which two outlines of an object differ."""
@@ -52,7 +52,7 @@ def track_selection(
     frames: Iterable[Frame],
     names: Collection[str],
     device: torch.device,
-    select: Callable[[Frame], BoolMask] = select_nothing,
+    select: ObjectSelector = select_nothing,
 ) -> Iterator[_Tracked]:
     """Yields each frame of a video, which may have cuts, with its mask from `track_shot`."""
     for shot in split_shots(frames):
@@ -63,7 +63,7 @@ def track_shot(
     frames: Iterator[Frame],
     names: Collection[str],
     device: torch.device,
-    select: Callable[[Frame], BoolMask],
+    select: ObjectSelector,
     resume: BoolMask | None = None,
     on_prompt: Callable[[Prompt], object] = ignore_progress,
     on_frame: Callable[[int], object] = ignore_progress,
