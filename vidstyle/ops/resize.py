@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Literal, overload
 
 import cv2
 import numpy as np
+import numpy.typing as npt
 
 from vidstyle.types import AnyArray, Size
 
@@ -49,7 +50,7 @@ def fit_size(size: Size, max_side: int, min_side: int = 16) -> Size:
 
 
 @overload
-def resize(image: AnyArray, size: Size, mode: Interpolation = ...) -> AnyArray: ...
+def resize(image: AnyArray, size: Size, mode: Interpolation = ...) -> npt.NDArray[Any]: ...
 @overload
 def resize(image: torch.Tensor, size: Size, mode: Interpolation = ...) -> torch.Tensor: ...
 def resize(image: Any, size: Size, mode: Interpolation = "bicubic") -> Any:
