@@ -233,6 +233,8 @@ class Job:
     def stamp_inputs(self, has_workers: bool) -> Self:
         """Returns a copy of the job that knows the present state of the files that it reads again.
 
+        A file that an earlier call has stamped keeps that stamp.
+
         Args:
             has_workers: whether workers run the job, each of which reads the styles anew too.
         """
@@ -241,7 +243,7 @@ class Job:
         if has_workers:
             paths += [*self.styles, *settings.keyframes, settings.init_image]
         files = (file for path in paths if path for file in frame_files(Path(path)).values())
-        return replace(self, stamps={file: stamp_file(file) for file in files})
+        return replace(self, stamps={file: stamp_file(file) for file in files} | self.stamps)
 
     def check_unchanged(self) -> None:
         """Raises MediaError if a file was modified or removed after `stamp_inputs`.
