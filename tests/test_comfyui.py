@@ -126,6 +126,8 @@ def test_errors_use_node_input_labels(tmp_path, options):
     square = torch.ones(1, 50, 50)
     with pytest.raises(UsageError, match=r"^mask: the mask has a different aspect ratio \(50×50\)"):
         stylize(*arguments, mask=square, **options)
+    with pytest.raises(UsageError, match=r"^mask: the mask has 2 images; .* \(1\), black where"):
+        stylize(*arguments, mask=torch.ones(2, 48, 64), **options)
     with pytest.raises(UsageError, match=r"^output size: must be at least 16, not 6"):
         stylize(*arguments, size=6, **options)
     with pytest.raises(UsageError, match=r"^preserve colours: must be at most 1, not 2"):

@@ -210,14 +210,18 @@ def test_complete_set_that_ffmpeg_numbered_from_1_is_paired_in_order(run, tmp_pa
         ("video", "{:04}", range(3, 13), {"end": "10f"}, "starts at"),
         ("frames", "mask_{}", range(5, 15), {"start": "8f", "end": "18f"}, "starts at"),
         ("video", "mask_{}", range(20), {"end": "10f", "fps": 50}, None),
-        ("video", "frame_{:06}", range(1, 16), {"end": "10f"}, "15 images"),
+        ("video", "frame_{:06}", range(1, 16), {"end": "10f"}, "starts at"),
         ("video", "frame_{:06}", [4, 5, 9], {}, "gaps"),
-        ("frames", "{:04}", range(1, 16), {"end": "10f"}, "15 images"),
+        ("frames", "{:04}", range(1, 16), {"end": "10f"}, "starts at"),
         ("video", "{}", [*range(9), *range(11, 20)], {"start": "2f"}, "gaps"),
         ("frames", "mask_{}", [*range(9), *range(11, 20)], {}, "gaps"),
         ("frames", "mask_{}", range(0, 20, 2), {"end": "10f"}, "gaps"),
         ("frames", "mask_{}", range(10), {"start": "10f"}, "10 images"),
         ("video", "{}", range(2, 12), {"end": "10f"}, "starts at 2.png"),
+        ("frames", "{:04}", range(1, 5), {"start": "1f", "end": "4f"}, "starts at 0001.png"),
+        ("frames", "{:04}_mask", range(1, 9), {"end": "8f"}, "starts at 0001_mask.png"),
+        ("video", "frame_{:06}", range(1, 9), {"start": "1f", "end": "8f"}, "starts at"),
+        ("video", "frame_{:06}", range(8), {"start": "1f", "end": "8f"}, None),
     ],
 )
 def test_masks_are_paired_rightly_or_refused(kind, name, numbers, run, problem, tmp_path):
@@ -228,6 +232,18 @@ def test_masks_are_paired_rightly_or_refused(kind, name, numbers, run, problem, 
     masks = write_bars(tmp_path / "masks", {name.format(number): number for number in numbers})
     with expect_refusal(problem):
         assert_paired(source, masks, **run)
+
+
+@pytest.mark.parametrize(
+    ("kind", "name"), [("video", "{:04}"), ("video", "mask_{}"), ("frames", "mask_{}")]
+)
+def test_masks_up_to_the_end_may_count_from_1_under_other_names(kind, name, tmp_path):
+    if kind == "frames":
+        source = write_bars(tmp_path / "in", {f"{number:04}": number for number in range(20)})
+    else:
+        source = make_clip(tmp_path / "in.mkv", [*map(draw_bar, range(20))], **LOSSLESS)
+    masks = write_bars(tmp_path / "masks", {name.format(n + 1): n for n in range(8)})
+    assert_paired(source, masks, start="1f", end="8f")
 
 
 @pytest.mark.parametrize("start", [0, 8])

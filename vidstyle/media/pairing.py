@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_right
+from pathlib import Path
 
 from vidstyle.errors import UsageError
 from vidstyle.media.sequences import measure_steps, parse_numbers
@@ -21,7 +22,8 @@ def pair_masks(masks: Source, source: Source) -> list[int]:
     Raises:
         UsageError: an image sequence has the wrong length, or its file numbers skip frames.
     """
-    count, frame_count = masks.info.frames, len(source.input_names)
+    frame_names = source.input_names
+    count, frame_count = masks.info.frames, len(frame_names)
     times = [time - source.input_times[0] for time in source.input_times]
     if count == 1:
         return [0] * source.info.frames
@@ -32,12 +34,15 @@ def pair_masks(masks: Source, source: Source) -> list[int]:
         offset = masks.input_times[0] + 1 / (4 * max(source.input_rate, masks.input_rate))
         return [bisect_right(masks.input_times, times[n] + offset) - 1 for n in source.numbers]
 
-    numbers, frame_numbers = parse_numbers(masks.names), parse_numbers(source.input_names)
+    numbers, frame_numbers = parse_numbers(masks.names), parse_numbers(frame_names)
     steps = measure_steps(numbers)
+    is_shifted = count < frame_count and numbers != frame_numbers[:count]
+    first_name = masks.names[0]
     if set(steps) - {1} and steps != measure_steps(frame_numbers[:count]):
         problem = "has gaps in its numbers"
-    elif count < frame_count and numbers[:1] > [1] and numbers != frame_numbers[:count]:
-        problem = f"starts at {masks.names[0]}, and is not numbered like the first frames"
+    # Masks may count from 1, unless the first mask is then named after the second frame.
+    elif is_shifted and (numbers[:1] > [1] or first_name.startswith(Path(frame_names[1]).stem)):
+        problem = f"starts at {first_name}, and is not numbered like the first frames"
     elif count in (frame_count, source.input_stop):
         return source.numbers
     elif count == round(times[-1] * source.input_rate):
