@@ -1,5 +1,7 @@
 """Tests for Poisson blending and `--preserve-brightness`."""
 
+from fractions import Fraction
+
 import numpy as np
 import pytest
 import torch
@@ -7,8 +9,12 @@ import torch
 from tests.pipeline.helpers import FAST_KEYWORDS
 from tests.scenes import procedural_image
 from vidstyle import Stylizer
+from vidstyle.config.settings import Settings
 from vidstyle.ops.convert import to_tensor
-from vidstyle.temporal.composite import blend_poisson, transfer_brightness
+from vidstyle.temporal.composite import blend_poisson, composite, transfer_brightness
+from vidstyle.types import Frame
+
+NO_MASK = torch.ones(())
 
 
 def test_poisson_blending_removes_brightness_offset_in_any_region():
@@ -29,7 +35,8 @@ def draw_strokes(level):
 @pytest.mark.parametrize(("stylized", "content"), [(0.7, 0.15), (0.2, 0.8)])
 def test_brightness_follows_the_amount_and_keeps_the_strokes(stylized, content):
     image = draw_strokes(stylized)
-    none, half, full = (transfer_brightness(image, 0 * image + content, a) for a in (0, 0.5, 1))
+    flat = 0 * image + content
+    none, half, full = (transfer_brightness(image, flat, a, NO_MASK) for a in (0, 0.5, 1))
     torch.testing.assert_close(none, image)
     assert float(half.mean()) == pytest.approx((stylized + content) / 2, abs=0.05)
     assert float(full.mean()) == pytest.approx(content, abs=0.03)
@@ -39,7 +46,7 @@ def test_brightness_follows_the_amount_and_keeps_the_strokes(stylized, content):
 def test_bright_subject_gets_no_halo():
     content = torch.full((1, 3, 96, 192), 0.1)
     content[..., 96:] = 0.9
-    result = transfer_brightness(0 * content + 0.5, content, 1)
+    result = transfer_brightness(0 * content + 0.5, content, 1, NO_MASK)
     assert (result - content).abs().max() < 0.08  # a plain blur would be off by 0.4
 
 
@@ -47,7 +54,7 @@ def test_bright_subject_gets_no_halo():
 def test_brightness_stays_in_range_between_black_and_white(size):
     image = torch.rand(1, 3, *size, generator=torch.Generator().manual_seed(0)).round()
     for content in 0 * image, 1 - image, 0 * image + 1:
-        result = transfer_brightness(image, content, 1)
+        result = transfer_brightness(image, content, 1, NO_MASK)
         assert 0 <= result.min() <= result.max() <= 1 + 1e-6
 
 
@@ -66,3 +73,21 @@ def test_night_stays_dark_with_a_mask_transparency_and_16_bits():
     assert (kept[mask, :3] % 257).any()
     np.testing.assert_array_equal(kept[:, 1:16], night[:, 1:16])
     np.testing.assert_array_equal(kept[..., 3], alpha)
+
+
+@pytest.mark.parametrize(("stylized", "content"), [(180, 30), (60, 200)])
+@pytest.mark.parametrize("border", ["bars", "mask"])
+def test_brightness_is_even_up_to_bars_and_to_the_edge_of_a_mask(border, stylized, content):
+    inside = np.s_[24:72]
+    frame = np.full((96, 192, 3), content if border == "mask" else 2, np.uint8)
+    frame[inside] = content
+    image, masks = frame.copy(), None
+    image[inside] = stylized
+    if border == "mask":
+        image[:24] += 9  # the image outside a mask need not equal the input
+        masks = torch.zeros(1, 1, 96, 192)
+        masks[0, 0, inside] = 1
+    settings = Settings.load(preserve_brightness=1)
+    result = composite(image, Frame(0, Fraction(0), frame), masks, settings)
+    assert np.ptp(result[inside]) <= 3
+    assert np.abs(result.astype(int) - frame).max() <= 8

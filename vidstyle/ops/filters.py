@@ -57,7 +57,9 @@ def soft_threshold(array: FloatArray, threshold: float) -> FloatArray:
     return array - array.clip(-threshold, threshold)
 
 
-def guided_filter(array: FloatArray, guide: AnyArray, radius: int, epsilon: float) -> FloatArray:
+def guided_filter(
+    array: FloatArray, guide: AnyArray, radius: int, epsilon: float, weights: Mask | None = None
+) -> FloatArray:
     """Smooths an array while following the edges of a guide image, and returns (H, W) float32.
 
     In each window, the array is fitted by a linear function of the guide (He et al. 2010, "Guided
@@ -69,8 +71,10 @@ def guided_filter(array: FloatArray, guide: AnyArray, radius: int, epsilon: floa
         radius: the radius of the square window, in pixels of `array`.
         epsilon: the local variance of the guide below which an edge is blurred, in squared units of
             the guide.
+        weights: the weight of each pixel of `array` in the fit, (h, w), above 0. Equal by default.
     """
-    blur = partial(cv2.blur, ksize=(2 * radius + 1,) * 2)
+    box = partial(cv2.blur, ksize=(2 * radius + 1,) * 2)
+    blur = box if weights is None else lambda plane: box(weights * plane) / box(weights)
     channels = cv2.split(resize(guide, size_of(array), "area").astype(np.float32))
     planes = [*channels, array]
     means = np.array([blur(plane) for plane in planes])

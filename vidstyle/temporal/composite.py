@@ -25,6 +25,8 @@ smaller window, large strokes would count as shading, and be evened out."""
 _EDGE_CONTRAST = 0.1
 """Local standard deviation of the input's brightness, in RGB units, above which the local mean
 follows an edge. A mean across the edge would cause a halo."""
+_MIN_WEIGHT = 1e-4
+"""Weight of an unstylized pixel in the local mean brightness, which avoids a division by zero."""
 _ODDS_OFFSET = 0.02
 """Margin beyond black and white, in RGB units, which bounds the gain of `transfer_brightness`."""
 
@@ -60,29 +62,31 @@ def composite(
         return stylized
     image = to_tensor(stylized)
     content = to_tensor(frame.image)
+    coverage = torch.ones(()) if masks is None else masks.sum(dim=0, keepdim=True).clamp(0, 1)
     if settings.preserve_brightness:
-        image = transfer_brightness(image, content, settings.preserve_brightness)
+        image = transfer_brightness(image, content, settings.preserve_brightness, coverage)
     if settings.preserve_color:
         image = torch.lerp(image, transfer_luminance(image, content), settings.preserve_color)
-    opacity = torch.tensor(settings.strength)
-    if masks is not None:
-        coverage = masks.sum(dim=0, keepdim=True).clamp(0, 1)
-        if settings.mask_blend == "poisson":
-            image = blend_poisson(image, content, coverage)
-        opacity = opacity * coverage
+    if masks is not None and settings.mask_blend == "poisson":
+        image = blend_poisson(image, content, coverage)
+    opacity = settings.strength * coverage
     return to_array(torch.lerp(content, image, opacity), stylized.dtype)
 
 
-def transfer_brightness(image: torch.Tensor, content: torch.Tensor, amount: float) -> torch.Tensor:
+def transfer_brightness(
+    image: torch.Tensor, content: torch.Tensor, amount: float, coverage: torch.Tensor
+) -> torch.Tensor:
     """Moves the local mean brightness of a stylized image towards the content image's.
 
     A level x becomes g·x / (1 + (g − 1)·x), which multiplies the odds x / (1 − x) by the gain g,
     and so cannot clip (Schlick 1994, "Fast Alternatives to Perlin's Bias and Gain Functions").
-    The gain is smooth except at the content's edges, so the strokes are kept.
+    The gain is smooth except at the content's edges, so the strokes are kept. Pixels that equal the
+    content image, such as letterbox bars, stay as they are.
 
     Args:
         image, content: the stylized image and the input frame, (1, 3, H, W) in [0, 1].
         amount: the exponent of the gain: 0 changes nothing, and 1 matches the content.
+        coverage: the part of `image` that will be shown, (1, 1, H, W) in [0, 1], or a scalar 1.
 
     Returns:
         The adjusted image, (1, 3, H, W) in [0, 1].
@@ -90,14 +94,18 @@ def transfer_brightness(image: torch.Tensor, content: torch.Tensor, amount: floa
     guide = content[0].mean(dim=0).numpy()
     size = fit_size(size_of(guide), _BRIGHTNESS_SIDE_PX, min_side=1)
     radius = round(_BRIGHTNESS_RADIUS_FRACTION * max(size))
+    # Bars, and the outside of a mask, are not stylized. Counting them would cause a bright rim.
+    is_stylized = (image != content)[0].any(dim=0)
+    shown = is_stylized * coverage.squeeze()
+    weights = resize(shown.numpy(), size, "area") + _MIN_WEIGHT
 
     def measure_odds(brightness: FloatArray) -> FloatArray:
         small = resize(brightness, size, "area")
-        mean = guided_filter(small, guide, radius, _EDGE_CONTRAST**2).clip(0, 1)
+        mean = guided_filter(small, guide, radius, _EDGE_CONTRAST**2, weights).clip(0, 1)
         return (mean + _ODDS_OFFSET) / (1 + _ODDS_OFFSET - mean)
 
     ratio = measure_odds(image[0].mean(dim=0).numpy()) / measure_odds(guide)
-    inverse_gain = torch.from_numpy(ratio**amount)
+    inverse_gain = torch.from_numpy(ratio**amount).where(is_stylized, 1)
     return image / torch.lerp(inverse_gain, torch.ones(()), image)
 
 
