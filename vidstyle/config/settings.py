@@ -69,11 +69,11 @@ RENAMED_SETTINGS = {"first_iterations": "iterations", "weights": "model", "setti
 """Keyword before 1.0 → its successor, where the most similar keyword would be a wrong hint."""
 _JOB_KEYWORDS = ("preset", "overwrite", "fresh", "keep_workspace", "progress", "workers")
 """Keywords of `stylize` that are no settings, but are suggested for a misspelt keyword too."""
-Need = Literal["files", "full run", "video input", "video output", "frame rate", "mask"]
+Need = Literal["files", "full run", "video input", "video output", "video", "mask"]
 """Something without which a setting has no effect.
 
 `Stylizer` has no *files*, and `--preview` is no *full run*; both refuse a setting that needs more.
-A job that lacks one of the others only warns. A *frame rate* comes with a video input or output.
+A job that lacks one of the others only warns. Either the input or the output can be the *video*.
 """
 _MOTION = "video input", "full run"
 """The needs of a setting that acts from one frame to the next."""
@@ -142,12 +142,14 @@ _SCHEDULE_SEPARATOR = re.compile(r",(?=\s*[0-9][0-9:.]*[sf]?\s*:)")
 """Matches a comma before a `TIME:` in `--style-schedule`. Other commas belong to a file name."""
 
 
-def schedule_entries(text: str) -> list[tuple[Position, str]]:
-    """Parses `0s: a.jpg, 3s: b.jpg` into the start time and path of each style.
+def schedule_entries(text: str | None) -> list[tuple[Position, str]]:
+    """Parses `0s: a.jpg, 3s: b.jpg` into the start time and path of each style. None has no styles.
 
     Raises:
         ValueError: the syntax is invalid, or the first time is not 0.
     """
+    if text is None:
+        return []
     entries = []
     for part in _SCHEDULE_SEPARATOR.split(text):
         match = _SCHEDULE_ENTRY.fullmatch(part)
@@ -328,8 +330,7 @@ class StyleSettings(_Section):
     @property
     def scheduled_paths(self) -> list[Path]:
         """The style images that `style_schedule` names."""
-        entries = schedule_entries(self.style_schedule) if self.style_schedule else []
-        return [Path(name) for _, name in entries]
+        return [Path(name) for _, name in schedule_entries(self.style_schedule)]
 
 
 class ContentSettings(_Section):
@@ -670,7 +671,7 @@ class SourceSettings(_Section):
         "frame rate of the output (default: the input's frame rate)",
         ge=0.001,
         le=1000,
-        needs=("frame rate", "files"),
+        needs=("video", "files"),
     )
 
 
@@ -832,9 +833,8 @@ class Settings(
         """
         flags = []
         for info in FLAG_TABLE.values():
-            is_unset = (
-                not info.default and getattr(self, info.keyword) == info.default
-            )  # `end=None`
+            # A keyword such as `end=None` or `loop=False` asks for nothing.
+            is_unset = not info.default and getattr(self, info.keyword) == info.default
             if info.keyword in keywords and not (is_unset or unmet.isdisjoint(info.needs)):
                 flags.append(f"{info.flag} (no {info.needs[0]})")
         if flags:

@@ -11,7 +11,7 @@ from fractions import Fraction
 from functools import lru_cache
 from itertools import chain, groupby, islice
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
 
 import av
 import numpy as np
@@ -36,6 +36,9 @@ from vidstyle.ops.resize import resize
 from vidstyle.types import ImageArray
 
 logger = logging.getLogger(__name__)
+
+Packet: TypeAlias = "av.Packet[Any]"
+"""A unit of encoded data from a stream of any type: video, audio or subtitles."""
 
 _ALLOWED_DEMUXERS = "mov,matroska,avi,mpeg,mpegts,mxf,asf,flv,ogg,dv,rm,gif,apng,webp_pipe"
 """FFmpeg's names of the container formats that a video input may have.
@@ -387,7 +390,7 @@ def demux_packets(
     Reading stops at the first packet of any stream that is over `end` seconds after `start`.
     """
     start += start_time(container)
-    packets: Iterator[av.Packet[Any]] = (packet for packet in container.demux() if packet.size)
+    packets: Iterator[Packet] = (packet for packet in container.demux() if packet.size)
     # After the last packet, PyAV raises IndexError if a stream has appeared since the header.
     with _translate_errors(_path_of(container)), suppress(IndexError):
         for packet in _join_recordings(packets) if _is_mpeg(container) else packets:
@@ -398,7 +401,7 @@ def demux_packets(
                 yield packet
 
 
-def _join_recordings(packets: Iterator[av.Packet[Any]]) -> Iterator[av.Packet[Any]]:
+def _join_recordings(packets: Iterator[Packet]) -> Iterator[Packet]:
     """Makes timestamps continuous where the clock jumps, as between concatenated recordings.
 
     The first stream to reach a jump sets a new time offset. Each other stream adopts the offset if
@@ -443,7 +446,7 @@ def _is_mpeg(container: InputContainer) -> bool:
     return "mpeg" in container.format.name
 
 
-def _shift(packet: av.Packet[Any], seconds: Fraction) -> None:
+def _shift(packet: Packet, seconds: Fraction) -> None:
     """Adds `seconds` to the presentation and decoding timestamps of a packet, in place."""
     offset = round(seconds / packet.time_base)
     if packet.pts is not None:

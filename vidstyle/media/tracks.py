@@ -24,6 +24,7 @@ from av.container import InputContainer, OutputContainer
 from av.stream import Discard, Stream
 
 from vidstyle.media.decode import (
+    Packet,
     VideoDecoder,
     decode_time,
     demux_packets,
@@ -271,7 +272,7 @@ def _has_same_clock(info: MediaInfo) -> bool:
 
 
 def mux_with_tracks(
-    output: OutputContainer, video_packets: Iterable[av.Packet[Any]], info: MediaInfo
+    output: OutputContainer, video_packets: Iterable[Packet], info: MediaInfo
 ) -> None:
     """Writes video packets to `output`, with the source's audio, subtitles and metadata.
 
@@ -328,7 +329,7 @@ def _add_track(output: OutputContainer, stream: Any, channels: int | None) -> An
 
 def _demux_until_end(
     source: InputContainer, streams: Sequence[Stream], info: MediaInfo
-) -> Iterable[av.Packet[Any]]:
+) -> Iterable[Packet]:
     """Returns the packets of `streams`, timed from the start of the selected range.
 
     Reading continues past the end of the range, until no packet of the range can follow.
@@ -339,7 +340,7 @@ def _demux_until_end(
 
 def _demux_audio(
     source: InputContainer, streams: Sequence[Stream], info: MediaInfo
-) -> Iterator[av.Packet[Any]]:
+) -> Iterator[Packet]:
     """Yields the packets of audio streams in the selected range, with the decoder's pre-roll."""
     index = index_video(info.path)
     index.seek(source, info.start - index.interleave_delta)
@@ -350,7 +351,7 @@ def _demux_audio(
 
 def _audio_packets(
     tracks: Mapping[int, Any], info: MediaInfo, skipped: Counter[str]
-) -> Iterator[av.Packet[Any]]:
+) -> Iterator[Packet]:
     """Yields the audio of the selected range, and counts corrupt packets in `skipped`.
 
     `tracks` maps the indices of source streams to output streams.
@@ -389,7 +390,7 @@ def _audio_packets(
 
 def _subtitle_packets(
     source: InputContainer, tracks: Mapping[int, Any], info: MediaInfo
-) -> list[av.Packet[Any]]:
+) -> list[Packet]:
     """Returns the subtitle packets of the selected range, in decoding order.
 
     Subtitles that are already on screen at the start of the range are moved to time 0.
@@ -413,7 +414,7 @@ def _subtitle_packets(
     return sorted(selected, key=decode_time)
 
 
-def _shown_at_zero(earlier: list[av.Packet[Any]]) -> list[av.Packet[Any]]:
+def _shown_at_zero(earlier: list[Packet]) -> list[Packet]:
     """Selects the earlier packets of a subtitle stream that are still on screen at time 0.
 
     The bitmap subtitles of discs and broadcasts often have no duration: a bitmap stays until the
@@ -434,7 +435,7 @@ def _shown_at_zero(earlier: list[av.Packet[Any]]) -> list[av.Packet[Any]]:
     return timed + bitmap
 
 
-def _clip_end(packet: av.Packet[Any], end: Fraction) -> None:
+def _clip_end(packet: Packet, end: Fraction) -> None:
     """Shortens the duration of a packet in place, so that the packet ends by `end` seconds."""
     remaining = round((end - decode_time(packet)) / packet.time_base)
     packet.duration = min(packet.duration or 0, remaining)

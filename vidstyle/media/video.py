@@ -24,7 +24,7 @@ from av.video.stream import VideoStream
 from vidstyle.config.settings import EncodeSettings
 from vidstyle.errors import MediaError
 from vidstyle.media.color import BT709, from_rgb, has_alpha
-from vidstyle.media.decode import demux_packets, open_video
+from vidstyle.media.decode import Packet, demux_packets, open_video
 from vidstyle.media.images import READABLE_SUFFIXES, flatten_alpha, stack_alpha
 from vidstyle.media.tracks import mux_with_tracks
 from vidstyle.types import Frame, MediaInfo
@@ -275,7 +275,7 @@ def _add_copied_stream(
 
 def _retime_packets(
     chunks: Sequence[Path], stream: VideoStream, times: Sequence[Fraction], info: MediaInfo
-) -> Iterator[av.Packet[Any]]:
+) -> Iterator[Packet]:
     """Yields the packets of all chunks in decoding order, with the timestamps of the source.
 
     A chunk's own timestamps only give the order of the frames: Matroska rounds timestamps, and at
@@ -295,9 +295,7 @@ def _retime_packets(
         yield packet
 
 
-def _read_packets(
-    chunks: Sequence[Path], stream: VideoStream
-) -> Iterator[tuple[int, av.Packet[Any]]]:
+def _read_packets(chunks: Sequence[Path], stream: VideoStream) -> Iterator[tuple[int, Packet]]:
     """Yields (frame index, packet) in decoding order, opening each chunk in turn.
 
     Raises:

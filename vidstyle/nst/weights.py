@@ -18,7 +18,7 @@ from vidstyle.config.settings import MODELS, VGG_LAYERS
 from vidstyle.device import default_torch_state
 from vidstyle.errors import OutOfMemoryError, WeightsError, is_out_of_memory
 from vidstyle.nst.vgg import VGG, Convolutions, block_of
-from vidstyle.paths import PathLike, hash_file, to_path
+from vidstyle.paths import PathLike, hash_file, identify_file, stamp_file, to_path
 
 logger = logging.getLogger(__name__)
 
@@ -60,8 +60,7 @@ def load_vgg(model: PathLike = "vgg16", device: torch.device | str = "cpu") -> V
     path = weights_file(model)
     if not path.is_file():
         raise WeightsError(f"--model: {path}: no such file; use {', '.join(MODELS)} or a file")
-    status = path.stat()
-    return _load_file(path, torch.device(device), status.st_ino, status.st_size, status.st_mtime)
+    return _load_file(path, torch.device(device), identify_file(path), stamp_file(path))
 
 
 def weights_file(model: PathLike = "vgg16") -> Path:
@@ -166,7 +165,7 @@ def pretrained_vgg(model: PathLike = "vgg16") -> VGG:
 
 
 @cache
-def _load_file(path: Path, device: torch.device, *_version: float) -> VGG:
+def _load_file(path: Path, device: torch.device, *_version: object) -> VGG:
     """Returns the network of a state dict file with torchvision's keys.
 
     `_version` is only a part of the cache key, so that a changed file is read again.

@@ -137,7 +137,7 @@ class Job:
             if input_kind(self.source) == "image":
                 unmet.add("video input")
         if unmet >= {"video input", "video output"}:
-            unmet.add("frame rate")
+            unmet.add("video")
         return unmet
 
     def check(self, overwrite: bool = False) -> None:

@@ -10,7 +10,6 @@ from itertools import accumulate
 from pathlib import Path
 from typing import NamedTuple
 
-import cv2
 import numpy as np
 
 from vidstyle.config.settings import Settings
@@ -23,6 +22,7 @@ from vidstyle.media.sequences import (
     warn_about_stale_frames,
 )
 from vidstyle.media.source import Source, open_source
+from vidstyle.ops.filters import gaussian_blur
 from vidstyle.ops.resize import size_of
 from vidstyle.shots.cuts import split_shots
 from vidstyle.types import ImageArray, ImageUint8, to_uint8
@@ -111,7 +111,7 @@ def read_keyframes(paths: Iterable[str], source: Source) -> dict[int, UserKeyfra
 def _is_edited(keyframe: ImageArray, content: ImageUint8) -> bool:
     """Returns whether a keyframe differs from its content frame by more than JPEG artefacts."""
     difference = to_uint8(keyframe).astype(np.float32) - content
-    blurred = cv2.GaussianBlur(difference, (0, 0), _EDIT_BLUR_SIGMA_PX)
+    blurred = gaussian_blur(difference, _EDIT_BLUR_SIGMA_PX)
     return bool(np.abs(blurred).max() > _MAX_JPEG_DIFFERENCE)
 
 

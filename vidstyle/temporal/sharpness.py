@@ -56,4 +56,4 @@ def restore_variance(image: AnyArray, target: FloatArray) -> AnyArray:
 def _extract_band(image: AnyArray) -> FloatArray:
     """Returns the finest frequency band of an RGB image's luma, (H, W), centred on 0."""
     luma = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY).astype(np.float32)
-    return np.asarray(luma - cv2.GaussianBlur(luma, _BAND_PX, 0), np.float32)
+    return luma - cv2.GaussianBlur(luma, _BAND_PX, 0)

@@ -44,9 +44,7 @@ class StyleSchedule:
         self._rate = rate
         self._start = start
         self._weights = settings.blend_weights(num_styles, len(masks))
-        self._style_starts: list[Position] = []
-        if settings.style_schedule:
-            self._style_starts = [start for start, _ in schedule_entries(settings.style_schedule)]
+        self._style_starts = [start for start, _ in schedule_entries(settings.style_schedule)]
         self._has_background_style = len(masks) < num_styles
         self.shows_content = bool(masks) and not self._has_background_style
 
