@@ -14,15 +14,13 @@ from typing import Any
 from vidstyle.config.settings import FLAG_TABLE, FlagInfo, Settings
 
 
-def add_setting_flags(
-    parser: argparse.ArgumentParser, visible: Container[str] | None = None
-) -> None:
+def add_setting_flags(parser: argparse.ArgumentParser, visible: Container[str] | None) -> None:
     """Adds a flag for every setting, and a negation such as `--no-loop` for boolean settings.
 
     Values are left as strings, for `Settings` to parse and validate.
 
     Args:
-        visible: the flags that the help lists. By default, the help lists all, by section.
+        visible: the flags that the help lists. With None, the help lists all, by section.
     """
     for section, infos in groupby(FLAG_TABLE.values(), lambda info: info.section):
         group = parser if visible else parser.add_argument_group(description=section.__doc__)

@@ -70,7 +70,7 @@ def composite(
     if masks is not None and settings.mask_blend == "poisson":
         image = blend_poisson(image, content, coverage)
     opacity = settings.strength * coverage
-    return to_array(torch.lerp(content, image, opacity), stylized.dtype)
+    return to_array(content.lerp_(image, opacity), stylized.dtype)
 
 
 def transfer_brightness(
@@ -95,7 +95,7 @@ def transfer_brightness(
     size = fit_size(size_of(guide), _BRIGHTNESS_SIDE_PX, min_side=1)
     radius = round(_BRIGHTNESS_RADIUS_FRACTION * max(size))
     # Bars, and the outside of a mask, are not stylized. Counting them would cause a bright rim.
-    is_stylized = (image != content)[0].any(dim=0)
+    is_stylized = (image != content)[0].amax(dim=0)  # `amax` is faster than `any`
     shown = is_stylized * coverage.squeeze()
     weights = resize(shown.numpy(), size, "area") + _MIN_WEIGHT
 
@@ -105,8 +105,9 @@ def transfer_brightness(
         return (mean + _ODDS_OFFSET) / (1 + _ODDS_OFFSET - mean)
 
     ratio = measure_odds(image[0].mean(dim=0).numpy()) / measure_odds(guide)
-    inverse_gain = torch.from_numpy(ratio**amount).where(is_stylized, 1)
-    return image / torch.lerp(inverse_gain, torch.ones(()), image)
+    inverse_gain = torch.from_numpy(cv2.pow(ratio, amount)).where(is_stylized, 1)
+    divisor = torch.lerp(inverse_gain, torch.ones(()), image)
+    return torch.div(image, divisor, out=divisor)  # in place, since large allocations are slow
 
 
 def blend_poisson(image: torch.Tensor, content: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
