@@ -91,3 +91,11 @@ def test_brightness_is_even_up_to_bars_and_to_the_edge_of_a_mask(border, stylize
     result = composite(image, Frame(0, Fraction(0), frame), masks, settings)
     assert np.ptp(result[inside]) <= 3
     assert np.abs(result.astype(int) - frame).max() <= 8
+
+
+def test_pixel_that_equals_the_input_by_chance_is_darkened_like_its_neighbours():
+    image = draw_strokes(0.7)
+    image[..., 48, 95:98] = torch.tensor([39, 40, 41]) / 255
+    content = 0 * image + image[0, 0, 48, 96]
+    below, equal, above = transfer_brightness(image, content, 1, NO_MASK)[0, 0, 48, 95:98]
+    assert below < equal < above

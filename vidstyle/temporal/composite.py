@@ -80,7 +80,7 @@ def transfer_brightness(
 
     A level x becomes g·x / (1 + (g − 1)·x), which multiplies the odds x / (1 − x) by the gain g,
     and so cannot clip (Schlick 1994, "Fast Alternatives to Perlin's Bias and Gain Functions").
-    The gain is smooth except at the content's edges, so the strokes are kept. Pixels that equal the
+    The gain is smooth except at the content's edges, so the strokes are kept. Areas that equal the
     content image, such as letterbox bars, stay as they are.
 
     Args:
@@ -95,9 +95,10 @@ def transfer_brightness(
     size = fit_size(size_of(guide), _BRIGHTNESS_SIDE_PX, min_side=1)
     radius = round(_BRIGHTNESS_RADIUS_FRACTION * max(size))
     # Bars, and the outside of a mask, are not stylized. Counting them would cause a bright rim.
-    is_stylized = (image != content)[0].amax(dim=0)  # `amax` is faster than `any`
-    shown = is_stylized * coverage.squeeze()
-    weights = resize(shown.numpy(), size, "area") + _MIN_WEIGHT
+    differs = (image != content)[0].amax(dim=0).byte().numpy()  # `amax` is faster than `any`
+    # The closing adds single pixels that equal the content by chance.
+    is_stylized = cv2.morphologyEx(differs, cv2.MORPH_CLOSE, np.ones((3, 3)))
+    weights = resize(is_stylized * coverage.squeeze().numpy(), size, "area") + _MIN_WEIGHT
 
     def measure_odds(brightness: FloatArray) -> FloatArray:
         small = resize(brightness, size, "area")
@@ -105,8 +106,8 @@ def transfer_brightness(
         return (mean + _ODDS_OFFSET) / (1 + _ODDS_OFFSET - mean)
 
     ratio = measure_odds(image[0].mean(dim=0).numpy()) / measure_odds(guide)
-    inverse_gain = torch.from_numpy(cv2.pow(ratio, amount)).where(is_stylized, 1)
-    divisor = torch.lerp(inverse_gain, torch.ones(()), image)
+    inverse_gain = np.where(is_stylized, cv2.pow(ratio, amount), 1)
+    divisor = torch.lerp(torch.from_numpy(inverse_gain), torch.ones(()), image)
     return torch.div(image, divisor, out=divisor)  # in place, since large allocations are slow
 
 
