@@ -246,6 +246,15 @@ def test_masks_up_to_the_end_may_count_from_1_under_other_names(kind, name, tmp_
     assert_paired(source, masks, start="1f", end="8f")
 
 
+def test_ffmpeg_may_extract_fewer_images_than_the_video_has_frames(tmp_path):
+    pts = sorted([*range(0, 1600, 40), 413, 811, 1217])  # three extra frames repeat a picture
+    images = [draw_bar(time // 40) for time in pts]
+    timing = {"pts": pts, "time_base": Fraction(1, 1000), "rate": 25}
+    video = make_clip(tmp_path / "in.mkv", images, **timing, **LOSSLESS)
+    masks = write_bars(tmp_path / "masks", {f"frame_{n + 1:06}": n for n in range(40)})
+    assert_paired(video, masks)
+
+
 @pytest.mark.parametrize("start", [0, 8])
 def test_masks_of_the_first_frames_may_have_the_file_numbers_of_their_frames(start, tmp_path):
     source = write_bars(tmp_path / "in", {f"shot.{1001 + n}": n for n in range(20)})

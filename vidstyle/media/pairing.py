@@ -36,7 +36,9 @@ def pair_masks(masks: Source, source: Source) -> list[int]:
 
     numbers, frame_numbers = parse_numbers(masks.names), parse_numbers(frame_names)
     steps = measure_steps(numbers)
-    is_shifted = count < frame_count and numbers != frame_numbers[:count]
+    # FFmpeg extracts a video at a constant rate, and repeats or drops frames to keep that rate.
+    is_extracted = count == round(times[-1] * source.input_rate)
+    is_shifted = count < frame_count and not is_extracted and numbers != frame_numbers[:count]
     first_name = masks.names[0]
     if set(steps) - {1} and steps != measure_steps(frame_numbers[:count]):
         problem = "has gaps in its numbers"
@@ -45,8 +47,7 @@ def pair_masks(masks: Source, source: Source) -> list[int]:
         problem = f"starts at {first_name}, and is not numbered like the first frames"
     elif count in (frame_count, source.input_stop):
         return source.numbers
-    elif count == round(times[-1] * source.input_rate):
-        # FFmpeg extracts a video at a constant rate, and repeats frames to fill the gaps.
+    elif is_extracted:
         return [round(times[number] * source.input_rate) for number in source.numbers]
     else:
         problem = f"has {count} images"
