@@ -44,6 +44,8 @@ class Step:
     """The weighted value of each loss term before the step, by name."""
 
 
+IndexCallback = Callable[[int], object]
+"""Callback that receives the index of each frame that is processed. The return value is ignored."""
 StepCallback = Callable[[Step], object]
 """Callback that receives a `Step` after every optimiser step. The return value is ignored."""
 

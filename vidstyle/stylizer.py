@@ -202,7 +202,7 @@ class Stylizer:
     def _stylize(
         self,
         images: Iterable[ImageLike],
-        mask: Masks = (),
+        mask: Masks,
         keyframes: Mapping[int, ImageLike] | None = None,
         on_step: StepCallback | None = None,
         is_still: bool = False,

@@ -14,6 +14,7 @@ import numpy as np
 from av.filter import Graph
 from PIL import Image
 
+from vidstyle.media.decode import Packet
 from vidstyle.media.images import atomic_write, stack_alpha
 from vidstyle.types import Frame, MediaInfo, to_uint8
 
@@ -164,7 +165,7 @@ def _quantize(
         yield graph.vpull()
 
 
-def _enable_gif_disposal(packet: av.Packet[Any]) -> None:
+def _enable_gif_disposal(packet: Packet) -> None:
     """Makes a GIF's frame vanish before the next frame, which FFmpeg omits for an opaque frame."""
     data = bytearray(packet)
     start = data.index(_GIF_CONTROL_BLOCK, _GIF_HEADER_BYTES if data.startswith(b"GIF") else 0)

@@ -25,7 +25,7 @@ from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.animation import write_animation
 from vidstyle.media.decode import lost_in_decoding, open_video
 from vidstyle.media.diagnostics import capture_ffmpeg_log
-from vidstyle.media.exr import import_openexr
+from vidstyle.media.exr import import_openexr, is_exr
 from vidstyle.media.images import (
     ANIMATED_SUFFIXES,
     WRITABLE_SUFFIXES,
@@ -124,7 +124,7 @@ def check_output(path: Path, settings: EncodeSettings, overwrite: bool, info: Me
     """
     kind = output_kind(path)
     check_parent_writable(path)
-    if path.suffix.lower() == ".exr":
+    if is_exr(path):
         import_openexr()
     if kind == "frames":
         check_sequence_output(path, overwrite)

@@ -14,6 +14,11 @@ from vidstyle.media.color import linear_to_srgb, quantize, srgb_to_linear
 from vidstyle.types import ImageArray, ImageUint16, Size, to_uint16
 
 
+def is_exr(path: Path) -> bool:
+    """Returns whether a path has the suffix of an OpenEXR image."""
+    return path.suffix.lower() == ".exr"
+
+
 def import_openexr() -> Any:
     """Imports and returns the optional module `OpenEXR`. Raises UsageError if it is missing."""
     try:

@@ -21,7 +21,7 @@ from PIL.ExifTags import Base as Tag
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.color import to_rgb
 from vidstyle.media.diagnostics import collect_diagnostics
-from vidstyle.media.exr import read_exr, read_exr_size, write_exr
+from vidstyle.media.exr import is_exr, read_exr, read_exr_size, write_exr
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.paths import delete_spent_file, retry_while_open
 from vidstyle.types import Frame, ImageArray, ImageUint8, Size, to_uint8, to_uint16
@@ -154,7 +154,7 @@ def is_animated(path: Path) -> bool:
 
 def has_alpha_channel(path: Path) -> bool:
     """Returns whether an image's header allows for transparency. Always true for an EXR file."""
-    if path.suffix.lower() == ".exr":
+    if is_exr(path):
         return True
     with open_image(path) as image:
         return image.has_transparency_data
@@ -163,7 +163,7 @@ def has_alpha_channel(path: Path) -> bool:
 def read_image_size(path: Path) -> Size:
     """Reads an image's (height, width) from the header, without applying the EXIF orientation."""
     with collect_diagnostics(path):
-        if path.suffix.lower() == ".exr":
+        if is_exr(path):
             return read_exr_size(path)
         with _allow_scans(), open_image(path) as image:
             return image.height, image.width
@@ -177,7 +177,7 @@ def read_image(path: Path) -> ImageArray:
         otherwise uint8.
     """
     with collect_diagnostics(path):
-        if path.suffix.lower() == ".exr":
+        if is_exr(path):
             return drop_opaque_alpha(read_exr(path))
         with open_image(path) as image:
             pixels = _read_16_bit(path, image) if _is_16_bit(image) else to_srgb_array(image)
@@ -273,7 +273,7 @@ def read_style(path: Path, max_pixels: int = MAX_STYLE_PIXELS) -> ImageUint8:
     """Reads a style image as (H, W, 3) uint8 sRGB, reduced to at most about `max_pixels`."""
     height, width = read_image_size(path)
     factor = math.isqrt(height * width // max_pixels)
-    if factor < 2 or path.suffix.lower() == ".exr":
+    if factor < 2 or is_exr(path):
         return to_style(read_image(path), max_pixels)
     with collect_diagnostics(path), _allow_scans(), open_image(path) as image:
         image.draft(None, (math.ceil(width / factor), math.ceil(height / factor)))  # JPEG only
@@ -436,7 +436,7 @@ def write_with_opencv(path: Path, image: ImageArray, *options: int) -> None:
 
 def read_metadata(path: Path) -> dict[str, Any]:
     """Returns `exif` and `dpi` for Pillow's `save`, without the orientation and GPS tags."""
-    if path.suffix.lower() == ".exr":
+    if is_exr(path):
         return {}
     with collect_diagnostics(path), open_image(path) as image:
         metadata = {"dpi": image.info["dpi"]} if image.info.get("dpi") else {}

@@ -17,7 +17,7 @@ from PIL import ImageSequence
 from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.decode import VideoDecoder, index_video
-from vidstyle.media.exr import has_srgb_display
+from vidstyle.media.exr import has_srgb_display, is_exr
 from vidstyle.media.images import (
     READABLE_SUFFIXES,
     drop_opaque_alpha,
@@ -252,7 +252,7 @@ class ImageSequenceReader:
                 "resize all frames to one size,"
                 " or stylize them separately with --batch"
             )
-        if self.paths[0].suffix.lower() == ".exr" and not has_srgb_display(self.paths[0]):
+        if is_exr(self.paths[0]) and not has_srgb_display(self.paths[0]):
             logger.warning(
                 "%s: ignoring its pixel aspect ratio or primaries; "
                 "export it as sRGB with square pixels",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import cached_property, partial
 from itertools import islice
@@ -17,7 +17,7 @@ from vidstyle.errors import MediaError
 from vidstyle.media.encode import write_chunk
 from vidstyle.pipeline.chunks import MAX_BACKLOG_FRAMES, ChunkStore
 from vidstyle.pipeline.inputs import JobInputs
-from vidstyle.progress import Progress, ignore_progress, timed
+from vidstyle.progress import IndexCallback, Progress, ignore_progress, timed
 from vidstyle.temporal.composite import composite, shows_content
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame, ImageArray
@@ -78,7 +78,7 @@ class ChunkEncoder:
         for chunk in self._chunks.ranges:
             self.encode(chunk, partial(progress.stage, "encoding", total=frame_count))
 
-    def encode(self, chunk: range, on_frame: Callable[[int], object] = ignore_progress) -> None:
+    def encode(self, chunk: range, on_frame: IndexCallback = ignore_progress) -> None:
         """Encodes a chunk on the calling thread, if the chunk is not encoded and has all frames.
 
         Damaged frames are deleted with a warning. The chunk then stays unencoded until the job has
@@ -120,7 +120,7 @@ class ChunkEncoder:
             pass
 
     def _write(
-        self, chunk: range, on_frame: Callable[[int], object], directory: Path, stem: str
+        self, chunk: range, on_frame: IndexCallback, directory: Path, stem: str
     ) -> list[Path]:
         """Composites and encodes a chunk into `directory`, and returns the files written."""
 

@@ -28,7 +28,7 @@ from vidstyle.pipeline.workspace import (
     translate_disk_errors,
     write_arrays,
 )
-from vidstyle.progress import Progress, ignore_progress, timed
+from vidstyle.progress import IndexCallback, Progress, ignore_progress, timed
 from vidstyle.shots.cuts import split_shots
 from vidstyle.tracking.detect import detect
 from vidstyle.tracking.named import Prompt, select_nothing, track_shot
@@ -248,7 +248,7 @@ class MaskDirectory:
         select: ObjectSelector,
         device: torch.device,
         names: Collection[str] = (),
-        on_frame: Callable[[int], object] = ignore_progress,
+        on_frame: IndexCallback = ignore_progress,
     ) -> Iterator[int]:
         """Writes the missing masks of consecutive frames, and yields each tracked frame's index.
 

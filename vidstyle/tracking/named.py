@@ -17,7 +17,7 @@ import numpy as np
 import torch
 
 from vidstyle.ops.resize import size_of
-from vidstyle.progress import ignore_progress
+from vidstyle.progress import IndexCallback, ignore_progress
 from vidstyle.shots.cuts import split_shots
 from vidstyle.tracking.detect import detect
 from vidstyle.tracking.segment import coarse_size, segment_detection
@@ -66,7 +66,7 @@ def track_shot(
     select: ObjectSelector,
     resume: BoolMask | None = None,
     on_prompt: Callable[[Prompt], object] = ignore_progress,
-    on_frame: Callable[[int], object] = ignore_progress,
+    on_frame: IndexCallback = ignore_progress,
 ) -> Iterator[_Tracked]:
     """Yields each frame of a shot, in order, with the mask of all selected objects.
 
