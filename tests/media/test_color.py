@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import colorsys
+
+import av
 import numpy as np
 import pytest
 from av.video.reformatter import ColorPrimaries, ColorTrc
@@ -76,3 +79,47 @@ def test_tone_mapping_preserves_red_hue() -> None:
     mapped = tone_map(code, PQ)[0, 0].astype(int)
     assert mapped[0] == pytest.approx(255 * (60 / 203) ** (1 / 2.4), abs=2)
     assert mapped[1:].max() <= 12  # gamma amplifies the matrix's rounding error
+
+
+BT709_TO_BT2020 = np.array(
+    [[0.6274, 0.3293, 0.0433], [0.0691, 0.9195, 0.0114], [0.0164, 0.0880, 0.8956]]
+)
+"""ITU-R BT.2087."""
+
+
+def hlg(nits: float) -> float:
+    """Converts luminance on a display of 1000 cd/m² to a code value in [0, 1] (ARIB STD-B67)."""
+    scene = (nits / 1000) ** (1 / 1.2)
+    if scene <= 1 / 12:
+        return float(np.sqrt(3 * scene))
+    return float(0.17883277 * np.log(12 * scene - 0.28466892) + 0.55991073)
+
+
+@pytest.mark.parametrize("color", [(0.5, 0.7, 1), (1, 0.6, 0.2)], ids=["sky", "orange"])
+@pytest.mark.parametrize(
+    ("transfer", "nits"), [(PQ, 80), (PQ, 300), (PQ, 990), (PQ, 4000), (HLG, 80), (HLG, 700)]
+)
+def test_highlights_keep_their_hue_and_saturation(color, transfer: int, nits: float) -> None:
+    encode = pq if transfer == PQ else hlg
+    light = nits * BT709_TO_BT2020 @ np.power(color, 2.4)
+    codes = np.full((70, 2, 3), [round(65535 * encode(value)) for value in light], np.uint16)
+    (mapped,) = np.unique(tone_map(codes, transfer).reshape(-1, 3), axis=0)
+    hue, saturation, _ = colorsys.rgb_to_hsv(*mapped / 255)
+    expected_hue, expected_saturation, _ = colorsys.rgb_to_hsv(*color)
+    assert hue == pytest.approx(expected_hue, abs=1 / 360)
+    assert saturation == pytest.approx(expected_saturation, abs=0.01)
+
+
+def test_colours_outside_srgb_are_clipped() -> None:
+    green = np.array([[[0, round(65535 * pq(2000)), 0]]], np.uint16)
+    assert tone_map(green, PQ).tolist() == [[[0, 255, 0]]]
+
+
+@pytest.mark.parametrize("pix_fmt", ["yuv420p", "yuvj422p", "yuv444p", "yuv420p10le"])
+def test_yuv_gets_the_values_of_ffmpegs_packed_rgb(pix_fmt: str) -> None:
+    noise = np.random.default_rng(0).integers(0, 256, (17, 33, 3), np.uint8)
+    frame = av.VideoFrame.from_ndarray(noise).reformat(format=pix_fmt)
+    packed = "rgb48le" if "10" in pix_fmt else "rgb24"
+    flags = 4 | 0x6000 | 0xC0000  # bicubic, full chroma, accurate rounding, bit-exact
+    expected = frame.reformat(format=packed, dst_color_range=2, interpolation=flags, threads=1)
+    np.testing.assert_array_equal(to_rgb(frame), expected.to_ndarray())

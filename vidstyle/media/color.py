@@ -5,11 +5,13 @@ from __future__ import annotations
 from functools import cache
 from typing import Any
 
+import cv2
 import numpy as np
 from av.video.format import VideoFormat
 from av.video.frame import VideoFrame
 from av.video.reformatter import ColorPrimaries, ColorRange, ColorTrc, Interpolation
 
+from vidstyle.ops.filters import max_channel
 from vidstyle.types import AnyArray, FloatArray, ImageArray, ImageUint16, to_uint8, to_uint16
 
 PQ = ColorTrc.SMPTE2084
@@ -52,8 +54,11 @@ def to_rgb(frame: VideoFrame) -> ImageArray:
     """
     if frame.colorspace == _COLORSPACE_UNSPECIFIED and frame.height > _MAX_SD_HEIGHT_PX:
         frame.colorspace = BT709
-    bit_depth = max(component.bits for component in frame.format.components)
-    rgb_format = _rgb_format(bit_depth > 8, has_alpha(frame.format))
+    is_16_bit, with_alpha = count_bits(frame.format) > 8, has_alpha(frame.format)
+    rgb_format = _rgb_format(is_16_bit, with_alpha)
+    if frame.format.name.startswith("yuv") and not with_alpha:
+        # swscale gives the same values more than twice as fast in planes, which PyAV interleaves.
+        rgb_format = "gbrp16le" if is_16_bit else "gbrp"
     rgb = frame.reformat(format=rgb_format, dst_color_range=ColorRange.JPEG, **_SWSCALE_OPTIONS)
     pixels: Any = rgb.to_ndarray()
     return pixels
@@ -83,6 +88,11 @@ def has_alpha(pixel_format: VideoFormat) -> bool:
     return any(component.is_alpha for component in pixel_format.components)
 
 
+def count_bits(pixel_format: VideoFormat) -> int:
+    """Returns the number of bits in the deepest channel of a pixel format."""
+    return max(component.bits for component in pixel_format.components)
+
+
 def _rgb_format(is_16_bit: bool, with_alpha: bool) -> str:
     """Returns FFmpeg's name of the packed RGB or RGBA pixel format with 8 or 16 bits."""
     if is_16_bit:
@@ -103,6 +113,9 @@ A lower knee darkens more of the image, and a higher knee leaves less contrast f
 """
 _DISPLAY_GAMMA = 2.4
 """Exponent of the transfer function of an SDR display (ITU-R BT.1886)."""
+_STRIP_ROWS = 32
+"""Number of rows whose colours are converted at a time, so that the floats stay in the CPU's cache.
+A whole frame of 4K would take 100 MB for each intermediate result."""
 _TO_BT709: dict[int, list[list[float]]] = {
     ColorPrimaries.BT2020: [
         [1.6605, -0.5876, -0.0728],
@@ -129,8 +142,9 @@ SD video needs no matrix, because most players show SD primaries as BT.709.
 def to_srgb(image: ImageArray, primaries: int, transfer: int) -> ImageArray:
     """Converts a wide-gamut, HDR or linear video frame to sRGB. Other frames are not changed.
 
-    HDR is tone-mapped, and out-of-gamut colours are clipped. The shape, the dtype and alpha are
-    kept. (swscale could do this too, but it builds a slow 3D lookup table for every frame.)
+    HDR is tone-mapped without changing hues, and out-of-gamut colours are clipped. The shape, the
+    dtype and alpha are kept. (swscale could do this too, but it builds a slow 3D lookup table for
+    every frame.)
 
     Args:
         image: full-range RGB code values from `to_rgb`, (H, W, 3 or 4) uint8 or uint16.
@@ -143,21 +157,48 @@ def to_srgb(image: ImageArray, primaries: int, transfer: int) -> ImageArray:
     if not (is_hdr or primaries in _TO_BT709 or transfer == ColorTrc.LINEAR):
         return image
     matrix = np.array(_TO_BT709.get(primaries, np.eye(3)), np.float32)
-    linear = _linear_light_lut(transfer)[to_uint16(image[..., :3])] @ matrix.T
-    if transfer == ColorTrc.IEC61966_2_1:
-        encoded = linear_to_srgb(linear)
-    else:
-        encoded = quantize(linear.clip(0, 1) ** np.float32(1 / _DISPLAY_GAMMA))
     result = image.copy()
-    result[..., :3] = encoded if image.dtype == np.uint16 else to_uint8(encoded)
+    for top in range(0, len(image), _STRIP_ROWS):
+        strip = result[top : top + _STRIP_ROWS, :, :3]
+        linear: Any = cv2.transform(_linear_light_lut(transfer).take(to_uint16(strip)), matrix)
+        if is_hdr:
+            linear = _compress_highlights(linear)
+        if transfer == ColorTrc.IEC61966_2_1:
+            encoded = linear_to_srgb(linear)
+        else:
+            encoded = _encode_display_gamma(linear)
+        strip[:] = encoded if image.dtype == np.uint16 else to_uint8(encoded)
     return result
+
+
+def _encode_display_gamma(linear: FloatArray) -> ImageUint16:
+    """Encodes linear light, clipped to [0, 1], in 16 bits for an SDR display (ITU-R BT.1886)."""
+    _, positive = cv2.threshold(linear, 0, 0, cv2.THRESH_TOZERO)
+    levels = cv2.pow(positive, 1 / _DISPLAY_GAMMA)
+    # Of OpenCV's functions, `addWeighted` scales, rounds and saturates in a single fast pass.
+    return np.asarray(cv2.addWeighted(levels, 65535, levels, 0, 0, dtype=cv2.CV_16U), np.uint16)
+
+
+def _compress_highlights(linear: FloatArray) -> FloatArray:
+    """Tone-maps linear RGB, (H, W, 3) with SDR white at 1, so that no channel exceeds 1.
+
+    Between the knee and the peak, a pixel's largest channel follows the `mobius` curve of FFmpeg's
+    filter `tonemap`. All three channels get the same gain, which keeps the hue and the saturation.
+    """
+    knee, peak = _KNEE_NITS / _REFERENCE_WHITE_NITS, _PEAK_NITS / _REFERENCE_WHITE_NITS
+    asymptote = 1 / (1 / (1 - knee) - 1 / (peak - knee))
+    largest = max_channel(linear).clip(knee, np.inf)
+    excess = largest.clip(knee, peak) - knee
+    compressed = knee + excess * asymptote / (excess + asymptote)
+    gain = compressed / largest
+    return np.asarray(linear * cv2.merge([gain] * 3), np.float32)  # faster than broadcasting
 
 
 @cache
 def _linear_light_lut(transfer: int) -> FloatArray:
     """Returns a lookup table from 16-bit code values to linear light, with SDR white at 1."""
     if transfer in (PQ, HLG):
-        return _tone_curve_lut(transfer)
+        return _hdr_luminance_lut(transfer) / np.float32(_REFERENCE_WHITE_NITS)
     codes = np.arange(65536, dtype=np.uint16)
     if transfer == ColorTrc.IEC61966_2_1:
         return srgb_to_linear(codes)
@@ -165,24 +206,18 @@ def _linear_light_lut(transfer: int) -> FloatArray:
     return ((codes / 65535) ** gamma).astype(np.float32)
 
 
-def _tone_curve_lut(transfer: int) -> FloatArray:
-    """Returns a lookup table from 16-bit PQ or HLG code values to tone-mapped light in [0, 1].
-
-    Luminance between the knee and the peak is compressed with FFmpeg's `mobius` curve.
-    """
+def _hdr_luminance_lut(transfer: int) -> FloatArray:
+    """Returns a lookup table from 16-bit PQ or HLG code values to luminance in cd/m²."""
     code = np.arange(65536) / 65535
     if transfer == PQ:  # EOTF of SMPTE ST 2084
         root = code ** (32 / 2523)
         ratio = np.maximum(root - 3424 / 4096, 0) / (2413 / 128 - 2392 / 128 * root)
         nits = 10000 * ratio ** (16384 / 2610)
-    else:  # inverse OETF of ARIB STD-B67, then a system gamma of 1.2
+    else:  # inverse OETF of ARIB STD-B67, then a system gamma of 1.2 per channel, as in FFmpeg
         scene = (np.exp((code - 0.55991073) / 0.17883277) + 0.28466892) / 12
         scene = np.where(code <= 0.5, code**2 / 3, scene)
         nits = _PEAK_NITS * scene**1.2
-    excess = (nits - _KNEE_NITS).clip(0, _PEAK_NITS - _KNEE_NITS)
-    asymptote = 1 / (1 / (_REFERENCE_WHITE_NITS - _KNEE_NITS) - 1 / (_PEAK_NITS - _KNEE_NITS))
-    compressed = nits.clip(0, _KNEE_NITS) + excess * asymptote / (excess + asymptote)
-    return (compressed / _REFERENCE_WHITE_NITS).astype(np.float32)
+    return nits.astype(np.float32)
 
 
 # Linear light, for EXR ------------------------------------------------------------------------

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functools import partial
+from functools import partial, reduce
 from typing import TYPE_CHECKING
 
 import cv2
@@ -120,4 +120,4 @@ def blend_images(start: AnyArray, end: AnyArray, alpha: Mask) -> AnyArray:
 
 def max_channel(image: np.ndarray) -> np.ndarray:
     """Returns each pixel's largest channel, (H, W), much faster than `image.max(axis=2)`."""
-    return np.maximum.reduce(cv2.split(image))
+    return reduce(np.maximum, cv2.split(image))
