@@ -28,7 +28,7 @@ from pathlib import Path
 import numpy as np
 
 from vidstyle import VidstyleError, cli
-from vidstyle.concurrency import thread_count
+from vidstyle.concurrency import count_cores
 from vidstyle.media.images import read_image
 from vidstyle.media.source import open_source
 from vidstyle.ops.resize import resize
@@ -132,7 +132,7 @@ def describe_machine(device: str) -> str:
         names = re.findall(r"model name\s*: (.+)", Path("/proc/cpuinfo").read_text())
         processor = names[0] if names else processor
     gpu = f" ({torch.cuda.get_device_name(device)})" if device.startswith("cuda") else ""
-    return f"{cli.describe_versions()}; {processor}, {thread_count()} cores; device {device}{gpu}"
+    return f"{cli.describe_versions()}; {processor}, {count_cores()} cores; device {device}{gpu}"
 
 
 def print_table(columns: dict[str, list[dict[str, float]]]) -> None:

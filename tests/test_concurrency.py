@@ -69,3 +69,10 @@ def test_thread_count_is_limited_by_omp_num_threads(monkeypatch):
     for limit, expected in (("1", 1), ("0", 1), ("100000", cores), ("", cores)):
         monkeypatch.setenv("OMP_NUM_THREADS", limit)
         assert thread_count() == expected
+
+
+@pytest.mark.parametrize(("cores", "threads"), [(3, 3), (4, 4), (5, 4), (64, 4)])
+def test_pools_stop_growing_at_four_cores(cores, threads, monkeypatch):
+    monkeypatch.delenv("OMP_NUM_THREADS")
+    monkeypatch.setattr("os.sched_getaffinity", lambda _: range(cores), raising=False)
+    assert thread_count() == threads

@@ -87,6 +87,9 @@ _FLAGS_WITHOUT_PREVIEW = [
 _MAX_NEIGHBOR_STYLES = 4
 """Most styles before the last one that may come from the directory of an input image, unless
 weights or masks show that the styles are meant. More are taken for the files of a wildcard."""
+_MAX_MALLOC_ARENAS = 2
+"""Most heaps of glibc's allocator, whose default is eight per core. Each heap keeps its own freed
+memory. With a single heap, the threads wait for each other."""
 _PREVIEW_PRESETS = "balanced,bold,broad-strokes,small-strokes,own-colors"
 """The presets that `--preview` compares, unless `--preset` lists others."""
 
@@ -323,6 +326,8 @@ def configure_runtime() -> None:
     if sys.platform == "linux":
         for option in (-1, -3):  # M_TRIM_THRESHOLD, M_MMAP_THRESHOLD: reuse freed memory
             ctypes.CDLL(None).mallopt(option, 1 << 30)
+        ctypes.CDLL(None).mallopt(-8, _MAX_MALLOC_ARENAS)  # M_ARENA_MAX
+        os.environ.setdefault("MALLOC_ARENA_MAX", str(_MAX_MALLOC_ARENAS))  # for local workers
 
 
 @translate_memory_errors()

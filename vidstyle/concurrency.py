@@ -17,6 +17,9 @@ from typing import Any, Generic, Self, TypeVar
 Item = TypeVar("Item")
 Result = TypeVar("Result")
 
+_MAX_POOL_THREADS = 4
+"""Most threads in a pool. Each thread holds whole frames, so memory would grow with the cores."""
+
 stop_conditions: ContextVar[tuple[Callable[[], bool], ...]] = ContextVar("stop", default=())
 """Functions that each return True once the current work is abandoned. The task of a `TaskQueue`
 inherits the conditions of its caller, and is also abandoned once the queue is closed."""
@@ -29,6 +32,11 @@ def stop_if_abandoned() -> None:
 
 
 def thread_count() -> int:
+    """Returns the number of threads in a pool: one per usable core, up to `_MAX_POOL_THREADS`."""
+    return min(count_cores(), _MAX_POOL_THREADS)
+
+
+def count_cores() -> int:
     """Returns the number of cores that this process may use, limited by `OMP_NUM_THREADS`."""
     cores = os.cpu_count() or 1
     if hasattr(os, "sched_getaffinity"):
@@ -82,7 +90,7 @@ class TaskQueue(Generic[Result]):
 
 
 def parallel_map(function: Callable[[Item], Result], items: Iterable[Item]) -> Generator[Result]:
-    """Yields `function(item)` for each item, in order, computed with one thread per core.
+    """Yields `function(item)` for each item, in order, computed in a pool of threads.
 
     At most one item per thread is read ahead, which bounds memory.
     """
