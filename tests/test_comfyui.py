@@ -142,3 +142,11 @@ def test_nodes_pin_this_version(name):
     """They import modules that are not public."""
     text = (Path(__file__).parents[1] / "integrations/comfyui" / name).read_text("utf-8")
     assert f"vidstyle[tracking]=={__version__}" in text
+
+
+@pytest.mark.parametrize("as_video", [True, False])
+def test_render_size_applies_to_video_frames_only(options, as_video, caplog):
+    images = torch.from_numpy(moving(0) / 255).float().expand(2, -1, -1, -1)
+    output = stylize_images(images, ignore_progress, as_video, render_size=32, **options)
+    assert output.shape == images.shape
+    assert ("stylizing at 32×24" in caplog.text) == as_video

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Generator, Iterable, Mapping, Sequence
 from copy import copy
+from dataclasses import replace
 from functools import cached_property
 from typing import Self
 
@@ -27,14 +28,15 @@ from vidstyle.nst.vgg import VGG
 from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.progress import StepCallback
+from vidstyle.ops.resize import resize
+from vidstyle.progress import Step, StepCallback
 from vidstyle.shots.light import measure_contrast
 from vidstyle.shots.scan import ShotScan, scan_uncut
 from vidstyle.temporal import driver
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.driver import Checkpoint, EndKeyframe, StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
-from vidstyle.types import FloatArray, Frame, ImageArray
+from vidstyle.types import FloatArray, Frame, ImageArray, Size
 
 logger = logging.getLogger(__name__)
 
@@ -181,3 +183,15 @@ class Engine:
     def _create_image_stylizer(self, colors: ShotColors) -> ImageStylizer:
         init_image = None if self.init_image is None else to_tensor(self.init_image)
         return ImageStylizer(self._style_bank, self.settings, colors, init_image)
+
+
+def resize_step_images(on_step: StepCallback | None, size: Size) -> StepCallback | None:
+    """Wraps a step callback, which then gets images of the output's `size`, not the render size."""
+    if on_step is None:
+        return None
+
+    def report(step: Step) -> None:
+        render = step.image
+        on_step(step if render is None else replace(step, image=lambda: resize(render(), size)))
+
+    return report

@@ -38,8 +38,8 @@ class Step:
     fraction: float
     """Completed fraction of the frame's optimisation, in [0, 1]."""
     image: Callable[[], ImageArray] | None
-    """Function that returns the intermediate result, (H, W, 3) RGB. None while only a tile or the
-    changed regions of a frame are being optimised."""
+    """Function that returns the intermediate result, (H, W, 3) RGB at the output's size. None while
+    only a tile or the changed regions of a frame are being optimised."""
     losses: Mapping[str, float] = field(default_factory=dict)
     """The weighted value of each loss term before the step, by name."""
 
@@ -67,8 +67,8 @@ class Progress:
     def frame(self, index: int, image: ImageArray | None) -> None:
         """Called when the frame with this zero-based index has been stylized and saved.
 
-        `image` is the stylized frame, (H, W, 3) RGB, before masks and `strength` apply. With
-        `workers`, `image` is None, and the frames arrive out of order.
+        `image` is the stylized frame, (H, W, 3) RGB at the output's size, before masks and
+        `strength` apply. With `workers`, `image` is None, and the frames arrive out of order.
         """
 
     def stage(self, name: str, done: int = 0, total: int = 0) -> None:

@@ -6,7 +6,7 @@ import logging
 import math
 import pickle
 from collections import deque
-from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from fractions import Fraction
@@ -24,7 +24,7 @@ from PIL import Image
 from vidstyle.config.loading import Presets
 from vidstyle.config.settings import FLAG_TABLE, Need, Settings
 from vidstyle.device import default_torch_state
-from vidstyle.engine import Engine
+from vidstyle.engine import Engine, resize_step_images
 from vidstyle.errors import UsageError, WorkspaceError, translate_memory_errors
 from vidstyle.media.arrays import (
     ImageLike,
@@ -44,16 +44,18 @@ from vidstyle.media.masks import check_mask, read_masks
 from vidstyle.media.source import (
     DEFAULT_FPS,
     check_init_image,
+    choose_render_size,
     fill_transparent_pixels,
+    report_enlargement,
     scale_size,
 )
 from vidstyle.media.timeline import exact_rate
-from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.resize import enlarge, resize, size_of
 from vidstyle.paths import PathLike, is_path
 from vidstyle.progress import StepCallback
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import ShotScan, cut_after_leader, read_opening, scan_shot
-from vidstyle.temporal.composite import composite
+from vidstyle.temporal.composite import composite, shows_content
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.tracking.named import track_selection
 from vidstyle.tracking.segment import matte
@@ -64,7 +66,6 @@ from vidstyle.types import (
     Mask,
     MaskReader,
     Size,
-    to_uint8,
 )
 
 logger = logging.getLogger(__name__)
@@ -166,6 +167,8 @@ class Stylizer:
         frames wait uncompressed in a temporary file (see `tempfile.gettempdir`), so memory use does
         not grow with the shot. To stop early, close the generator.
 
+        Frames that exceed the setting `render_size` are stylized at that size, and then enlarged.
+
         For an endless source, create the stylizer with `follow_light=False`. Frames are then read
         lazily, and nothing is written to disk. At 15 frames per second or more, the first result
         comes after at most four seconds of input. User keyframes or a longer interval delay it.
@@ -211,39 +214,51 @@ class Stylizer:
         """Yields each image stylized and composited, in the type and dtype of the input."""
         restorers: deque[Restorer] = deque()
         user_keyframes = {index: to_pixels(image)[0] for index, image in (keyframes or {}).items()}
-        frames, ahead = tee(self._read_frames(images, is_still, fps, restorers, user_keyframes))
-        first = next(ahead, None)
+        settings = self._settings
+        pairs = self._read_frames(images, is_still, fps, restorers, user_keyframes)
+        first = next(pairs, None)
         if first is None:
             return
-        engine = self._engine.recolor_styles(chain([first], ahead))
+        pairs = chain([first], pairs)
+        render_size, output_size = (size_of(frame.image) for frame in first)
+        report_enlargement(render_size, output_size)
+        masks = self._open_masks(mask, output_size)
+        originals: deque[Frame | None] = deque()
+        is_shown = shows_content(bool(masks or settings.selected_names), settings)
+        frames, ahead = tee(_queue_originals(pairs, originals, is_shown))
+        engine = self._engine.recolor_styles(ahead)
         del ahead  # or `tee` would keep every frame
-        masks = self._open_masks(mask, size_of(first.image))
         mattes: dict[int, Mask] = {}
-        if self._settings.selected_names and not masks:
+        if settings.selected_names and not masks:
             frames = self._select_by_name(frames, mattes)
-            masks = [lambda frame: mattes[frame.index]]
+            masks = [lambda frame: resize(mattes[frame.index], size_of(frame.image), "bilinear")]
         unmet: set[Need] = set() if masks else {"mask"}
         if is_still:
             unmet.add("video input")
-        self._settings.warn_about_ignored(self._unchecked_keywords, unmet)
+        settings.warn_about_ignored(self._unchecked_keywords, unmet)
         self._unchecked_keywords.clear()  # a data set must not get a warning for each image
-        schedule = StyleSchedule(self._settings, len(engine.styles), masks)
+        scale = max(render_size) / max(output_size)
+        schedule = StyleSchedule(settings, len(engine.styles), masks, scale=scale)
+        output_schedule = StyleSchedule(settings, len(engine.styles), masks)
+        on_step = resize_step_images(on_step, output_size)
         stylize_shot = partial(
             engine.stylize_shot, schedule=schedule, user_keyframes=user_keyframes, on_step=on_step
         )
-        if not self._settings.follow_light:
+        if not settings.follow_light:
             frames = cut_after_leader(frames)
         shots: Iterable[Iterator[Frame]] = (shot.frames for shot in split_shots(frames))
-        if not self._settings.temporal_weight:  # independent frames need not wait for each other
+        if not settings.temporal_weight:  # independent frames need not wait for each other
             shots = (iter([frame]) for frame in frames)
         for shot in shots:
-            with _scan_ahead(shot, self._settings, mattes) as (shot_frames, scan):
-                for result in stylize_shot(shot_frames, scan):
+            with _scan_ahead(shot, settings, mattes, originals) as (replay, scan, read_original):
+                for result in stylize_shot(replay, scan):
                     frame = result.frame
-                    coverage = schedule.composite_masks(frame)
+                    original = read_original() or frame
+                    coverage = output_schedule.composite_masks(original)
                     mattes.pop(frame.index, None)
-                    rgb = composite(result.image, frame, coverage, self._settings)
-                    yield restorers.popleft()(stack_alpha(replace(frame, image=rgb)))
+                    rgb = composite(result.image, frame, coverage, settings, original)
+                    finished = replace(original, image=enlarge(rgb, output_size))
+                    yield restorers.popleft()(stack_alpha(finished))
         if unused := [index for index in user_keyframes if not 0 <= index <= frame.index]:
             logger.warning("keyframes %s are outside the video, and were not used", unused)
 
@@ -254,8 +269,10 @@ class Stylizer:
         fps: float | Fraction,
         restorers: deque[Restorer],
         keyframes: dict[int, ImageArray],
-    ) -> Iterator[Frame]:
-        """Converts the caller's images to frames of the output size, and yields the frames.
+    ) -> Iterator[tuple[Frame, Frame]]:
+        """Yields each of the caller's images as two frames: at the render and the output size.
+
+        If the two sizes are equal, the two frames are the same object.
 
         Args:
             restorers: a queue that receives one function per frame, which converts the stylized
@@ -276,11 +293,9 @@ class Stylizer:
                 )
             restorers.append(restore)
             size = scale_size(size, self._settings.size)
-            scaled = resize(fill_transparent_pixels(pixels), size)
-            if index in keyframes:
-                check_aspect_ratio(f"keyframe {index}", size_of(keyframes[index]), size)
-                keyframes[index] = overlay_keyframe(keyframes[index], to_uint8(scaled[..., :3]))
-            yield Frame(
+            filled = fill_transparent_pixels(pixels)
+            scaled = resize(filled, size)
+            frame = original = Frame(
                 index,
                 index / exact_rate(float(fps)),
                 np.ascontiguousarray(scaled[..., :3]),
@@ -289,6 +304,14 @@ class Stylizer:
                 section=sum(index >= (cut or 0) for cut in _cut_indices(self._settings)),
                 detect_cuts="none" not in self._settings.cuts,
             )
+            render_size = choose_render_size(size, self._settings, is_still, bool(keyframes))
+            if render_size != size:
+                rgb = np.ascontiguousarray(resize(filled, render_size)[..., :3])
+                frame = replace(original, image=rgb, alpha=None)
+            if index in keyframes:
+                check_aspect_ratio(f"keyframe {index}", size_of(keyframes[index]), size)
+                keyframes[index] = overlay_keyframe(keyframes[index], frame.rgb)
+            yield frame, original
 
     def _select_by_name(self, frames: Iterator[Frame], mattes: dict[int, Mask]) -> Iterator[Frame]:
         """Tracks the object classes that `--select` names, and yields the frames unchanged.
@@ -314,7 +337,7 @@ class Stylizer:
             for path in map(Path, self._settings.mask):
                 check_mask(path, size, self._settings.mask_invert)
                 masks += read_masks(path)
-        return [mask_reader(style_mask) for style_mask in masks]
+        return [mask_reader(style_mask, size) for style_mask in masks]
 
 
 def _cut_indices(settings: Settings) -> list[int | None]:
@@ -322,48 +345,76 @@ def _cut_indices(settings: Settings) -> list[int | None]:
     return [cut.frames for cut in settings.cuts if cut != "none"]
 
 
+def _queue_originals(
+    pairs: Iterable[tuple[Frame, Frame]], originals: deque[Frame | None], is_shown: bool
+) -> Iterator[Frame]:
+    """Yields the frames at the render size, and queues the frames at the output size.
+
+    Args:
+        pairs: each frame at the render size and at the output size.
+        originals: a queue that receives one entry per frame: the frame at the output size, or None
+            if compositing needs only the frame at the render size.
+        is_shown: whether masks or `strength` can let the input's pixels show in the output.
+    """
+    for frame, original in pairs:
+        is_needed = original is not frame and (is_shown or original.alpha is not None)
+        originals.append(original if is_needed else None)
+        yield frame
+
+
 @contextmanager
 def _scan_ahead(
-    frames: Iterator[Frame], settings: Settings, mattes: dict[int, Mask]
-) -> Iterator[tuple[Iterator[Frame], ShotScan]]:
-    """Scans a shot whose frames can be read only once, and provides the frames and the scan.
+    frames: Iterator[Frame],
+    settings: Settings,
+    mattes: dict[int, Mask],
+    originals: deque[Frame | None],
+) -> Iterator[tuple[Iterator[Frame], ShotScan, Callable[[], Frame | None]]]:
+    """Scans a shot whose frames can be read only once.
 
-    The light needs the whole shot, which then waits in a temporary file.
+    The light needs the whole shot, which then waits in temporary files, with the shot's entries of
+    `mattes` and `originals`. The large originals have a file of their own, since stylization reads
+    the other frames far ahead.
+
+    Yields:
+        The shot's frames, the scan, and a function that returns the next entry of `originals`.
     """
+
+    def save(frame: Frame) -> Frame:
+        _write_spool(spool, (frame, mattes.pop(frame.index, None)))
+        _write_spool(original_spool, originals.popleft())
+        return frame
+
     if settings.follow_light:
-        with SpooledTemporaryFile(_MAX_UNSPOOLED_BYTES) as spool:
-            scan = scan_shot(_write_spool(spool, frames, mattes), settings)
-            yield _read_spool(spool, scan.frames, mattes), scan
+        with (
+            SpooledTemporaryFile(_MAX_UNSPOOLED_BYTES) as spool,
+            SpooledTemporaryFile(_MAX_UNSPOOLED_BYTES) as original_spool,
+        ):
+            scan = scan_shot(map(save, frames), settings)
+            original_spool.seek(0)
+            read_original = partial(pickle.load, original_spool)
+            yield _read_spool(spool, scan.frames, mattes), scan, read_original
     else:
         opening = read_opening(frames)
         scan = scan_shot(opening, settings)
         frames = chain(iter(opening), frames)
         del opening  # so that the list is freed once it has been used
-        yield frames, scan
+        yield frames, scan, originals.popleft
 
 
-def _write_spool(
-    file: IO[bytes], frames: Iterable[Frame], mattes: dict[int, Mask]
-) -> Iterator[Frame]:
-    """Yields each frame after writing it to a file, to which the frame's matte is moved too.
-
-    Raises:
-        WorkspaceError: the file cannot be written.
-    """
-    for frame in frames:
-        try:
-            pickle.dump((frame, mattes.pop(frame.index, None)), file)
-            file.flush()
-        except OSError as error:
-            raise WorkspaceError(
-                f"cannot keep the frames of a shot in {gettempdir()}: {error.strerror}; "
-                "set TMPDIR to a directory with more room, or pass follow_light=False"
-            ) from None
-        yield frame
+def _write_spool(file: IO[bytes], value: object) -> None:
+    """Appends a pickled value to a temporary file. Raises WorkspaceError if the disk is full."""
+    try:
+        pickle.dump(value, file)
+        file.flush()
+    except OSError as error:
+        raise WorkspaceError(
+            f"cannot keep the frames of a shot in {gettempdir()}: {error.strerror}; "
+            "set TMPDIR to a directory with more room, or pass follow_light=False"
+        ) from None
 
 
 def _read_spool(file: IO[bytes], indices: range, mattes: dict[int, Mask]) -> Iterator[Frame]:
-    """Yields the frames that `_write_spool` has written, and puts their mattes back."""
+    """Yields the frames that `_scan_ahead` has saved, and puts their mattes back."""
     file.seek(0)
     for index in indices:
         frame, mattes[index] = pickle.load(file)

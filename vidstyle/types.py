@@ -10,6 +10,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, Literal
 
+import cv2
 import numpy as np
 import numpy.typing as npt
 
@@ -18,6 +19,9 @@ MediaKind = Literal["video", "image", "frames"]
 
 Size = tuple[int, int]
 """Size of an image, (height, width) in pixels."""
+
+BitDepth = Literal[8, 16]
+"""Bits per channel of an image array. Video with 10 or 12 bits is held in 16."""
 
 Region = tuple[slice, slice]
 """Rectangle in an image, as (row slice, column slice)."""
@@ -55,7 +59,7 @@ def to_uint8(image: ImageArray) -> ImageUint8:
     """Converts a uint8 or uint16 image to uint8, scaling 65535 to 255 with rounding."""
     if image.dtype == np.uint8:
         return np.asarray(image, np.uint8)
-    return ((image.astype(np.uint32) + 128) // 257).astype(np.uint8)
+    return np.asarray(cv2.convertScaleAbs(image, alpha=1 / 257), np.uint8).reshape(image.shape)
 
 
 def to_uint16(image: ImageArray) -> ImageUint16:

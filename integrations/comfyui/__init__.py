@@ -146,6 +146,17 @@ def later_inputs() -> list[Any]:
             step=0.05,
             tooltip="How much of its own tone skin keeps. With 0, it takes the style's colours.",
         ),
+        io.Int.Input(
+            "render_size",
+            INPUT_LABELS["--render-size"],
+            optional=True,
+            default=0,
+            min=0,
+            max=8192,
+            step=2,
+            tooltip="A larger video is stylized at this longest side, and then enlarged. "
+            "0 uses the preset's: 960 for draft, 4096 for fine, and otherwise 1920.",
+        ),
     ]
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from fractions import Fraction
@@ -24,6 +25,7 @@ from vidstyle.device import default_torch_state, resolve_device
 from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
 from vidstyle.media.arrays import mask_reader, to_pixels
 from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.job import Job
 from vidstyle.progress import ProgressCallback, Step
 from vidstyle.tracking.named import track_selection
@@ -40,6 +42,7 @@ INPUT_LABELS = {
     "--mask-invert": "invert mask",
     "--device": "device",
     "--size": "output size",
+    "--render-size": "render size",
     "--style-scale": "style scale",
     "--style-weight": "style weight",
 }
@@ -170,6 +173,8 @@ def stylize_images(
     styles = [_to_rgb(style) for style in styles]
     cuts = [] if as_video else [f"{index}f" for index in range(1, len(images))]  # for `select`
     keywords |= {"device": device, "temporal_weight": float(as_video), "cuts": cuts}
+    if not as_video or len(images) == 1:  # photos have no limit, although they pass as a video
+        keywords["render_size"] = sys.maxsize
     stylizer = vidstyle.Stylizer(styles, **keywords)
     if as_video and masks and len(masks[0]) == 1:
         tracked = []
@@ -203,6 +208,7 @@ def _parse_inputs(
     size: int = 0,
     select: str = "",
     invert: bool = False,
+    render_size: int = 0,
 ) -> tuple[list[torch.Tensor], list[torch.Tensor], dict[str, Any]]:
     """Returns the styles, (H, W, 3), the MASK of each style that has one, and the keywords.
 
@@ -215,6 +221,7 @@ def _parse_inputs(
         size: longest side of the output in pixels. 0 keeps the input size.
         select: class names, separated by commas, whose objects form the mask.
         invert: whether to stylize what lies outside the mask.
+        render_size: longest side in pixels at which a video is stylized. 0 uses the preset's.
     """
     second_styles = [] if second_style is None else [*second_style]
     if select.strip() and len(style) > 1:
@@ -240,6 +247,7 @@ def _parse_inputs(
         "select": [*filter(str.strip, select.split(","))],
         "mask_invert": invert,
         "size": size or None,
+        "render_size": render_size or base.render_size,
     }
     return [*style, *second_styles], masks, keywords
 
@@ -255,7 +263,8 @@ def _track_mask(images: torch.Tensor, mask: torch.Tensor, device: torch.device) 
     frames = (Frame(index, Fraction(index), image) for index, image in enumerate(pixels))
 
     def select(frame: Frame) -> BoolMask:
-        return refine_mask(frame.rgb, mask_reader(mask)(frame), device)
+        read_mask = mask_reader(mask, size_of(frame.image))
+        return refine_mask(frame.rgb, read_mask(frame), device)
 
     for frame, tracked in track_selection(frames, (), device, select):
         yield matte(frame.rgb, tracked)

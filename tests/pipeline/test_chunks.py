@@ -432,7 +432,8 @@ def test_frames_are_moved_to_another_disk_one_by_one(tmp_path, monkeypatch):
     ("name", "keep_frames", "dtype", "required"),
     [
         ("a.mp4", False, np.uint8, "101MB"),
-        ("a.mp4", False, np.uint16, "102MB"),
+        ("a.mp4", False, np.uint16, "101MB"),  # stylized in 8 bits
+        ("a.mov", True, np.uint16, "7.20GB"),
         ("a.mov", False, np.uint8, "1.20GB"),
         ("a.mp4", True, np.uint8, "3.10GB"),
         ("frames", False, np.uint8, "3.00GB"),

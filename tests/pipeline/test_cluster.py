@@ -111,6 +111,16 @@ def test_workers_share_one_long_take(tmp_path: Path, caplog: pytest.LogCaptureFi
 
 
 @pytest.mark.usefixtures("cluster")
+def test_workers_stylize_at_the_render_size(tmp_path: Path) -> None:
+    inputs = make_video(tmp_path / "in.mkv"), make_style(tmp_path / "style.png")
+    settings = fast_keywords(render_size=24, strength=0.8)
+    progress = Recorder()
+    parallel = stylize(*inputs, tmp_path / "a", **settings, progress=progress, workers=2)
+    assert progress.steps == []  # nothing was left to this process
+    assert read_files(parallel) == read_files(stylize(*inputs, tmp_path / "b", **settings))
+
+
+@pytest.mark.usefixtures("cluster")
 def test_workers_encode_all_chunks(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

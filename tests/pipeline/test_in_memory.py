@@ -232,6 +232,7 @@ APPLIED = {
     "strength": 0.5,
     "size": 32,
     "working_size": 40,
+    "render_size": 32,
     "model": "vgg19",
     "seed": 1,
     "cuts": "1f",

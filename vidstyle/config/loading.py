@@ -42,6 +42,11 @@ def preset_file(name: PathLike) -> Path:
     return path
 
 
+def is_built_in(file: Path) -> bool:
+    """Returns whether a result of `preset_file` is one of vidstyle's presets, not a user's file."""
+    return file.parent == _PRESET_DIRECTORY
+
+
 def preset_values(file: Path) -> dict[str, Any]:
     """Reads a preset or a settings file as unvalidated `{keyword: value}`."""
     values = _read_toml(file)

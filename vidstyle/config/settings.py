@@ -32,7 +32,7 @@ from pydantic import (
 )
 
 from vidstyle.config.classes import parse_class_name
-from vidstyle.config.loading import Presets, describe_error, preset_file, preset_values
+from vidstyle.config.loading import Presets, describe_error, is_built_in, preset_file, preset_values
 from vidstyle.errors import UsageError
 from vidstyle.paths import expand_path, is_path
 
@@ -378,7 +378,7 @@ class MethodSettings(_Section):
     refine: bool = _setting(
         True,
         "optimise with all VGG layers only up to --working-size, then upsample and refine with the "
-        "shallow layers; with --no-refine, all layers run at the output size",
+        "shallow layers; with --no-refine, all layers run at the render size",
         is_stable=False,
     )
     keep_bars: bool = _setting(
@@ -418,7 +418,7 @@ class MaskSettings(_Section):
     )
     mask_feather: float = _setting(
         0.0,
-        "width of the feathered edge of a mask, in pixels; a narrower region fades away",
+        "width of the feathered edge of a mask, in output pixels; a narrower region fades away",
         ge=0,
         le=1000,
         needs=("mask",),
@@ -542,6 +542,14 @@ class OptimizeSettings(_Section):
         ge=32,
         le=4096,
         is_stable=False,
+    )
+    render_size: int = _setting(
+        1920,
+        "largest longer side in pixels at which a video is stylized; the strokes are then enlarged "
+        "to the output's size. Photos keep their full size, and so do videos with --keyframes, "
+        "unless you give this setting",
+        ge=16,
+        needs=_MOTION,
     )
     network_width: Literal["full", "auto", "pruned"] = _setting(
         "auto",
@@ -752,6 +760,8 @@ class Settings(
 
     _files: tuple[Path, ...] = ()
     """The presets and settings files that the values were read from."""
+    _is_render_size_given: bool = False
+    """Whether `render_size` is from a keyword or a user's file, not a default or a preset."""
 
     def __eq__(self, other: object) -> bool:
         """Compares the values of the settings, ignoring which files the values were read from."""
@@ -770,9 +780,14 @@ class Settings(
         names: Any = preset if isinstance(preset, list | tuple) else [preset]
         files = [preset_file(name) for name in names if name is not None]
         settings = cls()
+        given = set(keywords)
         for file in files:
-            settings = settings.override(**_read_settings_file(file))
+            values = _read_settings_file(file)
+            settings = settings.override(**values)
+            if not is_built_in(file):
+                given.update(values)
         settings = settings.override(**_parse_values(keywords))
+        settings._is_render_size_given = "render_size" in given
         settings._files = tuple(file.absolute() for file in files)
         return settings
 
@@ -794,6 +809,15 @@ class Settings(
         model_file = None if self.model in MODELS else Path(self.model)
         paths += filter(None, [self.init_image, model_file])
         return [*paths, *self.scheduled_paths, *self.flow_files, *self._files]
+
+    def find_render_limit(self, has_keyframes: bool) -> int | None:
+        """Returns the largest longer side at which a video is stylized, or None for no limit.
+
+        A style weight of 0 keeps the input's detail. Hand-painted keyframes keep the painting's
+        detail, unless the user has given `render_size`.
+        """
+        is_limited = self._is_render_size_given if has_keyframes else self.style_weight > 0
+        return self.render_size if is_limited else None
 
     def blend_weights(self, num_styles: int, num_masks: int = 0) -> tuple[float, ...]:
         """Returns the blend weight of each style, normalised to sum to 1.

@@ -30,6 +30,7 @@ from vidstyle.types import (
     ImageArray,
     Mask,
     MaskReader,
+    Size,
     to_uint8,
 )
 
@@ -117,12 +118,13 @@ def _tensor_to_pixels(image: torch.Tensor) -> tuple[ImageArray, Restorer]:
     return pixels, restore
 
 
-def mask_reader(mask: MaskLike) -> MaskReader:
+def mask_reader(mask: MaskLike, output_size: Size) -> MaskReader:
     """Returns a function that gives the mask of a frame, resized to the frame's size.
 
     Args:
         mask: values in [0, 1], (H, W) for all frames or (T, H, W) with a mask per frame. If there
             are more than T frames, the last mask is repeated.
+        output_size: (height, width) of the output, whose aspect ratio the masks must have.
 
     Raises:
         UsageError: the mask has the wrong type or shape. The returned function raises UsageError
@@ -136,7 +138,7 @@ def mask_reader(mask: MaskLike) -> MaskReader:
         values = masks[min(frame.index, len(masks) - 1)]
         if isinstance(values, torch.Tensor):
             values = values.float().numpy(force=True)
-        check_aspect_ratio("--mask: the mask", size_of(values), size_of(frame.image))
+        check_aspect_ratio("--mask: the mask", size_of(values), output_size)
         return resize(_to_unit_range(values, "mask"), size_of(frame.image))
 
     return read

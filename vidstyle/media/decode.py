@@ -1,4 +1,4 @@
-"""Video decoding with FFmpeg: upright, deinterlaced sRGB frames and their timestamps."""
+"""Video decoding with FFmpeg: upright, deinterlaced RGB frames and their timestamps."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 import av
+import cv2
 import numpy as np
 from av.container import InputContainer
 from av.filter import Graph
@@ -21,6 +22,7 @@ from av.stream import Stream
 from av.video.frame import VideoFrame
 from av.video.stream import VideoStream
 
+from vidstyle.concurrency import thread_count
 from vidstyle.errors import MediaError
 from vidstyle.media.color import (
     HLG,
@@ -28,7 +30,6 @@ from vidstyle.media.color import (
     UNSUPPORTED_PRIMARIES,
     UNSUPPORTED_TRANSFERS,
     to_rgb,
-    to_srgb,
 )
 from vidstyle.media.diagnostics import capture_ffmpeg_log
 from vidstyle.media.timeline import exact_rate, snap_to_frame_rate
@@ -90,6 +91,7 @@ class VideoDecoder:
     Attributes:
         rate: the nominal frame rate, in frames per second.
         times: the start time of every frame, followed by the end of the last frame, in seconds.
+        color_tags: FFmpeg's codes of the primaries and of the transfer function, for `to_srgb`.
         audio_end: the time at which the last audio ends, in seconds, or 0 without audio.
         interleave_delta: the most by which a packet's decoding time lags behind any packet that is
             stored earlier in the file, in seconds.
@@ -105,7 +107,7 @@ class VideoDecoder:
         self.audio_end = self.interleave_delta = Fraction(0)
         with open_video(path) as (container, stream):
             context = stream.codec_context  # some decoders drop these tags from the frames
-            self._color_tags = context.color_primaries, context.color_trc
+            self.color_tags = context.color_primaries, context.color_trc
             self.rate = exact_rate(float(stream.guessed_rate or 25))
             self._timestamps, self._is_counted = self._scan(container, stream)
             descriptions = _describe_streams(container)
@@ -118,7 +120,9 @@ class VideoDecoder:
         self.times = snap_to_frame_rate(self._timestamps, self.rate)
 
     def read(self, numbers: Sequence[int]) -> Iterator[ImageArray]:
-        """Yields the frames with these ascending, zero-based numbers as (H, W, 3 or 4) sRGB.
+        """Yields the frames with these ascending, zero-based numbers as (H, W, 3 or 4) RGB.
+
+        The colours are as `color_tags` describes them, and not yet converted to sRGB.
 
         A corrupt frame is replaced by the next valid frame, which keeps the audio in sync. The
         first replacement logs a warning. Frames are uint16 if the video has more than 8 bits per
@@ -149,9 +153,9 @@ class VideoDecoder:
             yield self._to_image(*current)
 
     def _to_image(self, frame: VideoFrame, sample_aspect_ratio: Fraction) -> ImageArray:
-        """Returns a frame as a player shows it: in sRGB, cropped, upright, with square pixels."""
+        """Returns a frame in RGB, shaped as in a player: cropped, upright, with square pixels."""
         with _translate_errors(self._path):
-            image = to_srgb(to_rgb(frame), *self._color_tags)
+            image = to_rgb(frame)
         left, right, top, bottom = self._crop
         if left + right < frame.width and top + bottom < frame.height:  # as FFmpeg does
             image = image[top : frame.height - bottom, left : frame.width - right]
@@ -288,10 +292,14 @@ def _apply_display_matrix(image: ImageArray, frame: VideoFrame) -> ImageArray:
     if side_data is None:
         return image
     matrix = np.frombuffer(side_data, np.int32).reshape(3, 3)[:2, :2].astype(float)
+    upright: Any = image  # OpenCV is several times faster than a copy of NumPy's strided view
     if abs(matrix[0, 1]) > abs(matrix[0, 0]):  # (x, y) is shown at (x, y) @ matrix
-        image, matrix = image.swapaxes(0, 1), matrix[::-1]
-    x_step, y_step = np.where(matrix.diagonal() < 0, -1, 1)
-    return image[::y_step, ::x_step]
+        upright, matrix = cv2.transpose(upright), matrix[::-1]
+    if matrix[0, 0] < 0:
+        upright = cv2.flip(upright, 1)
+    if matrix[1, 1] < 0:
+        upright = cv2.flip(upright, 0)
+    return upright
 
 
 def index_video(path: Path) -> VideoDecoder:
@@ -312,6 +320,7 @@ def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iter
     decoder: Any = stream.codec_context
     if stream.metadata.get("alpha_mode") == "1" and decoder.name in _ALPHA_DECODERS:
         decoder = av.CodecContext.create(_ALPHA_DECODERS[decoder.name], "r")
+    decoder.thread_count = thread_count()  # AV1's decoder holds more frames with more threads
     # The sample aspect ratio can change within a broadcast, unless the container overrides it.
     initial_ratio = stream.sample_aspect_ratio or Fraction(1)
     is_overridden = initial_ratio != decoder.sample_aspect_ratio

@@ -23,6 +23,7 @@ import numpy as np
 from vidstyle.config.settings import EncodeSettings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.animation import write_animation
+from vidstyle.media.color import count_bits
 from vidstyle.media.decode import lost_in_decoding, open_video
 from vidstyle.media.diagnostics import capture_ffmpeg_log
 from vidstyle.media.exr import import_openexr, is_exr
@@ -30,6 +31,7 @@ from vidstyle.media.images import (
     ANIMATED_SUFFIXES,
     WRITABLE_SUFFIXES,
     atomic_write,
+    keeps_16_bits,
     read_metadata,
     stack_alpha,
     write_image,
@@ -45,6 +47,7 @@ from vidstyle.media.sequences import (
 from vidstyle.media.tracks import lost_tracks, warn_about_transcoding
 from vidstyle.media.video import (
     CONTAINERS,
+    choose_encoder,
     container_format,
     encode_video_chunk,
     has_container,
@@ -60,7 +63,7 @@ from vidstyle.paths import (
     retry_while_open,
     to_path,
 )
-from vidstyle.types import Frame, MediaInfo, MediaKind
+from vidstyle.types import BitDepth, Frame, MediaInfo, MediaKind
 
 logger = logging.getLogger(__name__)
 
@@ -107,6 +110,24 @@ def output_kind(path: Path) -> MediaKind:
         f"{path}: cannot write {suffix} files; choose {' '.join(CONTAINERS)} for a video,"
         f" {' '.join(WRITABLE_SUFFIXES)} for an image, or a trailing / for a directory of frames"
     )
+
+
+def find_bit_depth(output: Path, settings: EncodeSettings) -> BitDepth:
+    """Returns 8 if the format of an output has at most 8 bits per channel, and otherwise 16.
+
+    Raises:
+        UsageError: the suffix, the codec or the pixel format is unknown.
+    """
+    kind = output_kind(output)
+    if kind == "frames" and not is_sequence(output):  # PNG, or the format of the input's frames
+        return 16
+    if kind != "video":
+        return 16 if keeps_16_bits(output) else 8
+    try:
+        *_, pix_fmt = choose_encoder(output, settings)
+        return 16 if count_bits(av.VideoFormat(pix_fmt)) > 8 else 8
+    except ValueError as error:
+        raise UsageError(f"cannot encode {output}: {error}; change --codec or --pix-fmt") from None
 
 
 def check_output(path: Path, settings: EncodeSettings, overwrite: bool, info: MediaInfo) -> None:

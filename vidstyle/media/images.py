@@ -423,6 +423,11 @@ def write_image(path: Path, image: ImageArray, **metadata: Any) -> None:
             converted.save(temporary, quality=95, subsampling=0, compress_level=1, **metadata)
 
 
+def keeps_16_bits(path: Path) -> bool:
+    """Returns whether `write_image` keeps more than 8 bits per channel in the format of `path`."""
+    return is_exr(path) or path.suffix.lower() in _16_BIT_SUFFIXES
+
+
 def write_with_opencv(path: Path, image: ImageArray, *options: int) -> None:
     """Writes (H, W, 3 or 4) uint8 or uint16 RGB as a PNG or TIFF, keeping the bit depth.
 

@@ -16,6 +16,7 @@ from PIL import ImageSequence
 
 from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.errors import MediaError, UsageError
+from vidstyle.media.color import to_srgb
 from vidstyle.media.decode import VideoDecoder, index_video
 from vidstyle.media.exr import has_srgb_display, is_exr
 from vidstyle.media.images import (
@@ -35,9 +36,18 @@ from vidstyle.media.sequences import (
     is_sequence,
 )
 from vidstyle.media.timeline import build_timeline, cut_numbers, exact_rate, resample_timeline
-from vidstyle.ops.resize import resize
+from vidstyle.ops.resize import fit_size, resize
 from vidstyle.paths import advise_directory
-from vidstyle.types import AnyArray, Frame, ImageArray, MediaInfo, MediaKind, Size
+from vidstyle.types import (
+    AnyArray,
+    BitDepth,
+    Frame,
+    ImageArray,
+    MediaInfo,
+    MediaKind,
+    Size,
+    to_uint8,
+)
 
 logger = logging.getLogger(__name__)
 
@@ -48,6 +58,8 @@ VIDEO_SUFFIXES = frozenset(
 """Lower-case suffixes by which videos are recognised in a directory."""
 DEFAULT_FPS = 24.0
 """Frames per second of an image sequence, unless `--fps` is given."""
+_MIN_RENDER_SIDE_PX = 16
+"""Length, in pixels, below which the render size does not shrink the shorter side of a frame."""
 _WHOLE_INPUT = SourceSettings()
 """Default settings, which select every frame of an input at the original size and rate."""
 
@@ -108,6 +120,7 @@ class Source:
 
     def __init__(self, path: Path, kind: MediaKind, settings: SourceSettings) -> None:
         self._reader = reader = _open_reader(path, kind, settings)
+        self._max_bit_depth: BitDepth = 16
         self.input_times, self.input_rate = reader.times, reader.rate
         timeline = build_timeline(reader.times, reader.rate, settings)
         if not timeline:
@@ -154,6 +167,20 @@ class Source:
         """Yields the selected frames from index `first` onwards, at the size given in `info`."""
         yield from self.to_frames(self.read(self.numbers[first:]), first)
 
+    def frame_pairs(self, other: Source, first: int = 0) -> Iterator[tuple[Frame, Frame]]:
+        """Yields each frame from index `first` onwards in two formats, decoding the frame once.
+
+        Args:
+            other: a result of `convert` for the same input, whose frame comes second in each pair.
+        """
+        for index, image in enumerate(self._decode(self.numbers[first:]), first):
+            (frame,) = self.to_frames([self._fit(image)], index)
+            if other.info == self.info:
+                yield frame, frame
+            else:
+                (other_frame,) = other.to_frames([other._fit(image)], index)
+                yield frame, other_frame
+
     def to_frames(self, images: Iterable[AnyArray], first: int = 0) -> Iterator[Frame]:
         """Wraps images, (H, W, 3 or 4), as `Frame`s with the times and names of this source.
 
@@ -178,7 +205,10 @@ class Source:
         Args:
             numbers: ascending, zero-based positions in the whole input, not in the selected range.
         """
-        return map(self._fit, map(fill_transparent_pixels, self._reader.read(numbers)))
+        return map(self._fit, self._decode(numbers))
+
+    def _decode(self, numbers: list[int]) -> Iterator[ImageArray]:
+        return map(fill_transparent_pixels, self._reader.read(numbers))
 
     def has_transparency(self) -> bool:
         """Returns whether any selected frame has alpha. `info.has_alpha` covers only one frame."""
@@ -190,13 +220,17 @@ class Source:
         return any(image.shape[2] == 4 for image in reader.read(numbers))
 
     def _fit(self, image: ImageArray) -> AnyArray:
-        """Scales an image to `info.size`, with black bars if the aspect ratio has changed."""
+        """Converts a decoded image to sRGB at `info.size`, with bars for another aspect ratio."""
         height, width = self.info.size
         relative_width = Fraction(image.shape[1], image.shape[0]) / self._aspect_ratio
         top = max(int(height * (1 - 1 / relative_width) / 2), 0)
         left = max(int(width * (1 - relative_width) / 2), 0)
         scaled = resize(image, (height - 2 * top, width - 2 * left))
-        black = (0, 0, 0, np.iinfo(image.dtype).max)
+        if isinstance(self._reader, VideoDecoder):  # after shrinking, since tone mapping is slow
+            scaled = to_srgb(scaled, *self._reader.color_tags)
+        if self._max_bit_depth == 8:
+            scaled = to_uint8(scaled)
+        black = (0, 0, 0, np.iinfo(scaled.dtype).max)
         return cv2.copyMakeBorder(scaled, top, top, left, left, cv2.BORDER_CONSTANT, value=black)
 
     def frames_at(self, indices: Iterable[int]) -> Iterator[Frame]:
@@ -207,10 +241,18 @@ class Source:
     def downscale(self, max_side: int) -> Source:
         """Returns a copy of the source, scaled down so that no side exceeds `max_side` pixels."""
         size = self.info.size
-        height, width = scale_size(size, min(max_side, max(size)))
-        smaller = copy(self)
-        smaller.info = replace(self.info, width=width, height=height)
-        return smaller
+        return self.convert(scale_size(size, min(max_side, max(size))), self._max_bit_depth)
+
+    def convert(self, size: Size, max_bit_depth: BitDepth) -> Source:
+        """Returns a copy of the source whose frames have this size, and at most this bit depth."""
+        height, width = size
+        byte_count = min(self.info.bytes_per_channel, max_bit_depth // 8)
+        converted = copy(self)
+        converted._max_bit_depth = min(self._max_bit_depth, max_bit_depth)
+        converted.info = replace(
+            self.info, width=width, height=height, bytes_per_channel=byte_count
+        )
+        return converted
 
 
 def _open_reader(
@@ -298,6 +340,31 @@ def scale_size(size: Size, max_side: int | None) -> Size:
     height, width = size
     scale = Fraction(max_side, max(size)) if max_side else 1
     return round(height * scale), round(width * scale)
+
+
+def choose_render_size(size: Size, settings: Settings, is_still: bool, has_keyframes: bool) -> Size:
+    """Returns the (height, width) at which frames are stylized for an output of `size`.
+
+    Args:
+        is_still: whether the input is a photo, which is always stylized at the output's size.
+        has_keyframes: whether the user has painted keyframes.
+    """
+    limit = settings.find_render_limit(has_keyframes)
+    if is_still or limit is None:
+        return size
+    return fit_size(size, limit, min(_MIN_RENDER_SIDE_PX, *size))
+
+
+def report_enlargement(render_size: Size, output_size: Size) -> None:
+    """Logs a warning if frames are stylized at a smaller (height, width) than the output has."""
+    if render_size != output_size:
+        logger.warning(
+            "stylizing at %d×%d and enlarging to %d×%d; "
+            "--render-size %d is sharper, but takes more time and memory",
+            *reversed(render_size),
+            *reversed(output_size),
+            max(output_size),
+        )
 
 
 def fill_transparent_pixels(image: ImageArray) -> ImageArray:

@@ -156,13 +156,13 @@ def _clock(info: MediaInfo) -> Fraction:
     return Fraction(1, info.rate.numerator * (_MIN_CLOCK_HZ // info.rate.numerator + 1))
 
 
-def _add_encoder(
-    container: OutputContainer, output: Path, settings: EncodeSettings, info: MediaInfo
-) -> VideoStream:
-    """Adds the video stream to a container, and opens the stream's encoder.
+def choose_encoder(
+    output: Path, settings: EncodeSettings, with_alpha: bool = False
+) -> tuple[str, dict[str, str], str]:
+    """Returns FFmpeg's name of a video's encoder, the encoder's options, and the pixel format.
 
     Raises:
-        ValueError, av.FFmpegError: the encoder does not exist or rejects the settings.
+        ValueError: there is no video encoder with the name that `settings` gives.
     """
     name = settings.codec or CONTAINERS[output.suffix.lower()][1]
     try:
@@ -178,6 +178,18 @@ def _add_encoder(
     listed = [pixel_format.name for pixel_format in encoder.video_formats or ()]
     fallback = "yuv420p" if "yuv420p" in listed or not listed else listed[0]
     pix_fmts = _PIX_FMTS.get(options.get("profile", "")) or _PIX_FMTS.get(codec) or (fallback,)
+    return codec, options, settings.pix_fmt or pix_fmts[-1 if with_alpha else 0]
+
+
+def _add_encoder(
+    container: OutputContainer, output: Path, settings: EncodeSettings, info: MediaInfo
+) -> VideoStream:
+    """Adds the video stream to a container, and opens the stream's encoder.
+
+    Raises:
+        ValueError, av.FFmpegError: the encoder does not exist or rejects the settings.
+    """
+    codec, options, pix_fmt = choose_encoder(output, settings, info.has_alpha)
     stream: Any = container.add_stream(codec, rate=info.rate, options=options)
     context = stream.codec_context
     if settings.crf is not None:
@@ -190,7 +202,7 @@ def _add_encoder(
     if codec.startswith("libx26"):  # few players support odd dimensions
         context.width -= info.width % 2
         context.height -= info.height % 2
-    context.pix_fmt = settings.pix_fmt or pix_fmts[-1 if info.has_alpha else 0]
+    context.pix_fmt = pix_fmt
     context.time_base = stream.time_base = _clock(info)
     is_rgb = context.format.is_rgb
     context.colorspace = 0 if is_rgb else BT709

@@ -31,6 +31,8 @@ Larger factors, and tensors on other devices, are resized on the CPU. CUDA's ant
 error above a factor of 47 (pytorch/pytorch#103589). MPS lacks the backward pass of antialiasing,
 and in some versions the forward pass too.
 """
+_ENLARGEMENT_SHARPENING = 1.5
+"""Amount of the unsharp mask in `enlarge`, for an image that grows to twice its size or more."""
 
 
 def size_of(image: AnyArray | torch.Tensor) -> Size:
@@ -73,6 +75,26 @@ def resize(image: Any, size: Size, mode: Interpolation = "bicubic") -> Any:
     if mode == "bicubic" and height * width < old_height * old_width:
         mode = "area"  # OpenCV's bicubic filter does not antialias
     return cv2.resize(image, (width, height), interpolation=_OPENCV_INTERPOLATIONS[mode])
+
+
+def enlarge(image: AnyArray, size: Size) -> AnyArray:
+    """Enlarges an image, (h, w, 3) uint8 or uint16, to (height, width), with crisp edges.
+
+    Bicubic interpolation is followed by an unsharp mask. Each pixel is then clamped to the range of
+    its 3×3 neighbourhood, so that sharpening adds no halo. An image that already has `size` is
+    returned without a copy.
+    """
+    if size_of(image) == size:
+        return image
+    growth = max(size) / max(size_of(image)) - 1
+    amount = _ENLARGEMENT_SHARPENING * min(growth, 1)
+    soft = resize(image, size)
+    result = cv2.GaussianBlur(soft, (5, 5), 0)
+    cv2.addWeighted(soft, 1 + amount, result, -amount, 0, dst=result)
+    neighborhood = np.ones((3, 3), np.uint8)
+    cv2.max(result, cv2.erode(soft, neighborhood), dst=result)
+    cv2.min(result, cv2.dilate(soft, neighborhood), dst=result)
+    return result
 
 
 def low_pass(image: torch.Tensor, size: Size) -> torch.Tensor:

@@ -20,6 +20,7 @@ from vidstyle.media.source import VIDEO_SUFFIXES
 from vidstyle.paths import PathLike, identify_file, to_path
 from vidstyle.pipeline.job import Job, check_workers
 from vidstyle.pipeline.run import run_job, to_progress
+from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Progress
 
 logger = logging.getLogger(__name__)
@@ -81,7 +82,7 @@ def stylize_batch(
         )
     if fresh:
         for job in pending:
-            job.workspace().clear()
+            Workspace(job.workspace_directory).clear()
 
     ready: Generator[tuple[Job, Exception | None]] = ((job, None) for job in pending)
     if workers is not None and pending:

@@ -60,7 +60,7 @@ class ChunkStore:
     Several processes may store chunks of the job at once.
 
     Args:
-        info: the properties of the job's source.
+        info: the properties of the job's source, at the size of the output.
         keep_frames: whether to keep the frames and checkpoints of encoded chunks, as
             `--keep-workspace` does.
 
@@ -186,13 +186,17 @@ class ChunkStore:
         """Logs a warning if the disk is unlikely to hold the remaining frames and chunks."""
         info = self._info
         frame_count = info.frames - len(self.workspace.finished_frames())
-        required_bytes = 0.0
-        if self._kind == "video":  # other outputs are as large as their frames
+        pixel_bytes = 3 * min(info.bytes_per_channel, self._job.render_bit_depth // 8)
+        saved_count = frame_count
+        if not (self._keep_frames or self._kind == "image"):
+            saved_count = min(frame_count, CHUNK_FRAMES + MAX_BACKLOG_FRAMES)
+        height, width = self._job.choose_render_size(info)
+        required_bytes: float = pixel_bytes * height * width * saved_count
+        if self._kind == "video":
             video_bytes = estimate_video_bytes(self._job.output, self._job.settings, info)
-            required_bytes = video_bytes * (1 + frame_count / info.frames)  # joining copies chunks
-            if not self._keep_frames:
-                frame_count = min(frame_count, CHUNK_FRAMES + MAX_BACKLOG_FRAMES)
-        required_bytes += 3 * info.bytes_per_channel * info.width * info.height * frame_count
+            required_bytes += video_bytes * (1 + frame_count / info.frames)  # joining copies chunks
+        elif self._kind == "frames":
+            required_bytes += pixel_bytes * info.height * info.width * frame_count
         free_bytes = shutil.disk_usage(self.workspace.directory).free
         if required_bytes > free_bytes:
             logger.warning(

@@ -84,9 +84,11 @@ class _Submission:
         self._resources = resources
         threads = max(int(resources["CPU"]), 1)
         # Another machine may be able to download another model.
-        job = job.override(model=resolve_model(job.settings.model))
-        self._order = _WorkOrder(job, uuid4(), keep_workspace, os.getcwd(), threads)
+        model = resolve_model(job.settings.model)
         try:
+            self.job = self.job.adopt_bit_depth()
+            job = self.job.override(model=model)
+            self._order = _WorkOrder(job, uuid4(), keep_workspace, os.getcwd(), threads)
             info = job.check_inputs()
             self.frame_count = info.frames
             self._chunks = ChunkStore(job, info, keep_workspace)
@@ -107,7 +109,7 @@ class _Submission:
                 self._submit_ready_chunks()
                 if find_gaps(workspace, range(self.frame_count)):
                     self._chunks.check_disk_space()
-                    source = self.job.open_source()
+                    source, _ = self.job.open_sources()
                     plan = plan_segments(self.job, source, workspace, frames_per_worker, progress)
                     for segment in plan:
                         if find_gaps(workspace, segment.frames):
@@ -297,7 +299,7 @@ def _run_task(order: _WorkOrder, work: Segment | range) -> list[str]:
     torch.set_num_threads(order.threads)
     cv2.setNumThreads(order.threads)
     inputs = _cached_inputs(on_local_device(order.job), order.submission_id)
-    chunks = ChunkStore(order.job, inputs.source.info, order.keep_workspace)
+    chunks = ChunkStore(order.job, inputs.output_source.info, order.keep_workspace)
     with _collect_warnings() as records, ChunkEncoder(inputs, chunks) as encoder:
         if isinstance(work, Segment):
             stylize_segment(inputs, work, encoder, Progress().frame)

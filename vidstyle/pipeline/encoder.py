@@ -15,10 +15,11 @@ import torch
 from vidstyle.concurrency import TaskQueue, parallel_map, stop_if_abandoned
 from vidstyle.errors import MediaError
 from vidstyle.media.encode import write_chunk
+from vidstyle.ops.resize import enlarge
 from vidstyle.pipeline.chunks import MAX_BACKLOG_FRAMES, ChunkStore
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.progress import IndexCallback, Progress, ignore_progress, timed
-from vidstyle.temporal.composite import composite, shows_content
+from vidstyle.temporal.composite import composite, needs_content, shows_content
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame, ImageArray
 
@@ -136,24 +137,27 @@ class ChunkEncoder:
 
     @cached_property
     def _schedule(self) -> StyleSchedule:
-        return self._inputs.open_schedule()
+        return self._inputs.open_schedule(self._inputs.output_source)
 
     def _composite_frames(self, chunk: range) -> Iterator[Frame]:
-        """Returns a chunk's stylized frames, with masks, strength and colour settings applied."""
-        settings = self._inputs.job.settings
-        has_alpha = self._inputs.output_info.has_alpha
-        if not (has_alpha or shows_content(self._schedule.shows_content, settings)):
-            images = parallel_map(self._read_frame, chunk)  # spares decoding the source again
-            return self._inputs.source.to_frames(images, chunk.start)
+        """Returns a chunk's frames at the output size, with masks, strength and colours applied."""
+        inputs, has_masks = self._inputs, self._schedule.shows_content
+        settings, info = inputs.job.settings, inputs.output_info
+        if not (info.has_alpha or needs_content(has_masks, settings)):  # spares decoding again
+            images = parallel_map(lambda index: enlarge(self._read_frame(index), info.size), chunk)
+            return inputs.source.to_frames(images, chunk.start)
 
-        def read_and_composite(item: tuple[Frame, torch.Tensor | None]) -> Frame:
-            frame, masks = item
-            stylized = self._read_frame(frame.index)
-            return replace(frame, image=composite(stylized, frame, masks, settings))
+        def read_and_composite(item: tuple[Frame, Frame, torch.Tensor | None]) -> Frame:
+            frame, original, masks = item
+            image = composite(self._read_frame(frame.index), frame, masks, settings, original)
+            return replace(original, image=enlarge(image, info.size))
 
+        needs_full_size = info.has_alpha or shows_content(has_masks, settings)
+        originals = inputs.output_source if needs_full_size else inputs.source
+        pairs = islice(inputs.source.frame_pairs(originals, chunk.start), len(chunk))
         # The schedule is stateful, so the masks are read on this thread.
-        frames = islice(self._inputs.source.frames(chunk.start), len(chunk))
-        items = ((frame, self._schedule.composite_masks(frame)) for frame in frames)
+        read_masks = self._schedule.composite_masks
+        items = ((frame, original, read_masks(original)) for frame, original in pairs)
         return parallel_map(read_and_composite, items)
 
     def _read_frame(self, index: int) -> ImageArray:

@@ -9,9 +9,10 @@ from functools import cached_property
 from typing import Any
 
 from vidstyle.config.settings import Settings
-from vidstyle.engine import Engine
+from vidstyle.engine import Engine, resize_step_images
 from vidstyle.errors import UsageError
 from vidstyle.media.images import read_style
+from vidstyle.media.source import Source
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import open_masks
@@ -31,6 +32,10 @@ class JobInputs:
         on_step: a function that is called after every optimiser step.
         max_side: the longest side, in pixels, to which frames are downscaled for previews.
 
+    Attributes:
+        source: the input as it is stylized: at the render size, or at the size of a preview.
+        output_source: the input at the size and the bit depth of the output.
+
     Raises:
         UsageError: the device or flow estimator is not available, or no user keyframe was edited.
         MediaError: a file cannot be read.
@@ -44,9 +49,9 @@ class JobInputs:
     ) -> None:
         settings = job.settings
         self.job = job
-        self.source = job.open_source()
+        self.source, self.output_source = job.open_sources()
         if max_side is not None:
-            self.source = self.source.downscale(max_side)
+            self.source = self.output_source = self.output_source.downscale(max_side)
         keyframes = read_keyframes(settings.keyframes, self.source)
         if settings.keyframes and not keyframes:
             raise UsageError(
@@ -57,28 +62,29 @@ class JobInputs:
         styles: list[ImageArray] = [read_style(path) for path in job.styles]
         engine = Engine(styles or [*self._keyframes.values()], settings)
         self._engine = engine.recolor_styles(self.source.frames())
-        self._on_step = on_step
+        self._on_step = resize_step_images(on_step, self.output_source.info.size)
 
     @cached_property
     def output_info(self) -> MediaInfo:
-        """The properties of the source, with `has_alpha` set if any frame has alpha."""
-        return replace(self.source.info, has_alpha=self.source.has_transparency())
+        """The properties of `output_source`, with `has_alpha` set if any frame has alpha."""
+        return replace(self.output_source.info, has_alpha=self.source.has_transparency())
 
     @cached_property
     def schedule(self) -> StyleSchedule:
         """The style weights and masks of each frame, for use by the stylizing thread only."""
-        return self.open_schedule()
+        return self.open_schedule(self.source)
 
-    def open_schedule(self) -> StyleSchedule:
-        """Returns a new schedule of the style weights and masks of each frame.
+    def open_schedule(self, source: Source) -> StyleSchedule:
+        """Returns a new schedule of the style weights and masks, at the size of `source`.
 
         Call `track_masks` first, or the objects to track are selected in each frame independently.
         A schedule keeps its position in the mask files, so each thread needs its own schedule.
         """
-        info = self.source.info
-        masks = open_masks(self.job, self.source)
+        info = source.info
+        scale = max(info.size) / max(self.output_source.info.size)
+        masks = open_masks(self.job, source)
         style_count = len(self._engine.styles)
-        return StyleSchedule(self.job.settings, style_count, masks, info.rate, info.start)
+        return StyleSchedule(self.job.settings, style_count, masks, info.rate, info.start, scale)
 
     def stylize_shot(self, frames: Iterable[Frame], **options: Any) -> Generator[StylizedFrame]:
         """Calls `Engine.stylize_shot` with the job's masks, user keyframes and step callback."""

@@ -22,6 +22,7 @@ from vidstyle.media.encode import (
     check_no_overlap,
     check_output,
     check_parent_writable,
+    find_bit_depth,
     output_kind,
     output_path,
 )
@@ -35,12 +36,18 @@ from vidstyle.media.sequences import (
     warn_about_gaps,
     written_paths,
 )
-from vidstyle.media.source import Source, check_init_image, input_kind, open_source
+from vidstyle.media.source import (
+    Source,
+    check_init_image,
+    choose_render_size,
+    input_kind,
+    open_source,
+)
 from vidstyle.paths import PathLike, advise_directory, hash_file, is_path, stamp_file, to_path
 from vidstyle.pipeline.user_keyframes import check_keyframes, find_keyframe_files
-from vidstyle.pipeline.workspace import VERSION_KEY, Workspace
+from vidstyle.pipeline.workspace import BIT_DEPTH_KEY, VERSION_KEY, Workspace
 from vidstyle.tracking import check_installed
-from vidstyle.types import MediaInfo
+from vidstyle.types import BitDepth, MediaInfo, Size
 
 logger = logging.getLogger(__name__)
 
@@ -65,6 +72,8 @@ class Job:
     range and selection can share the directory, and then track only once."""
     stamps: dict[Path, object] = field(default_factory=dict, compare=False)
     """The `stamp_file` of each file that must not change while the job runs; see `stamp_inputs`."""
+    saved_bit_depth: BitDepth | None = None
+    """The bit depth of an earlier run whose frames the job reuses; see `adopt_bit_depth`."""
 
     @classmethod
     def create(
@@ -127,6 +136,34 @@ class Job:
     def open_source(self) -> Source:
         """Opens the job's input, with the frame range, rate and size of `settings`."""
         return open_source(self.source, self.settings)
+
+    def open_sources(self) -> tuple[Source, Source]:
+        """Opens the job's input in two formats: as it is stylized, and as the output shows it."""
+        source = self.open_source()
+        return (
+            source.convert(self.choose_render_size(source.info), self.render_bit_depth),
+            source.convert(source.info.size, find_bit_depth(self.output, self.settings)),
+        )
+
+    def choose_render_size(self, info: MediaInfo) -> Size:
+        """Returns the (height, width) at which the job stylizes, given `open_source().info`."""
+        has_keyframes = bool(self.settings.keyframes)
+        return choose_render_size(info.size, self.settings, info.kind == "image", has_keyframes)
+
+    @property
+    def render_bit_depth(self) -> BitDepth:
+        """The most bits per channel in which the job stylizes: by default, as in the output."""
+        return self.saved_bit_depth or find_bit_depth(self.output, self.settings)
+
+    def adopt_bit_depth(self) -> Self:
+        """Returns a copy of the job that stylizes in the bit depth of the frames in its workspace.
+
+        The output's format may change between two runs, but the frames of a job must be alike.
+
+        Raises:
+            WorkspaceError: the workspace cannot be read.
+        """
+        return replace(self, saved_bit_depth=Workspace(self.workspace_directory).read_bit_depth())
 
     def find_unmet_needs(self) -> set[Need]:
         """Returns what some settings need in order to act, and this job lacks."""
@@ -268,6 +305,7 @@ class Job:
 
         settings = self.settings
         values = settings.frame_values()
+        values["--render-size"] = str(settings.find_render_limit(bool(settings.keyframes)))
         values["--mask"] = _hash_files(settings.mask)
         if settings.init_image:
             values["--init"] = _hash_files([settings.init_image])
@@ -304,7 +342,8 @@ class Job:
 
     def workspace(self) -> Workspace:
         """Returns the job's workspace, without creating or locking it."""
-        return Workspace(self.workspace_directory, self.fingerprint)
+        manifest = self.fingerprint | {BIT_DEPTH_KEY: str(self.render_bit_depth)}
+        return Workspace(self.workspace_directory, manifest)
 
     def override(self, **changes: object) -> Self:
         """Returns a copy of the job with other settings, which are neither parsed nor validated."""

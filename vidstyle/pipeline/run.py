@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -11,14 +12,19 @@ from vidstyle.config.loading import Presets
 from vidstyle.config.settings import Settings
 from vidstyle.console import ProgressBar
 from vidstyle.errors import WorkspaceError, translate_memory_errors
+from vidstyle.media.source import report_enlargement
+from vidstyle.ops.resize import resize
 from vidstyle.paths import PathLike
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.job import Job, check_workers
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Progress, record_stage_times
+from vidstyle.types import ImageArray
 
 if TYPE_CHECKING:
     from vidstyle.pipeline.inputs import JobInputs
+
+logger = logging.getLogger(__name__)
 
 # torch takes seconds to load, so modules that need torch are imported after validation.
 
@@ -93,6 +99,8 @@ def run_job(
     job.check(overwrite or (not fresh and Workspace(job.workspace_directory).move_marker.exists()))
     check_workers(workers)
     job = job.stamp_inputs(bool(workers))
+    if not fresh:
+        job = job.adopt_bit_depth()
     with record_stage_times(), closing(progress), ExitStack() as stack:
         progress.stage("starting")
         from vidstyle.device import default_torch_state
@@ -101,6 +109,7 @@ def run_job(
 
         stack.enter_context(default_torch_state())
         inputs = JobInputs(on_local_device(job) if workers else job, progress.step)
+        _report_render_format(inputs)
         workspace = job.workspace()
         if fresh:
             workspace.clear()
@@ -109,7 +118,7 @@ def run_job(
             if error is not None:
                 raise error
         with workspace:
-            chunks = ChunkStore(job, inputs.source.info, keep_workspace)
+            chunks = ChunkStore(job, inputs.output_source.info, keep_workspace)
             chunks.prepare()
             try:
                 _complete_chunks(inputs, chunks, progress)
@@ -123,6 +132,19 @@ def run_job(
     return job.output
 
 
+def _report_render_format(inputs: JobInputs) -> None:
+    """Logs a warning if the stylized frames have fewer pixels or bits than the output."""
+    render, output = inputs.source.info, inputs.output_source.info
+    report_enlargement(render.size, output.size)
+    if render.bytes_per_channel < output.bytes_per_channel:
+        logger.warning(
+            "%s: the frames were stylized in 8 bits, fewer than %s can hold; "
+            "for the input's full depth, stylize them again with --fresh",
+            inputs.job.workspace_directory,
+            inputs.job.output,
+        )
+
+
 def _complete_chunks(inputs: JobInputs, chunks: ChunkStore, progress: Progress) -> None:
     """Stylizes and encodes on this machine the chunks that a job lacks, and verifies all.
 
@@ -132,6 +154,9 @@ def _complete_chunks(inputs: JobInputs, chunks: ChunkStore, progress: Progress) 
     from vidstyle.pipeline.encoder import ChunkEncoder
     from vidstyle.pipeline.masks import track_masks
     from vidstyle.pipeline.segments import scan_shots, stylize_shots
+
+    def report_frame(index: int, image: ImageArray) -> None:
+        progress.frame(index, resize(image, inputs.output_source.info.size, "bilinear"))
 
     if not chunks.open_chunks():
         return
@@ -148,7 +173,7 @@ def _complete_chunks(inputs: JobInputs, chunks: ChunkStore, progress: Progress) 
             chunks.check_disk_space()
             scans = scan_shots(inputs.job, inputs.source, workspace, progress)
             progress.start(inputs.job.source, frame_count, finished_count)
-            stylize_shots(inputs, scans, encoder, progress.frame)
+            stylize_shots(inputs, scans, encoder, report_frame)
             encoder.encode_ready_chunks(progress)
     chunks.discard_damaged()
     if chunks.open_chunks():

@@ -1,7 +1,7 @@
 """The temporary files of a job, from which an interrupted job resumes bit-identically.
 
     OUTPUT.vidstyle/
-      job.json                      the job's fingerprint (`Job.fingerprint`)
+      job.json                      the job's fingerprint (`Job.fingerprint`) and bit depth
       lock, owner                   the job's lock, and the process that has taken the lock
       scans/0000400.npz             the bars and the light of the shot that starts at this frame
       frames/0000512.png            a stylized frame, before compositing
@@ -42,7 +42,7 @@ from PIL.PngImagePlugin import PngImageFile
 from vidstyle.errors import MediaError, UsageError, WorkspaceError
 from vidstyle.media.images import atomic_write, write_with_opencv
 from vidstyle.paths import delete_spent_file, flush_to_disk, retry_while_open
-from vidstyle.types import ImageArray
+from vidstyle.types import BitDepth, ImageArray
 
 logger = logging.getLogger(__name__)
 
@@ -54,6 +54,8 @@ would need more temporary space: 250 frames of 1080p take 1.6 GB.
 """
 VERSION_KEY = "version of vidstyle"
 """Name under which a job's fingerprint holds the version of vidstyle."""
+BIT_DEPTH_KEY = "bit depth"
+"""Name under which `job.json` holds the most bits per channel that the stylized frames have."""
 MASKS_DIRECTORY = "masks"
 """Name of the subdirectory of a workspace that holds the tracked masks."""
 _MAX_WINDOWS_PATH_CHARACTERS = 259
@@ -204,6 +206,13 @@ class Workspace:
         """Returns the indices of the frames that are saved or encoded."""
         # List the frames first: a frame is deleted only after its chunk has been recorded.
         return self.saved_frames().union(*self.encoded_chunks())
+
+    def read_bit_depth(self) -> BitDepth | None:
+        """Returns the most bits per channel of the finished frames, or None if there are none."""
+        saved = read_manifest(self.directory).get(BIT_DEPTH_KEY)
+        if saved is None or not self.finished_frames():
+            return None
+        return 8 if saved == "8" else 16
 
     def save_frame(self, index: int, image: ImageArray) -> None:
         """Saves a stylized frame, (H, W, 3), as an uncompressed PNG."""

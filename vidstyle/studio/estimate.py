@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from vidstyle.config.settings import Settings
-from vidstyle.media.source import scale_size
+from vidstyle.media.source import choose_render_size, scale_size
 from vidstyle.nst.schedule import plan_image
 from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.preview import MAX_PREVIEW_STEPS, preview_settings
@@ -17,6 +17,8 @@ _LATER_FRAME_COST = 0.02
 _FRAME_HANDLING_COST = 0.055
 """Time to decode, analyse, warp and encode a frame of the preview's size, as a fraction of the
 preview's time. Check a change with `python -m benchmarks.estimate`."""
+_OUTPUT_SIZE_FRACTION = 0.3
+"""Fraction of `_FRAME_HANDLING_COST` that follows the output size: decoding and encoding."""
 
 
 def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) -> float:
@@ -24,7 +26,7 @@ def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) 
 
     The estimate assumes a single shot with moderate motion, and keyframes as in the studio's
     presets. The cost of optimisation follows the first frame's largest level that gets optimiser
-    steps, and the other costs follow the output size. Both costs grow with the side length rather
+    steps, and most other costs follow the render size. Both costs grow with the side length rather
     than the area, since much of the work has a fixed resolution.
 
     Args:
@@ -32,9 +34,11 @@ def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) 
         info: the properties of the full job's source.
         settings: the full job's settings, before `preview_settings`.
     """
-    size = scale_size(info.size, settings.size)
+    output_size = scale_size(info.size, settings.size)
+    size = choose_render_size(output_size, settings, info.kind == "image", bool(settings.keyframes))
+    handled_side = max(size) + _OUTPUT_SIZE_FRACTION * (max(output_size) - max(size))
     preview_side = max(size_of(stylized.frame.rgb))
-    handling_cost = _FRAME_HANDLING_COST * info.frames * max(size) / preview_side
+    handling_cost = _FRAME_HANDLING_COST * info.frames * handled_side / preview_side
     schedule = plan_image(settings, size)
     optimized_sides = [max(level.size) for level in schedule.coarse + schedule.fine if level.steps]
     scale = max(optimized_sides) / preview_side

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import html
 from collections.abc import Callable
+from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
@@ -16,6 +17,7 @@ from vidstyle.config.flags import format_command
 from vidstyle.console import format_duration
 from vidstyle.media.images import read_style
 from vidstyle.media.sequences import format_frames
+from vidstyle.media.source import scale_size
 from vidstyle.studio.parameters import Parameters
 from vidstyle.studio.selection import Selection
 from vidstyle.studio.state import Studio, shorten_uploads
@@ -333,6 +335,7 @@ def _status_html(studio: Studio) -> str:
     seconds = None if has_ended or studio.is_running else studio.estimate_seconds()
     if seconds is not None:
         status += f"Stylizing will take about {format_duration(seconds)}. "
+        status += _describe_enlargement(studio.parameters)
         if studio.parameters.has_untracked_people:
             status += (
                 "Tracking the people comes on top, once per clip and range, and can take longer."
@@ -340,6 +343,16 @@ def _status_html(studio: Studio) -> str:
     if warning := video_job.error or task.warning:
         status += f'<p role="alert">{html.escape(warning)}</p>'
     return status
+
+
+def _describe_enlargement(parameters: Parameters) -> str:
+    """Returns a sentence with the job's render size if the frames will be enlarged, or else ""."""
+    job, info = parameters.job, parameters.source.info
+    height, width = scale_size(info.size, job.settings.size)
+    render_side = max(job.choose_render_size(replace(info, height=height, width=width)))
+    if render_side == max(height, width):
+        return ""
+    return f"With this preset, the strokes are made at {render_side} pixels, and then enlarged. "
 
 
 @cache

@@ -10,8 +10,8 @@ from torch.nn import functional
 from vidstyle.config.settings import Settings
 from vidstyle.ops.color import transfer_luminance
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.filters import guided_filter
-from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.ops.filters import blend_images, guided_filter
+from vidstyle.ops.resize import enlarge, fit_size, resize, size_of
 from vidstyle.types import FloatArray, Frame, ImageArray
 
 _POISSON_PADDING_PX = 8
@@ -32,17 +32,25 @@ _ODDS_OFFSET = 0.02
 
 
 def shows_content(has_masks: bool, settings: Settings) -> bool:
+    """Returns whether masks or `strength` let the input's own pixels show in the output."""
+    return has_masks or settings.strength < 1
+
+
+def needs_content(has_masks: bool, settings: Settings) -> bool:
     """Returns whether `composite` needs the input frame, because of masks or colour settings.
 
     If not, `composite` returns the stylized image unchanged.
     """
-    return any(
-        [has_masks, settings.preserve_color, settings.preserve_brightness, settings.strength < 1]
-    )
+    adjusts_colors = bool(settings.preserve_color or settings.preserve_brightness)
+    return adjusts_colors or shows_content(has_masks, settings)
 
 
 def composite(
-    stylized: ImageArray, frame: Frame, masks: torch.Tensor | None, settings: Settings
+    stylized: ImageArray,
+    frame: Frame,
+    masks: torch.Tensor | None,
+    settings: Settings,
+    original: Frame | None = None,
 ) -> ImageArray:
     """Composites a stylized image over the input frame.
 
@@ -51,26 +59,50 @@ def composite(
     "Preserving Color in Neural Artistic Style Transfer"). For `preserve_brightness`, see
     `transfer_brightness`.
 
+    Colours are adjusted at the render size, (h, w). Only the last mix has the output size, (H, W).
+
     Args:
-        stylized: the stylized image, (H, W, 3), at the size of `frame`.
+        stylized: the stylized image, (h, w, 3).
+        frame: the input frame as it was stylized, at the render size.
         masks: the style masks, (num_styles, 1, H, W) in [0, 1]. None if the styles cover the frame.
+        original: the input frame at the output's size and bit depth. By default, `frame`.
 
     Returns:
-        The composite, with the shape and dtype of `stylized`.
+        The composite, with the shape and dtype of `original`. If not `needs_content`, `stylized`.
     """
-    if not shows_content(masks is not None, settings):
+    if not needs_content(masks is not None, settings):
         return stylized
     image = to_tensor(stylized)
     content = to_tensor(frame.image)
     coverage = torch.ones(()) if masks is None else masks.sum(dim=0, keepdim=True).clamp(0, 1)
+    opacity = settings.strength * coverage
+    if masks is not None:
+        coverage = resize(coverage, size_of(stylized), "bilinear")
     if settings.preserve_brightness:
         image = transfer_brightness(image, content, settings.preserve_brightness, coverage)
     if settings.preserve_color:
         image = torch.lerp(image, transfer_luminance(image, content), settings.preserve_color)
     if masks is not None and settings.mask_blend == "poisson":
         image = blend_poisson(image, content, coverage)
-    opacity = settings.strength * coverage
-    return to_array(content.lerp_(image, opacity), stylized.dtype)
+    if original is None or original is frame:
+        return to_array(content.lerp_(image, opacity), frame.image.dtype)
+    foreground = enlarge(to_array(image, original.image.dtype), size_of(original.image))
+    return _mix_integers(original.image, foreground, opacity)
+
+
+def _mix_integers(
+    background: ImageArray, foreground: ImageArray, opacity: torch.Tensor
+) -> ImageArray:
+    """Mixes two images, (H, W, 3) of one dtype, by an opacity that is (1, 1, H, W) or a scalar.
+
+    The channels are mixed one at a time, since a whole frame of 4K takes 100 MB as floats.
+    """
+    alpha = opacity.expand(1, 1, *size_of(background))[0, 0].numpy()
+    mixed = np.empty_like(background)
+    for channel in range(3):
+        start = background[..., channel].astype(np.float32)
+        mixed[..., channel] = blend_images(start, foreground[..., channel], alpha).round()
+    return mixed
 
 
 def transfer_brightness(

@@ -25,6 +25,7 @@ class StyleSchedule:
             frame. With no readers, the styles cover the whole frame.
         rate: the frame rate in frames per second, for positions in `style_schedule`.
         start: the presentation time of frame 0 in seconds, for positions in `style_schedule`.
+        scale: the size of the frames relative to the output, in whose pixels `mask_feather` counts.
 
     Attributes:
         shows_content: whether every style has a mask, so that pixels outside the masks stay
@@ -38,7 +39,9 @@ class StyleSchedule:
         masks: Sequence[MaskReader] = (),
         rate: Fraction = Fraction(1),
         start: Fraction = Fraction(0),
+        scale: float = 1.0,
     ) -> None:
+        self._feather_px = scale * settings.mask_feather
         self._settings = settings
         self._readers = masks
         self._rate = rate
@@ -67,8 +70,8 @@ class StyleSchedule:
         masks = np.stack([read(frame) for read in self._readers])
         if self._settings.mask_invert:
             masks = 1 - masks
-        if self._settings.mask_feather:
-            masks = _feather(masks, self._settings.mask_feather)
+        if self._feather_px:
+            masks = _feather(masks, self._feather_px)
         masks = masks / np.maximum(masks.sum(axis=0), 1)
         if self._has_background_style:
             background = 1 - masks.sum(axis=0, keepdims=True)
