@@ -125,6 +125,8 @@ class MediaInfo:
     file_offset: int = 0
     """Offset from frame numbers to the numbers in the file names of an image sequence: 1001 if the
     first file is `shot.1001.png`."""
+    has_variable_rate: bool = False
+    """Whether the times of the frames depart from `rate` by more than jitter."""
 
     @property
     def size(self) -> Size:

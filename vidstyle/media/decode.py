@@ -199,6 +199,7 @@ class VideoDecoder:
         name = self._path
         durations: dict[Fraction, Fraction] = {}
         decode_times: list[Fraction] = []
+        trimmed_starts: list[Fraction] = []
         untimed = 0
         end = latest = Fraction(0)
         for packet in demux_packets(container, list(container.streams)):
@@ -215,6 +216,8 @@ class VideoDecoder:
                 durations[start] = duration
                 decode_times.append(time)
                 untimed += packet.pts is None
+            elif packet.stream is stream and start < 0:
+                trimmed_starts.append(start)
         count = len(decode_times)
         if not count:
             raise MediaError(f"{name}: the video has no frames")
@@ -229,7 +232,10 @@ class VideoDecoder:
             first *= _is_mpeg(container)  # other containers begin at 0
             return [(first + number) * default_duration for number in range(count + 1)], True
         declared = (container.duration or 0) / av.time_base - start_time(container)
-        if declared - end > _MAX_MISSING_SECONDS and not _is_mpeg(container):  # MPEG has no header
+        # A lossless cut inside a frame drops the frame, whose rest the declared duration includes.
+        cut_frame_seconds = -max(trimmed_starts, default=Fraction(0))
+        missing_seconds = declared - end - cut_frame_seconds
+        if missing_seconds > _MAX_MISSING_SECONDS and not _is_mpeg(container):  # MPEG has no header
             logger.warning(
                 "%s is truncated: it ends after %.2f of %.2f s", name, float(end), declared
             )

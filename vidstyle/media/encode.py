@@ -51,7 +51,6 @@ from vidstyle.media.video import (
     container_format,
     encode_video_chunk,
     has_container,
-    has_variable_rate,
     join_video_chunks,
 )
 from vidstyle.paths import (
@@ -149,7 +148,7 @@ def check_output(path: Path, settings: EncodeSettings, overwrite: bool, info: Me
         import_openexr()
     if kind == "frames":
         check_sequence_output(path, overwrite)
-        if has_variable_rate(info):
+        if info.has_variable_rate:
             logger.warning(
                 "%s: images cannot keep the variable frame rate of %s; to stay in sync, set --fps",
                 path,

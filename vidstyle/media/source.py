@@ -35,7 +35,13 @@ from vidstyle.media.sequences import (
     frame_name,
     is_sequence,
 )
-from vidstyle.media.timeline import build_timeline, cut_numbers, exact_rate, resample_timeline
+from vidstyle.media.timeline import (
+    build_timeline,
+    cut_numbers,
+    exact_rate,
+    has_variable_rate,
+    resample_timeline,
+)
 from vidstyle.ops.resize import fit_size, resize
 from vidstyle.paths import advise_directory
 from vidstyle.types import (
@@ -148,6 +154,7 @@ class Source:
         height, width, channels = first.shape
         self._aspect_ratio = Fraction(width, height)
         height, width = scale_size((height, width), settings.size)
+        selected_times = reader.times[number : self.input_stop + 1]
         self.info = MediaInfo(
             path,
             kind,
@@ -161,6 +168,7 @@ class Source:
             number=number,
             file_offset=file_offset,
             bytes_per_channel=first.itemsize,
+            has_variable_rate=not settings.fps and has_variable_rate(selected_times, reader.rate),
         )
 
     def frames(self, first: int = 0) -> Iterator[Frame]:

@@ -21,6 +21,9 @@ _TIMESTAMP_TOLERANCE_SECONDS = Fraction(1, 1000)
 
 Many containers and phones round timestamps to milliseconds.
 """
+_MAX_JITTER_SECONDS = Fraction(1, 20)
+"""Largest offset of a frame from a constant rate that counts as jitter, however low the rate is.
+Viewers begin to notice when sound and picture are about this far apart."""
 _MAX_NOMINAL_FPS = Fraction(24)
 """Highest frame rate by which a held frame is told from an ordinary frame. The nominal rate of a
 video with a variable rate can be several times the real rate."""
@@ -120,6 +123,20 @@ def exact_rate(fps: float) -> Fraction:
         if abs(fps - ntsc) < 0.005:
             return ntsc
     return Fraction(fps).limit_denominator(100_000)
+
+
+def has_variable_rate(times: Sequence[Fraction], rate: Fraction) -> bool:
+    """Returns whether playing frames at a constant rate would shift any by more than jitter.
+
+    Jitter is an offset of up to one frame, and up to `_MAX_JITTER_SECONDS`.
+
+    Args:
+        times: the start time of every frame, followed by the end of the last frame, in seconds.
+        rate: the nominal frames per second, which may be the mean of a variable rate.
+    """
+    tolerance = min(1 / rate, _MAX_JITTER_SECONDS)
+    offsets = (time - times[0] - number / rate for number, time in enumerate(times))
+    return any(abs(offset) > tolerance for offset in offsets)
 
 
 def snap_to_frame_rate(times: Sequence[Fraction], rate: Fraction) -> Sequence[Fraction]:

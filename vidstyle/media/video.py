@@ -104,11 +104,6 @@ def estimate_video_bytes(output: Path, settings: EncodeSettings, info: MediaInfo
     return (lossy if codec.lossy else lossless) * info.width * info.height * info.frames
 
 
-def has_variable_rate(info: MediaInfo) -> bool:
-    """Returns whether a source's frame count differs from duration × frame rate by over 1."""
-    return abs(info.frames - info.duration * info.rate) > 1
-
-
 # Encoding a chunk -----------------------------------------------------------------------------
 
 
@@ -211,7 +206,7 @@ def _add_encoder(
     if codec == "libx265":
         context.codec_tag = "hvc1"  # required by Apple's players
     # MP4 sums durations in decoding order, which B-frames permute.
-    if has_variable_rate(info) or info.frames < MIN_CHUNK_FRAMES:
+    if info.has_variable_rate or info.frames < MIN_CHUNK_FRAMES:
         context.max_b_frames = 0
     context.thread_type = "AUTO"
     context.thread_count = _ENCODER_THREADS
