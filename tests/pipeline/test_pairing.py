@@ -106,7 +106,8 @@ def test_directory_of_masks_is_paired_by_number(timing, run, masked, problem, tm
     masks = write_bars(tmp_path / "masks", dict(enumerate([*TIMINGS[timing], COUNT][masked])))
     with expect_refusal(problem):
         assert_paired(record(tmp_path, timing), masks, **run)
-    assert not caplog.messages
+    assert len(caplog.messages) == (problem is None)
+    assert all("has masks for 30 of" in message for message in caplog.messages)
 
 
 @pytest.mark.parametrize("fps", [12, 50])
@@ -334,3 +335,51 @@ def test_frame_number_need_not_end_the_name(numbers, problem, tmp_path):
     masks = write_bars(tmp_path / "masks", {f"{number}_obj1": number for number in numbers})
     with expect_refusal(problem):
         assert_paired(frames, masks)
+
+
+def record_late(directory, rate, delay_ms):
+    """Writes 20 frames that start after the file's audio."""
+    pts = [6 * delay_ms + 6000 * number // rate for number in range(20)]
+    timing = {"pts": pts, "time_base": Fraction(1, 6000), "rate": rate, "audio": "pcm_s16le"}
+    return make_clip(directory / "in.mkv", [*map(draw_bar, range(20))], **timing, **LOSSLESS)
+
+
+@pytest.mark.parametrize("run", [{}, {"start": "7f", "fps": 12}], ids=str)
+@pytest.mark.parametrize(
+    ("rate", "delay_ms", "repeats"),
+    [(30, 100, 3), (30, 100, 0), (25, 19, 0), (25, 20, 1), (60, 80, 5)],
+)
+def test_masks_may_fill_the_time_before_a_late_video(
+    rate, delay_ms, repeats, run, tmp_path, caplog
+):
+    masks = write_bars(tmp_path / "masks", dict(enumerate([0] * repeats + [*range(20)], 1)))
+    assert_paired(record_late(tmp_path, rate, delay_ms), masks, **run)
+    assert not caplog.messages
+
+
+@pytest.mark.parametrize("count", [22, 24])
+def test_other_counts_for_a_late_video_are_refused_with_the_recipe(count, tmp_path):
+    masks = write_bars(tmp_path / "masks", dict(enumerate(range(count))))
+    with pytest.raises(UsageError, match="-fps_mode passthrough"):
+        assert_paired(record_late(tmp_path, 30, 100), masks)
+
+
+@pytest.mark.parametrize(("delay_ms", "warns"), [(12, False), (200, True)])
+def test_complete_set_for_an_irregular_clock_is_called_ambiguous(delay_ms, warns, tmp_path, caplog):
+    """The frames fall behind the rate and catch up again, so FFmpeg would reach the same count."""
+    pts = [40 * n + delay_ms * max(10 - abs(n - 45), 0) // 10 for n in range(COUNT)]
+    timing = {"pts": pts, "time_base": Fraction(1, 1000), "rate": 25}
+    video = make_clip(tmp_path / "in.mkv", [*map(draw_bar, range(COUNT))], **timing, **LOSSLESS)
+    assert_paired(video, write_bars(tmp_path / "masks", dict(enumerate(range(COUNT)))))
+    assert len(caplog.messages) == warns
+    assert all("up to 5 off" in line and "passthrough" in line for line in caplog.messages)
+
+
+@pytest.mark.parametrize("name", ["{0:04}", "2026-01-01_10-{1:02}-{2:02}"])
+def test_incomplete_set_names_the_masks_of_the_first_and_last_frame(name, tmp_path, caplog):
+    video = make_clip(tmp_path / "in.mkv", [*map(draw_bar, range(COUNT))], **LOSSLESS)
+    names = [name.format(number + 1, *divmod(30 + number, 60)) for number in range(50)]
+    masks = write_bars(tmp_path / "masks", {name: number for number, name in enumerate(names)})
+    assert_paired(video, masks, start=1, end=2, fps=50)
+    (message,) = caplog.messages
+    assert message.endswith(f"25, gets {names[25]}.png, and the last, 49, gets {names[49]}.png")

@@ -2,19 +2,33 @@
 
 from __future__ import annotations
 
+import logging
+import math
 from bisect import bisect_right
+from fractions import Fraction
 from pathlib import Path
 
 from vidstyle.errors import UsageError
 from vidstyle.media.sequences import measure_steps, parse_numbers
 from vidstyle.media.source import Source
+from vidstyle.media.timeline import has_variable_rate
+
+logger = logging.getLogger(__name__)
+
+_EXTRACTION_ADVICE = "extract the frames with ffmpeg -i INPUT -fps_mode passthrough %04d.png"
+"""How to get exactly one image per frame. By default, FFmpeg resamples a video to a constant rate,
+for which it repeats and drops frames."""
+_MAX_RESAMPLING_LEAD_FRAMES = 2
+"""Most images by which FFmpeg's resampling runs ahead of a video's clock before dropping one."""
 
 
 def pair_masks(masks: Source, source: Source) -> list[int]:
     """Returns the number of the mask, from 0, for each selected frame of `source`.
 
     The k-th mask of a directory belongs to the k-th frame of the whole input. File names only set
-    the order. A number beyond the last mask stands for the last mask, which the caller repeats.
+    the order. Masks are paired by time instead if there are as many as FFmpeg extracts by default,
+    or if they are a video of another length. A number beyond the last mask stands for the last
+    mask, which the caller repeats.
 
     Args:
         masks: a whole mask input: an image, a video or an image sequence.
@@ -22,36 +36,123 @@ def pair_masks(masks: Source, source: Source) -> list[int]:
     Raises:
         UsageError: an image sequence has the wrong length, or its file numbers skip frames.
     """
-    frame_names = source.input_names
-    count, frame_count = masks.info.frames, len(frame_names)
-    times = [time - source.input_times[0] for time in source.input_times]
+    count, frame_count = masks.info.frames, len(source.input_names)
     if count == 1:
         return [0] * source.info.frames
     if masks.info.kind == "video":
-        if count == frame_count:
-            return source.numbers
-        # A quarter of a frame tolerates the jitter of timestamps.
-        offset = masks.input_times[0] + 1 / (4 * max(source.input_rate, masks.input_rate))
-        return [bisect_right(masks.input_times, times[n] + offset) - 1 for n in source.numbers]
+        return source.numbers if count == frame_count else _pair_by_timestamps(masks, source)
 
-    numbers, frame_numbers = parse_numbers(masks.names), parse_numbers(frame_names)
-    steps = measure_steps(numbers)
-    # FFmpeg extracts a video at a constant rate, and repeats or drops frames to keep that rate.
-    is_extracted = count == round(times[-1] * source.input_rate)
-    is_shifted = count < frame_count and not is_extracted and numbers != frame_numbers[:count]
-    first_name = masks.names[0]
-    if set(steps) - {1} and steps != measure_steps(frame_numbers[:count]):
+    resampled = _pair_resampled(count, source)
+    is_incomplete = count < frame_count and resampled is None
+    ends_with_input_or_range = count in (frame_count, source.input_stop)
+    if _has_own_gaps(masks.names, source.input_names):
         problem = "has gaps in its numbers"
-    # Masks may count from 1, unless the first mask is then named after the second frame.
-    elif is_shifted and (numbers[:1] > [1] or first_name.startswith(Path(frame_names[1]).stem)):
-        problem = f"starts at {first_name}, and is not numbered like the first frames"
-    elif count in (frame_count, source.input_stop):
+    elif is_incomplete and _is_named_after_later_frames(masks.names, source.input_names):
+        problem = f"starts at {masks.names[0]}, and is not numbered like the first frames"
+    elif ends_with_input_or_range:
         return source.numbers
-    elif is_extracted:
-        return [round(times[number] * source.input_rate) for number in source.numbers]
+    elif resampled is not None:
+        return resampled
     else:
         problem = f"has {count} images"
+    advice = f"; {_EXTRACTION_ADVICE}" if source.info.kind == "video" else ""
     raise UsageError(
         f"--mask: {masks.info.path} {problem}; give one mask for each frame of the whole input "
-        f"({frame_count}), or up to --end, black where nothing is selected"
+        f"({frame_count}), or up to --end, black where nothing is selected{advice}"
     )
+
+
+def report_pairing(masks: Source, source: Source, is_tracked: bool) -> None:
+    """Logs a warning that says how masks are paired, wherever the user may expect another pairing.
+
+    Args:
+        masks: a whole mask input: an image, a video or an image sequence.
+        is_tracked: whether the masks only start the tracking, which reads one mask per shot.
+
+    Raises:
+        UsageError: `pair_masks` refuses the masks.
+    """
+    pairs = pair_masks(masks, source)
+    path, count, frame_count = masks.info.path, masks.info.frames, len(source.input_names)
+    uncovered = sum(number >= count for number in pairs)
+    if uncovered > 1 and not is_tracked:
+        logger.warning(
+            "--mask: %s ends %d frames before the input; repeating the last mask", path, uncovered
+        )
+    is_tracking_prompt = is_tracked and count == 1
+    if masks.info.kind == "frames" and count < frame_count and not is_tracking_prompt:
+        first, last = (masks.names[min(number, count - 1)] for number in (pairs[0], pairs[-1]))
+        logger.warning(
+            "--mask: %s has masks for %d of %d frames; "
+            "the first stylized frame, %d, gets %s, and the last, %d, gets %s",
+            *(path, count, frame_count),
+            *(source.numbers[0], first, source.numbers[-1], last),
+        )
+    is_ambiguous = count == frame_count and has_variable_rate(source.input_times, source.input_rate)
+    if is_ambiguous and (shift := _measure_possible_shift(masks, source)):
+        logger.warning(
+            "--mask: %s is paired with the frames in order, but %s has an irregular clock; if "
+            "FFmpeg has repeated and dropped frames, the masks are up to %d off; to be sure, %s",
+            *(path, source.info.path, shift, _EXTRACTION_ADVICE),
+        )
+
+
+def _has_own_gaps(mask_names: list[str], frame_names: list[str]) -> bool:
+    """Returns whether the masks' file numbers have gaps, other than those of the frames."""
+    steps = measure_steps(parse_numbers(mask_names))
+    frame_steps = measure_steps(parse_numbers(frame_names)[: len(mask_names)])
+    return any(step != 1 for step in steps) and steps != frame_steps
+
+
+def _is_named_after_later_frames(mask_names: list[str], frame_names: list[str]) -> bool:
+    """Returns whether the file names of masks suggest that the first frame has no mask."""
+    numbers = parse_numbers(mask_names)
+    has_numbers_of_first_frames = numbers == parse_numbers(frame_names)[: len(mask_names)]
+    starts_above_1 = bool(numbers) and numbers[0] > 1
+    has_name_of_second_frame = mask_names[0].startswith(Path(frame_names[1]).stem)
+    return (starts_above_1 or has_name_of_second_frame) and not has_numbers_of_first_frames
+
+
+def _pair_by_timestamps(masks: Source, source: Source) -> list[int]:
+    """Returns the frame of a mask video that is shown with each selected frame of `source`."""
+    jitter = 1 / (4 * max(source.input_rate, masks.input_rate))
+    offset = masks.input_times[0] - source.input_times[0] + jitter
+    times = (source.input_times[number] + offset for number in source.numbers)
+    return [bisect_right(masks.input_times, time) - 1 for time in times]
+
+
+def _list_resamplings(source: Source) -> tuple[list[int], list[int]]:
+    """Returns the two ways in which FFmpeg resamples a video to the video's nominal rate.
+
+    FFmpeg starts at the first frame if the file has a single stream. Otherwise, FFmpeg starts with
+    the file, and repeats the first frame until the video begins. Each way is a list with the number
+    of each frame's image, from 0, followed by the count of the images.
+    """
+    times, rate = source.input_times, source.input_rate
+    from_first_frame = [round((time - times[0]) * rate) for time in times]
+    from_file_start = [math.floor(time * rate + Fraction(1, 2)) for time in times]
+    return from_first_frame, from_file_start
+
+
+def _pair_resampled(count: int, source: Source) -> list[int] | None:
+    """Returns each selected frame's image if FFmpeg's resampling gives `count` images, or None."""
+    for *images, image_count in _list_resamplings(source):
+        if count == image_count:
+            return [images[number] for number in source.numbers]
+    return None
+
+
+def _measure_possible_shift(masks: Source, source: Source) -> int:
+    """Returns the most frames by which pairing in order differs from pairing by time.
+
+    The result is 0 if FFmpeg's resampling cannot have given this number of masks.
+    """
+    (*images, image_count), _ = _list_resamplings(source)
+    # Whether a long last frame is repeated depends on the version of FFmpeg.
+    if not images[-1] < masks.info.frames <= image_count + _MAX_RESAMPLING_LEAD_FRAMES:
+        return 0
+    if masks.info.kind == "video":
+        by_time = _pair_by_timestamps(masks, source)
+    else:
+        by_time = [images[number] for number in source.numbers]
+    return max(abs(mask - number) for mask, number in zip(by_time, source.numbers, strict=True))

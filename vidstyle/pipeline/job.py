@@ -28,7 +28,7 @@ from vidstyle.media.encode import (
 )
 from vidstyle.media.images import read_image_size, shorten_name
 from vidstyle.media.masks import check_mask
-from vidstyle.media.pairing import pair_masks
+from vidstyle.media.pairing import report_pairing
 from vidstyle.media.sequences import (
     existing_frames,
     frame_files,
@@ -216,14 +216,7 @@ class Job:
         check_keyframes(self.settings.keyframes, source)
         for mask in map(Path, self.settings.mask):
             check_mask(mask, source.info.size, self.settings.mask_invert)
-            masks = open_source(mask)
-            uncovered = sum(number >= masks.info.frames for number in pair_masks(masks, source))
-            if uncovered > 1 and not self.settings.mask_track:  # tracking reads one mask per shot
-                logger.warning(
-                    "--mask: %s ends %d frames before the input; repeating the last mask",
-                    mask,
-                    uncovered,
-                )
+            report_pairing(open_source(mask), source, self.settings.mask_track)
         flow_count = 1 + sum(file.name.startswith("backward") for file in self.settings.flow_files)
         count = source.info.frames
         if flow_count not in (1, count) and source.numbers != [*range(count)]:
