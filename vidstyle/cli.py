@@ -424,6 +424,7 @@ def _check_no_wildcard(arguments: argparse.Namespace) -> None:
     """
     from vidstyle.media.encode import output_kind, output_path
     from vidstyle.media.source import input_kind
+    from vidstyle.pipeline.job import are_swapped
 
     source, settings = arguments.source, settings_of(arguments)
     extra_styles = arguments.styles[:-1]
@@ -433,7 +434,8 @@ def _check_no_wildcard(arguments: argparse.Namespace) -> None:
     output = output_path(arguments.output)
     is_still = output_kind(output) == "image" and output.suffix.lower() not in (".gif", ".apng")
     limit = _MAX_NEIGHBOR_STYLES if is_still else 0
-    if neighbor_count > limit and input_kind(source) == "image":
+    has_many_photos = neighbor_count > limit and input_kind(source) == "image"
+    if has_many_photos and not are_swapped(source, arguments.styles):
         raise UsageError(
             f"only {source} would be stylized, with the other files as styles; "
             f"{advise_directory(source)}. To blend the styles, add --style-blend with a weight each"

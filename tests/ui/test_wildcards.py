@@ -22,10 +22,10 @@ def files(tmp_path, monkeypatch):
         make_clip(Path(name), 1)
 
 
-def run_in_shell(command):
+def run_in_shell(command, flags=("--quiet",)):
     """Runs a command after expanding its wildcards, and returns the exit code."""
     words = [str(path) for word in command.split() for path in sorted(Path().glob(word)) or [word]]
-    return cli.main([*words, "--style-weight", "0", "--quiet"])
+    return cli.main([*words, "--style-weight", "0", *flags])
 
 
 @pytest.mark.parametrize(
@@ -66,3 +66,28 @@ def test_wildcard_is_refused_with_advice(command, capsys):
 )
 def test_styles_are_still_blended(command):
     assert run_in_shell(command) == 0
+
+
+@pytest.mark.parametrize(
+    ("command", "named_input"),
+    [
+        ("*/[0a]*.*g style.jpg -o out/", "frames/0.png"),
+        ("photos/*.jpg style.jpg --preview", "photos/ann.jpg"),
+        ("clips/1.mp4 a.jpg b.jpg -o out.mp4", "clips/1.mp4"),
+        ("photos a.jpg b.jpg -o out/ --batch", "photos"),
+        ("a.jpg b.jpg style.jpg -o out.png --style-blend 1 1", None),
+        ("a.jpg b.jpg style.jpg -o out.png --mask f1.png", None),
+        ("a.jpg photos --preview", None),
+    ],
+)
+def test_blend_without_weights_names_the_input_once(command, named_input, caplog):
+    assert run_in_shell(command, flags=()) == 0
+    lines = [message.partition(",")[0] for message in caplog.messages if "blended" in message]
+    assert lines == ([f"the input is {Path(named_input)}"] if named_input else [])
+
+
+@pytest.mark.parametrize("styles", ["style.jpg", "a.jpg b.jpg"])
+def test_swapped_arguments_get_no_advice_about_a_batch(styles, capsys):
+    assert run_in_shell(f"{styles} clips/1.mp4 -o out.mp4", flags=()) == 2
+    (line,) = capsys.readouterr().err.splitlines()
+    assert line.endswith("pass the input first, then the styles")

@@ -63,6 +63,7 @@ def stylize_batch(
     check_no_overlap({path for job in jobs for path in job.outputs}, inputs)
     check_workers(workers)
     settings.warn_about_ignored(keywords, set.intersection(*map(Job.find_unmet_needs, jobs)))
+    jobs[0].report_blend(to_path(directory))
     pending = []
     for job in jobs:
         if overwrite or not _is_finished(job):

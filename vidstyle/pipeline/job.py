@@ -245,9 +245,11 @@ class Job:
             if existing_frames(path):
                 raise UsageError(f"{path}: compare its styles with --preview, or pass one of them")
             if input_kind(path) != "image":
+                is_swapped = are_swapped(self.source, self.styles)
+                advice = "" if is_swapped else f"; {advise_directory(path)}"
                 raise UsageError(
-                    f"{path}: a style must be an image; pass the input first, then the styles; "
-                    f"{advise_directory(path)}"
+                    f"{path}: a style must be an image; pass the input first, then the styles"
+                    + advice
                 )
             read_image_size(path)  # raises if the file is not an image, despite its suffix
         if self.styles:
@@ -259,6 +261,26 @@ class Job:
             )
         if self.settings.tracks_objects:
             check_installed()
+
+    def report_blend(self, input_path: Path) -> None:
+        """Logs a warning if several styles are blended without weights, as after a wildcard.
+
+        Args:
+            input_path: the input as the user has named it: for a batch, the directory.
+
+        Raises:
+            UsageError, MediaError: the styles do not pass `check_styles`.
+        """
+        settings = self.settings
+        is_deliberate = settings.style_blend or settings.style_schedule or settings.mask_count
+        if len(self.styles) > 1 and not is_deliberate:
+            self.check_styles()
+            logger.warning(
+                "the input is %s, and the other %d images are blended equally as styles; "
+                "--style-blend sets their weights",
+                input_path,
+                len(self.styles),
+            )
 
     def stamp_inputs(self, has_workers: bool) -> Self:
         """Returns a copy of the job that knows the present state of the files that it reads again.
@@ -341,6 +363,11 @@ class Job:
     def override(self, **changes: object) -> Self:
         """Returns a copy of the job with other settings, which are neither parsed nor validated."""
         return replace(self, settings=self.settings.override(**changes))
+
+
+def are_swapped(source: Path, styles: Sequence[Path]) -> bool:
+    """Returns whether the input is an image and the last style is not, as in `a.jpg clip.mp4`."""
+    return input_kind(source) == "image" and input_kind(styles[-1]) != "image"
 
 
 def check_workers(workers: int | None) -> None:

@@ -73,6 +73,7 @@ def preview(
     check_parent_writable(sheet)
     check_file(sheet, overwrite)
     job.settings.warn_about_ignored(keywords, job.find_unmet_needs())
+    job.report_blend(source)
 
     from vidstyle.pipeline.inputs import JobInputs  # after validation: torch takes seconds to load
 

@@ -78,6 +78,7 @@ def stylize(
     """
     job = Job.create(source, style, output, Settings.load(preset, **keywords))
     job.settings.warn_about_ignored(keywords, job.find_unmet_needs())
+    job.report_blend(job.source)
     return run_job(job, to_progress(progress), overwrite, fresh, keep_workspace, workers)
 
 
