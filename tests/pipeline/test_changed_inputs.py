@@ -1,12 +1,16 @@
 """Tests that a job never mixes two versions of a file."""
 
+import os
 import shutil
 from pathlib import Path
 
+import cv2
+import numpy as np
 import pytest
 
 from tests.clips import make_clip, moving
 from tests.pipeline.helpers import make_style, write_png
+from tests.tracking.helpers import draw, replace_models, write_video
 from vidstyle import BatchError, MediaError, Progress, stylize, stylize_batch
 from vidstyle.media import encode
 
@@ -93,3 +97,47 @@ def test_workers_of_a_batch_save_nothing_from_a_changed_input():
     shutil.copy("clip.mp4", "clips")
     [resumed] = stylize_batch("clips", "style.png", "out", **FAST)
     assert resumed.read_bytes() == stylize("clip.mp4", "style.png", "a.mp4", **FAST).read_bytes()
+
+
+@pytest.mark.parametrize("stage", ["analysing the shot", "joining the chunks"])
+@pytest.mark.parametrize(("source", "file"), [("clip.mp4", "clip.mp4"), ("frames", "frames/2.png")])
+def test_new_modification_time_alone_does_not_stop_the_job(source, file, stage):
+    progress = Changer(stage, lambda: os.utime(file, (1e9, 1e9)))
+    assert stylize(source, [], "out.mp4", progress=progress, style_weight=0).exists()
+
+
+def test_flow_of_the_same_size_stops_the_job_before_its_frame_is_saved():
+    def write_flow(name, shift):
+        cv2.writeOpticalFlow(f"flow/{name}.flo", np.full((48, 64, 2), shift, np.float32))
+
+    Path("flow").mkdir()
+    for name in "backward_2_1", "backward_3_2", "forward_1_2", "forward_2_3":
+        write_flow(name, 0)
+    progress = Changer("analysing the shot", lambda: write_flow("backward_3_2", 1))
+    with pytest.raises(MediaError, match=r"backward_3_2\.flo has changed"):
+        stylize("clip.mp4", "style.png", "out.mp4", flow="flow", progress=progress, **FAST)
+    assert not Path("out.mp4.vidstyle/frames/0000002.png").exists()
+
+
+def test_more_intervals_do_not_visit_a_frame_more_often(monkeypatch):
+    for index in range(8):
+        write_png(Path(f"frames/{index}.png"), moving(index))
+    visits, stat = [], Path.stat
+    monkeypatch.setattr(Path, "stat", lambda path, **kw: visits.append(path) or stat(path, **kw))
+
+    def count_visits(interval):
+        visits.clear()
+        stylize("frames", "style.png", f"{interval}.mp4", keyframe_interval=interval, **FAST)
+        return visits.count(Path("frames/7.png"))
+
+    assert count_visits(2) == count_visits(24) > 0
+
+
+def test_masks_that_were_tracked_in_a_changing_video_are_deleted(monkeypatch):
+    replace_models(monkeypatch)
+    write_video(Path("ann.mkv"), [draw("ann")] * 3)
+    write_video(Path("bob.mkv"), [draw("bob")] * 3)
+    progress = Changer("tracking", lambda: shutil.copy("bob.mkv", "ann.mkv"))
+    with pytest.raises(MediaError, match="has changed during the job"):
+        stylize("ann.mkv", "style.png", "out.mp4", select="person", progress=progress, **FAST)
+    assert not Path("out.mp4.vidstyle/masks").exists()

@@ -19,6 +19,7 @@ from vidstyle.errors import MediaError, UsageError, WeightsError
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import size_of
 from vidstyle.ops.warp import resize_flow
+from vidstyle.paths import confirm_read
 from vidstyle.types import AnyArray, Flow, Frame, ImageUint8
 
 ImageFlowEstimator = Callable[[ImageUint8, ImageUint8], Flow]
@@ -75,6 +76,7 @@ def read_flow(directory: Path, current: Frame, reference: Frame) -> Flow:
     direction = "backward" if reference.index < current.index else "forward"
     path = directory / f"{direction}_{current.index + 1}_{reference.index + 1}.flo"
     flow = read_flow_file(path)
+    confirm_read(path)
     return resize_flow(flow, size_of(current.rgb), "nearest")  # unknown vectors must not bleed
 
 

@@ -23,7 +23,7 @@ from vidstyle.media.color import to_rgb
 from vidstyle.media.diagnostics import collect_diagnostics
 from vidstyle.media.exr import is_exr, read_exr, read_exr_size, write_exr
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.paths import delete_spent_file, retry_while_open
+from vidstyle.paths import confirm_read, delete_spent_file, retry_while_open
 from vidstyle.types import Frame, ImageArray, ImageUint8, Size, to_uint8, to_uint16
 
 with suppress(ImportError):  # optional dependency
@@ -178,10 +178,13 @@ def read_image(path: Path) -> ImageArray:
     """
     with collect_diagnostics(path):
         if is_exr(path):
-            return drop_opaque_alpha(read_exr(path))
-        with open_image(path) as image:
-            pixels = _read_16_bit(path, image) if _is_16_bit(image) else to_srgb_array(image)
-            return drop_opaque_alpha(_apply_orientation(pixels, image))
+            pixels: ImageArray = read_exr(path)
+        else:
+            with open_image(path) as image:
+                pixels = _read_16_bit(path, image) if _is_16_bit(image) else to_srgb_array(image)
+                pixels = _apply_orientation(pixels, image)
+    confirm_read(path)
+    return drop_opaque_alpha(pixels)
 
 
 def _is_16_bit(image: Image.Image) -> bool:

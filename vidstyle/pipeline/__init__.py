@@ -6,6 +6,7 @@ ranges of frames), which are finally joined. Read `run` first.
 
 - `run`: `stylize`, the entry point that runs a job from start to end.
 - `job`: the paths and settings of a job, their validation, and the job's fingerprint.
+- `stamps`: notices when an input changes during the job.
 - `inputs`, `masks`, `user_keyframes`: read the source, styles, masks and hand-painted keyframes.
 - `segments`: stylizes the unfinished frames of each shot or segment.
 - `workspace`, `saving`, `checkpoints`: save the frames and state from which a job resumes.

@@ -100,7 +100,7 @@ class _Submission:
         if self.error is not None:
             return
         try:
-            with ExitStack() as lock:
+            with self.job.stamps.check_reads(), ExitStack() as lock:
                 workspace = lock.enter_context(self.job.workspace())
                 lock.callback(self._cancel)
                 self._chunks.prepare()
@@ -300,7 +300,11 @@ def _run_task(order: _WorkOrder, work: Segment | range) -> list[str]:
     cv2.setNumThreads(order.threads)
     inputs = _cached_inputs(on_local_device(order.job), order.submission_id)
     chunks = ChunkStore(order.job, inputs.output_source.info, order.keep_workspace)
-    with _collect_warnings() as records, ChunkEncoder(inputs, chunks) as encoder:
+    with (
+        inputs.job.stamps.check_reads(),
+        _collect_warnings() as records,
+        ChunkEncoder(inputs, chunks) as encoder,
+    ):
         if isinstance(work, Segment):
             stylize_segment(inputs, work, encoder, Progress().frame)
             encoder.finish()

@@ -83,6 +83,7 @@ class JobInputs:
         info = source.info
         scale = max(info.size) / max(self.output_source.info.size)
         masks = open_masks(self.job, source)
+        self.job.check_unchanged()  # covers the list of the masks, the styles and the keyframes
         style_count = len(self._engine.styles)
         return StyleSchedule(self.job.settings, style_count, masks, info.rate, info.start, scale)
 

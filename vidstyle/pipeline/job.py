@@ -17,7 +17,7 @@ from zlib import crc32
 
 from vidstyle._version import __version__
 from vidstyle.config.settings import Need, Settings, schedule_entries
-from vidstyle.errors import MediaError, UsageError, VidstyleError
+from vidstyle.errors import UsageError, VidstyleError
 from vidstyle.media.encode import (
     check_no_overlap,
     check_output,
@@ -43,7 +43,8 @@ from vidstyle.media.source import (
     input_kind,
     open_source,
 )
-from vidstyle.paths import PathLike, advise_directory, hash_file, is_path, stamp_file, to_path
+from vidstyle.paths import PathLike, advise_directory, is_path, to_path
+from vidstyle.pipeline.stamps import InputStamps
 from vidstyle.pipeline.user_keyframes import check_keyframes, find_keyframe_files
 from vidstyle.pipeline.workspace import BIT_DEPTH_KEY, VERSION_KEY, Workspace
 from vidstyle.tracking import check_installed
@@ -70,8 +71,8 @@ class Job:
     mask_cache: Path | None = None
     """A directory that holds the tracked masks in place of the workspace. Jobs with the same input,
     range and selection can share the directory, and then track only once."""
-    stamps: dict[Path, object] = field(default_factory=dict, compare=False)
-    """The `stamp_file` of each file that must not change while the job runs; see `stamp_inputs`."""
+    stamps: InputStamps = field(default_factory=InputStamps, compare=False)
+    """The state of each file that must not change while the job runs; see `stamp_inputs`."""
     saved_bit_depth: BitDepth | None = None
     """The bit depth of an earlier run whose frames the job reuses; see `adopt_bit_depth`."""
 
@@ -140,6 +141,7 @@ class Job:
     def open_sources(self) -> tuple[Source, Source]:
         """Opens the job's input in two formats: as it is stylized, and as the output shows it."""
         source = self.open_source()
+        self.check_unchanged()  # a deleted frame would shift the later frames
         return (
             source.convert(self.choose_render_size(source.info), self.render_bit_depth),
             source.convert(source.info.size, find_bit_depth(self.output, self.settings)),
@@ -285,29 +287,36 @@ class Job:
     def stamp_inputs(self, has_workers: bool) -> Self:
         """Returns a copy of the job that knows the present state of the files that it reads again.
 
-        A file that an earlier call has stamped keeps that stamp.
+        A job that an earlier call has stamped is returned as it is.
 
         Args:
             has_workers: whether workers run the job, each of which reads the styles anew too.
         """
+        if self.stamps.files:
+            return self
         settings = self.settings
         paths: list[Any] = [self.source, *settings.mask, *settings.flow_files]
         if has_workers:
             paths += [*self.styles, *settings.keyframes, settings.init_image]
         files = (file for path in paths if path for file in frame_files(Path(path)).values())
-        return replace(self, stamps={file: stamp_file(file) for file in files} | self.stamps)
+        return replace(self, stamps=InputStamps(files))
 
     def check_unchanged(self) -> None:
-        """Raises MediaError if a file was modified or removed after `stamp_inputs`.
+        """Raises MediaError if any file got other content, or was removed, after `stamp_inputs`.
 
         Call this method between reading the inputs and saving what was computed from them.
         """
-        for file, stamp in self.stamps.items():
-            if stamp_file(file) != stamp:
-                raise MediaError(
-                    f"{file} has changed during the job; put the earlier file back and run the "
-                    "same command to resume, or use --fresh to start over"
-                )
+        for file in self.stamps.files:
+            self.stamps.check(file)
+
+    def check_videos_unchanged(self) -> None:
+        """Raises MediaError if the input or a mask is a single file, and has changed.
+
+        Unlike `check_unchanged`, this check is cheap enough for every keyframe interval. The files
+        of directories are left to `InputStamps.check_reads`.
+        """
+        for path in self.source, *self.settings.mask:
+            self.stamps.check(Path(path))
 
     @cached_property
     def fingerprint(self) -> dict[str, str]:
@@ -321,25 +330,25 @@ class Job:
         settings = self.settings
         values = settings.frame_values()
         values["--render-size"] = str(settings.find_render_limit(bool(settings.keyframes)))
-        values["--mask"] = _hash_files(settings.mask)
+        values["--mask"] = self._hash_files(settings.mask)
         if settings.init_image:
-            values["--init"] = _hash_files([settings.init_image])
+            values["--init"] = self._hash_files([settings.init_image])
         if settings.style_schedule:
             times = [time for time, _ in schedule_entries(settings.style_schedule)]
             values["--style-schedule"] = str(times)
         if settings.keyframes:
             source = self.open_source()
             files = sorted(find_keyframe_files(settings.keyframes, source))
-            used = [(n, _hash_files([file])) for n, file in files if n <= source.numbers[-1]]
+            used = [(n, self._hash_files([file])) for n, file in files if n <= source.numbers[-1]]
             values["--keyframes"] = str(used)
         if flows := settings.flow_files:
-            values["--flow"] = _hash_files(flows) + str([file.stem for file in flows])
+            values["--flow"] = self._hash_files(flows) + str([file.stem for file in flows])
         # Only the content of the weights matters, not how the file was selected.
         with weights_file(settings.model).open("rb") as weights:
             values["--model"] = hashlib.sha256(weights.read(_HASHED_WEIGHTS_BYTES)).hexdigest()
         return {
-            "input": _hash_files([self.source]),
-            "style": _hash_files(self.styles),
+            "input": self._hash_files([self.source]),
+            "style": self._hash_files(self.styles),
             VERSION_KEY: __version__,
             **values,
         }
@@ -354,6 +363,15 @@ class Job:
             checksum = crc32(ascii(names).encode())
             settings["the input frames"] = f"{names[0]} to {names[-1]}, name checksum {checksum:x}"
         return settings
+
+    def _hash_files(self, paths: Iterable[PathLike]) -> str:
+        """Returns one SHA-256 digest of files, image sequences, and directories of frames."""
+        digest = hashlib.sha256()
+        for path in paths:
+            digest.update(b"/")  # separates the frames of one mask from those of the next
+            for file in frame_files(Path(path)).values():
+                digest.update(self.stamps.find_digest(file).encode())
+        return digest.hexdigest()
 
     def workspace(self) -> Workspace:
         """Returns the job's workspace, without creating or locking it."""
@@ -378,13 +396,3 @@ def check_workers(workers: int | None) -> None:
         raise UsageError(f"--workers: must be at least 1, got {workers}")
     if find_spec("ray") is None:
         raise UsageError("parallel stylization requires Ray: pip install ray")
-
-
-def _hash_files(paths: Iterable[PathLike]) -> str:
-    """Returns one SHA-256 digest of files, image sequences, and directories of frames."""
-    digest = hashlib.sha256()
-    for path in paths:
-        digest.update(b"/")  # separates the frames of one mask from those of the next
-        for file in frame_files(Path(path)).values():
-            digest.update(hash_file(file).encode())
-    return digest.hexdigest()

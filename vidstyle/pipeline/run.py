@@ -99,11 +99,12 @@ def run_job(
     """Validates and runs a job, and returns the path of the output. See `stylize`."""
     job.check(overwrite or (not fresh and Workspace(job.workspace_directory).move_marker.exists()))
     check_workers(workers)
-    job = job.stamp_inputs(bool(workers))
     if not fresh:
         job = job.adopt_bit_depth()
     with record_stage_times(), closing(progress), ExitStack() as stack:
         progress.stage("starting")
+        job = job.stamp_inputs(bool(workers))
+        stack.enter_context(job.stamps.check_reads())
         from vidstyle.device import default_torch_state
         from vidstyle.pipeline.cluster import on_local_device, stylize_on_ray
         from vidstyle.pipeline.inputs import JobInputs

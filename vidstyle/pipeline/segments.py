@@ -68,7 +68,7 @@ def scan_shots(
             number = info.number + start
             logger.info("%s: shot %d starts at frame %d", info.path.name, shot.index + 1, number)
             scan = scan_shot(shot.frames, job.settings)
-            job.check_unchanged()
+            job.check_videos_unchanged()
             write_arrays(file, to_arrays(scan))
             progress.stage("analysing the shot")
         yield scan
@@ -116,7 +116,7 @@ def stylize_segment(
         starts_interval = True
         for result in results:
             if starts_interval:
-                inputs.job.check_unchanged()
+                inputs.job.check_videos_unchanged()
             starts_interval = result.checkpoint is not None
             yield result
 

@@ -1,0 +1,56 @@
+"""Notices when the content of an input file changes while a job runs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from vidstyle.errors import MediaError
+from vidstyle.paths import hash_file, read_check, stamp_file
+
+
+class InputStamps:
+    """The size, modification time and digest that a job's files had when the job began."""
+
+    def __init__(self, files: Iterable[Path] = ()) -> None:
+        self._stamps = {file: stamp_file(file) for file in files}
+        self._digests: dict[Path, str] = {}
+        for file in self._stamps:
+            with suppress(OSError):  # `find_digest` raises this again, for one job of a batch only
+                self._digests[file] = hash_file(file)
+
+    @property
+    def files(self) -> list[Path]:
+        """The files that must not change."""
+        return [*self._stamps]
+
+    def find_digest(self, file: Path) -> str:
+        """Returns a file's SHA-256 digest: from the job's start if the file is among `files`."""
+        return self._digests.get(file) or hash_file(file)
+
+    def check(self, file: Path) -> None:
+        """Raises MediaError if one of `files` is gone or has other content. Other paths pass.
+
+        The content is compared only once the size or the modification time is new.
+        """
+        if file not in self._stamps:
+            return
+        stamp = stamp_file(file)
+        if stamp == self._stamps[file]:
+            return
+        if not stamp or hash_file(file) != self._digests.get(file):
+            raise MediaError(
+                f"{file} has changed during the job; put the earlier file back and run the "
+                "same command to resume, or use --fresh to start over"
+            )
+        self._stamps[file] = stamp
+
+    @contextmanager
+    def check_reads(self) -> Iterator[None]:
+        """Applies `check` to each image and flow file right after a `with` block reads the file."""
+        token = read_check.set(self.check)
+        try:
+            yield
+        finally:
+            read_check.reset(token)
