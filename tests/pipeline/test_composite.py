@@ -99,3 +99,23 @@ def test_pixel_that_equals_the_input_by_chance_is_darkened_like_its_neighbours()
     content = 0 * image + image[0, 0, 48, 96]
     below, equal, above = transfer_brightness(image, content, 1, NO_MASK)[0, 0, 48, 95:98]
     assert below < equal < above
+
+
+def test_light_paint_over_a_dusk_darkens_in_its_own_colour():
+    image = draw_strokes(0.7)
+    image[0, :, 48, 96] = cream = torch.tensor([1, 0.95, 0.8])
+    film, above_film, full = (
+        transfer_brightness(image, 0 * image + 0.2, amount, NO_MASK)[0, :, 48, 96]
+        for amount in (0.6, 0.61, 1)
+    )
+    assert film[0] == 1
+    assert 0.95 < above_film[0] < 1
+    assert full[0] < 0.35
+    torch.testing.assert_close(full / full[0], cream)
+
+
+def test_small_lamp_stays_bright_in_a_dusk():
+    image = draw_strokes(0.7)
+    dusk = 0 * image + 0.1
+    image[..., 48, 96], dusk[..., 48, 96] = 1, 0.9
+    assert transfer_brightness(image, dusk, 1, NO_MASK)[..., 48, 96].min() > 0.89

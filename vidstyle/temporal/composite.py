@@ -29,6 +29,9 @@ _MIN_WEIGHT = 1e-4
 """Weight of an unstylized pixel in the local mean brightness, which avoids a division by zero."""
 _ODDS_OFFSET = 0.02
 """Margin beyond black and white, in RGB units, which bounds the gain of `transfer_brightness`."""
+_MAX_WHITE_KEEPING_AMOUNT = 0.6
+"""Largest amount at which `transfer_brightness` keeps white. At such amounts, one factor for all
+levels would look like a grey veil."""
 
 
 def shows_content(has_masks: bool, settings: Settings) -> bool:
@@ -115,6 +118,9 @@ def transfer_brightness(
     The gain is smooth except at the content's edges, so the strokes are kept. Areas that equal the
     content image, such as letterbox bars, stay as they are.
 
+    That curve keeps white, so strong darkening would saturate light paint instead of dimming it.
+    From `_MAX_WHITE_KEEPING_AMOUNT` to 1, darkening therefore fades to one factor for all levels.
+
     Args:
         image, content: the stylized image and the input frame, (1, 3, H, W) in [0, 1].
         amount: the exponent of the gain: 0 changes nothing, and 1 matches the content.
@@ -137,9 +143,17 @@ def transfer_brightness(
         mean = guided_filter(small, guide, radius, _EDGE_CONTRAST**2, weights).clip(0, 1)
         return (mean + _ODDS_OFFSET) / (1 + _ODDS_OFFSET - mean)
 
-    ratio = measure_odds(image[0].mean(dim=0).numpy()) / measure_odds(guide)
+    odds = measure_odds(image[0].mean(dim=0).numpy())
+    ratio = odds / measure_odds(guide)
     inverse_gain = np.where(is_stylized, cv2.pow(ratio, amount), 1)
     divisor = torch.lerp(torch.from_numpy(inverse_gain), torch.ones(()), image)
+    if amount > _MAX_WHITE_KEEPING_AMOUNT:
+        divisor_of_mean = (odds + inverse_gain) / (odds + 1)
+        # White gets no darker than the input, which keeps lamps and lettering bright.
+        plain_divisor = divisor_of_mean / np.maximum(divisor_of_mean * guide, 1)
+        fade = (amount - _MAX_WHITE_KEEPING_AMOUNT) / (1 - _MAX_WHITE_KEEPING_AMOUNT)
+        is_darkened = torch.from_numpy(inverse_gain > 1)
+        divisor.lerp_(torch.from_numpy(plain_divisor), fade * is_darkened)
     return torch.div(image, divisor, out=divisor)  # in place, since large allocations are slow
 
 
