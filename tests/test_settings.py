@@ -85,3 +85,8 @@ def test_every_flag_is_unique_and_has_help():
     table = FLAG_TABLE.values()
     assert len({info.flag for info in table}) == len(table)
     assert all(info.help for info in table)
+
+
+def test_override_refuses_a_misspelt_name():
+    with pytest.raises(UsageError, match="did you mean strength"):
+        Settings().override(strenght=0.5)

@@ -10,7 +10,7 @@ import pytest
 
 from benchmarks.styles import SAMPLES
 from tests.helpers import stack_images, to_frames
-from tests.pipeline.helpers import fast_settings
+from tests.pipeline.helpers import FAST_KEYWORDS, fast_settings
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
@@ -221,3 +221,15 @@ def test_unpreserved_skin_takes_the_colours_of_the_style_in_every_frame(tone):
     assert (own > half).all()
     assert (half > painted).all()
     assert (own - painted).min() > 20
+
+
+def test_unpreserved_skin_does_not_get_its_tone_back_after_optimisation(monkeypatch):
+    portrait, style = make_portrait(MONK_TONES[5]), read_sample_style("starry-night")
+
+    def stylize(amount):
+        return Stylizer(style, preserve_skin=amount, **FAST_KEYWORDS)(portrait)
+
+    preserved, painted = stylize(1), stylize(0)
+    monkeypatch.setattr("vidstyle.nst.image_stylizer.restore_skin_tone", lambda image, *_: image)
+    assert (stylize(1) != preserved).any()
+    np.testing.assert_array_equal(stylize(0), painted)

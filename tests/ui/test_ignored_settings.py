@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from tests.clips import make_clip, moving
-from tests.pipeline.helpers import write_png
+from tests.pipeline.helpers import FAST_KEYWORDS, read_stack, write_png
 from vidstyle import Stylizer, cli, stylize
 
 VIDEO_FLAGS = (
@@ -36,6 +36,11 @@ def find_flags(text):
     ("command", "ignored"),
     [
         (f"a.png -o out.png {VIDEO_FLAGS} {MASK_FLAGS}", f"{VIDEO_FLAGS} {MASK_FLAGS}"),
+        ("a.png -o out.png --cuts 5f", "--cuts"),
+        ("a.png -o out.png --preserve-skin 0 --no-color-transfer", "--preserve-skin"),
+        ("a.png -o out.png --preset film --no-color-transfer", ""),
+        ("photos -o out.mp4 --preserve-skin 0 --style-fade 2", "--style-fade"),
+        ("photos -o out.mp4 --style-schedule 0s:a.png --style-fade 2", ""),
         ("a.png -o out.mp4 --fps 1 --crf 20 --loop", "--loop"),
         ("a.png -o out.png --preset draft --config a.toml", ""),
         ("a.png --preview --start 1 --mask-invert", "--start --mask-invert"),
@@ -65,3 +70,10 @@ def test_stylizer_warns_once(caplog):
     stylizer("a.png")
     stylizer("a.png")
     assert caplog.messages == ["ignoring --mask-invert (no mask), --flow (no video input)"]
+
+
+def test_flow_files_do_not_make_a_photo_lose_its_bars():
+    write_png(Path("bars.png"), np.pad(moving(0), ((8, 8), (0, 0), (0, 0))))
+    Path("photos/backward_2_1.flo").touch()
+    (result,) = read_stack(stylize("bars.png", "a.png", "out.png", flow="photos", **FAST_KEYWORDS))
+    assert not result[:8].any()

@@ -69,7 +69,16 @@ RENAMED_SETTINGS = {"first_iterations": "iterations", "weights": "model", "setti
 """Keyword before 1.0 → its successor, where the most similar keyword would be a wrong hint."""
 _JOB_KEYWORDS = ("preset", "overwrite", "fresh", "keep_workspace", "progress", "workers")
 """Keywords of `stylize` that are no settings, but are suggested for a misspelt keyword too."""
-Need = Literal["files", "full run", "video input", "video output", "video", "mask"]
+Need = Literal[
+    "files",
+    "full run",
+    "video input",
+    "video output",
+    "video",
+    "mask",
+    "style schedule",
+    "colour transfer",
+]
 """Something without which a setting has no effect.
 
 `Stylizer` has no *files*, and `--preview` is no *full run*; both refuse a setting that needs more.
@@ -243,7 +252,7 @@ class FlagInfo(NamedTuple):
     names: tuple[str, ...] = ()
     """Words that the setting takes in place of a path."""
     needs: tuple[Need, ...] = ()
-    """Conditions under which the setting acts. `warn_about_ignored` names the first condition."""
+    """Conditions under which the setting acts. `warn_about_ignored` names the first unmet one."""
     affects_frames: bool = True
     """Whether changing the setting invalidates the stylized frames in a workspace."""
     has_bare_flag: bool = False
@@ -311,7 +320,7 @@ class StyleSettings(_Section):
         1.0,
         "duration of the cross-fade between the styles of --style-schedule, in seconds",
         ge=0,
-        needs=("video input", "files"),
+        needs=("video input", "style schedule", "files"),
     )
     keyframes: tuple[PathText, ...] = _setting(
         (),
@@ -606,6 +615,7 @@ class ColorSettings(_Section):
         1.0,
         "how much of its own tone skin keeps, from 0 to 1; with 0, skin, fur and wood take the "
         "style's colours, and a bright style makes dark skin lighter",
+        needs=("colour transfer",),
         has_bare_flag=True,
     )
     strength: Amount = _setting(
@@ -792,7 +802,13 @@ class Settings(
         return settings
 
     def override(self, **changes: object) -> Self:
-        """Returns a copy with other values, which are neither parsed nor validated."""
+        """Returns a copy with other values, which are neither parsed nor validated.
+
+        Raises:
+            UsageError: a keyword names no setting.
+        """
+        for keyword in changes:
+            _check_keyword(keyword)
         return self.model_copy(update=changes)
 
     @property
@@ -853,14 +869,20 @@ class Settings(
 
         Args:
             keywords: the settings that the user has given directly, and not through a preset.
-            unmet: the needs that the job does not meet.
+            unmet: the needs that the job's files do not meet.
         """
+        unmet = set(unmet)
+        if self.style_schedule is None:
+            unmet.add("style schedule")
+        if not self.color_transfer:
+            unmet.add("colour transfer")
         flags = []
         for info in FLAG_TABLE.values():
             # A keyword such as `end=None` or `loop=False` asks for nothing.
             is_unset = not info.default and getattr(self, info.keyword) == info.default
-            if info.keyword in keywords and not (is_unset or unmet.isdisjoint(info.needs)):
-                flags.append(f"{info.flag} (no {info.needs[0]})")
+            missing = [need for need in info.needs if need in unmet]
+            if info.keyword in keywords and missing and not is_unset:
+                flags.append(f"{info.flag} (no {missing[0]})")
         if flags:
             logger.warning("ignoring %s", ", ".join(flags))
 
@@ -896,6 +918,16 @@ FLAG_TABLE = {info.keyword: info for info in _describe_fields()}
 """Keyword → the metadata of each setting, in the order of their definition."""
 
 
+def _check_keyword(keyword: str) -> None:
+    """Raises UsageError, with the most similar keyword, if `keyword` names no setting."""
+    if keyword in _JOB_KEYWORDS:
+        raise UsageError(f"{keyword} is no setting; only the command and `stylize` take it")
+    if keyword not in FLAG_TABLE:
+        closest = difflib.get_close_matches(keyword, [*FLAG_TABLE, *_JOB_KEYWORDS], cutoff=0)[0]
+        closest = RENAMED_SETTINGS.get(keyword, closest)
+        raise UsageError(f"unknown setting {keyword}; did you mean {closest}?")
+
+
 def _parse_values(keywords: Mapping[str, Any], directory: Path | None = None) -> dict[str, Any]:
     """Parses and validates the values of settings, and returns the values by keyword.
 
@@ -913,12 +945,7 @@ def _parse_values(keywords: Mapping[str, Any], directory: Path | None = None) ->
             raise UsageError(
                 f"[{keyword}]: keys have no sections; write them as in style_scale = 2"
             )
-        if keyword in _JOB_KEYWORDS:
-            raise UsageError(f"{keyword} is no setting; only the command and `stylize` take it")
-        if keyword not in FLAG_TABLE:
-            closest = difflib.get_close_matches(keyword, [*FLAG_TABLE, *_JOB_KEYWORDS], cutoff=0)[0]
-            closest = RENAMED_SETTINGS.get(keyword, closest)
-            raise UsageError(f"unknown setting {keyword}; did you mean {closest}?")
+        _check_keyword(keyword)
         if FLAG_TABLE[keyword].is_list and is_path(value):
             values[keyword] = [value]  # like a flag with one value
         elif isinstance(value, getattr(torch, "device", ())):

@@ -94,7 +94,7 @@ def open_source(path: Path, settings: SourceSettings = _WHOLE_INPUT) -> Source:
     """Opens an input of any kind, with the range, frame rate and size given in `settings`."""
     kind = input_kind(path)
     if kind == "image":
-        settings = settings.model_copy(update={"start": None, "end": None})
+        settings = settings.model_copy(update={"start": None, "end": None, "cuts": ()})
     return Source(path, kind, settings)
 
 

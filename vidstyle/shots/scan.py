@@ -74,7 +74,8 @@ def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
     first = next(frames)
     frames = chain([first], frames)
     # Precomputed flow files cover the whole frame, so the bars cannot be cropped.
-    crops_bars = settings.keep_bars and settings.flow in FLOW_ESTIMATORS
+    reads_flow_files = settings.flow not in FLOW_ESTIMATORS and not first.is_still
+    crops_bars = settings.keep_bars and not reads_flow_files
     areas: list[Region] = []
     seconds = 0.0
 
