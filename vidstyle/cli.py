@@ -229,13 +229,18 @@ def _list_presets(arguments: argparse.Namespace, presets: Sequence[str] = ()) ->
 
 @contextmanager
 def _interrupt_on_signals(message: str) -> Iterator[list[int]]:
-    """Raises KeyboardInterrupt on the first Ctrl-C or SIGTERM, and exits at once on the second.
+    """Handles Ctrl-C and SIGTERM for the duration of a `with` block.
 
-    `message` is printed before that exit. The block gets a list that receives the first signal's
-    number, since Ray replaces the exception by its own.
+    The first signal raises KeyboardInterrupt, so that the job can save its frames. A second signal
+    ends the process at once: another exception would break the saving, whereas a killed job can
+    resume. SIGTERM needs a handler because process 1 of a container otherwise ignores the signal.
 
-    A second exception would break the cleanup, whereas a workspace survives a kill. Without a
-    handler, process 1 of a container ignores SIGTERM.
+    Args:
+        message: the line to print to stderr if a second signal ends the process.
+
+    Yields:
+        An empty list, to which the first signal's number is appended, for the exit code. The
+        exception cannot carry the number, since Ray raises a KeyboardInterrupt of its own.
     """
     received: list[int] = []
 

@@ -422,9 +422,11 @@ def _read_spool(file: IO[bytes], indices: range, mattes: dict[int, Mask]) -> Ite
 
 
 def _isolate(results: Generator[Any]) -> Generator[Any]:
-    """Yields `results`, each computed under `default_torch_state` and `translate_memory_errors`.
+    """Yields the items of a generator, and shields the generator from the caller's torch settings.
 
-    Between two results, the caller's torch state applies again.
+    While an item is computed, torch has its default gradient mode, autocast, dtype and device, and
+    a failed allocation raises `OutOfMemoryError`. The caller's settings are restored before the
+    item is yielded, which a `with` block inside the generator would not do.
     """
     with closing(results):
         while True:

@@ -20,7 +20,7 @@ from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import size_of
 from vidstyle.ops.warp import resize_flow
 from vidstyle.paths import confirm_read
-from vidstyle.types import AnyArray, Flow, Frame, ImageUint8
+from vidstyle.types import Flow, Frame, ImageUint8
 
 ImageFlowEstimator = Callable[[ImageUint8, ImageUint8], Flow]
 """A function (current, reference) that returns the flow from `current` into `reference`.
@@ -193,15 +193,16 @@ ESTIMATORS: dict[str, ImageFlowEstimator] = {"farneback": farneback, "none": non
 """Value of `--flow` → estimator. `Raft` is not listed, because it has to load a network first."""
 
 
-def _preprocess(image: ImageUint8) -> AnyArray:
-    """Converts an RGB image to a slightly blurred uint8 grey image, padded for DIS."""
+def _preprocess(image: ImageUint8) -> Gray:
+    """Converts an RGB image to a slightly blurred grey image, padded for DIS."""
     gray = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
     blurred = cv2.GaussianBlur(gray, (0, 0), 1)
-    return _pad_to(blurred, DIS_MIN_SIDE_PX, DIS_MIN_SIDE_PX)
+    return _pad_to(np.asarray(blurred, np.uint8), DIS_MIN_SIDE_PX, DIS_MIN_SIDE_PX)
 
 
-def _pad_to(values: AnyArray, height: int, width: int) -> AnyArray:
+def _pad_to(values: Gray | ImageUint8, height: int, width: int) -> Gray | ImageUint8:
     """Pads an image to at least `height` × `width` by replicating the last row and column."""
     bottom = max(height - values.shape[0], 0)
     right = max(width - values.shape[1], 0)
-    return cv2.copyMakeBorder(values, 0, bottom, 0, right, cv2.BORDER_REPLICATE)
+    padded = cv2.copyMakeBorder(values, 0, bottom, 0, right, cv2.BORDER_REPLICATE)
+    return np.asarray(padded, np.uint8)

@@ -125,9 +125,14 @@ class Workspace:
         return []
 
     def _prepare(self) -> None:
-        """Checks that saved frames have this job's fingerprint, or else empties the workspace.
+        """Makes the locked workspace ready for this job, to resume or to start anew.
 
-        Only a workspace without frames is emptied. Tracked masks are kept if the manifest matches.
+        If an earlier run has finished any frame, nothing is deleted, and the fingerprint in
+        `job.json` must be this job's. Otherwise, leftover files are deleted, except for masks that
+        were tracked under the same fingerprint, and `job.json` gets this job's fingerprint.
+
+        Raises:
+            UsageError: the finished frames stem from other inputs, settings or another version.
         """
         saved = read_manifest(self.directory)
         if saved and self.finished_frames():
@@ -275,8 +280,15 @@ class Workspace:
 
     # Shots and segments -----------------------------------------------------------------------
 
-    def scan_file(self, shot_start: int) -> Path:
-        """Returns the path of the saved scan of the shot that starts at this frame index."""
+    def load_scan(self, shot_start: int) -> dict[str, Any]:
+        """Returns the arrays of a shot's scan, or no arrays if the scan is missing or damaged."""
+        return read_arrays(self._scan_file(shot_start), "scanning the shot again")
+
+    def save_scan(self, shot_start: int, arrays: Mapping[str, Any]) -> None:
+        """Saves the arrays of the scan of the shot that starts at this frame index."""
+        write_arrays(self._scan_file(shot_start), arrays)
+
+    def _scan_file(self, shot_start: int) -> Path:
         return self.directory / "scans" / f"{shot_start:07}.npz"
 
     def load_split(self, shot_start: int) -> list[int]:

@@ -102,9 +102,15 @@ _MAX_GAIN = 2.0
 
 
 def measure_frames(frames: Iterable[Frame]) -> FrameStatistics:
-    """Reduces the active areas of a shot's consecutive frames to the input of `estimate_light`.
+    """Measures the brightness and contrast of each frame of a shot, between the letterbox bars.
 
-    Only the previous frame is kept in memory. There must be at least one frame.
+    Args:
+        frames: one or more consecutive frames without a cut. Two are in memory at a time.
+
+    Returns:
+        A structured array, (T,), from which `estimate_light` finds fades, lamps and flashes. Each
+        record has a frame's levels, such as the mean and the highlights, in [0, 255], and the
+        logarithm of the factor by which the light has changed since the previous frame.
     """
     return np.fromiter(_measure_each_frame(frames), _FIELDS)
 

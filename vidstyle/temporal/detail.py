@@ -98,16 +98,18 @@ def replace_detail(
     mask: ImageUint8,
     working_size: Size,
 ) -> AnyArray:
-    """Replaces the content detail that a stylized image shows by new detail, within a mask.
+    """Redraws thin structures of the input, such as a changed subtitle, in a stylized image.
 
-    The image's high frequencies are split into the depicted detail and the rest, which is the brush
-    texture. Within the mask, the brush texture is kept at a reduced contrast.
+    The stylized image is taken as the sum of a blurred base, the input's fine detail, and brush
+    texture. Within the mask, the outdated detail is exchanged for the new detail, and the brush
+    texture loses some contrast. A detail map is high-pass filtered luma, as `128 + high_pass / 2`.
 
     Args:
         image: the stylized image, (H, W, 3) in [0, 255]. The result has this shape and dtype.
-        depicted: the `Detail` that the image shows now, (H, W).
-        detail: the `Detail` that the image should show, (H, W).
+        depicted: the detail map of the input that `image` shows now, (H, W).
+        detail: the detail map of the input that `image` should show, (H, W).
         mask: the opacity of the replacement, (H, W) in [0, 255].
+        working_size: (height, width) of the working resolution, which sets the blur of the base.
     """
     indices = np.flatnonzero(mask > 0)  # the mask usually covers a few per cent of the frame
     if not len(indices):
