@@ -28,6 +28,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.errors import VidstyleError
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.studio import bundled_styles, delete_expired_uploads, launch
+from vidstyle.studio.estimate import relative_cost
 from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
 from vidstyle.studio.state import Studio
 from vidstyle.studio.tasks import FramePreview, VideoJob
@@ -64,6 +65,13 @@ def studio(tmp_path):
     studio.open(str(make_clip(tmp_path / "upload" / "clip.mp4", 8)))
     yield studio
     shut_down(studio)
+
+
+@pytest.fixture
+def chromium():
+    """The path of the browser."""
+    path = shutil.which("chromium") or shutil.which("google-chrome")
+    return path or pytest.skip("Chromium is not installed")
 
 
 def shut_down(studio):
@@ -675,10 +683,9 @@ def test_unreadable_input_leaves_parameters_unchanged(studio, tmp_path):
 
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
-def test_job_started_in_chromium_continues_after_tab_is_closed(tmp_path, monkeypatch, sam):
-    chromium = shutil.which("chromium") or shutil.which("google-chrome")
-    if chromium is None:
-        pytest.skip("Chromium is not installed")
+def test_job_started_in_chromium_continues_after_tab_is_closed(
+    chromium, tmp_path, monkeypatch, sam
+):
     sync_api = pytest.importorskip("playwright.sync_api")
     monkeypatch.setenv("GRADIO_TEMP_DIR", str(tmp_path / ".cache" / "uploads"))
     secret = tmp_path / "secret.txt"
@@ -793,3 +800,62 @@ def test_out_of_memory_is_reported_in_one_line(studio, monkeypatch):
     assert studio.video_job.error.startswith("out of memory; close other programs")
     assert "lower output size" in studio.video_job.error
     assert properties_of(studio, "start")["value"] == "Resume"
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_buttons_and_progress_are_in_view_on_a_small_laptop(chromium, tmp_path, monkeypatch):
+    sync_api = pytest.importorskip("playwright.sync_api")
+    monkeypatch.setenv("GRADIO_TEMP_DIR", str(tmp_path / "uploads"))
+    monkeypatch.setattr(VideoJob, "run", lambda job: wait_until(lambda: job.is_cancelled))
+    studio = Studio(bundled_styles())
+    page = build_page(studio)
+    _, address, _ = page.launch(**LAUNCH_OPTIONS)
+    try:
+        with sync_api.sync_playwright() as playwright:
+            browser = playwright.chromium.launch(executable_path=chromium)
+            # A screen of 1366×768, without the bars of the browser and the system.
+            tab = browser.new_page(viewport={"width": 1366, "height": 620})
+            tab.set_default_timeout(60_000)
+
+            def expect_in_view(selector):
+                tab.wait_for_selector(selector)
+                tab.evaluate("scrollTo(0, 0)")
+                sync_api.expect(tab.locator(selector)).to_be_in_viewport(ratio=1)
+
+            tab.goto(address)
+            tab.set_input_files("#open input", make_clip(tmp_path / "clip.mp4", 4))
+            expect_in_view("#start")
+            tab.click("#size input", trial=True)  # the last control can still be reached
+            tab.click("#start")
+            expect_in_view("#stop")
+            expect_in_view("#status progress")
+            browser.close()
+    finally:
+        page.close()
+        shut_down(studio)
+
+
+def test_previewed_frame_stays_inside_the_range(studio):
+    changes = {"last_frame": 6}, {"first_frame": 5}, {"frame": 7}, {"last_frame": 2}, {"frame": 0}
+    for change, expected in zip(changes, (4, 5, 6, 5, 2), strict=True):
+        studio.update(**change)
+        assert studio.parameters.frame == expected
+
+
+def test_preset_film_moves_its_sliders_and_other_presets_do_not(studio, monkeypatch):
+    monkeypatch.setattr("vidstyle.config.settings.preset_values", preset_values)
+    studio.update(preserve_brightness=0.3)
+    for preset, expected in ("draft", (0.3, 1)), ("film", (0.6, 0)), ("balanced", (0, 1)):
+        studio.update(preset=preset)
+        settings = studio.parameters.job.settings
+        assert (settings.preserve_brightness, settings.preserve_skin) == expected
+
+
+def test_estimate_follows_the_render_size(studio):
+    wait_until(lambda: studio.preview.result)
+    info = replace(studio.parameters.source.info, width=3840, height=2160, frames=100)
+    small, enlarged, full = (
+        relative_cost(studio.preview.result, info, Settings.load(**keywords))
+        for keywords in ({"size": 1920}, {}, {"render_size": 3840})
+    )
+    assert small < enlarged < (small + full) / 2

@@ -13,6 +13,7 @@ from gradio.utils import get_upload_folder
 from PIL import Image
 
 from vidstyle.concurrency import stop_conditions
+from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import frame_name
@@ -97,14 +98,21 @@ class Studio:
         )
 
     def update(self, **fields: Any) -> None:
-        """Updates fields of `Parameters`, and refreshes the preview."""
+        """Updates fields of `Parameters`, and refreshes the preview.
+
+        The previewed frame is kept inside the range to stylize. A change of the preset moves the
+        sliders in which the two presets differ.
+        """
+        if "preset" in fields:
+            fields = _find_preset_changes(self.parameters.preset, fields["preset"]) | fields
         parameters = replace(self.parameters, **fields)
+        frame = min(max(parameters.frame, parameters.frames[0]), parameters.frames[-1])
         styles = parameters.styles
         if parameters.select_people or not parameters.blend_styles:  # names make only one mask
             styles = styles[-1:]  # Gradio lists the styles in the order of selection
         if not styles and not parameters.user_keyframes:
             styles = self.parameters.styles or self.available_styles[:1]
-        parameters = replace(parameters, styles=styles)
+        parameters = replace(parameters, styles=styles, frame=frame)
         if not self.previews:
             self.parameters = parameters
         elif not self.is_running:
@@ -118,8 +126,9 @@ class Studio:
         self.update(styles=[*dict.fromkeys([*self.parameters.styles, *paths])])
 
     def begin_selection(self) -> None:
-        """Enters selection mode, at the first frame from which an object is absent, if any."""
-        frame = min(self.parameters.selection.absent, default=self.parameters.frame)
+        """Enters selection mode, at the range's first frame that lacks an object, if any."""
+        absent = set(self.parameters.selection.absent).intersection(self.parameters.frames)
+        frame = min(absent, default=self.parameters.frame)
         self.update(frame=frame, mask_mode=None)
 
     def add_stroke(self, points: Sequence[Sequence[float]]) -> None:
@@ -235,6 +244,13 @@ class Studio:
                 self.video_job.error = format_error(error)
                 is_refused = isinstance(error, UsageError)
                 self.video_job.can_resume = task is self.video_job and not is_refused
+
+
+def _find_preset_changes(old_preset: str, new_preset: str) -> dict[str, float]:
+    """Returns the new preset's value for each slider that the two presets set differently."""
+    old, new = dict(Settings.load(old_preset)), dict(Settings.load(new_preset))
+    sliders = "preserve_brightness", "preserve_skin"
+    return {name: new[name] for name in sliders if new[name] != old[name]}
 
 
 def format_error(error: Exception) -> str:

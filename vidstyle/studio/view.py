@@ -219,14 +219,22 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
         amount_slider = partial(control, _Slider, maximum=1, step=0.05)
         amount_slider("strength", label="Strength", info="Fades the result to the original.")
         amount_slider("preserve-color", label="Preserve colours")
-        amount_slider("preserve-brightness", label="Preserve brightness")
-        amount_slider("preserve-skin", label="Preserve skin tones")
+        amount_slider(
+            "preserve-brightness",
+            label="Preserve brightness",
+            info="Keeps nights and title cards dark.",
+        )
+        amount_slider(
+            "preserve-skin",
+            label="Preserve skin tones",
+            info="With none, people take the style's colours.",
+        )
         with declare(gr.Row, "output"):
             sizes = [(f"{input_side} (original)", 0), *smaller_sides]
             control(
                 gr.Dropdown,
                 "preset",
-                choices=["draft", "balanced", "fine"],
+                choices=["draft", "balanced", "fine", "film"],
                 label="Preset",
             )
             control(
@@ -235,24 +243,25 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
                 choices=sizes,
                 label="Output size in pixels",
             )
-    declare(gr.HTML, "status", value=_status_html(studio))
-    declare(
-        gr.Button,
-        "start",
-        on_click=studio.start,
-        value="Resume" if video_job.can_resume else f"Stylize {info.kind}",
-        visible=not (video_job.output or studio.is_running),
-        variant="primary",
-    )
-    declare(gr.Button, "stop", on_click=studio.stop, value="Stop", visible=studio.is_running)
-    declare(
-        gr.DownloadButton,
-        "download",
-        label=f"Download result: {_format_style(studio.result_style)}",
-        value=studio.result,
-        visible=bool(studio.result),
-        variant="primary",
-    )
+    with declare(gr.Column, "actions"):
+        declare(gr.HTML, "status", value=_status_html(studio))
+        declare(
+            gr.Button,
+            "start",
+            on_click=studio.start,
+            value="Resume" if video_job.can_resume else f"Stylize {info.kind}",
+            visible=not (video_job.output or studio.is_running),
+            variant="primary",
+        )
+        declare(gr.Button, "stop", on_click=studio.stop, value="Stop", visible=studio.is_running)
+        declare(
+            gr.DownloadButton,
+            "download",
+            label=f"Download result: {_format_style(studio.result_style)}",
+            value=studio.result,
+            visible=bool(studio.result),
+            variant="primary",
+        )
     declare(gr.DownloadButton, "download-frame", visible="hidden")
     declare(
         gr.Textbox,
