@@ -75,7 +75,8 @@ def test_change_while_the_audio_is_copied_leaves_the_earlier_output(monkeypatch)
     join = encode.join_video_chunks
 
     def change_and_join(*arguments):
-        shutil.copy("other.mp4", "clip.mp4")
+        if Path("out.mp4.vidstyle").exists():  # not in the trial before the job
+            shutil.copy("other.mp4", "clip.mp4")
         join(*arguments)
 
     monkeypatch.setattr(encode, "join_video_chunks", change_and_join)

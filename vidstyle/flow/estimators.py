@@ -13,6 +13,7 @@ from pathlib import Path
 
 import cv2
 import numpy as np
+import numpy.typing as npt
 import torch
 
 from vidstyle.errors import MediaError, UsageError, WeightsError
@@ -21,6 +22,9 @@ from vidstyle.ops.resize import size_of
 from vidstyle.ops.warp import resize_flow
 from vidstyle.paths import confirm_read
 from vidstyle.types import Flow, Frame, ImageUint8
+
+Gray = npt.NDArray[np.uint8]
+"""A grey image, (H, W), with 8 bits per pixel."""
 
 ImageFlowEstimator = Callable[[ImageUint8, ImageUint8], Flow]
 """A function (current, reference) that returns the flow from `current` into `reference`.

@@ -315,8 +315,8 @@ class Job:
         Unlike `check_unchanged`, this check is cheap enough for every keyframe interval. The files
         of directories are left to `InputStamps.check_reads`.
         """
-        for path in self.source, *self.settings.mask:
-            self.stamps.check(Path(path))
+        for path in self.source, *map(Path, self.settings.mask):
+            self.stamps.check(path)
 
     @cached_property
     def fingerprint(self) -> dict[str, str]:

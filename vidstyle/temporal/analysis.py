@@ -49,7 +49,7 @@ class FrameContent(NamedTuple):
     """The content descriptor by which frames are compared, (h, w, C): the colour-transferred RGB
     image, a skin channel and, with masks or several styles, the weight of each style."""
     detail: Detail
-    """The frame's high-pass filtered luma at the output size, (H, W), scaled by the contrast gain
+    """The frame's high-pass filtered luma at the render size, (H, W), scaled by the contrast gain
     of the colour transfer."""
     noise: Noise
     """The sensor noise of the shot, scaled to the contrast of `descriptor` and `detail`."""
@@ -87,7 +87,7 @@ class FrameAnalysis(NamedTuple):
 
     @property
     def size(self) -> Size:
-        """The output size of the frame without its letterbox bars, (H, W) in pixels."""
+        """The render size of the frame without its letterbox bars, (H, W) in pixels."""
         return size_of(self.content.detail)
 
 
@@ -152,7 +152,7 @@ def _describe(
     """Computes the content descriptor and the detail of a frame.
 
     Args:
-        large: the frame at the output size, (H, W, 3).
+        large: the frame at the render size, (H, W, 3).
         image: the frame at the working resolution, (h, w, 3) in [0, 1].
     """
     tensor = to_tensor(image)

@@ -1,6 +1,6 @@
 """Detects and corrects changes of structures too thin for the working resolution, such as text.
 
-The "detail" of a frame is the frame's high-pass filtered luma at the output size. Each stylized
+The "detail" of a frame is the frame's high-pass filtered luma at the render size. Each stylized
 frame carries the detail of the content that it depicts. Where that detail differs from the current
 frame's detail, the stylized frame shows outdated text, lips or eyes.
 
@@ -20,7 +20,7 @@ from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import AnyArray, ImageUint8, Size
 
 Detail = npt.NDArray[np.uint8]
-"""High-pass filtered luma at the output size, (H, W), stored as `128 + high_pass / 2`."""
+"""High-pass filtered luma at the render size, (H, W), stored as `128 + high_pass / 2`."""
 
 _CUTOFF_PX = 4
 """Approximate side of the box filter that separates the detail from the rest of the luma, in

@@ -98,7 +98,7 @@ class FrameOptimizer:
     ) -> Stylization:
         """Pairs a stylized image, (1, 3, H, W) in [0, 1], with the content of its frame.
 
-        The image is resized to the output size. In a frame that is too large to be optimised at
+        The image is resized to the render size. In a frame that is too large to be optimised at
         that size, thin edges are copied from the content image, in place of the edge loss.
         """
         scale = 1 if dtype == np.uint8 else 255  # `to_array` scales integers only

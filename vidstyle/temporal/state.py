@@ -7,7 +7,7 @@ warped alike, so the output for frame t can be corrected by whatever has changed
 
 Lighting, shadows and snow therefore need no special handling. The flow and the masks are at the
 working resolution, (h, w). Structures that are too thin for that resolution are compared at the
-output size, (H, W), by `temporal.detail`.
+render size, (H, W), by `temporal.detail`.
 """
 
 from __future__ import annotations
