@@ -2,7 +2,7 @@
 
 A schedule is a list of levels, and a level is the work at one resolution. Coarse levels create the
 large strokes, up to the working resolution (`--working-size`). Fine levels add fine strokes, up to
-the output size. The `plan_*` functions build the schedules, and `nst.levels` runs a level.
+the render size. The `plan_*` functions build the schedules, and `nst.levels` runs a level.
 
 To add a loss term, add its builder to `nst.terms.TERMS` and its name to `LossWeights`, and give the
 term a weight in the constants of this module.
@@ -184,7 +184,7 @@ limit on the shorter side is what VGG needs."""
 _MAX_UPSAMPLING_FACTOR = 2.5
 """Largest factor by which the image's sides grow from one level to the next fine level."""
 _FIRST_DEEP_LAYER = "relu4_1"
-"""First VGG layer that fine levels leave out. Deep layers are too slow at the output size."""
+"""First VGG layer that fine levels leave out. Deep layers are too slow at the render size."""
 _MAX_NEW_PIXEL_STEP = 0.06
 """Largest change of a pixel value in one step on new pixels between keyframes, in RGB units. A
 higher limit leaves wiry lines beside a moving subject."""

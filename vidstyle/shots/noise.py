@@ -60,7 +60,7 @@ class Noise(NamedTuple):
     coarse: float = 0.0
     """Noise at the working resolution, in 8-bit levels."""
     fine: float = 0.0
-    """Noise at the output size, in 8-bit levels."""
+    """Noise at the render size, in 8-bit levels."""
 
     def amplify(self, gain: float) -> Noise:
         """Returns the noise after the contrast has been multiplied by `gain`."""
