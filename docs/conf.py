@@ -18,6 +18,7 @@ include_patterns = [
     "README.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
+    "benchmarks/README.md",
     "docs/*.md",
     "docs/*.rst",
     "integrations/*/README.md",
@@ -52,6 +53,7 @@ integrations/comfyui/README
 :hidden:
 :caption: Reference
 docs/options
+docs/files
 docs/reference
 docs/stability
 docs/how-it-works
@@ -63,6 +65,7 @@ docs/alternatives
 :hidden:
 :caption: Project
 docs/architecture
+benchmarks/README
 CONTRIBUTING
 CHANGELOG
 sample_media/CREDITS
