@@ -209,7 +209,7 @@ def _check_flags_apply(flags: list[str]) -> None:
         if "--export-keyframes" in flags and flag not in _EXPORT_FLAGS:
             raise UsageError(f"--export-keyframes stylizes nothing; run it without {flag}")
         if "--preview" in flags and flag in _FLAGS_WITHOUT_PREVIEW:
-            raise UsageError(f"--preview stylizes a single frame; run it without {flag}")
+            raise UsageError(f"--preview stylizes a single small frame; run it without {flag}")
 
 
 def _sort_words(flag: str) -> str:

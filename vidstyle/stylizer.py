@@ -50,12 +50,12 @@ from vidstyle.media.source import (
     scale_size,
 )
 from vidstyle.media.timeline import exact_rate
-from vidstyle.ops.resize import enlarge, resize, size_of
+from vidstyle.ops.resize import resize, size_of
 from vidstyle.paths import PathLike, is_path
 from vidstyle.progress import StepCallback
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import ShotScan, cut_after_leader, read_opening, scan_shot
-from vidstyle.temporal.composite import composite, shows_content
+from vidstyle.temporal.composite import finish_frame, reveals_input
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.tracking.named import track_selection
 from vidstyle.tracking.segment import matte
@@ -224,7 +224,7 @@ class Stylizer:
         report_enlargement(render_size, output_size)
         masks = self._open_masks(mask, output_size)
         originals: deque[Frame | None] = deque()
-        is_shown = shows_content(bool(masks or settings.selected_names), settings)
+        is_shown = reveals_input(bool(masks or settings.selected_names), settings)
         frames, ahead = tee(_queue_originals(pairs, originals, is_shown))
         engine = self._engine.recolor_styles(ahead)
         del ahead  # or `tee` would keep every frame
@@ -256,8 +256,9 @@ class Stylizer:
                     original = read_original() or frame
                     coverage = output_schedule.composite_masks(original)
                     mattes.pop(frame.index, None)
-                    rgb = composite(result.image, frame, coverage, settings, original)
-                    finished = replace(original, image=enlarge(rgb, output_size))
+                    finished = finish_frame(
+                        result.image, frame, original, coverage, settings, output_size
+                    )
                     yield restorers.popleft()(stack_alpha(finished))
         if unused := [index for index in user_keyframes if not 0 <= index <= frame.index]:
             logger.warning("keyframes %s are outside the video, and were not used", unused)
@@ -310,7 +311,8 @@ class Stylizer:
                 frame = replace(original, image=rgb, alpha=None)
             if index in keyframes:
                 check_aspect_ratio(f"keyframe {index}", size_of(keyframes[index]), size)
-                keyframes[index] = overlay_keyframe(keyframes[index], frame.rgb)
+                painting = overlay_keyframe(keyframes[index], original.rgb)
+                keyframes[index] = resize(painting, render_size)
             yield frame, original
 
     def _select_by_name(self, frames: Iterator[Frame], mattes: dict[int, Mask]) -> Iterator[Frame]:

@@ -99,6 +99,19 @@ def test_painted_keyframe_keeps_its_detail_in_a_job_and_in_memory(monkeypatch):
     np.testing.assert_array_equal(first, painting)
 
 
+def test_thin_line_counts_as_an_edit_at_any_render_size():
+    painting = FRAMES[0].copy()
+    painting[30:32] = 0
+    first, *_ = read_stack(run(keyframes=write_png(Path("0.png"), painting), render_size=24))
+    assert first[30].mean() < 0.8 * FRAMES[0, 30].mean()
+
+
+def test_render_sizes_above_the_video_share_their_frames():
+    run(render_size=96)
+    run(render_size=4096, overwrite=True, progress=(recorder := Recorder()))
+    assert not recorder.steps
+
+
 def test_photo_and_style_weight_0_keep_the_full_size(caplog):
     run("out.png", "in/0.png")
     assert read_saved_frame("out.png").shape == (64, 96, 3)

@@ -555,7 +555,7 @@ class OptimizeSettings(_Section):
     render_size: int = _setting(
         1920,
         "largest longer side in pixels at which a video is stylized; the strokes are then enlarged "
-        "to the output's size. Photos keep their full size, and so do videos with --keyframes, "
+        "to the output's size. Does not apply to photos or a style weight of 0, nor to --keyframes "
         "unless you give this setting",
         ge=16,
         needs=_MOTION,

@@ -228,13 +228,16 @@ class Source:
         return any(image.shape[2] == 4 for image in reader.read(numbers))
 
     def _fit(self, image: ImageArray) -> AnyArray:
-        """Converts a decoded image to sRGB at `info.size`, with bars for another aspect ratio."""
+        """Converts a decoded image to sRGB, at the size and the bit depth of this source.
+
+        The image gets black bars if the aspect ratio has changed since the first frame.
+        """
         height, width = self.info.size
         relative_width = Fraction(image.shape[1], image.shape[0]) / self._aspect_ratio
         top = max(int(height * (1 - 1 / relative_width) / 2), 0)
         left = max(int(width * (1 - relative_width) / 2), 0)
         scaled = resize(image, (height - 2 * top, width - 2 * left))
-        if isinstance(self._reader, VideoDecoder):  # after shrinking, since tone mapping is slow
+        if isinstance(self._reader, VideoDecoder):  # tone mapping is slow, so it follows resizing
             scaled = to_srgb(scaled, *self._reader.color_tags)
         if self._max_bit_depth == 8:
             scaled = to_uint8(scaled)

@@ -273,7 +273,8 @@ def plan_segments(
     Args:
         frames_per_worker: the target length of a segment, in frames.
     """
-    keyframes = read_keyframes(job.settings.keyframes, source)
+    _, output_source = job.open_sources()  # in which the workers look for edits
+    keyframes = read_keyframes(job.settings.keyframes, output_source)
     finished = workspace.finished_frames()
     for shot in scan_shots(job, source, workspace, progress):
         frames = shot.frames

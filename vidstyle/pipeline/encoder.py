@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 from functools import cached_property, partial
 from itertools import islice
 from pathlib import Path
@@ -19,7 +18,7 @@ from vidstyle.ops.resize import enlarge
 from vidstyle.pipeline.chunks import MAX_BACKLOG_FRAMES, ChunkStore
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.progress import IndexCallback, Progress, ignore_progress, timed
-from vidstyle.temporal.composite import composite, needs_content, shows_content
+from vidstyle.temporal.composite import finish_frame, needs_content, reveals_input
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame, ImageArray
 
@@ -149,10 +148,10 @@ class ChunkEncoder:
 
         def read_and_composite(item: tuple[Frame, Frame, torch.Tensor | None]) -> Frame:
             frame, original, masks = item
-            image = composite(self._read_frame(frame.index), frame, masks, settings, original)
-            return replace(original, image=enlarge(image, info.size))
+            stylized = self._read_frame(frame.index)
+            return finish_frame(stylized, frame, original, masks, settings, info.size)
 
-        needs_full_size = info.has_alpha or shows_content(has_masks, settings)
+        needs_full_size = info.has_alpha or reveals_input(has_masks, settings)
         originals = inputs.output_source if needs_full_size else inputs.source
         pairs = islice(inputs.source.frame_pairs(originals, chunk.start), len(chunk))
         # The schedule is stateful, so the masks are read on this thread.

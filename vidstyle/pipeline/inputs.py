@@ -34,7 +34,7 @@ class JobInputs:
 
     Attributes:
         source: the input as it is stylized: at the render size, or at the size of a preview.
-        output_source: the input at the size and the bit depth of the output.
+        output_source: the input at the size and the bit depth of the output, or of a preview.
 
     Raises:
         UsageError: the device or flow estimator is not available, or no user keyframe was edited.
@@ -52,13 +52,16 @@ class JobInputs:
         self.source, self.output_source = job.open_sources()
         if max_side is not None:
             self.source = self.output_source = self.output_source.downscale(max_side)
-        keyframes = read_keyframes(settings.keyframes, self.source)
+        keyframes = read_keyframes(settings.keyframes, self.output_source)  # shrinking hides edits
         if settings.keyframes and not keyframes:
             raise UsageError(
                 "--keyframes: no keyframe was edited; "
                 "paint over one and save it under the same name"
             )
-        self._keyframes = {index: keyframe.image for index, keyframe in keyframes.items()}
+        self._keyframes = {
+            index: resize(keyframe.image, self.source.info.size)
+            for index, keyframe in keyframes.items()
+        }
         styles: list[ImageArray] = [read_style(path) for path in job.styles]
         engine = Engine(styles or [*self._keyframes.values()], settings)
         self._engine = engine.recolor_styles(self.source.frames())

@@ -329,7 +329,10 @@ class Job:
 
         settings = self.settings
         values = settings.frame_values()
-        values["--render-size"] = str(settings.find_render_limit(bool(settings.keyframes)))
+        source = self.open_source()
+        render_size = self.choose_render_size(source.info)
+        is_enlarged = render_size != source.info.size
+        values["--render-size"] = str(max(render_size) if is_enlarged else None)
         values["--mask"] = self._hash_files(settings.mask)
         if settings.init_image:
             values["--init"] = self._hash_files([settings.init_image])
@@ -337,7 +340,6 @@ class Job:
             times = [time for time, _ in schedule_entries(settings.style_schedule)]
             values["--style-schedule"] = str(times)
         if settings.keyframes:
-            source = self.open_source()
             files = sorted(find_keyframe_files(settings.keyframes, source))
             used = [(n, self._hash_files([file])) for n, file in files if n <= source.numbers[-1]]
             values["--keyframes"] = str(used)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import cv2
 import numpy as np
 import torch
@@ -12,7 +14,7 @@ from vidstyle.ops.color import transfer_luminance
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import blend_images, guided_filter
 from vidstyle.ops.resize import enlarge, fit_size, resize, size_of
-from vidstyle.types import FloatArray, Frame, ImageArray
+from vidstyle.types import FloatArray, Frame, ImageArray, Size
 
 _POISSON_PADDING_PX = 8
 """Padding around the images for Poisson blending, in pixels. The padding keeps the image border
@@ -34,7 +36,7 @@ _MAX_WHITE_KEEPING_AMOUNT = 0.6
 levels would look like a grey veil."""
 
 
-def shows_content(has_masks: bool, settings: Settings) -> bool:
+def reveals_input(has_masks: bool, settings: Settings) -> bool:
     """Returns whether masks or `strength` let the input's own pixels show in the output."""
     return has_masks or settings.strength < 1
 
@@ -45,7 +47,29 @@ def needs_content(has_masks: bool, settings: Settings) -> bool:
     If not, `composite` returns the stylized image unchanged.
     """
     adjusts_colors = bool(settings.preserve_color or settings.preserve_brightness)
-    return adjusts_colors or shows_content(has_masks, settings)
+    return adjusts_colors or reveals_input(has_masks, settings)
+
+
+def finish_frame(
+    stylized: ImageArray,
+    frame: Frame,
+    original: Frame,
+    masks: torch.Tensor | None,
+    settings: Settings,
+    size: Size,
+) -> Frame:
+    """Turns a stylized image into a frame of the output: composited, enlarged, and with alpha.
+
+    Args:
+        stylized: the stylized image at the render size, (h, w, 3).
+        frame: the input frame as it was stylized, at the render size.
+        original: the input frame in the output's format. `frame` can stand in, which is faster,
+            unless the input has alpha or `reveals_input` holds.
+        masks: the style masks, (num_styles, 1, H, W) in [0, 1]. None if the styles cover the frame.
+        size: (H, W), the size of the output in pixels.
+    """
+    image = composite(stylized, frame, masks, settings, original)
+    return replace(original, image=enlarge(image, size))
 
 
 def composite(
