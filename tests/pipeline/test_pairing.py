@@ -337,9 +337,9 @@ def test_frame_number_need_not_end_the_name(numbers, problem, tmp_path):
         assert_paired(frames, masks)
 
 
-def record_late(directory, rate, delay_ms):
+def record_late(directory, rate, delay_ms, jitter_ms=0):
     """Writes 20 frames that start after the file's audio."""
-    pts = [6 * delay_ms + 6000 * number // rate for number in range(20)]
+    pts = [6 * (delay_ms + jitter_ms * (n % 3 == 2)) + 6000 * n // rate for n in range(20)]
     timing = {"pts": pts, "time_base": Fraction(1, 6000), "rate": rate, "audio": "pcm_s16le"}
     return make_clip(directory / "in.mkv", [*map(draw_bar, range(20))], **timing, **LOSSLESS)
 
@@ -372,7 +372,7 @@ def test_complete_set_for_an_irregular_clock_is_called_ambiguous(delay_ms, warns
     video = make_clip(tmp_path / "in.mkv", [*map(draw_bar, range(COUNT))], **timing, **LOSSLESS)
     assert_paired(video, write_bars(tmp_path / "masks", dict(enumerate(range(COUNT)))))
     assert len(caplog.messages) == warns
-    assert all("up to 5 off" in line and "passthrough" in line for line in caplog.messages)
+    assert all("up to 5 frames off" in line and "passthrough" in line for line in caplog.messages)
 
 
 @pytest.mark.parametrize("name", ["{0:04}", "2026-01-01_10-{1:02}-{2:02}"])
@@ -383,3 +383,11 @@ def test_incomplete_set_names_the_masks_of_the_first_and_last_frame(name, tmp_pa
     assert_paired(video, masks, start=1, end=2, fps=50)
     (message,) = caplog.messages
     assert message.endswith(f"25, gets {names[25]}.png, and the last, 49, gets {names[49]}.png")
+
+
+def test_pairing_by_time_is_called_inexact_for_uneven_frames(tmp_path, caplog):
+    masks = write_bars(tmp_path / "masks", dict(enumerate([0, 0, *range(20)])))
+    assert_paired(record_late(tmp_path, 25, 80, jitter_ms=4), masks)
+    (message,) = caplog.messages
+    assert "by time" in message
+    assert "-fps_mode passthrough" in message

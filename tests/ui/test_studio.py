@@ -859,3 +859,13 @@ def test_estimate_follows_the_render_size(studio):
         for keywords in ({"size": 1920}, {}, {"render_size": 3840})
     )
     assert small < enlarged < (small + full) / 2
+
+
+def test_keyframe_outside_the_range_can_be_shown_and_removed(studio, tmp_path):
+    draw_square(studio.export_frame(), tmp_path / "frame_000004.png")
+    studio.add_keyframes([str(tmp_path / "frame_000004.png")])
+    studio.update(last_frame=2)
+    assert studio.parameters.frame == 2
+    studio.seek_to_keyframe(0)
+    studio.remove_keyframe()
+    assert (studio.parameters.user_keyframes, studio.parameters.frame) == ({}, 2)

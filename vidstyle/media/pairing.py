@@ -6,7 +6,9 @@ import logging
 import math
 from bisect import bisect_right
 from fractions import Fraction
+from itertools import pairwise
 from pathlib import Path
+from typing import NamedTuple
 
 from vidstyle.errors import UsageError
 from vidstyle.media.sequences import measure_steps, parse_numbers
@@ -15,11 +17,19 @@ from vidstyle.media.timeline import has_variable_rate
 
 logger = logging.getLogger(__name__)
 
-_EXTRACTION_ADVICE = "extract the frames with ffmpeg -i INPUT -fps_mode passthrough %04d.png"
-"""How to get exactly one image per frame. By default, FFmpeg resamples a video to a constant rate,
-for which it repeats and drops frames."""
+_EXTRACTION_COMMAND = "ffmpeg -i INPUT -fps_mode passthrough %04d.png"
+"""The command that extracts exactly one image per frame. By default, FFmpeg resamples a video to a
+constant rate, for which it repeats and drops frames."""
 _MAX_RESAMPLING_LEAD_FRAMES = 2
 """Most images by which FFmpeg's resampling runs ahead of a video's clock before dropping one."""
+
+
+class _Resampling(NamedTuple):
+    """An estimate of the images that FFmpeg extracts when it resamples a video."""
+
+    images: list[int]
+    """For each frame of the whole video, the number of the image that shows the frame, from 0."""
+    image_count: int
 
 
 def pair_masks(masks: Source, source: Source) -> list[int]:
@@ -43,11 +53,11 @@ def pair_masks(masks: Source, source: Source) -> list[int]:
         return source.numbers if count == frame_count else _pair_by_timestamps(masks, source)
 
     resampled = _pair_resampled(count, source)
-    is_incomplete = count < frame_count and resampled is None
+    covers_only_a_part = count < frame_count and resampled is None
     ends_with_input_or_range = count in (frame_count, source.input_stop)
     if _has_own_gaps(masks.names, source.input_names):
         problem = "has gaps in its numbers"
-    elif is_incomplete and _is_named_after_later_frames(masks.names, source.input_names):
+    elif covers_only_a_part and _is_named_after_later_frames(masks.names, source.input_names):
         problem = f"starts at {masks.names[0]}, and is not numbered like the first frames"
     elif ends_with_input_or_range:
         return source.numbers
@@ -55,7 +65,9 @@ def pair_masks(masks: Source, source: Source) -> list[int]:
         return resampled
     else:
         problem = f"has {count} images"
-    advice = f"; {_EXTRACTION_ADVICE}" if source.info.kind == "video" else ""
+    advice = (
+        f"; extract the frames with {_EXTRACTION_COMMAND}" if source.info.kind == "video" else ""
+    )
     raise UsageError(
         f"--mask: {masks.info.path} {problem}; give one mask for each frame of the whole input "
         f"({frame_count}), or up to --end, black where nothing is selected{advice}"
@@ -91,9 +103,16 @@ def report_pairing(masks: Source, source: Source, is_tracked: bool) -> None:
     is_ambiguous = count == frame_count and has_variable_rate(source.input_times, source.input_rate)
     if is_ambiguous and (shift := _measure_possible_shift(masks, source)):
         logger.warning(
-            "--mask: %s is paired with the frames in order, but %s has an irregular clock; if "
-            "FFmpeg has repeated and dropped frames, the masks are up to %d off; to be sure, %s",
-            *(path, source.info.path, shift, _EXTRACTION_ADVICE),
+            "--mask: %s is paired in order, but %s has an irregular clock, so masks can be up to "
+            "%d frames off, unless their frames were extracted as by %s",
+            *(path, source.info.path, shift, _EXTRACTION_COMMAND),
+        )
+    is_resampled = masks.info.kind == "frames" and count not in (1, frame_count, source.input_stop)
+    if is_resampled and not _is_resampling_predictable(source):
+        logger.warning(
+            "--mask: %s is paired by time, but %s has an irregular clock, so masks can be several "
+            "frames off; for exact masks, extract the frames with %s",
+            *(path, source.info.path, _EXTRACTION_COMMAND),
         )
 
 
@@ -121,25 +140,36 @@ def _pair_by_timestamps(masks: Source, source: Source) -> list[int]:
     return [bisect_right(masks.input_times, time) - 1 for time in times]
 
 
-def _list_resamplings(source: Source) -> tuple[list[int], list[int]]:
-    """Returns the two ways in which FFmpeg resamples a video to the video's nominal rate.
+def _resample_from_first_frame(source: Source) -> _Resampling:
+    """Estimates FFmpeg's resampling of a file with one stream, which starts at the first frame."""
+    start = source.input_times[0]
+    *images, count = (round((time - start) * source.input_rate) for time in source.input_times)
+    return _Resampling(images, count)
 
-    FFmpeg starts at the first frame if the file has a single stream. Otherwise, FFmpeg starts with
-    the file, and repeats the first frame until the video begins. Each way is a list with the number
-    of each frame's image, from 0, followed by the count of the images.
-    """
-    times, rate = source.input_times, source.input_rate
-    from_first_frame = [round((time - times[0]) * rate) for time in times]
-    from_file_start = [math.floor(time * rate + Fraction(1, 2)) for time in times]
-    return from_first_frame, from_file_start
+
+def _resample_from_file_start(source: Source) -> _Resampling:
+    """Estimates FFmpeg's resampling that repeats the first frame until a late video begins."""
+    half = Fraction(1, 2)  # `round` would send ties to even numbers, and so alternate
+    *images, count = (math.floor(time * source.input_rate + half) for time in source.input_times)
+    return _Resampling(images, count)
 
 
 def _pair_resampled(count: int, source: Source) -> list[int] | None:
     """Returns each selected frame's image if FFmpeg's resampling gives `count` images, or None."""
-    for *images, image_count in _list_resamplings(source):
-        if count == image_count:
-            return [images[number] for number in source.numbers]
+    for resampling in _resample_from_first_frame(source), _resample_from_file_start(source):
+        if count == resampling.image_count:
+            return [resampling.images[number] for number in source.numbers]
     return None
+
+
+def _is_resampling_predictable(source: Source) -> bool:
+    """Returns whether a video's frames are evenly spaced, or all lie on the grid of its rate.
+
+    Otherwise, which frames FFmpeg repeats and drops depends on its version and its rounding.
+    """
+    positions = [time * source.input_rate for time in source.input_times[:-1]]
+    is_even = all(later - earlier == 1 for earlier, later in pairwise(positions))
+    return is_even or all(position.denominator == 1 for position in positions)
 
 
 def _measure_possible_shift(masks: Source, source: Source) -> int:
@@ -147,7 +177,7 @@ def _measure_possible_shift(masks: Source, source: Source) -> int:
 
     The result is 0 if FFmpeg's resampling cannot have given this number of masks.
     """
-    (*images, image_count), _ = _list_resamplings(source)
+    images, image_count = _resample_from_first_frame(source)
     # Whether a long last frame is repeated depends on the version of FFmpeg.
     if not images[-1] < masks.info.frames <= image_count + _MAX_RESAMPLING_LEAD_FRAMES:
         return 0

@@ -309,7 +309,7 @@ class Job:
         for file in self.stamps.files:
             self.stamps.check(file)
 
-    def check_videos_unchanged(self) -> None:
+    def check_single_files(self) -> None:
         """Raises MediaError if the input or a mask is a single file, and has changed.
 
         Unlike `check_unchanged`, this check is cheap enough for every keyframe interval. The files

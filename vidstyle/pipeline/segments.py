@@ -67,7 +67,7 @@ def scan_shots(
             number = info.number + start
             logger.info("%s: shot %d starts at frame %d", info.path.name, shot.index + 1, number)
             scan = scan_shot(shot.frames, job.settings)
-            job.check_videos_unchanged()
+            job.check_single_files()
             workspace.save_scan(start, to_arrays(scan))
             progress.stage("analysing the shot")
         yield scan
@@ -115,7 +115,7 @@ def stylize_segment(
         starts_interval = True
         for result in results:
             if starts_interval:
-                inputs.job.check_videos_unchanged()
+                inputs.job.check_single_files()
             starts_interval = result.checkpoint is not None
             yield result
 

@@ -100,13 +100,15 @@ class Studio:
     def update(self, **fields: Any) -> None:
         """Updates fields of `Parameters`, and refreshes the preview.
 
-        The previewed frame is kept inside the range to stylize. A change of the preset moves the
-        sliders in which the two presets differ.
+        The previewed frame is kept inside the range to stylize, except to show a user keyframe.
+        A change of the preset moves the sliders in which the two presets differ.
         """
         if "preset" in fields:
             fields = _find_preset_changes(self.parameters.preset, fields["preset"]) | fields
         parameters = replace(self.parameters, **fields)
         frame = min(max(parameters.frame, parameters.frames[0]), parameters.frames[-1])
+        if fields.get("frame") in parameters.user_keyframes:  # or it could not be removed
+            frame = parameters.frame
         styles = parameters.styles
         if parameters.select_people or not parameters.blend_styles:  # names make only one mask
             styles = styles[-1:]  # Gradio lists the styles in the order of selection
