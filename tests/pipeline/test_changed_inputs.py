@@ -107,17 +107,21 @@ def test_new_modification_time_alone_does_not_stop_the_job(source, file, stage):
     assert stylize(source, [], "out.mp4", progress=progress, style_weight=0).exists()
 
 
-def test_flow_of_the_same_size_stops_the_job_before_its_frame_is_saved():
-    def write_flow(name, shift):
-        cv2.writeOpticalFlow(f"flow/{name}.flo", np.full((48, 64, 2), shift, np.float32))
-
+@pytest.mark.parametrize("changed", ["frames/23.png", "flow/backward_24_23.flo"])
+def test_file_of_a_directory_stops_the_job_before_its_frame_is_saved(changed):
+    """The file changes after the scan and before its second reading. A flow file keeps its size."""
     Path("flow").mkdir()
-    for name in "backward_2_1", "backward_3_2", "forward_1_2", "forward_2_3":
-        write_flow(name, 0)
-    progress = Changer("analysing the shot", lambda: write_flow("backward_3_2", 1))
-    with pytest.raises(MediaError, match=r"backward_3_2\.flo has changed"):
-        stylize("clip.mp4", "style.png", "out.mp4", flow="flow", progress=progress, **FAST)
-    assert not Path("out.mp4.vidstyle/frames/0000002.png").exists()
+    for index in range(24):
+        write_png(Path(f"frames/{index}.png"), moving(index))
+        for name in f"backward_{index + 2}_{index + 1}", f"forward_{index + 1}_{index + 2}":
+            cv2.writeOpticalFlow(f"flow/{name}.flo", np.zeros((48, 64, 2), np.float32))
+    cv2.writeOpticalFlow("other.flo", np.ones((48, 64, 2), np.float32))
+    file, progress = Path(changed), Progress()
+    progress.frame = lambda index, _: index or shutil.copy(f"other{file.suffix}", file)
+    keywords = {**FAST, "flow": "flow", "keyframe_interval": 2, "cuts": "none"}
+    with pytest.raises(MediaError, match=f"{file.name} has changed"):
+        stylize("frames", "style.png", "out.mp4", progress=progress, **keywords)
+    assert not Path("out.mp4.vidstyle/frames/0000023.png").exists()
 
 
 def test_more_intervals_do_not_visit_a_frame_more_often(monkeypatch):

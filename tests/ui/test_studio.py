@@ -831,8 +831,9 @@ def test_buttons_and_progress_are_in_view_on_a_small_laptop(chromium, tmp_path, 
             expect_in_view("#status progress")
             browser.close()
     finally:
-        page.close()
         shut_down(studio)
+        page.close()
+        gc.collect()  # keeps Gradio's unclosed-file warnings out of other tests
 
 
 def test_previewed_frame_stays_inside_the_range(studio):

@@ -28,7 +28,7 @@ class _Resampling(NamedTuple):
     """An estimate of the images that FFmpeg extracts when it resamples a video."""
 
     images: list[int]
-    """For each frame of the whole video, the number of the image that shows the frame, from 0."""
+    """The number of the image, from 0, that shows each frame of the whole video."""
     image_count: int
 
 
@@ -65,9 +65,8 @@ def pair_masks(masks: Source, source: Source) -> list[int]:
         return resampled
     else:
         problem = f"has {count} images"
-    advice = (
-        f"; extract the frames with {_EXTRACTION_COMMAND}" if source.info.kind == "video" else ""
-    )
+    is_video = source.info.kind == "video"
+    advice = f"; extract the frames with {_EXTRACTION_COMMAND}" if is_video else ""
     raise UsageError(
         f"--mask: {masks.info.path} {problem}; give one mask for each frame of the whole input "
         f"({frame_count}), or up to --end, black where nothing is selected{advice}"
@@ -117,7 +116,7 @@ def report_pairing(masks: Source, source: Source, is_tracked: bool) -> None:
 
 
 def _has_own_gaps(mask_names: list[str], frame_names: list[str]) -> bool:
-    """Returns whether the masks' file numbers have gaps, other than those of the frames."""
+    """Returns whether the masks' file numbers have gaps that the frames' file numbers lack."""
     steps = measure_steps(parse_numbers(mask_names))
     frame_steps = measure_steps(parse_numbers(frame_names)[: len(mask_names)])
     return any(step != 1 for step in steps) and steps != frame_steps
