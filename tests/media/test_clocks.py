@@ -33,14 +33,18 @@ def test_recording_that_states_its_mean_rate_keeps_its_duration(tmp_path, caplog
     ticks = [*np.random.default_rng(1).integers(1000, 7000, 40).tolist(), 80_001, 95_003, 70_007]
     clock, path = Fraction(1, 90_000), tmp_path / "screen.mp4"
     with av.open(path, "w") as file:
-        options = {"tune": "zerolatency"}
+        options = {"bf": "0"}
         stream = file.add_stream("libx264", options=options, width=64, height=48, time_base=clock)
-        for index, duration in enumerate(ticks):
+        packets = []
+        for index in range(len(ticks)):
             frame = av.VideoFrame.from_ndarray(moving(index))
             frame.pts, frame.time_base = sum(ticks[:index]), clock
-            (packet,) = stream.encode(frame)
+            packets += stream.encode(frame)
+        for packet, duration in zip([*packets, *stream.encode()], ticks, strict=True):
             packet.duration = duration
             file.mux(packet)
+    info = open_source(path).info
+    assert abs(info.duration * info.rate - len(ticks)) < 1, "the file must state its mean rate"
     with av.open(stylize(path, [], tmp_path / "out.mp4", style_weight=0)) as file:
         (video,) = file.streams
         assert abs(video.duration * video.time_base - sum(ticks) * clock) < 0.002

@@ -107,11 +107,12 @@ def test_new_modification_time_alone_does_not_stop_the_job(source, file, stage):
     assert stylize(source, [], "out.mp4", progress=progress, style_weight=0).exists()
 
 
-@pytest.mark.parametrize("changed", ["frames/23.png", "flow/backward_24_23.flo"])
+@pytest.mark.slow
+@pytest.mark.parametrize("changed", ["frames/35.png", "flow/backward_36_35.flo"])
 def test_file_of_a_directory_stops_the_job_before_its_frame_is_saved(changed):
     """The file changes after the scan and before its second reading. A flow file keeps its size."""
     Path("flow").mkdir()
-    for index in range(24):
+    for index in range(36):  # 27 frames are read before the first result
         write_png(Path(f"frames/{index}.png"), moving(index))
         for name in f"backward_{index + 2}_{index + 1}", f"forward_{index + 1}_{index + 2}":
             cv2.writeOpticalFlow(f"flow/{name}.flo", np.zeros((48, 64, 2), np.float32))
@@ -121,7 +122,7 @@ def test_file_of_a_directory_stops_the_job_before_its_frame_is_saved(changed):
     keywords = {**FAST, "flow": "flow", "keyframe_interval": 2, "cuts": "none"}
     with pytest.raises(MediaError, match=f"{file.name} has changed"):
         stylize("frames", "style.png", "out.mp4", progress=progress, **keywords)
-    assert not Path("out.mp4.vidstyle/frames/0000023.png").exists()
+    assert not Path("out.mp4.vidstyle/frames/0000035.png").exists()
 
 
 def test_more_intervals_do_not_visit_a_frame_more_often(monkeypatch):
