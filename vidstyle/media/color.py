@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 import cv2
@@ -55,13 +55,24 @@ def to_rgb(frame: VideoFrame) -> ImageArray:
     if frame.colorspace == _COLORSPACE_UNSPECIFIED and frame.height > _MAX_SD_HEIGHT_PX:
         frame.colorspace = BT709
     is_16_bit, with_alpha = count_bits(frame.format) > 8, has_alpha(frame.format)
-    rgb_format = _rgb_format(is_16_bit, with_alpha)
+    convert = partial(frame.reformat, dst_color_range=ColorRange.JPEG, **_SWSCALE_OPTIONS)
     if frame.format.name.startswith("yuv") and not with_alpha:
-        # swscale gives the same values more than twice as fast in planes, which PyAV interleaves.
-        rgb_format = "gbrp16le" if is_16_bit else "gbrp"
-    rgb = frame.reformat(format=rgb_format, dst_color_range=ColorRange.JPEG, **_SWSCALE_OPTIONS)
-    pixels: Any = rgb.to_ndarray()
+        # swscale gives the same values more than twice as fast in planes.
+        return _merge_planes(convert(format="gbrp16le" if is_16_bit else "gbrp"))
+    pixels: Any = convert(format=_rgb_format(is_16_bit, with_alpha)).to_ndarray()
     return pixels
+
+
+def _merge_planes(frame: VideoFrame) -> AnyArray:
+    """Converts a frame of the pixel format `gbrp` or `gbrp16le` to an RGB array, (H, W, 3).
+
+    In PyAV 19, `to_ndarray` starts threads for these formats, on which a forked process deadlocks.
+    """
+    dtype = "<u2" if count_bits(frame.format) > 8 else "u1"
+    planes: Any = frame.planes
+    padded = (np.frombuffer(plane, dtype).reshape(frame.height, -1) for plane in planes)
+    green, blue, red = (rows[:, : frame.width] for rows in padded)
+    return cv2.merge([red, green, blue])
 
 
 def from_rgb(image: ImageArray, pix_fmt: str) -> VideoFrame:
