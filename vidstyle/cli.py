@@ -264,6 +264,20 @@ def _interrupt_on_signals(message: str) -> Iterator[list[int]]:
             signal.signal(number, handler)
 
 
+@contextmanager
+def _recover_interrupt() -> Iterator[None]:
+    """Raises a KeyboardInterrupt again that has turned into a RuntimeError in a `with` block.
+
+    A signal that arrives inside `threading.Condition.wait` can end in "release unlocked lock".
+    """
+    try:
+        yield
+    except RuntimeError as error:
+        if isinstance(error.__context__, KeyboardInterrupt):
+            raise error.__context__ from None
+        raise
+
+
 def main(argv: Sequence[str] | None = None) -> int:
     """Runs the `vidstyle` command, and prints an expected error as one line on stderr.
 
@@ -298,7 +312,7 @@ def _run_command(argv: list[str], interrupted_message: str, signals: list[int]) 
         else:
             log_to_terminal(logging.INFO if arguments.verbose else logging.WARNING)
             progress = ProgressBar()
-        with closing(progress):
+        with closing(progress), _recover_interrupt():
             summary = _dispatch(arguments, progress)
     except KeyboardInterrupt as interrupt:
         if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:

@@ -148,3 +148,17 @@ def test_help_and_summary_in_an_ascii_locale():
     environment = {**os.environ, "PYTHONIOENCODING": "ascii"}
     output = subprocess.check_output([sys.executable, "-c", program], env=environment)
     assert rb"--keyframes caf\xe9" in output
+
+
+@pytest.mark.parametrize("has_signal", [True, False])
+def test_interrupt_that_breaks_a_lock_of_python_is_still_an_interrupt(has_signal, monkeypatch):
+    def wait_for_thread(*_):
+        try:
+            if has_signal:
+                signal.raise_signal(signal.SIGTERM)
+        finally:
+            raise RuntimeError("release unlocked lock")
+
+    monkeypatch.setattr(cli, "_dispatch", wait_for_thread)
+    with nullcontext() if has_signal else pytest.raises(RuntimeError):
+        assert cli.main([*COMMAND, "-o", "a.mp4"]) == 143
