@@ -68,7 +68,7 @@ def split_output(take, style, tmp_path_factory):
 def plan(job, workers):
     source = JobInputs(job).source
     with job.workspace() as workspace:
-        return [*plan_segments(job, source, workspace, source.info.frames / workers, Recorder())]
+        return [*plan_segments(job, workspace, source.info.frames / workers, Recorder())]
 
 
 def run_segments(job, segments, stop_after=None):

@@ -25,7 +25,6 @@ import torch
 
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, translate_memory_errors
-from vidstyle.media.source import Source
 from vidstyle.nst.weights import resolve_model
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.encoder import ChunkEncoder
@@ -109,9 +108,7 @@ class _Submission:
                 self._submit_ready_chunks()
                 if find_gaps(workspace, range(self.frame_count)):
                     self._chunks.check_disk_space()
-                    source, _ = self.job.open_sources()
-                    plan = plan_segments(self.job, source, workspace, frames_per_worker, progress)
-                    for segment in plan:
+                    for segment in plan_segments(self.job, workspace, frames_per_worker, progress):
                         if find_gaps(workspace, segment.frames):
                             self._submit(segment)
                 self.lock.push(lock.pop_all())
@@ -260,7 +257,7 @@ def _fits(resources: Resources, node: Resources) -> bool:
 
 
 def plan_segments(
-    job: Job, source: Source, workspace: Workspace, frames_per_worker: float, progress: Progress
+    job: Job, workspace: Workspace, frames_per_worker: float, progress: Progress
 ) -> Iterator[Segment]:
     """Yields the segments of all shots, after splitting long shots for parallel stylization.
 
@@ -273,7 +270,7 @@ def plan_segments(
     Args:
         frames_per_worker: the target length of a segment, in frames.
     """
-    _, output_source = job.open_sources()  # in which the workers look for edits
+    source, output_source = job.open_sources()
     keyframes = read_keyframes(job.settings.keyframes, output_source)
     finished = workspace.finished_frames()
     for shot in scan_shots(job, source, workspace, progress):

@@ -8,7 +8,7 @@ from vidstyle.nst.schedule import plan_image
 from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.preview import MAX_PREVIEW_STEPS, preview_settings
 from vidstyle.temporal.driver import StylizedFrame
-from vidstyle.types import MediaInfo
+from vidstyle.types import MediaInfo, Size
 
 _PRUNING_SPEEDUP = 2.3
 """Assumed time to stylize one image with the full network, relative to the pruned network."""
@@ -18,7 +18,19 @@ _FRAME_HANDLING_COST = 0.055
 """Time to decode, analyse, warp and encode a frame of the preview's size, as a fraction of the
 preview's time. Check a change with `python -m benchmarks.estimate`."""
 _OUTPUT_SIZE_FRACTION = 0.3
-"""Fraction of `_FRAME_HANDLING_COST` that follows the output size: decoding and encoding."""
+"""Assumed fraction of `_FRAME_HANDLING_COST` that follows the output size: the codecs' work."""
+
+
+def find_job_sizes(info: MediaInfo, settings: Settings) -> tuple[Size, Size]:
+    """Returns a job's render size and output size, each as (height, width) in pixels.
+
+    Args:
+        info: the properties of the source at the source's own size.
+    """
+    output_size = scale_size(info.size, settings.size)
+    is_still = info.kind == "image"
+    render_size = choose_render_size(output_size, settings, is_still, bool(settings.keyframes))
+    return render_size, output_size
 
 
 def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) -> float:
@@ -34,8 +46,7 @@ def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) 
         info: the properties of the full job's source.
         settings: the full job's settings, before `preview_settings`.
     """
-    output_size = scale_size(info.size, settings.size)
-    size = choose_render_size(output_size, settings, info.kind == "image", bool(settings.keyframes))
+    size, output_size = find_job_sizes(info, settings)
     handled_side = max(size) + _OUTPUT_SIZE_FRACTION * (max(output_size) - max(size))
     preview_side = max(size_of(stylized.frame.rgb))
     handling_cost = _FRAME_HANDLING_COST * info.frames * handled_side / preview_side

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import html
 from collections.abc import Callable
-from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
@@ -17,7 +16,7 @@ from vidstyle.config.flags import format_command
 from vidstyle.console import format_duration
 from vidstyle.media.images import read_style
 from vidstyle.media.sequences import format_frames
-from vidstyle.media.source import scale_size
+from vidstyle.studio.estimate import find_job_sizes
 from vidstyle.studio.parameters import Parameters
 from vidstyle.studio.selection import Selection
 from vidstyle.studio.state import Studio, shorten_uploads
@@ -356,11 +355,10 @@ def _status_html(studio: Studio) -> str:
 
 def _describe_enlargement(parameters: Parameters) -> str:
     """Returns a sentence with the job's render size if the frames will be enlarged, or else ""."""
-    job, info = parameters.job, parameters.source.info
-    height, width = scale_size(info.size, job.settings.size)
-    render_side = max(job.choose_render_size(replace(info, height=height, width=width)))
-    if render_side == max(height, width):
+    render_size, output_size = find_job_sizes(parameters.source.info, parameters.job.settings)
+    if render_size == output_size:
         return ""
+    render_side = max(render_size)
     return f"With this preset, the strokes are made at {render_side} pixels, and then enlarged. "
 
 
