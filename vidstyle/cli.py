@@ -266,7 +266,7 @@ def _interrupt_on_signals(message: str) -> Iterator[list[int]]:
 
 @contextmanager
 def _recover_interrupt() -> Iterator[None]:
-    """Raises a KeyboardInterrupt again that has turned into a RuntimeError in a `with` block.
+    """Turns a RuntimeError that a KeyboardInterrupt caused back into a KeyboardInterrupt.
 
     A signal that arrives inside `threading.Condition.wait` can end in "release unlocked lock".
     """

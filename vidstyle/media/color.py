@@ -57,7 +57,7 @@ def to_rgb(frame: VideoFrame) -> ImageArray:
     is_16_bit, with_alpha = count_bits(frame.format) > 8, has_alpha(frame.format)
     convert = partial(frame.reformat, dst_color_range=ColorRange.JPEG, **_SWSCALE_OPTIONS)
     if frame.format.name.startswith("yuv") and not with_alpha:
-        # swscale gives the same values more than twice as fast in planes.
+        # swscale converts to planar RGB over twice as fast as to packed RGB, with equal values.
         return _merge_planes(convert(format="gbrp16le" if is_16_bit else "gbrp"))
     pixels: Any = convert(format=_rgb_format(is_16_bit, with_alpha)).to_ndarray()
     return pixels

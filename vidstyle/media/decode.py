@@ -232,7 +232,7 @@ class VideoDecoder:
             first *= _is_mpeg(container)  # other containers begin at 0
             return [(first + number) * default_duration for number in range(count + 1)], True
         declared = (container.duration or 0) / av.time_base - start_time(container)
-        # A lossless cut inside a frame drops the frame, whose rest the declared duration includes.
+        # A lossless trim inside a frame drops the frame, but declares the frame's remaining time.
         cut_frame_seconds = -max(trimmed_starts, default=Fraction(0))
         missing_seconds = declared - end - cut_frame_seconds
         if missing_seconds > _MAX_MISSING_SECONDS and not _is_mpeg(container):  # MPEG has no header

@@ -154,7 +154,7 @@ def _resample_from_file_start(source: Source) -> _Resampling:
 
 
 def _pair_resampled(count: int, source: Source) -> list[int] | None:
-    """Returns each selected frame's image if FFmpeg's resampling gives `count` images, or None."""
+    """Returns each selected frame's image number, or None unless FFmpeg extracts `count` images."""
     for resampling in _resample_from_first_frame(source), _resample_from_file_start(source):
         if count == resampling.image_count:
             return [resampling.images[number] for number in source.numbers]

@@ -176,7 +176,7 @@ class Source:
         yield from self.to_frames(self.read(self.numbers[first:]), first)
 
     def frame_pairs(self, other: Source, first: int = 0) -> Iterator[tuple[Frame, Frame]]:
-        """Yields each frame from index `first` onwards in two formats, decoding the frame once.
+        """Yields each frame from index `first` onwards at two sizes and bit depths, decoded once.
 
         Args:
             other: a result of `convert` for the same input, whose frame comes second in each pair.

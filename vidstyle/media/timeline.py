@@ -128,7 +128,7 @@ def exact_rate(fps: float) -> Fraction:
 def has_variable_rate(times: Sequence[Fraction], rate: Fraction) -> bool:
     """Returns whether playing frames at a constant rate would shift any by more than jitter.
 
-    Jitter is an offset of up to one frame, and up to `_MAX_JITTER_SECONDS`.
+    Jitter is an offset of up to one frame or `_MAX_JITTER_SECONDS`, whichever is shorter.
 
     Args:
         times: the start time of every frame, followed by the end of the last frame, in seconds.

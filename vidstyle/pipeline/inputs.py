@@ -52,7 +52,8 @@ class JobInputs:
         self.source, self.output_source = job.open_sources()
         if max_side is not None:
             self.source = self.output_source = self.output_source.downscale(max_side)
-        keyframes = read_keyframes(settings.keyframes, self.output_source)  # shrinking hides edits
+        # Keyframes are compared at the output size, since shrinking can hide a small edit.
+        keyframes = read_keyframes(settings.keyframes, self.output_source)
         if settings.keyframes and not keyframes:
             raise UsageError(
                 "--keyframes: no keyframe was edited; "
@@ -86,7 +87,7 @@ class JobInputs:
         info = source.info
         scale = max(info.size) / max(self.output_source.info.size)
         masks = open_masks(self.job, source)
-        self.job.check_unchanged()  # covers the list of the masks, the styles and the keyframes
+        self.job.check_unchanged()  # masks, styles or keyframes may have changed while opening
         style_count = len(self._engine.styles)
         return StyleSchedule(self.job.settings, style_count, masks, info.rate, info.start, scale)
 

@@ -139,7 +139,7 @@ class Job:
         return open_source(self.source, self.settings)
 
     def open_sources(self) -> tuple[Source, Source]:
-        """Opens the job's input in two formats: as it is stylized, and as the output shows it."""
+        """Opens the job's input at two sizes and bit depths: for stylizing, and for the output."""
         source = self.open_source()
         self.check_unchanged()  # a deleted frame would shift the later frames
         return (

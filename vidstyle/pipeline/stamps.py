@@ -17,7 +17,8 @@ class InputStamps:
         self._stamps = {file: stamp_file(file) for file in files}
         self._digests: dict[Path, str] = {}
         for file in self._stamps:
-            with suppress(OSError):  # `find_digest` raises this again, for one job of a batch only
+            # `find_digest` raises the error later, so that only this job of a batch fails.
+            with suppress(OSError):
                 self._digests[file] = hash_file(file)
 
     @property
@@ -48,7 +49,7 @@ class InputStamps:
 
     @contextmanager
     def check_reads(self) -> Iterator[None]:
-        """Applies `check` to each image and flow file right after a `with` block reads the file."""
+        """Within a `with` block, checks each image and flow file right after the file is read."""
         token = read_check.set(self.check)
         try:
             yield

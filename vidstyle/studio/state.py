@@ -107,7 +107,8 @@ class Studio:
             fields = _find_preset_changes(self.parameters.preset, fields["preset"]) | fields
         parameters = replace(self.parameters, **fields)
         frame = min(max(parameters.frame, parameters.frames[0]), parameters.frames[-1])
-        if fields.get("frame") in parameters.user_keyframes:  # or it could not be removed
+        # A keyframe outside the range must stay reachable, so that the user can remove it.
+        if fields.get("frame") in parameters.user_keyframes:
             frame = parameters.frame
         styles = parameters.styles
         if parameters.select_people or not parameters.blend_styles:  # names make only one mask

@@ -29,7 +29,8 @@ Terms that the modules share:
 
 - Active area: the part of a frame between the letterbox bars. Only this part is stylized.
 - (H, W) is the render size, and (h, w) the working resolution, at which flow and masks are
-  computed. Inside the methods, both sizes cover only the active area.
+  computed. Inside the methods, both sizes cover only the active area. In `composite` alone,
+  (H, W) is the output size, and (h, w) the render size.
 - Strokes: the brush texture that stylization adds to the content.
 - Keyframe: a frame that is stylized ahead of the frames before it, as a long-term reference. A
   given keyframe is supplied from outside: painted by the user, or stylized elsewhere.

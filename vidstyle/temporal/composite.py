@@ -32,8 +32,8 @@ _MIN_WEIGHT = 1e-4
 _ODDS_OFFSET = 0.02
 """Margin beyond black and white, in RGB units, which bounds the gain of `transfer_brightness`."""
 _MAX_WHITE_KEEPING_AMOUNT = 0.6
-"""Largest amount at which `transfer_brightness` keeps white. At such amounts, one factor for all
-levels would look like a grey veil."""
+"""Largest amount at which `transfer_brightness` keeps white. Up to this amount, dimming all
+levels alike would look like a grey veil."""
 
 
 def reveals_input(has_masks: bool, settings: Settings) -> bool:
@@ -111,7 +111,7 @@ def composite(
         image = torch.lerp(image, transfer_luminance(image, content), settings.preserve_color)
     if masks is not None and settings.mask_blend == "poisson":
         image = blend_poisson(image, content, coverage)
-    if original is None or original is frame:
+    if original is None or original is frame:  # nothing to enlarge, so round only once
         return to_array(content.lerp_(image, opacity), frame.image.dtype)
     foreground = enlarge(to_array(image, original.image.dtype), size_of(original.image))
     return _mix_integers(original.image, foreground, opacity)
