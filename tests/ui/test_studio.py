@@ -802,11 +802,11 @@ def test_out_of_memory_is_reported_in_one_line(studio, monkeypatch):
     assert properties_of(studio, "start")["value"] == "Resume"
 
 
-@pytest.mark.filterwarnings("ignore")  # from Gradio
-def test_buttons_and_progress_are_in_view_on_a_small_laptop(chromium, tmp_path, monkeypatch):
+@pytest.fixture
+def browser_tab(chromium, tmp_path, monkeypatch):
+    """A tab of Chromium that shows a new studio, and that studio."""
     sync_api = pytest.importorskip("playwright.sync_api")
     monkeypatch.setenv("GRADIO_TEMP_DIR", str(tmp_path / "uploads"))
-    monkeypatch.setattr(VideoJob, "run", lambda job: wait_until(lambda: job.is_cancelled))
     studio = Studio(bundled_styles())
     page = build_page(studio)
     _, address, _ = page.launch(**LAUNCH_OPTIONS)
@@ -816,24 +816,53 @@ def test_buttons_and_progress_are_in_view_on_a_small_laptop(chromium, tmp_path, 
             # A screen of 1366×768, without the bars of the browser and the system.
             tab = browser.new_page(viewport={"width": 1366, "height": 620})
             tab.set_default_timeout(60_000)
-
-            def expect_in_view(selector):
-                tab.wait_for_selector(selector)
-                tab.evaluate("scrollTo(0, 0)")
-                sync_api.expect(tab.locator(selector)).to_be_in_viewport(ratio=1)
-
             tab.goto(address)
-            tab.set_input_files("#open input", make_clip(tmp_path / "clip.mp4", 4))
-            expect_in_view("#start")
-            tab.click("#size input", trial=True)  # the last control can still be reached
-            tab.click("#start")
-            expect_in_view("#stop")
-            expect_in_view("#status progress")
+            yield tab, studio
             browser.close()
     finally:
         shut_down(studio)
         page.close()
         gc.collect()  # keeps Gradio's unclosed-file warnings out of other tests
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_buttons_and_progress_are_in_view_on_a_small_laptop(browser_tab, tmp_path, monkeypatch):
+    sync_api = pytest.importorskip("playwright.sync_api")
+    monkeypatch.setattr(VideoJob, "run", lambda job: wait_until(lambda: job.is_cancelled))
+    tab, _ = browser_tab
+
+    def expect_in_view(selector):
+        tab.wait_for_selector(selector)
+        tab.evaluate("scrollTo(0, 0)")
+        sync_api.expect(tab.locator(selector)).to_be_in_viewport(ratio=1)
+
+    tab.set_input_files("#open input", make_clip(tmp_path / "clip.mp4", 4))
+    expect_in_view("#start")
+    tab.click("#size input", trial=True)  # the last control can still be reached
+    tab.click("#start")
+    expect_in_view("#stop")
+    expect_in_view("#status progress")
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_frame_can_be_typed_although_its_first_digit_is_outside_the_range(browser_tab, tmp_path):
+    sync_api = pytest.importorskip("playwright.sync_api")
+    tab, studio = browser_tab
+    tab.set_input_files("#open input", make_clip(tmp_path / "clip.mp4", 30))
+    tab.fill("#first-frame input[type=number]", "16")
+    field = tab.locator("#frame input[type=number]")
+    sync_api.expect(field).to_have_value("16", timeout=60_000)
+    field.select_text()
+    tab.keyboard.type("18", delay=1500)  # gives the server time to answer the first digit
+    assert field.input_value() == "18"
+    wait_until(lambda: studio.parameters.frame == 18)
+
+
+def test_previewed_frame_returns_after_a_half_typed_range(studio):
+    studio.update(frame=5)
+    studio.update(last_frame=1)
+    studio.update(last_frame=7)
+    assert studio.parameters.frame == 5
 
 
 def test_previewed_frame_stays_inside_the_range(studio):

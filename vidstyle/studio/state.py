@@ -62,6 +62,7 @@ class Studio:
         self.future = self._executor.submit(lambda: None)
         self.result: Path | None = None
         self.result_style = ""
+        self._requested_frame = 0
 
     @property
     def is_running(self) -> bool:
@@ -83,6 +84,7 @@ class Studio:
         """Opens a video or image, and resets the parameters that belong to the previous input."""
         source = open_source(Path(path))
         self.previews, self.result = {}, None
+        self._requested_frame = source.info.frames // 2
         self._show_preview(
             replace(
                 self.parameters,
@@ -92,7 +94,7 @@ class Studio:
                 size=0,
                 first_frame=0,
                 last_frame=source.info.frames - 1,
-                frame=source.info.frames // 2,
+                frame=self._requested_frame,
                 mask_mode="exclude",
             )
         )
@@ -106,7 +108,9 @@ class Studio:
         if "preset" in fields:
             fields = _find_preset_changes(self.parameters.preset, fields["preset"]) | fields
         parameters = replace(self.parameters, **fields)
-        frame = min(max(parameters.frame, parameters.frames[0]), parameters.frames[-1])
+        # A half-typed end of the range must not move the preview for good.
+        requested_frame = fields.get("frame", self._requested_frame)
+        frame = min(max(requested_frame, parameters.frames[0]), parameters.frames[-1])
         # A keyframe outside the range must stay reachable, so that the user can remove it.
         if fields.get("frame") in parameters.user_keyframes:
             frame = parameters.frame
@@ -119,6 +123,7 @@ class Studio:
         if not self.previews:
             self.parameters = parameters
         elif not self.is_running:
+            self._requested_frame = requested_frame
             self._show_preview(parameters)
 
     def add_styles(self, paths: Sequence[str]) -> None:

@@ -98,7 +98,10 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
     declare(gr.HTML, "hint", value=_selection_hint(selection), visible=is_selecting)
     frame_slider = partial(control, _Slider, maximum=max(last_index, 1), step=1)
     with declare(gr.Row, "frames", visible=last_index > 0):
-        frame_slider("frame", label="Frame", scale=2)
+        # With these limits, the page holds back a half-typed number that is outside the range.
+        first = min(parameters.frames[0], parameters.frame)
+        last = max(parameters.frames[-1], parameters.frame, first + 1)
+        frame_slider("frame", label="Frame", scale=2, minimum=first, maximum=last)
         frame_slider("first-frame", label="Stylize from")
         frame_slider("last-frame", label="to")
     control(
