@@ -9,6 +9,7 @@ from fractions import Fraction
 from pathlib import Path
 from typing import Any
 
+import av
 import numpy as np
 import pytest
 from PIL import Image
@@ -345,3 +346,20 @@ subprocess.run(["true"], preexec_fn=lambda: None)
 forked.set()
 """
     subprocess.run([sys.executable, "-c", program], check=True, timeout=60)
+
+
+def test_damaged_h264_is_decoded_alike_with_any_thread_limit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path = make_clip(tmp_path / "damaged.mp4", 24, size=(320, 240), options={"threads": "1"})
+    with av.open(str(path)) as container:
+        packet = next(container.demux(video=0))
+        middle = (packet.pos or 0) + packet.size // 2
+    with path.open("r+b") as file:
+        file.seek(middle)
+        file.write(bytes(50))
+    results = []
+    for threads in "1", "2":
+        monkeypatch.setenv("OMP_NUM_THREADS", threads)
+        results.append([frame.rgb for frame in read(path)])
+    assert np.array_equal(*results)

@@ -326,7 +326,10 @@ def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iter
     decoder: Any = stream.codec_context
     if stream.metadata.get("alpha_mode") == "1" and decoder.name in _ALPHA_DECODERS:
         decoder = av.CodecContext.create(_ALPHA_DECODERS[decoder.name], "r")
-    decoder.thread_count = thread_count()  # AV1's decoder holds more frames with more threads
+    # AV1's decoder holds more frames with more threads. Other decoders keep FFmpeg's choice, since
+    # the number of threads changes how H.264 conceals damage.
+    if decoder.name == "libdav1d":
+        decoder.thread_count = thread_count()
     # The sample aspect ratio can change within a broadcast, unless the container overrides it.
     initial_ratio = stream.sample_aspect_ratio or Fraction(1)
     is_overridden = initial_ratio != decoder.sample_aspect_ratio
