@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from tests.clips import read_frames
+from tests.clips import make_clip, read_frames
 from tests.pipeline.helpers import (
     FRAMES,
     fast_keywords,
@@ -146,3 +146,19 @@ def test_part_of_a_number_matches_no_frame(name, message, tmp_path):
     source = open_source(tmp_path, SourceSettings(end="3f"))
     with pytest.raises(UsageError, match=message):
         read_keyframes([make_style(tmp_path / f"{name}.jpg")], source)
+
+
+@pytest.mark.parametrize("export_size", [None, 32])
+def test_hdr_keyframe_counts_as_edited_in_a_smaller_job_only_if_painted(export_size, tmp_path):
+    lights = np.zeros((96, 128, 3), np.uint8)
+    lights[::4] = lights[1::4] = lights[2::4] = 255
+    video = make_clip(tmp_path / "pq.mp4", [lights] * 2, matrix=9, transfer=16)
+    export_keyframes(video, tmp_path / "keys", Settings(size=export_size), overwrite=False)
+    file = tmp_path / "keys" / "frame_000000.png"
+    source = open_source(video, SourceSettings(size=32))
+    assert not read_keyframes([str(file)], source)
+
+    painting = cv2.imread(str(file))
+    painting[:20, :20] = (0, 0, 255)
+    cv2.imwrite(str(file), painting)
+    assert [*read_keyframes([str(file)], source)] == [0]

@@ -121,6 +121,8 @@ class Source:
     """Start of each frame of the whole input, followed by the end of the last frame, in seconds."""
     input_rate: Fraction
     """Nominal frames per second of the input, before `fps` drops or repeats frames."""
+    input_size: Size
+    """(height, width) of the input's first frame in pixels, before any resizing."""
     input_stop: int
     """Number of frames that the whole input has before the end of the selected range."""
 
@@ -153,7 +155,8 @@ class Source:
         first = next(reader.read([0]))
         height, width, channels = first.shape
         self._aspect_ratio = Fraction(width, height)
-        height, width = scale_size((height, width), settings.size)
+        self.input_size = height, width
+        height, width = scale_size(self.input_size, settings.size)
         selected_times = reader.times[number : self.input_stop + 1]
         self.info = MediaInfo(
             path,

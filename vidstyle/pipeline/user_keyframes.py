@@ -23,7 +23,7 @@ from vidstyle.media.sequences import (
 )
 from vidstyle.media.source import Source, open_source
 from vidstyle.ops.filters import gaussian_blur
-from vidstyle.ops.resize import size_of
+from vidstyle.ops.resize import resize, size_of
 from vidstyle.shots.cuts import split_shots
 from vidstyle.types import ImageArray, ImageUint8, to_uint8
 
@@ -96,7 +96,7 @@ def read_keyframes(paths: Iterable[str], source: Source) -> dict[int, UserKeyfra
             continue
         content = to_uint8(next(source.read([number]))[..., :3])
         image = overlay_keyframe(read_image(path), content)
-        if _is_edited(image, content):
+        if _is_edited(image, content) and not _is_resized_export(image, source, number):
             keyframes[bisect_left(source.numbers, number)] = UserKeyframe(path, image)
     if outside:
         problem = f"{outside[0]} is outside the range, frames {first} to {last}"
@@ -113,6 +113,17 @@ def _is_edited(keyframe: ImageArray, content: ImageUint8) -> bool:
     difference = to_uint8(keyframe).astype(np.float32) - content
     blurred = gaussian_blur(difference, _EDIT_BLUR_SIGMA_PX)
     return bool(np.abs(blurred).max() > _MAX_JPEG_DIFFERENCE)
+
+
+def _is_resized_export(keyframe: ImageArray, source: Source, number: int) -> bool:
+    """Returns whether a keyframe is the unedited frame `number`, exported at full size and resized.
+
+    With HDR, such a keyframe differs from the source's frame, which is resized before tone mapping.
+    """
+    if source.info.size == source.input_size:
+        return False
+    exported = next(source.convert(source.input_size, 8).read([number]))[..., :3]
+    return not _is_edited(keyframe, resize(exported, source.info.size))
 
 
 def find_keyframe_files(paths: Iterable[str], source: Source) -> Iterator[tuple[int, Path]]:
