@@ -858,6 +858,23 @@ def test_frame_can_be_typed_although_its_first_digit_is_outside_the_range(browse
     wait_until(lambda: studio.parameters.frame == 18)
 
 
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+@pytest.mark.parametrize("is_limit_stale", [False, True])
+def test_frame_beyond_the_range_becomes_the_last_frame(is_limit_stale, browser_tab, tmp_path):
+    sync_api = pytest.importorskip("playwright.sync_api")
+    tab, studio = browser_tab
+    tab.set_input_files("#open input", make_clip(tmp_path / "clip.mp4", 30))
+    tab.fill("#last-frame input[type=number]", "20")
+    field = tab.locator("#frame input[type=number]")
+    sync_api.expect(field).to_have_attribute("max", "20", timeout=60_000)
+    if is_limit_stale:  # as if the server's answer were still on its way
+        field.evaluate("field => field.max = 29")
+    field.fill("25")
+    field.blur()
+    sync_api.expect(field).to_have_value("20", timeout=20_000)
+    wait_until(lambda: studio.parameters.frame == 20)
+
+
 def test_previewed_frame_returns_after_a_half_typed_range(studio):
     studio.update(frame=5)
     studio.update(last_frame=1)

@@ -118,7 +118,12 @@ def build_page(studio: Studio) -> gr.Blocks:
             inputs = [tab_snapshot] if event in ("click", "select") else [tab_snapshot, component]
             mode = "always_last" if event == "input" else "multiple"
             add_listener = getattr(component, event)
-            listener = add_listener(dispatch, inputs, outputs, trigger_mode=mode, **options)
+            # The frame's limits can change while an event is queued. Gradio would then reject the
+            # value, whereas the studio clamps the value.
+            is_validated = name != "frame"
+            listener = add_listener(
+                dispatch, inputs, outputs, trigger_mode=mode, preprocess=is_validated, **options
+            )
             if name == "brush":
                 listener.then(None, js="() => window.endStroke()")
         gr.on([page.load, timer.tick], sync, tab_snapshot, outputs, **options)
