@@ -1,6 +1,6 @@
 """Measures the temporal consistency, fidelity and evenness of a stylized video, at its own size.
 
-    python -m benchmarks.metrics source.mp4 stylized.mp4 [--keyframes 0 24 48]
+    python -m benchmarks.metrics source.mp4 stylized.mp4 [--keyframes 0 24 48] [--change-map PNG]
     python -m benchmarks.metrics clean/alley_2 stylized/ \\
         --flow flow/alley_2 --occlusions occlusions/alley_2
 
@@ -16,6 +16,11 @@ the layout of MPI Sintel: `frame_0001.flo` leads from the first frame into the s
 `frame_0001.png` is white where the first is occluded in the second. Longer gaps chain these files.
 The warping error covers only the pairs of frames that have a flow file, and is `nan` for a gap that
 no chain of files spans. The other metrics cover all frames.
+
+**Still change**: the mean absolute change per frame, in levels of 255, where the source stays still
+throughout a shot. This figure needs no flow, so it shows strokes that wobble on a plain wall. It is
+meant for a static camera: the strokes of a clear sky rightly move in a pan. `--change-map` writes
+the mean change per frame of every pixel as an image, in which white is 32 levels.
 
 **Sharpness**: the variance of the Laplacian, relative to that of the source.
 
@@ -48,9 +53,9 @@ import numpy as np
 from vidstyle.config.settings import SourceSettings
 from vidstyle.errors import MediaError, UsageError, VidstyleError
 from vidstyle.flow.estimators import read_flow_file
-from vidstyle.media.images import read_image
+from vidstyle.media.images import read_image, write_image
 from vidstyle.media.source import open_source
-from vidstyle.ops.filters import gaussian_blur, high_pass
+from vidstyle.ops.filters import gaussian_blur, grow_mask, high_pass
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.ops.warp import out_of_view_mask, resize_flow
 from vidstyle.shots.cuts import split_shots
@@ -73,6 +78,12 @@ MAX_ROUNDING_PX = 4
 """By which scaling and encoding can change the shape of a frame."""
 FLOW_GRID_POINTS = 128
 """Tracked points along the longer side."""
+MAX_STILL_RANGE_LEVELS = 11
+"""Largest difference, in 8-bit levels, between any two values of a still pixel of the source."""
+STILL_MARGIN_PX = 10
+"""Distance from the source's moving pixels, in pixels, within which no pixel counts as still."""
+CHANGE_MAP_GAIN = 8
+"""Factor by which `--change-map` amplifies the change per frame."""
 
 Pair = tuple[np.ndarray, np.ndarray]
 """A source frame and its stylization, (H, W, 3) uint8 RGB."""
@@ -88,6 +99,13 @@ class VideoMetrics(NamedTuple):
     detail_left: float
     fidelity: float
     evenness: float
+    still_change: float
+    """Mean absolute change per frame where the source stays still, in levels of 255."""
+    source_still_change: float
+    still_fraction: float
+    """Fraction of the pixels at which the source stays still."""
+    change_map: np.ndarray
+    """Mean absolute change per frame of each pixel, (H, W) in levels of 255."""
 
     def normalized_error(self, gap: int) -> float:
         """Returns the squared warping error over the source's, divided by the sharpness."""
@@ -101,8 +119,38 @@ class VideoMetrics(NamedTuple):
         return (
             f"warping error {errors}; sharpness {self.sharpness:.2f}; "
             f"detail left {self.detail_left:.2f}; "
-            f"fidelity {self.fidelity:.2f}; evenness {self.evenness:.2f}"
+            f"fidelity {self.fidelity:.2f}; evenness {self.evenness:.2f}; "
+            f"still change {self.still_change:.2f} (source {self.source_still_change:.2f}) "
+            f"on {self.still_fraction:.0%} of the pixels"
         )
+
+
+class ShotChange:
+    """Sums how much each pixel of a shot changes from frame to frame.
+
+    Attributes:
+        steps: the number of frames after the first.
+        sums: the absolute changes of the source and the result, (2, H, W) in levels of 255.
+    """
+
+    def __init__(self, first: Pair) -> None:
+        self.steps = 0
+        self.sums = np.zeros((2, *size_of(first[0])))
+        self._previous = first
+        self._lowest = self._highest = first[0]
+
+    def add(self, pair: Pair) -> None:
+        """Adds the next frame of the shot."""
+        self.steps += 1
+        self.sums += [change.mean(axis=2) for change in map(cv2.absdiff, pair, self._previous)]
+        self._previous = pair
+        self._lowest = np.minimum(self._lowest, pair[0])
+        self._highest = np.maximum(self._highest, pair[0])
+
+    def still_mask(self) -> np.ndarray:
+        """Returns the pixels, (H, W), at which the source has stayed still."""
+        has_moved = (self._highest - self._lowest).max(axis=2) > MAX_STILL_RANGE_LEVELS
+        return grow_mask(has_moved.astype(np.float32), STILL_MARGIN_PX) == 0
 
 
 @dataclass
@@ -175,12 +223,17 @@ def measure(
     """
     sums: dict[object, np.ndarray] = defaultdict(lambda: np.zeros(2))  # denominator, numerator
     details = []
+    total_change = steps = 0
     outputs = iter(stylized)
     for shot in [source] if truth else (shot.frames for shot in split_shots(source)):
         history: deque[Pair] = deque(maxlen=max(GAPS))
         for frame, output in zip(shot, outputs, strict=False):
             original = resize(frame.rgb, size_of(output), "area")
             pair = original, output
+            if not history:
+                change = ShotChange(pair)
+            else:
+                change.add(pair)
             details.append(sharpness(output))
             sums["sharpness"] += sharpness(original), details[-1]
             for gap in (gap for gap in GAPS if gap <= len(history)):
@@ -203,6 +256,15 @@ def measure(
                 kind = "keyframe" if frame.index in keyframes else "between"
                 sums[kind] += is_moving.sum(), stroke_energy(pair)[is_moving].sum()
             history.append(pair)
+        if not history:  # the stylized video has ended
+            break
+        is_still = change.still_mask()
+        still_count = change.steps * is_still.sum()
+        sums["still pixels"] += change.steps * is_still.size, still_count
+        sums["still source"] += still_count, change.sums[0, is_still].sum()
+        sums["still result"] += still_count, change.sums[1, is_still].sum()
+        total_change += change.sums[1]
+        steps += change.steps
 
     def ratio(name: object) -> float:
         denominator, numerator = sums[name]
@@ -216,6 +278,10 @@ def measure(
             detail_left=np.mean(details[-len(details) // 3 :]) / details[0],
             fidelity=ratio("fidelity"),
             evenness=ratio("between") / ratio("keyframe"),
+            still_change=ratio("still result"),
+            source_still_change=ratio("still source"),
+            still_fraction=ratio("still pixels"),
+            change_map=total_change / max(steps, 1),
         )
 
 
@@ -324,6 +390,7 @@ def main() -> None:
     parser.add_argument("--keyframes", type=int, nargs="+", default=(), help="counted from 0")
     parser.add_argument("--flow", type=Path, help="a directory of ground-truth .flo files")
     parser.add_argument("--occlusions", type=Path, help="a directory of their occlusion masks")
+    parser.add_argument("--change-map", type=Path, help="a PNG file for the change per frame")
     try:
         print(report(parser.parse_args()))
     except VidstyleError as error:
@@ -334,6 +401,8 @@ def report(arguments: argparse.Namespace) -> str:
     """Measures the files that the command line names."""
     if bool(arguments.flow) != bool(arguments.occlusions):
         raise UsageError("--flow and --occlusions need each other; give both directories")
+    if arguments.change_map and arguments.change_map.suffix.lower() != ".png":
+        raise UsageError(f"--change-map: {arguments.change_map} must end in .png")
     source, stylized = open_source(arguments.source), open_source(arguments.stylized)
     if stylized.info.kind != "video" or stylized.info.frames != source.info.frames:
         stylized = open_source(arguments.stylized, SourceSettings(fps=float(source.info.rate)))
@@ -364,7 +433,11 @@ def report(arguments: argparse.Namespace) -> str:
             )
         scope += f", true flow for {pairs} of {count - 1} pairs"
     images = (frame.rgb for frame in stylized.frames())
-    return f"{scope}: {measure(source.frames(), images, arguments.keyframes, truth)}"
+    metrics = measure(source.frames(), images, arguments.keyframes, truth)
+    if arguments.change_map:
+        levels = cv2.convertScaleAbs(metrics.change_map, alpha=CHANGE_MAP_GAIN)
+        write_image(arguments.change_map, levels)
+    return f"{scope}: {metrics}"
 
 
 def parse_sintel_number(name: str) -> int | None:

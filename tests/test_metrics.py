@@ -175,3 +175,18 @@ def test_true_flow_is_chained_under_a_subpixel_zoom(sintel):
     truth = GroundTruth(Path("flow"), Path("occlusions"))
     errors = measure(frames, [frame.rgb for frame in frames], truth=truth).rms_errors
     assert errors == pytest.approx({1: 0, 10: 0}, abs=0.5)
+
+
+def test_still_change_measures_a_flickering_wall_but_not_the_subject(tmp_path, monkeypatch, capsys):
+    """A subject changes in the first 30 of 100 columns, and 10 more columns are too near."""
+    monkeypatch.chdir(tmp_path)
+    for index in range(4):
+        source = np.full((48, 100, 3), 100 + index % 2, np.uint8)
+        result = np.full((48, 100, 3), 100 + 7 * (index % 2), np.uint8)
+        source[:, :30] = result[:, :30] = 40 + 5 * index
+        write_image(Path(f"source/{index}.png"), source)
+        write_image(Path(f"result/{index}.png"), result)
+    monkeypatch.setattr("sys.argv", ["metrics", "source", "result", "--change-map", "map.png"])
+    main()
+    assert "still change 7.00 (source 1.00) on 60% of the pixels" in capsys.readouterr().out
+    assert cv2.imread("map.png")[24, [10, 90], 0].tolist() == [40, 56]
