@@ -2,11 +2,13 @@
 
 from pathlib import Path
 
+import cv2
 import numpy as np
 import pytest
 import torch
 
 from benchmarks.styles import SAMPLES
+from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style
 from vidstyle.nst.faces import FACE_LAYER, detect_faces
@@ -79,3 +81,25 @@ def test_pale_sky_is_not_detected_as_face_with_torchvision_weights():
     photo[: len(photo) // 2] = 235, 228, 220
     assert face_confidence(photo, network)[:7].max() < 0.1
     assert face_confidence(read_style(OTHER_FACE), network)[5:9, 7:10].min() > 0.9
+
+
+@pytest.mark.slow
+def test_small_face_keeps_its_features_in_keyframes_and_between():
+    """The face is 30 pixels wide, and jumps too far for the flow, so its pixels are always new."""
+    head = 0.6 * resize(read_style(OTHER_FACE), (88, 88), "area") + 15
+    frames = np.stack([resize(read_style(SAMPLES / "photo.jpg"), (112, 272), "area")] * 3)
+    for index, frame in enumerate(frames):
+        frame[24:, 90 * index :][:, :88] = head
+    stylizer = Stylizer(SAMPLES / "style.jpg", preset="draft", cuts="none")
+    results = [*stylizer.video(frames)]
+
+    def extract_features(video, index):
+        luma = video[index].mean(axis=2)
+        return (luma - cv2.GaussianBlur(luma, (0, 0), 1.5))[48:72, 90 * index :][:, 34:58].ravel()
+
+    first, between = (
+        np.corrcoef(extract_features(frames, index), extract_features(results, index))[0, 1]
+        for index in (0, 1)
+    )
+    assert first > 0.865  # 0.84 if the features are smoothed too
+    assert between > 0.92  # 0.90

@@ -7,7 +7,7 @@ from typing import Any
 import cv2
 import numpy as np
 
-from vidstyle.ops.filters import blend_images, gaussian_blur, high_pass
+from vidstyle.ops.filters import band_pass, blend_images, gaussian_blur, high_pass
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.warp import sample
 from vidstyle.types import FloatArray
@@ -31,6 +31,9 @@ _TAP_SPACING_PX = 1.3
 _CORNER_SLOPE = 0.04
 """Gradient of the luma in [0, 1], per pixel and along a contour, at which the smoothing is about
 halved. Such gradients mark corners. With a higher value, eyes and text are smeared."""
+_FEATURE_SIGMAS_PX = 1, 4
+"""Standard deviations, in pixels, of the band-pass filter that separates the eyes and mouth of a
+small face from grain and from shading."""
 _SHARPENING = 0.5
 """Amount of the unsharp mask that follows the smoothing. The unsharp mask restores the contrast
 across the contours, which the interpolation lowers."""
@@ -73,7 +76,10 @@ def contour_angles(image: FloatArray, fallback: FloatArray | None = None) -> Flo
 
 
 def smooth_along_contours(
-    image: FloatArray, content: FloatArray, angles: FloatArray | None = None
+    image: FloatArray,
+    content: FloatArray,
+    angles: FloatArray | None = None,
+    faces: FloatArray | None = None,
 ) -> FloatArray:
     """Smooths an image along contours, by line integral convolution (Cabral & Leedom 1993).
 
@@ -85,14 +91,18 @@ def smooth_along_contours(
             text, are not smoothed.
         angles: the normals of the contours, (H, W) in radians. The default is
             `contour_angles(content, image)`.
+        faces: a mask, (H, W, 1) in [0, 1], within which the content's own features bypass the
+            smoothing, which would otherwise reach across the eyes and mouth of a small face.
     """
     if angles is None:
         angles = contour_angles(content, image)
     tangent: Any = _TAP_SPACING_PX * cv2.merge([-np.sin(angles), np.cos(angles)])
-    blurred = (1 - 2 * sum(_TAP_WEIGHTS)) * image
+    features = 0 if faces is None else faces * band_pass(content, *_FEATURE_SIGMAS_PX)
+    strokes = image - features
+    blurred = features + (1 - 2 * sum(_TAP_WEIGHTS)) * strokes
     for distance, weight in enumerate(_TAP_WEIGHTS, 1):
         offset = distance * tangent
-        blurred += weight * (sample(image, offset) + sample(image, -offset))
+        blurred += weight * (sample(strokes, offset) + sample(strokes, -offset))
     smoothed = blurred + _SHARPENING * high_pass(blurred, _SHARPENING_SIGMA_PX)
     cosine, sine, trace = _structure_tensor(cv2.cvtColor(content, cv2.COLOR_RGB2GRAY))
     corner_strength = (trace - cv2.magnitude(cosine, sine)) / _CORNER_SLOPE**2

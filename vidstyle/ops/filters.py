@@ -28,6 +28,11 @@ def high_pass(array: FloatArray, sigma: float, offset: float = 0.0) -> FloatArra
     return offset + array - gaussian_blur(array, sigma)
 
 
+def band_pass(array: FloatArray, fine_sigma: float, coarse_sigma: float) -> FloatArray:
+    """Returns an array's detail between two Gaussian blurs, with standard deviations in pixels."""
+    return high_pass(gaussian_blur(array, fine_sigma), coarse_sigma)
+
+
 def luminance_detail(image: torch.Tensor, kernel_size: int) -> torch.Tensor:
     """Returns the high-pass filtered luminance, (N, 1, H, W), of an image, (N, C, H, W).
 
