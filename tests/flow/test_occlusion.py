@@ -2,7 +2,8 @@
 
 import numpy as np
 
-from vidstyle.flow.occlusion import is_camera_static, non_occlusion_mask, warp_confidence
+from vidstyle.flow.camera import is_camera_static
+from vidstyle.flow.occlusion import non_occlusion_mask, warp_confidence
 from vidstyle.ops.convert import to_tensor
 
 

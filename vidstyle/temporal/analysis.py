@@ -80,10 +80,20 @@ class FrameAnalysis(NamedTuple):
     previous frame's `content`."""
     backward_flow: Flow
     """Optical flow from this frame into the previous frame, (h, w, 2) in pixels."""
-    forward_flow: Flow
-    """Optical flow from the previous frame into this frame, (h, w, 2) in pixels."""
+    estimated_forward_flow: Flow | None = None
+    """Optical flow from the previous frame into this frame, (h, w, 2) in pixels, if that direction
+    was estimated too."""
     is_camera_static: bool = False
     """Whether the camera stands still throughout the frame's keyframe interval."""
+
+    @property
+    def forward_flow(self) -> Flow:
+        """Optical flow from the previous frame into this frame, (h, w, 2) in pixels.
+
+        Without an estimate of this direction, the backward flow is inverted.
+        """
+        estimated = self.estimated_forward_flow
+        return invert_flow(self.backward_flow) if estimated is None else estimated
 
     @property
     def size(self) -> Size:
@@ -138,7 +148,6 @@ def describe_frames(
             user_keyframe,
             content,
             content is not previous,
-            zero_flow,
             zero_flow,
         )
         yield analysis, previous
@@ -200,8 +209,8 @@ def add_flow(
     if np.abs(illumination).mean() > _FLASH_THRESHOLD:
         images = [high_pass(image, _FLASH_SIGMA_PX, offset=0.5) for image in images]
         backward = estimate(images)
-    forward = estimate(images, is_forward=True) if exact_forward else invert_flow(backward)
-    return analysis._replace(backward_flow=backward, forward_flow=forward)
+    forward = estimate(images, is_forward=True) if exact_forward else None
+    return analysis._replace(backward_flow=backward, estimated_forward_flow=forward)
 
 
 def _differ(content: FrameContent, other: FrameContent) -> bool:

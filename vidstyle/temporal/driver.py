@@ -217,8 +217,9 @@ def _add_keyframes(
     has_keyframes = optimizer.settings.keyframe_interval > 1
     content, keyframe = (start.content, start.state.keyframe) if start else (None, None)
     for interval in intervals:
-        if content and has_keyframes:
-            interval = interval.mark_static_camera(content)
+        if has_keyframes and (content or len(interval.frames) > 1):
+            is_flow_noisy = optimizer.settings.flow == "farneback"
+            interval = interval.follow_camera(content or interval.frames[0].content, is_flow_noisy)
         last = interval.frames[-1]
         if keyframe is None or last.given_keyframe is not None:
             keyframe = Keyframe.without_history(optimizer.stylize(last))

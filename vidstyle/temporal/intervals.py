@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import NamedTuple
 
-from vidstyle.flow.occlusion import is_camera_static
+from vidstyle.flow.camera import is_camera_static, stabilize_flows
+from vidstyle.progress import timed
 from vidstyle.temporal.analysis import FrameAnalysis, FrameContent
 from vidstyle.temporal.context import ShotContext
 from vidstyle.types import FloatArray
@@ -43,19 +44,34 @@ class Interval(NamedTuple):
         # Repeated frames must blend towards the given keyframe too, or a static shot would jump.
         return [frame for frame in self.frames if not frame.source.is_black]
 
-    def mark_static_camera(self, start: FrameContent) -> Interval:
-        """Returns the interval with `is_camera_static` filled in for each frame.
+    @timed("optical flow")
+    def follow_camera(self, start: FrameContent, is_flow_noisy: bool) -> Interval:
+        """Returns the interval with a static camera marked, or else with a stabilized flow.
 
         The interval is judged as a whole, since the motion of a slow zoom from one frame to the
         next is smaller than the error of the flow.
 
         Args:
-            start: the content of the frame before the interval.
+            start: the content of the frame before the interval, or of a shot's first frame.
+            is_flow_noisy: whether the flow of flat regions needs `stabilize_flows`.
         """
         # The middle frame reveals a camera that has moved away and back.
         ends = self.frames[-1].content, self.frames[len(self.frames) // 2].content
-        is_static = all(is_camera_static(end.image, start.image, end.noise.margin) for end in ends)
-        frames = [frame._replace(is_camera_static=is_static) for frame in self.frames]
+        if all(is_camera_static(end.image, start.image, end.noise.margin) for end in ends):
+            frames = [frame._replace(is_camera_static=True) for frame in self.frames]
+            return self._replace(frames=frames)
+        if not is_flow_noisy:
+            return self
+        moved = [frame for frame in self.frames if frame.has_changed]
+        flows = stabilize_flows(
+            [start.image, *(frame.content.image for frame in moved)],
+            [frame.backward_flow for frame in moved],
+            [frame.content.noise.margin for frame in moved],
+        )
+        frames = [
+            frame._replace(backward_flow=next(flows)) if frame.has_changed else frame
+            for frame in self.frames
+        ]
         return self._replace(frames=frames)
 
 

@@ -1,0 +1,51 @@
+"""The strokes on walls and skies must move with the camera, and with nothing else."""
+
+from unittest.mock import patch
+
+import cv2
+import numpy as np
+import pytest
+
+from tests.flow.shots import SKY, add_caption, add_noise, film_head, film_pan
+from tests.helpers import make_engine, stack_images, to_frames
+from vidstyle.temporal.warm_start import warp_reference
+
+
+def stylize(images, user_keyframes=None, **settings):
+    engine = make_engine(**settings)
+    frames = to_frames(add_noise(images))
+    return stack_images(engine.stylize_shot(frames, user_keyframes=user_keyframes))
+
+
+@pytest.mark.parametrize("interval", [pytest.param(3, marks=pytest.mark.slow), 24])
+def test_wall_behind_a_head_stands_still(interval):
+    wall = stylize(film_head(), keyframe_interval=interval)[:, :, :20]
+    assert np.abs(np.diff(wall, axis=0)).mean() < 1
+
+
+@pytest.mark.slow
+def test_wall_stands_still_before_the_first_painted_keyframe():
+    painting = add_noise(film_head(), sigma=30)[8]
+    wall = stylize(film_head(), {8: painting})[:, :, :20]
+    assert np.abs(np.diff(wall, axis=0)).mean() < 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("interval", [5, 24])
+@pytest.mark.parametrize("has_caption", [False, True])
+def test_sky_moves_evenly_with_a_pan(has_caption, interval):
+    images = [add_caption(image) if has_caption else image for image in film_pan(1, 11, 40)]
+    sky = stylize(images, keyframe_interval=interval)[:, *SKY]
+    errors = np.abs(sky[1:, :, :-1] - sky[:-1, :, 1:]).mean(axis=(1, 2, 3))
+    frozen = np.abs(np.diff(sky[0], axis=1)).mean()
+    assert errors.max() < 0.25 * frozen
+
+
+@pytest.mark.slow
+def test_flow_files_are_not_stabilized(tmp_path):
+    flow = np.full((96, 160, 2), (2, 0), np.float32)
+    flow[:40] = 0, 1
+    cv2.writeOpticalFlow(str(tmp_path / "backward_2_1.flo"), flow)
+    with patch("vidstyle.temporal.loop.warp_reference", wraps=warp_reference) as warp:
+        stylize(film_pan(2, 2), flow=str(tmp_path))
+    np.testing.assert_array_equal(warp.call_args.args[2], flow)
