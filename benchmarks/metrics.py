@@ -102,6 +102,7 @@ class VideoMetrics(NamedTuple):
     still_change: float
     """Mean absolute change per frame where the source stays still, in levels of 255."""
     source_still_change: float
+    """The source's own change per frame at its still pixels, in levels of 255."""
     still_fraction: float
     """Fraction of the pixels at which the source stays still."""
     change_map: np.ndarray

@@ -25,6 +25,7 @@ DISTURBANCES = {
     "logos": lambda image, _: shots.write_text(image, ("TV", 12, 16), ("HD", 132, 16)),
     "fog": lambda image, _: 150 + image / 4,
     "grain": lambda image, random: image + random.normal(0, 3, (96, 160, 1)),
+    "border": lambda image, _: cv2.rectangle(image.copy(), (0, -20), (159, 120), (255,) * 3, 20),
     "snow": add_snow,
     "black edges": lambda image, _: np.pad(image[:, 2:-2], ((0, 0), (2, 2), (0, 0))),
 }

@@ -3,7 +3,8 @@
 A wall or a clear sky shows no motion, so the estimated flow follows noise there. The strokes on
 such a flat region do show motion, and would make every error of the flow visible.
 
-Frames are (h, w, 3) in [0, 1], and flows are (h, w, 2) in pixels, at the working resolution.
+Frames are (h, w, 3) in [0, 1], and flows are (h, w, 2) in pixels, at the working resolution. Both
+sides are at least 16 pixels long.
 """
 
 from __future__ import annotations
@@ -46,12 +47,16 @@ _FLOW_NOISE_PX = 0.2
 vector may span a keyframe interval."""
 _FLOW_PX_PER_NOISE = 3.0
 """Expected error of a flow vector, in pixels per unit of image noise (colours in [0, 1])."""
+_BORDER_TOLERANCE = 12 / 255
+"""Largest difference, in [0, 1], between the colours of a plain border around a video."""
+_BORDER_BLUR_PX = 2
+"""Width, in pixels, over which scaling and compression spread the edge of a border."""
 _MAX_MOVING_FRACTION = 0.07
-"""Fraction of a frame's left and right edges that may move before a static camera if nothing
+"""Fraction of a frame's left and right edges that may move with a static camera if nothing
 stands still there. Shoulders before a plain wall cover this much, and a low horizon more."""
 _STILL_WEIGHT = 3
 """Number of moving pixels that one still pixel outweighs at a frame's edges. Water and clouds move
-before a static camera, but hardly anything stands still before a moving camera."""
+with a static camera, but hardly anything stands still with a moving camera."""
 _MIN_STILL_FRACTION = 0.1
 """Fraction of the pixels of most rows that proves a static camera by standing still."""
 _MIN_BACKGROUND_FRACTION = 0.3
@@ -78,16 +83,19 @@ _CELL_PX = 4
 def is_camera_static(image: FloatArray, earlier: FloatArray, noise: float = 0.0) -> bool:
     """Returns whether the camera stood still between two frames.
 
-    A moving camera moves the texture at the frame's left and right edges, which subjects, captions
-    and logos rarely reach. Whatever moves at these edges, the camera is static if most rows have
-    texture that stands still. A caption covers too few rows for that.
+    A moving camera moves the texture around the first and the last column inside any plain border.
+    Subjects, captions and logos rarely reach these edges. Whatever moves there, the camera is
+    static if most rows have texture that stands still. A caption covers too few rows for that.
 
     Args:
         image, earlier: the two frames, (h, w, 3) in [0, 1]. They need not be consecutive.
         noise: the colour difference, in [0, 1], that sensor noise can cause. More noise raises the
             tolerances.
     """
-    details = np.stack([_extract_detail(frame) for frame in (image, earlier)])
+    frames = np.stack([image, earlier])
+    left, right = _measure_left_border(frames), _measure_left_border(frames[:, :, ::-1])
+    pictures = frames[:, :, left : image.shape[1] - right]
+    details = np.stack([_extract_detail(picture) for picture in pictures])
     textures = np.stack([_local_rms(detail) for detail in details])
     after, before = _DETAIL_RMS_LEVELS * details / (textures + _MIN_TEXTURE)
     # Without a pyramid, a passing object cannot drag the flow of the scenery around it along.
@@ -103,6 +111,18 @@ def is_camera_static(image: FloatArray, earlier: FloatArray, noise: float = 0.0)
     edge_motion = (is_moving - _STILL_WEIGHT * is_still)[:, [0, -1]].mean()
     still_fraction = np.median(is_still.mean(axis=1))
     return bool(edge_motion < _MAX_MOVING_FRACTION or still_fraction > _MIN_STILL_FRACTION)
+
+
+def _measure_left_border(frames: FloatArray) -> int:
+    """Returns the width, in pixels, of a plain border with a straight edge, or 0 without one.
+
+    Args:
+        frames: frames that must all have the border, (N, h, w, 3) in [0, 1].
+    """
+    half = frames[:, :, : frames.shape[2] // 2 - _BORDER_BLUR_PX]
+    is_picture = np.abs(half - half[:, :1, :1]).max(axis=3) > _BORDER_TOLERANCE
+    width = int(np.argmax(is_picture.mean(axis=(0, 1)) > 0.5))
+    return 0 if is_picture[..., : max(width - _BORDER_BLUR_PX, 0)].any() else width
 
 
 def stabilize_flows(
@@ -138,7 +158,8 @@ def _estimate_camera_motions(flows: Sequence[Flow], textured: BoolMask) -> list[
         textured: the textured pixels of each flow, (N, h, w).
 
     Returns:
-        N affine flows, which are zero if the texture does not tell the camera's motion.
+        N affine flows, which are zero if the texture does not tell the camera's motion. A frame
+        that has too little texture for a fit keeps its estimated flow.
     """
     total = sum(flows[1:], flows[0])
     is_candidate = _side_mask(size_of(total), _SCENERY_SIDE_FRACTION) & (textured.mean(0) > 0.5)
@@ -191,12 +212,12 @@ def _stabilize_flow(
     )
     # A flow that follows noise matches slightly better than the true motion, but not twice as well.
     is_subject = camera_error > 2 * flow_error + _MIN_TEXTURE
-    keeps_flow = np.maximum(_fill_outlines(is_subject), is_textured)
+    keeps_flow = np.maximum(fill_outlines(is_subject), is_textured)
     weight = cv2.blur(keeps_flow, (_WINDOW_PX, _WINDOW_PX))
     return camera + weight[..., None] * (flow - camera)
 
 
-def _fill_outlines(mask: BoolMask) -> Mask:
+def fill_outlines(mask: BoolMask) -> Mask:
     """Fills the space between the parts of a mask, (h, w), by a morphological closing.
 
     The outline of a shirt gets filled, whereas a ball does not grow into the sky around the ball.

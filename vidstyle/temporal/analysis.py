@@ -10,7 +10,7 @@ from typing import NamedTuple
 import numpy as np
 
 from vidstyle.flow.estimators import FlowEstimator, farneback
-from vidstyle.flow.occlusion import has_content_changed
+from vidstyle.flow.occlusion import SKIN_CONTRAST, has_content_changed
 from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.ops.convert import to_array, to_tensor
@@ -26,9 +26,6 @@ from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
 from vidstyle.types import FloatArray, Flow, Frame, ImageUint8, Size
 
-_SKIN_CONTRAST = 0.4
-"""Value of skin in the skin channel of the content descriptor, whose colours are in [0, 1]. A
-higher value lowers the warp confidence more where skin appears or disappears."""
 _FLASH_THRESHOLD = 0.02
 """Mean absolute illumination change between two frames, in [0, 1], above which the flow is
 estimated again on high-pass filtered frames. Ordinary footage stays below 0.01."""
@@ -166,7 +163,7 @@ def _describe(
     """
     tensor = to_tensor(image)
     transferred = colors.apply(tensor, blend, use_palette=False)
-    channels = [transferred, _SKIN_CONTRAST * colors.detect_skin(tensor)]
+    channels = [transferred, SKIN_CONTRAST * colors.detect_skin(tensor)]
     if blend.masks is not None or len(blend.weights) > 1:
         channels.append(blend.weight_maps(tensor).transpose(0, 1))
     descriptor = np.dstack([to_array(group, np.float32) for group in channels])

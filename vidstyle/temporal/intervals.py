@@ -53,7 +53,7 @@ class Interval(NamedTuple):
 
         Args:
             start: the content of the frame before the interval, or of a shot's first frame.
-            is_flow_noisy: whether the flow of flat regions needs `stabilize_flows`.
+            is_flow_noisy: whether the flow follows noise in flat regions, as Farnebäck's flow does.
         """
         # The middle frame reveals a camera that has moved away and back.
         ends = self.frames[-1].content, self.frames[len(self.frames) // 2].content
@@ -62,14 +62,18 @@ class Interval(NamedTuple):
             return self._replace(frames=frames)
         if not is_flow_noisy:
             return self
-        moved = [frame for frame in self.frames if frame.has_changed]
+
+        def has_flow(frame: FrameAnalysis) -> bool:
+            return frame.has_changed and frame.content is not start
+
+        moved = [*filter(has_flow, self.frames)]
         flows = stabilize_flows(
             [start.image, *(frame.content.image for frame in moved)],
             [frame.backward_flow for frame in moved],
             [frame.content.noise.margin for frame in moved],
         )
         frames = [
-            frame._replace(backward_flow=next(flows)) if frame.has_changed else frame
+            frame._replace(backward_flow=next(flows)) if has_flow(frame) else frame
             for frame in self.frames
         ]
         return self._replace(frames=frames)
