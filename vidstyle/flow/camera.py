@@ -71,9 +71,9 @@ _SAMPLE_STRIDE_PX = 6
 """Distance, in pixels, between the flow vectors from which the camera's motion is measured."""
 _MAX_RIGID_ERROR = 0.15
 """Median error of a fitted motion, relative to the median flow, up to which a scene is rigid."""
-_MIN_FLAT_SHARE = 0.15
-"""Median share of a fitted motion that the flow of flat regions shows if the camera moves.
-Compressed skies show about 0.3, and the wall behind a moving person about 0.05."""
+_ERROR_PER_FLAT_SHARE = 2.5
+"""Growth of `_MAX_RIGID_ERROR`, which allows for parallax, with the share of the fitted motion that
+flat regions show. Compressed skies show about 0.3, and the wall behind a person about 0.05."""
 _MAX_SUBJECT_FRACTION = 0.5
 """Width of the largest flat subject that keeps its own motion, relative to the longer side."""
 _CELL_PX = 4
@@ -196,8 +196,8 @@ def _is_camera_motion(fitted: FloatArray, estimated: FloatArray, is_textured: Bo
     error = np.median(np.linalg.norm(estimated - fitted, axis=1)[is_textured])
     speed = np.median(np.linalg.norm(estimated, axis=1)[is_textured])
     shares = (estimated * fitted).sum(axis=1) / (np.square(fitted).sum(axis=1) + 1e-9)
-    flat_share = np.median(shares[~is_textured])
-    return bool(error < _MAX_RIGID_ERROR * speed or flat_share > _MIN_FLAT_SHARE)
+    flat_share = max(np.median(shares[~is_textured]), 0)
+    return bool(error < (_MAX_RIGID_ERROR + _ERROR_PER_FLAT_SHARE * flat_share) * speed)
 
 
 def _stabilize_flow(
