@@ -27,8 +27,8 @@ def main() -> None:
     parser.add_argument("--size", type=int, default=512, help="longer side in pixels")
     arguments = parser.parse_args()
     run = {"size": arguments.size, "working_size": min(3 * arguments.size // 4, 384)}
-    for_videos = "keep_bars", "follow_light"
-    names = [name for name in MethodSettings.model_fields if name not in for_videos]
+    for_other_inputs = "keep_bars", "follow_light", "crop_style"
+    names = [name for name in MethodSettings.model_fields if name not in for_other_inputs]
     variants = {"default": {}} | {f"no {name}": {name: False} for name in names}
     rows = []
     for content, style in zip(arguments.images[::2], arguments.images[1::2], strict=True):

@@ -59,6 +59,7 @@ _SHORT_HELP_FLAGS = (
     "--style-scale",
     "--style-weight",
     "--content-weight",
+    "--motifs",
     "--select",
     "--start",
     "--end",
@@ -90,7 +91,7 @@ weights or masks show that the styles are meant. More are taken for the files of
 _MAX_MALLOC_ARENAS = 2
 """Most heaps of glibc's allocator, whose default is eight per core. Each heap keeps its own freed
 memory. With a single heap, the threads wait for each other."""
-_PREVIEW_PRESETS = "balanced,bold,broad-strokes,small-strokes,own-colors"
+_PREVIEW_PRESETS = "balanced,bold,motifs,broad-strokes,small-strokes,own-colors"
 """The presets that `--preview` compares, unless `--preset` lists others."""
 
 

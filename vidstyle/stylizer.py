@@ -35,6 +35,7 @@ from vidstyle.media.arrays import (
     mask_reader,
     to_pixels,
 )
+from vidstyle.media.borders import crop_border
 from vidstyle.media.images import (
     check_aspect_ratio,
     overlay_keyframe,
@@ -123,7 +124,10 @@ class Stylizer:
         self._settings = settings
         self._unchecked_keywords = set(keywords)
         with translate_memory_errors(), default_torch_state():
-            self._engine = Engine([load_style(image) for image in styles], settings)
+            images = [load_style(image) for image in styles]
+            if settings.crop_style:
+                images = [crop_border(image, f"style {n}") for n, image in enumerate(images, 1)]
+            self._engine = Engine(images, settings)
 
     @overload
     def __call__(

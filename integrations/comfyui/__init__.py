@@ -157,6 +157,14 @@ def later_inputs() -> list[Any]:
             tooltip="A larger video is stylized at this longest side, and then enlarged. "
             "0 uses the preset's: 960 for draft, 4096 for fine, and otherwise 1920.",
         ),
+        io.Boolean.Input(
+            "motifs",
+            INPUT_LABELS["--motifs"],
+            optional=True,
+            default=False,
+            tooltip="Reproduce the style's own tiles, facets or dots instead of brush strokes. "
+            "Slower, and clearest at a style weight of 5.",
+        ),
     ]
 
 

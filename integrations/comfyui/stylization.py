@@ -36,6 +36,7 @@ INPUT_LABELS = {
     "--preserve-color": "preserve colours",
     "--preserve-brightness": "preserve brightness",
     "--preserve-skin": "preserve skin tones",
+    "--motifs": "motifs",
     "--strength": "strength",
     "--mask": "mask",
     "--select": "select",
@@ -210,6 +211,7 @@ def _parse_inputs(
     select: str = "",
     invert: bool = False,
     render_size: int = 0,
+    motifs: bool = False,
 ) -> tuple[list[torch.Tensor], list[torch.Tensor], dict[str, Any]]:
     """Returns the styles, (H, W, 3), the MASK of each style that has one, and the keywords.
 
@@ -241,6 +243,7 @@ def _parse_inputs(
         "preset": preset,
         "style_weight": weight * base.style_weight,
         "style_scale": scale * base.style_scale,
+        "motifs": motifs or base.motifs,
         "strength": strength,
         "preserve_color": preserve_color,
         "preserve_brightness": preserve_brightness,

@@ -199,6 +199,8 @@ APPLIED = {
     "style_loss": "gram",
     "style_layers": "relu2_1",
     "style_scale": 0.5,
+    "motifs": True,
+    "crop_style": False,
     "style_blend": (1, 3),
     "recolor_style": True,
     "content_weight": 5,
@@ -279,6 +281,8 @@ def test_every_setting_is_applied_or_refused(info, loaded_models, monkeypatch):
 
     def run(keywords):
         styles = [STYLE, OTHER_STYLE] if name == "style_blend" else STYLE
+        if name == "crop_style":
+            styles = np.pad(np.tile(STYLE, (2, 2, 1)), ((20, 20), (20, 20), (0, 0)))
         needs_video = info.section in (
             TemporalSettings,
             FlowSettings,

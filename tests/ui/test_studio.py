@@ -882,6 +882,13 @@ def test_previewed_frame_returns_after_a_half_typed_range(studio):
     assert studio.parameters.frame == 5
 
 
+def test_switch_for_motifs_reaches_the_preview_and_the_command(studio):
+    wait_for_preview(studio)
+    properties_of(studio, "motifs")["on_input"](True)
+    assert studio.parameters.preview_job.settings.motifs
+    assert properties_of(studio, "command")["value"].endswith(" --motifs")
+
+
 def test_previewed_frame_stays_inside_the_range(studio):
     changes = {"last_frame": 6}, {"first_frame": 5}, {"frame": 7}, {"last_frame": 2}, {"frame": 0}
     for change, expected in zip(changes, (4, 5, 6, 5, 2), strict=True):

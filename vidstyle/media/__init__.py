@@ -10,6 +10,7 @@ Input:
 - `decode`: video decoding with FFmpeg.
 - `masks`: mask files, synchronised with the frames of the input.
 - `pairing`: the rules by which masks belong to frames.
+- `borders`: cropping of the plain border around a style image.
 - `arrays`: images and masks that callers pass in memory, as arrays, tensors or Pillow images.
 
 Output:

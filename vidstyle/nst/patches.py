@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import math
 
+import numpy as np
 import torch
 
 from vidstyle.concurrency import stop_if_abandoned
@@ -40,7 +41,7 @@ _LOW_FREQUENCY_WEIGHT = 0.8
 
 def match_patches(
     image: torch.Tensor,
-    angles: FloatArray,
+    angles: FloatArray | None,
     mask: torch.Tensor,
     style: ScaledStyle,
     style_weights: torch.Tensor,
@@ -53,7 +54,8 @@ def match_patches(
 
     Args:
         image: the image to rebuild, (1, 3, H, W) in [0, 1], on the CPU.
-        angles: the `contour_angles` that the strokes should follow, (H, W) in radians.
+        angles: the `contour_angles` that the strokes should follow, (H, W) in radians. With None,
+            the patches stay upright.
         mask: sampling weights for the image's patch distribution, (1, 1, h, w) of any size. Where
             the mask is 0, patches are not replaced.
         style: the style from which patches are cut.
@@ -68,7 +70,11 @@ def match_patches(
     """
     generator = torch.Generator().manual_seed(seed)
     sources = Poses.draw(style.angles, style_weights, search.candidates, generator)
-    sources.angles[::2] += math.pi  # an orientation has no sign
+    if angles is None:
+        angles = np.zeros(size_of(image), np.float32)
+        sources.angles.zero_()
+    else:
+        sources.angles[::2] += math.pi  # an orientation has no sign
     side = max(2 * round(style.scale * patch_size / 2), _MIN_PATCH_PX)
 
     def cut_keys(poses: Poses, pixels: torch.Tensor) -> torch.Tensor:

@@ -6,11 +6,13 @@ import time
 from collections.abc import Generator, Iterable
 from dataclasses import replace
 from functools import cached_property
+from pathlib import Path
 from typing import Any
 
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine, resize_step_images
 from vidstyle.errors import UsageError
+from vidstyle.media.borders import crop_border
 from vidstyle.media.images import read_style
 from vidstyle.media.source import Source
 from vidstyle.ops.resize import resize, size_of
@@ -63,7 +65,7 @@ class JobInputs:
             index: resize(keyframe.image, self.source.info.size)
             for index, keyframe in keyframes.items()
         }
-        styles: list[ImageArray] = [read_style(path) for path in job.styles]
+        styles = [_read_cropped_style(path, settings) for path in job.styles]
         engine = Engine(styles or [*self._keyframes.values()], settings)
         self._engine = engine.recolor_styles(self.source.frames())
         self._on_step = resize_step_images(on_step, self.output_source.info.size)
@@ -118,3 +120,11 @@ class JobInputs:
         """
         image = resize(stylized, size_of(frame.rgb))
         return composite(image, frame, self.schedule.composite_masks(frame), settings)
+
+
+def _read_cropped_style(path: Path, settings: Settings) -> ImageArray:
+    """Reads a style image, (H, W, 3), and applies `crop_style` unless the image is a keyframe."""
+    style = read_style(path)
+    keyframes = {Path(name).resolve() for name in settings.keyframes}
+    is_keyframe = path.resolve() in keyframes or path.resolve().parent in keyframes
+    return crop_border(style, path.name) if settings.crop_style and not is_keyframe else style

@@ -39,6 +39,8 @@ class Parameters:
     """Weight of the style loss, as for `--style-weight`."""
     scale: float = 1.0
     """Relative stroke size, as for `--style-scale`: 2 doubles the size."""
+    motifs: bool = False
+    """Whether to reproduce the style's own shapes, as for `--motifs`."""
     strength: float = 1.0
     """Opacity of the stylized frame over the input, in [0, 1]."""
     preserve_color: float = 0.0
@@ -134,6 +136,7 @@ class Parameters:
         keywords.update(
             style_weight=self.weight,
             style_scale=self.scale,
+            motifs=self.motifs,
             preserve_skin=self.preserve_skin,
             keyframes=keyframes,
         )

@@ -218,6 +218,12 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
             step=0.05,
             label="Style scale",
         )
+        control(
+            gr.Checkbox,
+            "motifs",
+            label="Motifs",
+            info="The style's own tiles, facets or dots. Clearest at a style weight of 5.",
+        )
         amount_slider = partial(control, _Slider, maximum=1, step=0.05)
         amount_slider("strength", label="Strength", info="Fades the result to the original.")
         amount_slider("preserve-color", label="Preserve colours")

@@ -1,0 +1,89 @@
+"""Tests of the cropping of a style image's plain border."""
+
+import io
+from pathlib import Path
+from unittest.mock import patch
+
+import numpy as np
+import pytest
+from PIL import Image, ImageDraw, ImageOps
+
+from benchmarks.styles import SAMPLES
+from vidstyle import Stylizer
+from vidstyle.config.settings import Settings
+from vidstyle.engine import Engine
+from vidstyle.media.borders import crop_border
+from vidstyle.media.images import read_style
+from vidstyle.pipeline.inputs import JobInputs
+from vidstyle.pipeline.job import Job
+
+PAINTING = Image.fromarray(read_style(SAMPLES / "styles" / "starry-night.jpg")).resize((300, 240))
+
+
+@pytest.mark.parametrize("color", ["white", "black", "magenta"])
+@pytest.mark.parametrize("border", [4, 60, (0, 150, 0, 250), (40, 0, 40, 0), (0, 0, 0, 60)])
+def test_margin_and_screenshot_are_cropped_with_one_warning(border, color, caplog):
+    framed = ImageOps.expand(PAINTING, border, color)
+    ImageDraw.Draw(framed).text((10, 420), "Share   Save   Visit", "grey")
+    framed.save(jpeg := io.BytesIO(), "JPEG", quality=85, subsampling=0)
+    height, width, _ = crop_border(np.asarray(Image.open(jpeg)), "a.jpg").shape
+    assert 225 < height <= 240
+    assert 285 < width <= 300
+    assert caplog.messages == ["a.jpg: cropping a plain border; --no-crop-style keeps it"]
+
+
+@pytest.mark.parametrize("path", sorted(SAMPLES.glob("**/*.jpg")), ids=lambda path: path.name)
+def test_bundled_images_are_not_cropped(path, caplog):
+    style = read_style(path)
+    assert crop_border(style, path) is style
+    assert not caplog.messages
+
+
+@pytest.mark.parametrize("kind", ["blank", "lines", "framed lines", "square", "oval"])
+def test_drawing_keeps_its_paper(kind):
+    image = Image.new("RGB", (400, 320), "white")
+    draw = ImageDraw.Draw(image)
+    if "lines" in kind:
+        for line in np.random.default_rng(0).uniform(40, (360, 280, 360, 280), (80, 4)):
+            draw.line(line.tolist(), "navy", 2)
+    if kind in ("framed lines", "square"):
+        draw.rectangle((36, 36, 364, 284), "black" if kind == "square" else None, "black", 10)
+    if kind == "oval":
+        mask = Image.new("L", PAINTING.size)
+        ImageDraw.Draw(mask).ellipse((0, 0, *PAINTING.size), 255)
+        image.paste(PAINTING, (50, 40), mask)
+    assert crop_border(np.asarray(image), kind).shape == (320, 400, 3)
+
+
+@pytest.fixture
+def framed(tmp_path, monkeypatch):
+    """Writes an input, and a painting with a margin, 360 pixels wide, named like a keyframe."""
+    monkeypatch.chdir(tmp_path)
+    Image.new("RGB", (360, 300), "grey").save("photo.png")
+    Path("keys").mkdir()
+    ImageOps.expand(PAINTING, 30, "white").save("keys/photo.png")
+    return "keys/photo.png"
+
+
+def measure_style_width(styles, preset=None, **keywords):
+    """Returns the width of the style image that a job's engine gets."""
+    with patch("vidstyle.pipeline.inputs.Engine", wraps=Engine) as engine:
+        JobInputs(Job.create("photo.png", styles, "out.png", Settings.load(preset, **keywords)))
+    return engine.call_args.args[0][0].shape[1]
+
+
+@pytest.mark.parametrize(
+    "keywords",
+    [{}, {"crop_style": False}, {"preset": "gatys"}, {"preset": "ruder"}, {"preset": "texture"}],
+)
+def test_jobs_and_stylizer_crop_unless_switched_off(framed, keywords):
+    with patch("vidstyle.stylizer.Engine") as engine:
+        Stylizer(framed, **keywords)
+    for width in engine.call_args.args[0][0].shape[1], measure_style_width(framed, **keywords):
+        assert width == 360 if keywords else width <= 300
+
+
+def test_painted_keyframe_is_never_cropped(framed):
+    assert measure_style_width([], keyframes=framed) == 360
+    assert measure_style_width(framed, keyframes=framed) == 360  # as the studio does with masks
+    assert measure_style_width(framed, keyframes="keys") == 360

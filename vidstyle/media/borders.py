@@ -1,0 +1,82 @@
+"""Crops the margin of a scan, or the rest of a screenshot, off a style image.
+
+The stylization would reproduce such a border as blank regions.
+"""
+
+from __future__ import annotations
+
+import logging
+
+import cv2
+import numpy as np
+
+from vidstyle.types import AnyArray, ImageArray, Region
+
+logger = logging.getLogger(__name__)
+
+_BORDER_TOLERANCE_LEVELS = 12
+"""Largest difference from a border's colour, in 8-bit levels, that counts as that colour."""
+_MIN_BORDER_FRACTION = 0.02
+"""Smallest fraction of an image's area that is worth cropping."""
+_MIN_PICTURE_FRACTION = 0.15
+"""Smallest fraction of an image's area that the picture inside a border covers."""
+_MIN_PICTURE_SIDE_PX = 32
+"""Smallest side of the picture inside a border, in pixels."""
+_INSET_FRACTION = 0.01
+"""Fraction of a picture's shorter side that is cropped too, since JPEG rings beside an edge."""
+_MIN_EDGE_COVERAGE = 0.8
+"""Fraction of each of a picture's four edges that must differ from the border's colour."""
+_MAX_CAPTION_FRACTION = 0.25
+"""Largest fraction of a border that captions and buttons may cover."""
+_MAX_PAPER_FRACTION = 0.5
+"""Largest fraction of a picture that may have the border's colour. With more, the picture is a
+drawing in a drawn frame, and the border is the drawing's paper."""
+
+
+def crop_border(style: ImageArray, name: object) -> ImageArray:
+    """Returns a style image, (H, W, 3) uint8, without its plain border, and logs any crop.
+
+    A drawing keeps its paper, since a drawing does not end at four straight edges.
+
+    Args:
+        name: the style's name in the warning, such as the style's path.
+    """
+    region = _find_picture(style)
+    if region is None:
+        return style
+    logger.warning("%s: cropping a plain border; --no-crop-style keeps it", name)
+    return np.ascontiguousarray(style[region])
+
+
+def _find_picture(image: ImageArray) -> Region | None:
+    """Returns the region of a rectangular picture on a ground of one colour, if there is one."""
+    # A border covers at least one side of the image, so the plainest side has the border's colour.
+    side = min(_list_edges(image), key=lambda pixels: pixels.std(axis=0).max())
+    ground = np.median(side, axis=0).astype(np.int16)
+    differs = np.abs(image - ground).max(axis=2) > _BORDER_TOLERANCE_LEVELS
+    if not differs.any():
+        return None
+    _, _, components, _ = cv2.connectedComponentsWithStats(differs.astype(np.uint8))
+    left, top, width, height, area = max(components[1:], key=lambda row: row[cv2.CC_STAT_AREA])
+    if area < _MIN_PICTURE_FRACTION * differs.size or min(width, height) < _MIN_PICTURE_SIDE_PX:
+        return None
+
+    border_area = differs.size - width * height
+    caption_area = differs.sum() - differs[top : top + height, left : left + width].sum()
+    has_border = border_area >= _MIN_BORDER_FRACTION * differs.size
+    is_plain = caption_area < _MAX_CAPTION_FRACTION * border_area
+
+    inset = round(_INSET_FRACTION * min(width, height)) + 2
+    region = np.s_[top + inset : top + height - inset, left + inset : left + width - inset]
+    inside = differs[region]
+    is_rectangle = min(edge.mean() for edge in _list_edges(inside)) > _MIN_EDGE_COVERAGE
+    is_drawing = 1 - inside.mean() > _MAX_PAPER_FRACTION
+    # The ground around a flat rectangle is a part of the painting.
+    is_flat = image[region].std(axis=(0, 1)).max() <= _BORDER_TOLERANCE_LEVELS
+    is_picture = is_rectangle and not is_drawing and not is_flat
+    return region if has_border and is_plain and is_picture else None
+
+
+def _list_edges(image: AnyArray) -> list[AnyArray]:
+    """Returns the first and last row and column of an image."""
+    return [image[0], image[-1], image[:, 0], image[:, -1]]
