@@ -122,7 +122,7 @@ class Stylizer:
         settings.blend_weights(len(styles), settings.mask_count)  # raises if the counts differ
         check_init_image(settings)
         self._settings = settings
-        self._unchecked_keywords = set(keywords)
+        self._unchecked_keywords: set[str] | None = set(keywords)
         with translate_memory_errors(), default_torch_state():
             images = [load_style(image) for image in styles]
             if settings.crop_style:
@@ -239,8 +239,9 @@ class Stylizer:
         unmet: set[Need] = set() if masks else {"mask"}
         if is_still:
             unmet.add("video input")
-        settings.warn_about_ignored(self._unchecked_keywords, unmet)
-        self._unchecked_keywords.clear()  # a data set must not get a warning for each image
+        if self._unchecked_keywords is not None:
+            settings.warn_about_ignored(self._unchecked_keywords, unmet)
+        self._unchecked_keywords = None  # a data set must not get a warning for each image
         scale = max(render_size) / max(output_size)
         schedule = StyleSchedule(settings, len(engine.styles), masks, scale=scale)
         output_schedule = StyleSchedule(settings, len(engine.styles), masks)

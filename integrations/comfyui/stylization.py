@@ -243,7 +243,7 @@ def _parse_inputs(
         "preset": preset,
         "style_weight": weight * base.style_weight,
         "style_scale": scale * base.style_scale,
-        "motifs": motifs or base.motifs,
+        "motifs": motifs,
         "strength": strength,
         "preserve_color": preserve_color,
         "preserve_brightness": preserve_brightness,

@@ -21,7 +21,7 @@ PAINTING = Image.fromarray(read_style(SAMPLES / "styles" / "starry-night.jpg")).
 
 
 @pytest.mark.parametrize("color", ["white", "black", "magenta"])
-@pytest.mark.parametrize("border", [4, 60, (0, 150, 0, 250), (40, 0, 40, 0), (0, 0, 0, 60)])
+@pytest.mark.parametrize("border", [4, 60, (0, 150, 0, 250), (40, 0, 40, 0)])
 def test_margin_and_screenshot_are_cropped_with_one_warning(border, color, caplog):
     framed = ImageOps.expand(PAINTING, border, color)
     ImageDraw.Draw(framed).text((10, 420), "Share   Save   Visit", "grey")
@@ -32,6 +32,12 @@ def test_margin_and_screenshot_are_cropped_with_one_warning(border, color, caplo
     assert caplog.messages == ["a.jpg: cropping a plain border; --no-crop-style keeps it"]
 
 
+@pytest.mark.parametrize(("page", "bars"), [("white", "blue"), ("black", (30, 30, 30))])
+def test_screenshot_loses_its_toolbars_and_its_page(page, bars):
+    screen = ImageOps.expand(ImageOps.expand(PAINTING, (0, 140), page), (0, 60), bars)
+    assert 225 < len(crop_border(np.asarray(screen), "a.png")) <= 240
+
+
 @pytest.mark.parametrize("path", sorted(SAMPLES.glob("**/*.jpg")), ids=lambda path: path.name)
 def test_bundled_images_are_not_cropped(path, caplog):
     style = read_style(path)
@@ -39,7 +45,7 @@ def test_bundled_images_are_not_cropped(path, caplog):
     assert not caplog.messages
 
 
-@pytest.mark.parametrize("kind", ["blank", "lines", "framed lines", "square", "oval"])
+@pytest.mark.parametrize("kind", ["blank", "lines", "framed lines", "square", "oval", "sky"])
 def test_drawing_keeps_its_paper(kind):
     image = Image.new("RGB", (400, 320), "white")
     draw = ImageDraw.Draw(image)
@@ -48,6 +54,8 @@ def test_drawing_keeps_its_paper(kind):
             draw.line(line.tolist(), "navy", 2)
     if kind in ("framed lines", "square"):
         draw.rectangle((36, 36, 364, 284), "black" if kind == "square" else None, "black", 10)
+    if kind == "sky":
+        image.paste(PAINTING.resize((400, 160)), (0, 160))
     if kind == "oval":
         mask = Image.new("L", PAINTING.size)
         ImageDraw.Draw(mask).ellipse((0, 0, *PAINTING.size), 255)

@@ -38,6 +38,7 @@ def find_flags(text):
         (f"a.png -o out.png {VIDEO_FLAGS} {MASK_FLAGS}", f"{VIDEO_FLAGS} {MASK_FLAGS}"),
         ("a.png -o out.png --motifs --preset gatys", "--motifs"),
         ("a.png -o out.png --motifs --preset draft", ""),
+        ("a.png -o out.png --preset gatys --preset motifs", "--motifs"),
         ("a.png -o out.png --cuts 5f", "--cuts"),
         ("a.png -o out.png --preserve-skin 0 --no-color-transfer", "--preserve-skin"),
         ("a.png -o out.png --preset film --no-color-transfer", ""),

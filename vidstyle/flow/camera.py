@@ -18,7 +18,7 @@ import numpy as np
 from vidstyle.ops.filters import band_pass
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.warp import CAMERA_TOLERANCE_PX, fit_camera_motion, sample
-from vidstyle.types import BoolMask, FloatArray, Flow, Mask, Size
+from vidstyle.types import AnyArray, BoolMask, FloatArray, Flow, Mask, Size
 
 _MIN_CONTRAST = 30 / 255
 """Lower limit of the standard deviation, in [0, 1], by which a frame's luma is divided. In a
@@ -175,7 +175,7 @@ def _estimate_camera_motions(flows: Sequence[Flow], textured: BoolMask) -> list[
 
     lattice = np.s_[::_SAMPLE_STRIDE_PX, ::_SAMPLE_STRIDE_PX]
     is_side = _side_mask(size_of(total), _WALL_SIDE_FRACTION)[lattice]
-    samples = (
+    samples: Iterator[AnyArray] = (
         np.concatenate([field[lattice][is_side] for field in fields])
         for fields in (motions, flows, textured)
     )
@@ -241,13 +241,14 @@ def _side_mask(size: Size, fraction: float) -> BoolMask:
 
 def _extract_detail(image: FloatArray) -> FloatArray:
     """Returns a frame's luma without specks, grain and lighting, (h, w) in standard deviations."""
-    return band_pass(cv2.medianBlur(_normalize_luma(image), _SPECK_PX), *_DETAIL_SIGMAS_PX)
+    despeckled: AnyArray = cv2.medianBlur(_normalize_luma(image), _SPECK_PX)
+    return band_pass(despeckled, *_DETAIL_SIGMAS_PX)
 
 
 def _normalize_luma(image: FloatArray) -> FloatArray:
     """Returns a frame's luma, (h, w), in standard deviations, which fog does not change."""
-    luma = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
-    return luma / max(luma.std(), _MIN_CONTRAST)
+    luma: AnyArray = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
+    return luma / np.float32(max(luma.std(), _MIN_CONTRAST))
 
 
 def _local_rms(values: FloatArray) -> FloatArray:

@@ -10,20 +10,27 @@ import logging
 import cv2
 import numpy as np
 
+from vidstyle.ops.resize import size_of
 from vidstyle.types import AnyArray, ImageArray, Region
 
 logger = logging.getLogger(__name__)
 
 _BORDER_TOLERANCE_LEVELS = 12
 """Largest difference from a border's colour, in 8-bit levels, that counts as that colour."""
+_MAX_NESTED_BORDERS = 2
+"""Number of borders around one another that are cropped, such as toolbars around a white page."""
+_MIN_DETAIL_LEVELS = 3
+"""Difference of neighbouring pixels, in 8-bit levels, above which a picture has detail there."""
+_MIN_DETAIL_FRACTION = 0.15
+"""Fraction of the pixels with detail below which a picture consists of flat shapes."""
 _MIN_BORDER_FRACTION = 0.02
 """Smallest fraction of an image's area that is worth cropping."""
 _MIN_PICTURE_FRACTION = 0.15
 """Smallest fraction of an image's area that the picture inside a border covers."""
 _MIN_PICTURE_SIDE_PX = 32
 """Smallest side of the picture inside a border, in pixels."""
-_INSET_FRACTION = 0.01
-"""Fraction of a picture's shorter side that is cropped too, since JPEG rings beside an edge."""
+_INSET_FRACTION = 0.015
+"""Fraction of a picture's shorter side that is cropped too, for skew and JPEG ringing."""
 _MIN_EDGE_COVERAGE = 0.8
 """Fraction of each of a picture's four edges that must differ from the border's colour."""
 _MAX_CAPTION_FRACTION = 0.25
@@ -41,11 +48,21 @@ def crop_border(style: ImageArray, name: object) -> ImageArray:
     Args:
         name: the style's name in the warning, such as the style's path.
     """
-    region = _find_picture(style)
-    if region is None:
+    rows, columns = map(range, size_of(style))
+    picture = style
+    for _ in range(_MAX_NESTED_BORDERS):
+        if region := _find_picture(picture):
+            picture, rows, columns = picture[region], rows[region[0]], columns[region[1]]
+
+    # A plain region on only one side is a sky, and a plain region around flat shapes is painted.
+    spans = zip((rows, columns), size_of(style), strict=True)
+    if not any(span.start > 0 and span.stop < length for span, length in spans):
+        return style
+    has_detail = cv2.absdiff(picture[1:, 1:], picture[:-1, :-1]).max(axis=2) > _MIN_DETAIL_LEVELS
+    if has_detail.mean() < _MIN_DETAIL_FRACTION:
         return style
     logger.warning("%s: cropping a plain border; --no-crop-style keeps it", name)
-    return np.ascontiguousarray(style[region])
+    return picture.copy()
 
 
 def _find_picture(image: ImageArray) -> Region | None:
@@ -67,14 +84,20 @@ def _find_picture(image: ImageArray) -> Region | None:
     is_plain = caption_area < _MAX_CAPTION_FRACTION * border_area
 
     inset = round(_INSET_FRACTION * min(width, height)) + 2
-    region = np.s_[top + inset : top + height - inset, left + inset : left + width - inset]
+    region = (
+        _inset_span(top, height, inset, len(image)),
+        _inset_span(left, width, inset, image.shape[1]),
+    )
     inside = differs[region]
     is_rectangle = min(edge.mean() for edge in _list_edges(inside)) > _MIN_EDGE_COVERAGE
     is_drawing = 1 - inside.mean() > _MAX_PAPER_FRACTION
-    # The ground around a flat rectangle is a part of the painting.
-    is_flat = image[region].std(axis=(0, 1)).max() <= _BORDER_TOLERANCE_LEVELS
-    is_picture = is_rectangle and not is_drawing and not is_flat
-    return region if has_border and is_plain and is_picture else None
+    return region if has_border and is_plain and is_rectangle and not is_drawing else None
+
+
+def _inset_span(start: int, length: int, inset: int, side: int) -> slice:
+    """Returns a picture's rows or columns, without `inset` pixels at each end that has a border."""
+    stop = start + length
+    return slice(start + inset if start else 0, stop - inset if stop < side else side)
 
 
 def _list_edges(image: AnyArray) -> list[AnyArray]:

@@ -97,7 +97,7 @@ def smooth_along_contours(
     if angles is None:
         angles = contour_angles(content, image)
     tangent: Any = _TAP_SPACING_PX * cv2.merge([-np.sin(angles), np.cos(angles)])
-    features = 0 if faces is None else faces * band_pass(content, *_FEATURE_SIGMAS_PX)
+    features: Any = 0 if faces is None else faces * band_pass(content, *_FEATURE_SIGMAS_PX)
     strokes = image - features
     blurred = features + (1 - 2 * sum(_TAP_WEIGHTS)) * strokes
     for distance, weight in enumerate(_TAP_WEIGHTS, 1):
