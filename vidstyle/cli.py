@@ -59,7 +59,6 @@ _SHORT_HELP_FLAGS = (
     "--style-scale",
     "--style-weight",
     "--content-weight",
-    "--motifs",
     "--select",
     "--start",
     "--end",

@@ -17,7 +17,7 @@ import numpy as np
 
 from vidstyle.ops.filters import band_pass
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.ops.warp import CAMERA_TOLERANCE_PX, fit_camera_motion, sample
+from vidstyle.ops.warp import CAMERA_TOLERANCE_PX, fit_camera_motion, out_of_view_mask, sample
 from vidstyle.types import AnyArray, BoolMask, FloatArray, Flow, Mask, Size
 
 _MIN_CONTRAST = 30 / 255
@@ -171,7 +171,9 @@ def _estimate_camera_motions(flows: Sequence[Flow], textured: BoolMask) -> list[
     residual = np.linalg.norm(total - fit(total, is_candidate), axis=2)
     tolerance = np.quantile(residual[is_candidate], _MIN_BACKGROUND_FRACTION)
     is_background = is_candidate & (residual <= max(tolerance, CAMERA_TOLERANCE_PX))
-    motions = [*map(fit, flows, is_background & textured)]
+    # Content that enters the view has no match, and disturbs the flow in a strip twice as wide.
+    is_entering = np.stack([out_of_view_mask(2 * flow) for flow in flows])
+    motions = [*map(fit, flows, is_background & textured & ~is_entering)]
 
     lattice = np.s_[::_SAMPLE_STRIDE_PX, ::_SAMPLE_STRIDE_PX]
     is_side = _side_mask(size_of(total), _WALL_SIDE_FRACTION)[lattice]
@@ -248,7 +250,7 @@ def _extract_detail(image: FloatArray) -> FloatArray:
 def _normalize_luma(image: FloatArray) -> FloatArray:
     """Returns a frame's luma, (h, w), in standard deviations, which fog does not change."""
     luma: AnyArray = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
-    return luma / np.float32(max(luma.std(), _MIN_CONTRAST))
+    return np.divide(luma, max(luma.std(), _MIN_CONTRAST), dtype=np.float32)
 
 
 def _local_rms(values: FloatArray) -> FloatArray:
