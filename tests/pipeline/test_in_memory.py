@@ -15,7 +15,7 @@ import torch
 from PIL import Image
 
 import vidstyle
-from tests.pipeline.helpers import make_symlink, read_stack
+from tests.pipeline.helpers import make_symlink, read_stack, write_png
 from tests.scenes import procedural_image
 from vidstyle import (
     BatchError,
@@ -36,6 +36,7 @@ from vidstyle.config.settings import (
     TemporalSettings,
 )
 from vidstyle.nst import weights
+from vidstyle.pipeline.preview import preview
 from vidstyle.shots.cuts import split_shots
 
 STYLE, OTHER_STYLE = (procedural_image(32, 32, seed=seed) for seed in (3, 4))
@@ -268,41 +269,68 @@ PREREQUISITES = {
 """Settings without which another has no effect."""
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("info", FLAG_TABLE.values(), ids=lambda info: info.keyword)
-def test_every_setting_is_applied_or_refused(info, loaded_models, monkeypatch):
+def write_inputs(info):
+    """Writes frames and styles on which a setting acts, and returns the paths of the files."""
     name = info.keyword
+    styles = [STYLE, OTHER_STYLE] if name == "style_blend" else [STYLE]
+    if name == "crop_style":
+        styles = [np.pad(np.tile(STYLE, (2, 2, 1)), ((20, 20), (20, 20), (0, 0)))]
+    video_sections = TemporalSettings, FlowSettings, OptimizeSettings
+    needs_video = info.section in video_sections or name in ("cuts", "contours")
+    frames = FRAMES[:2] if needs_video else FRAMES[:1]
+    if name == "frame_iterations":  # needs a change that no keyframe shows
+        frames = [FRAMES[0], FRAMES[3], FRAMES[0]]
+    if name == "keep_bars":
+        frames = [np.pad(FRAMES[0], ((8, 8), (0, 0), (0, 0)))]
+    if name == "follow_light":
+        frames = [0 * FRAMES[0]]
+    Path("in").mkdir()
+    return (
+        [write_png(Path(f"in/{index}.png"), frame) for index, frame in enumerate(frames)],
+        [write_png(Path(f"style{index}.png"), style) for index, style in enumerate(styles)],
+    )
+
+
+def read_preview(styles, keywords):
+    """Returns the part of a contact sheet that begins with the stylized first frame."""
+    settings = Settings.load(**keywords, start="0f", end="1f")
+    preview(Path("in"), styles, {"": settings}, Path("sheet.png"), vidstyle.Progress())
+    margin, stride = 24, 224
+    return read_stack(Path("sheet.png"))[0, margin:, margin + (1 + len(styles)) * stride :]
+
+
+@pytest.mark.parametrize("name", REFUSED)
+def test_settings_for_files_are_refused(name):
+    with pytest.raises(UsageError, match=f"^{FLAG_TABLE[name].flag}: "):
+        Stylizer(STYLE, **{name: REFUSED[name]})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", [name for name in FLAG_TABLE if name not in REFUSED])
+def test_every_setting_acts_alike_in_memory_in_a_job_and_in_a_preview(
+    name, loaded_models, monkeypatch
+):
     monkeypatch.setattr("vidstyle.nst.style_bank.has_native_bfloat16", lambda _: name == "bfloat16")
-    if name in REFUSED:
-        with pytest.raises(UsageError) as error:
-            Stylizer(STYLE, **{name: REFUSED[name]})
-        assert str(error.value).startswith(f"{info.flag}: ")
-        return
+    monkeypatch.setattr(weights, "weights_file", lambda _: Path("style.png"))  # for the fingerprint
+    frames, styles = write_inputs(FLAG_TABLE[name])
 
-    def run(keywords):
-        styles = [STYLE, OTHER_STYLE] if name == "style_blend" else STYLE
-        if name == "crop_style":
-            styles = np.pad(np.tile(STYLE, (2, 2, 1)), ((20, 20), (20, 20), (0, 0)))
-        needs_video = info.section in (
-            TemporalSettings,
-            FlowSettings,
-            OptimizeSettings,
-        ) or name in (
-            "cuts",
-            "contours",
-        )
-        frames = FRAMES[:2] if needs_video else FRAMES[:1]
-        if name == "frame_iterations":  # needs a change that no keyframe shows
-            frames = [FRAMES[0], FRAMES[3], FRAMES[0]]
-        if name == "keep_bars":
-            frames = [np.pad(FRAMES[0], ((8, 8), (0, 0), (0, 0)))]
-        if name == "follow_light":
-            frames = [0 * FRAMES[0]]
+    def run(frames, keywords):
         results = Stylizer(styles, **keywords).video(frames)
-        return [frame.tobytes() for frame in results], loaded_models.pop()
+        return np.stack([*results]).tolist(), loaded_models.pop()
 
-    keywords = FAST | PREREQUISITES.get(name, {})
-    assert run(keywords | {name: APPLIED[name]}) != run(keywords)
+    unchanged = FAST | PREREQUISITES.get(name, {})
+    changed = unchanged | {name: APPLIED[name]}
+    in_memory = run(frames, changed)
+    assert in_memory != run(frames, unchanged)
+
+    output = stylize("in", styles, "out/", **changed)
+    assert (read_stack(output).tolist(), loaded_models.pop()) == in_memory
+
+    if "full run" not in FLAG_TABLE[name].needs:
+        changed = {"network_width": "full"} | changed  # with `auto`, a preview saves work
+        (expected,), _ = run(frames[:1], changed)
+        height, width, _ = np.shape(expected)
+        np.testing.assert_array_equal(read_preview(styles, changed)[:height, :width], expected)
 
 
 def test_keywords_override_the_preset_in_stylize_and_stylize_batch():
