@@ -21,7 +21,7 @@ PAINTING = Image.fromarray(read_style(SAMPLES / "styles" / "starry-night.jpg")).
 
 
 @pytest.mark.parametrize("color", ["white", "black", "magenta"])
-@pytest.mark.parametrize("border", [4, 60, (0, 150, 0, 250), (40, 0, 40, 0)])
+@pytest.mark.parametrize("border", [4, 60, (0, 150, 0, 250), (40, 0, 40, 0), (0, 0, 60, 60)])
 def test_margin_and_screenshot_are_cropped_with_one_warning(border, color, caplog):
     framed = ImageOps.expand(PAINTING, border, color)
     ImageDraw.Draw(framed).text((10, 420), "Share   Save   Visit", "grey")

@@ -55,8 +55,9 @@ def crop_border(style: ImageArray, name: object) -> ImageArray:
             picture, rows, columns = picture[region], rows[region[0]], columns[region[1]]
 
     # A plain region on only one side is a sky, and a plain region around flat shapes is painted.
-    spans = zip((rows, columns), size_of(style), strict=True)
-    if not any(span.start > 0 and span.stop < length for span, length in spans):
+    height, width = size_of(style)
+    margins = rows.start, columns.start, height - rows.stop, width - columns.stop
+    if np.count_nonzero(margins) < 2:
         return style
     has_detail = cv2.absdiff(picture[1:, 1:], picture[:-1, :-1]).max(axis=2) > _MIN_DETAIL_LEVELS
     if has_detail.mean() < _MIN_DETAIL_FRACTION:
