@@ -89,36 +89,43 @@ class TaskQueue(Generic[Result]):
             yield self._futures.popleft().result()
 
 
-def parallel_map(function: Callable[[Item], Result], items: Iterable[Item]) -> Generator[Result]:
-    """Yields `function(item)` for each item, in order, computed in a pool of threads.
-
-    At most one item per thread is read ahead, which bounds memory.
-    """
-    return map_ahead(iter, function, items, thread_count())
-
-
-def map_ahead(
-    scan: Callable[[Iterator[Item]], Iterator[Any]],
-    function: Callable[[Any], Result],
+def parallel_map(
+    function: Callable[[Item], Result],
     items: Iterable[Item],
-    count: int,
+    count: int | None = None,
+    threads: int | None = None,
 ) -> Generator[Result]:
-    """Yields `map(function, scan(items))` in order, computed ahead in background threads.
+    """Yields `function(item)` for each item, in order, computed ahead in a pool of threads.
 
     Args:
-        scan: the sequential stage, which runs on a single thread and may keep state between items.
-            The scan must yield one value for each item, without reading ahead.
-        function: the parallel stage, which runs on a thread pool, once for each value of `scan`.
         items: the inputs, which are read on the calling thread, since they may be tensors on a GPU.
-        count: the number of results that are computed ahead of the consumer.
+        count: the number of results that are computed ahead, by default one per thread.
+        threads: the size of the pool, by default `thread_count()`.
     """
-    inbox: deque[Item] = deque()
-    scanned = scan(inbox.popleft() for _ in repeat(None))
-    with TaskQueue[Result](thread_count()) as pool, TaskQueue[Any](1) as scanner:
+    threads = threads or thread_count()
+    with TaskQueue[Result](threads) as pool:
         for index, item in enumerate(items):
-            inbox.append(item)
-            pool.submit(lambda value: function(value.result()), scanner.submit(next, scanned))
-            if index >= count:
-                next(scanner.results())
+            pool.submit(function, item)
+            if index >= (count or threads):
                 yield next(pool.results())
         yield from pool.results()
+
+
+def prefetch(
+    scan: Callable[[Iterator[Item]], Iterator[Result]], items: Iterable[Item], count: int
+) -> Generator[Result]:
+    """Yields the values of `scan(items)`, of which one thread computes `count` ahead.
+
+    Args:
+        scan: a generator function, which may keep state between items. The function must yield one
+            value for each item, without reading ahead.
+        items: the inputs, which are read on the calling thread.
+    """
+    inbox: deque[Item] = deque()
+    values = scan(inbox.popleft() for _ in repeat(None))
+
+    def advance(item: Item) -> Result:
+        inbox.append(item)
+        return next(values)
+
+    return parallel_map(advance, items, count, threads=1)

@@ -8,7 +8,7 @@ from bisect import bisect_right
 from fractions import Fraction
 from itertools import pairwise
 from pathlib import Path
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from vidstyle.errors import UsageError
 from vidstyle.media.sequences import measure_steps, parse_numbers
@@ -32,8 +32,17 @@ class _Resampling(NamedTuple):
     image_count: int
 
 
-def pair_masks(masks: Source, source: Source) -> list[int]:
-    """Returns the number of the mask, from 0, for each selected frame of `source`.
+class Pairing(NamedTuple):
+    """The mask of each selected frame of an input, and the rule that has chosen these masks."""
+
+    numbers: list[int]
+    """The number of the mask, from 0, for each selected frame."""
+    rule: Literal["single mask", "in order", "in order up to the end", "timestamps", "resampled"]
+    """How the masks were paired. "In order" means one mask for each frame of the whole input."""
+
+
+def pair_masks(masks: Source, source: Source) -> Pairing:
+    """Pairs each selected frame of `source` with a mask.
 
     The k-th mask of a directory belongs to the k-th frame of the whole input. File names only set
     the order. Masks are paired by time instead if there are as many as FFmpeg extracts by default,
@@ -48,21 +57,24 @@ def pair_masks(masks: Source, source: Source) -> list[int]:
     """
     count, frame_count = masks.info.frames, len(source.input_names)
     if count == 1:
-        return [0] * source.info.frames
+        return Pairing([0] * source.info.frames, "single mask")
     if masks.info.kind == "video":
-        return source.numbers if count == frame_count else _pair_by_timestamps(masks, source)
+        if count == frame_count:
+            return Pairing(source.numbers, "in order")
+        return Pairing(_pair_by_timestamps(masks, source), "timestamps")
 
     resampled = _pair_resampled(count, source)
     covers_only_a_part = count < frame_count and resampled is None
-    ends_with_input_or_range = count in (frame_count, source.input_stop)
     if _has_own_gaps(masks.names, source.input_names):
         problem = "has gaps in its numbers"
     elif covers_only_a_part and _is_named_after_later_frames(masks.names, source.input_names):
         problem = f"starts at {masks.names[0]}, and is not numbered like the first frames"
-    elif ends_with_input_or_range:
-        return source.numbers
+    elif count == frame_count:
+        return Pairing(source.numbers, "in order")
+    elif count == source.input_stop:
+        return Pairing(source.numbers, "in order up to the end")
     elif resampled is not None:
-        return resampled
+        return Pairing(resampled, "resampled")
     else:
         problem = f"has {count} images"
     is_video = source.info.kind == "video"
@@ -83,14 +95,14 @@ def report_pairing(masks: Source, source: Source, is_tracked: bool) -> None:
     Raises:
         UsageError: `pair_masks` refuses the masks.
     """
-    pairs = pair_masks(masks, source)
+    pairs, rule = pair_masks(masks, source)
     path, count, frame_count = masks.info.path, masks.info.frames, len(source.input_names)
     uncovered = sum(number >= count for number in pairs)
     if uncovered > 1 and not is_tracked:
         logger.warning(
             "--mask: %s ends %d frames before the input; repeating the last mask", path, uncovered
         )
-    is_tracking_prompt = is_tracked and count == 1
+    is_tracking_prompt = is_tracked and rule == "single mask"
     if masks.info.kind == "frames" and count < frame_count and not is_tracking_prompt:
         first, last = (masks.names[min(number, count - 1)] for number in (pairs[0], pairs[-1]))
         logger.warning(
@@ -99,15 +111,14 @@ def report_pairing(masks: Source, source: Source, is_tracked: bool) -> None:
             *(path, count, frame_count),
             *(source.numbers[0], first, source.numbers[-1], last),
         )
-    is_ambiguous = count == frame_count and has_variable_rate(source.input_times, source.input_rate)
+    is_ambiguous = rule == "in order" and has_variable_rate(source.input_times, source.input_rate)
     if is_ambiguous and (shift := _measure_possible_shift(masks, source)):
         logger.warning(
             "--mask: %s is paired in order, but %s has an irregular clock, so masks can be up to "
             "%d frames off, unless their frames were extracted as by %s",
             *(path, source.info.path, shift, _EXTRACTION_COMMAND),
         )
-    is_resampled = masks.info.kind == "frames" and count not in (1, frame_count, source.input_stop)
-    if is_resampled and not _is_resampling_predictable(source):
+    if rule == "resampled" and not _is_resampling_predictable(source):
         logger.warning(
             "--mask: %s is paired by time, but %s has an irregular clock, so masks can be several "
             "frames off; for exact masks, extract the frames with %s",

@@ -28,6 +28,7 @@ from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import ShotScan, scan_shot
 from vidstyle.temporal.driver import Checkpoint, EndKeyframe, StylizedFrame
 from vidstyle.temporal.intervals import END_BLEND_FRAMES
+from vidstyle.temporal.method import choose_method
 from vidstyle.types import Frame, ImageArray
 
 logger = logging.getLogger(__name__)
@@ -150,7 +151,7 @@ def split_evenly(frames: range, count: int, settings: TemporalSettings) -> list[
     There are fewer segments if they would be too short. An empty list means no split.
     """
     if settings.temporal_weight:
-        if settings.keyframe_interval == 1:  # the published method has no frames to blend
+        if not choose_method(settings).can_split_shots:
             return []
         min_length = max(_MIN_SEGMENT_INTERVALS * settings.keyframe_interval, 2 * END_BLEND_FRAMES)
     else:

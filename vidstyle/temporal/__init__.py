@@ -6,6 +6,7 @@ The methods:
 
 - `loop`: the default, which uses keyframes and optimises only the pixels that are new.
 - `ruder`: the method of Ruder et al. 2016, which optimises every pixel of every frame.
+- `method`: chooses between the two, and lists their differences.
 - `driver`: the entry point, `stylize_shot`, which runs either method over a shot.
 
 The steps of the methods:

@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass, replace
-from functools import lru_cache, partial
+from functools import lru_cache
 from itertools import chain, dropwhile, islice, takewhile
 from typing import Any, NamedTuple
 
-from vidstyle.concurrency import map_ahead
+from vidstyle.concurrency import TaskQueue, parallel_map, prefetch, thread_count
 from vidstyle.errors import UsageError
 from vidstyle.nst.schedule import MIN_SIDE_PX
 from vidstyle.ops.resize import size_of
@@ -23,11 +23,12 @@ from vidstyle.shots.noise import NOISE_GAP_FRAMES
 from vidstyle.shots.scan import ShotScan
 from vidstyle.shots.scene import SceneFrame, extract_scenes
 from vidstyle.shots.state import ShotState, analyze_shot
-from vidstyle.temporal import loop, ruder
+from vidstyle.temporal import loop
 from vidstyle.temporal.analysis import FrameAnalysis, FrameContent, add_flow, describe_frames
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval, split_into_intervals
+from vidstyle.temporal.method import VideoMethod, choose_method
 from vidstyle.temporal.state import Keyframe, LoopState
 from vidstyle.types import FloatArray, Frame, ImageArray
 
@@ -37,6 +38,8 @@ colour transfer than the frames."""
 _RENDERED_AHEAD_FRAMES = 2
 """Number of frames that may wait for their rendering while the next frame is stylized."""
 
+_Planned = tuple[Interval, Keyframe | None]
+"""An interval, and the interval's stylized keyframe if the method has one."""
 _Unrendered = tuple[FrameAnalysis, LoopState, bool]
 """A frame, the state after the frame, and whether the frame is a keyframe."""
 
@@ -124,20 +127,23 @@ def stylize_shot(
     # 3. Analyse the frames ahead on threads, and group them into keyframe intervals.
     scenes, read_end = _append_end_keyframe(scenes, end, scan, context)
     first_length = 0 if checkpoint else max(scan.reference + 1 - first.index, 1)
-    with closing(_analyze_frames(scenes, shot, checkpoint, context)) as analyses:
+    method = choose_method(context.settings)
+    with closing(_analyze_frames(scenes, shot, checkpoint, method, context)) as analyses:
         intervals = split_into_intervals(analyses, context, first_length, read_end)
 
         # 4. Stylize each interval: first its keyframe, then all frames. The first keyframe shows
         # its intermediate images, and so is always stylized on this thread.
         get_stylizer = lru_cache(_CACHED_STYLIZERS)(context.create_stylizer)
-        optimizer = FrameOptimizer(context.settings, get_stylizer, context.on_step)
+        optimizer = FrameOptimizer(
+            context.settings, get_stylizer, method.keeps_floats, context.on_step
+        )
         here = islice(intervals, 1 if context.runs_ahead else None)
-        planned = _add_keyframes(here, checkpoint, optimizer)
-        checkpoint = yield from _render_intervals(planned, checkpoint, optimizer)
+        planned = _add_keyframes(here, checkpoint, method, optimizer)
+        checkpoint = yield from _render_intervals(planned, checkpoint, method, optimizer)
 
         # 5. For the intervals that are left, a thread stylizes the keyframes one interval ahead.
-        with closing(_add_keyframes_ahead(intervals, checkpoint, optimizer)) as planned:
-            yield from _render_intervals(planned, checkpoint, optimizer)
+        with closing(_add_keyframes_ahead(intervals, checkpoint, method, optimizer)) as planned:
+            yield from _render_intervals(planned, checkpoint, method, optimizer)
 
 
 def _replay_shot(
@@ -181,6 +187,7 @@ def _analyze_frames(
     scenes: Iterator[SceneFrame],
     shot: ShotState,
     checkpoint: Checkpoint | None,
+    method: VideoMethod,
     context: ShotContext,
 ) -> Generator[FrameAnalysis]:
     """Yields the content and the flow of each frame, which threads compute one interval ahead.
@@ -188,14 +195,19 @@ def _analyze_frames(
     Args:
         shot: the measurements of the shot before the first of `scenes`.
     """
-    interval = context.settings.keyframe_interval
-    previous = checkpoint.content if checkpoint else None
-    return map_ahead(
-        partial(describe_frames, shot=shot, previous=previous, context=context),
-        partial(add_flow, context.estimate_flow, interval == 1),  # `ruder` checks both directions
-        ((window, context.blend_at(window[0].original)) for window in _look_ahead(scenes)),
-        interval,
-    )
+
+    def describe(items: Iterator[Any]) -> Iterator[object]:
+        previous = checkpoint.content if checkpoint else None
+        for pair in describe_frames(items, shot, previous, context):
+            yield pool.submit(add_flow, context.estimate_flow, method.estimates_forward_flow, pair)
+
+    windows = ((window, context.blend_at(window[0].original)) for window in _look_ahead(scenes))
+    with (
+        TaskQueue[FrameAnalysis](thread_count()) as pool,
+        closing(prefetch(describe, windows, context.settings.keyframe_interval)) as submitted,
+    ):
+        for _ in submitted:
+            yield next(pool.results())
 
 
 def _look_ahead(scenes: Iterator[SceneFrame]) -> Iterator[list[SceneFrame]]:
@@ -207,66 +219,77 @@ def _look_ahead(scenes: Iterator[SceneFrame]) -> Iterator[list[SceneFrame]]:
 
 
 def _add_keyframes(
-    intervals: Iterable[Interval], start: Checkpoint | None, optimizer: FrameOptimizer
-) -> Iterator[tuple[Interval, Keyframe]]:
+    intervals: Iterable[Interval],
+    start: Checkpoint | None,
+    method: VideoMethod,
+    optimizer: FrameOptimizer,
+) -> Iterator[_Planned]:
     """Yields each interval with its stylized keyframe, which depends only on the keyframe before.
 
     Args:
         start: the checkpoint before the intervals. None at the start of a shot.
     """
-    has_keyframes = optimizer.settings.keyframe_interval > 1
     content, keyframe = (start.content, start.state.keyframe) if start else (None, None)
     for interval in intervals:
-        if has_keyframes and (content or len(interval.frames) > 1):
+        if method.follows_camera and (content or len(interval.frames) > 1):
             is_flow_noisy = optimizer.settings.flow == "farneback"
             interval = interval.follow_camera(content or interval.frames[0].content, is_flow_noisy)
         last = interval.frames[-1]
-        if keyframe is None or last.given_keyframe is not None:
+        if content is None or last.given_keyframe is not None:
             keyframe = Keyframe.without_history(optimizer.stylize(last))
-        elif has_keyframes and interval.changed:
-            keyframe = loop.stylize_keyframe(interval, keyframe, optimizer)
+        elif interval.changed:
+            keyframe = method.stylize_keyframe(interval, keyframe, optimizer)
         content = last.content
         yield interval, keyframe
         del interval  # frees this interval's frames before more frames are read
 
 
 def _add_keyframes_ahead(
-    intervals: Iterable[Interval], start: Checkpoint | None, optimizer: FrameOptimizer
-) -> Generator[tuple[Interval, Keyframe]]:
+    intervals: Iterable[Interval],
+    start: Checkpoint | None,
+    method: VideoMethod,
+    optimizer: FrameOptimizer,
+) -> Generator[_Planned]:
     """Runs `_add_keyframes` one interval ahead on a thread, and reports its steps on this one."""
     steps: list[Step] = []
+    recording = replace(optimizer, on_step=steps.append)
 
-    def add_with_steps(intervals: Iterable[Interval]) -> Iterator[Any]:
-        for pair in _add_keyframes(intervals, start, replace(optimizer, on_step=steps.append)):
+    def add_with_steps(intervals: Iterable[Interval]) -> Iterator[tuple[_Planned, list[Step]]]:
+        for pair in _add_keyframes(intervals, start, method, recording):
             yield pair, steps.copy()
             steps.clear()
 
-    for pair, keyframe_steps in map_ahead(add_with_steps, tuple, intervals, count=1):
+    for pair, keyframe_steps in prefetch(add_with_steps, intervals, count=1):
         for step in keyframe_steps:
             (optimizer.on_step or ignore_progress)(step)
         yield pair
 
 
 def _render_intervals(
-    planned: Iterable[tuple[Interval, Keyframe]],
+    planned: Iterable[_Planned],
     start: Checkpoint | None,
+    method: VideoMethod,
     optimizer: FrameOptimizer,
 ) -> Generator[StylizedFrame, None, Checkpoint | None]:
     """Yields the frames of intervals, rendered in a pool, and returns the last checkpoint."""
     for interval, keyframe in planned:
-        states = _stylize_interval(interval, keyframe, start.state if start else None, optimizer)
-        with closing(states):
-            for result in map_ahead(iter, _render, states, _RENDERED_AHEAD_FRAMES):
+        state = start.state if start else None
+        with closing(_stylize_interval(interval, keyframe, state, method, optimizer)) as states:
+            for result in parallel_map(_render, states, _RENDERED_AHEAD_FRAMES):
                 start = result.checkpoint or start
                 yield result
-        del interval  # frees this interval's frames before more frames are read
+        del interval, state  # frees this interval's frames before more frames are read
     return start
 
 
 def _stylize_interval(
-    interval: Interval, keyframe: Keyframe, state: LoopState | None, optimizer: FrameOptimizer
+    interval: Interval,
+    keyframe: Keyframe | None,
+    state: LoopState | None,
+    method: VideoMethod,
+    optimizer: FrameOptimizer,
 ) -> Generator[_Unrendered]:
-    """Stylizes an interval by the method that applies, and yields the frames of `interval.shown`.
+    """Stylizes an interval, and yields the frames of `interval.shown`.
 
     Black and repeated frames reuse the latest stylization.
 
@@ -275,11 +298,10 @@ def _stylize_interval(
     """
     last = interval.frames[-1]
     if state is None or last.given_keyframe is not None:
+        assert keyframe is not None  # either method stylizes such a frame like a still image
         states = loop.approach_keyframe(interval, state, keyframe, optimizer)
-    elif optimizer.settings.keyframe_interval == 1:
-        states = ruder.stylize_frames(interval, state, optimizer)
     else:
-        states = loop.stylize_interval(interval, state, keyframe, optimizer)
+        states = method.stylize_interval(interval, state, keyframe, optimizer)
 
     changed = interval.changed
     for frame in interval.shown:

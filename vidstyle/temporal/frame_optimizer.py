@@ -32,6 +32,8 @@ class FrameOptimizer:
     settings: Settings
     get_stylizer: Callable[[ShotColors], ImageStylizer]
     """Returns the image optimiser that works with a frame's colour transfer."""
+    keeps_floats: bool
+    """Whether stylized images are float32 even for an input of 8 bits."""
     on_step: StepCallback | None
     """Callback that receives the progress of the optimisation, or None."""
 
@@ -40,9 +42,8 @@ class FrameOptimizer:
 
         If the frame has a `given_keyframe`, that image is used, and nothing is optimised.
         """
-        # Without keyframes, 8-bit rounding errors would accumulate from frame to frame.
-        has_keyframes = self.settings.keyframe_interval > 1
-        dtype = np.uint8 if has_keyframes and frame.source.image.dtype == np.uint8 else np.float32
+        is_deep = frame.source.image.dtype != np.uint8
+        dtype = np.float32 if is_deep or self.keeps_floats else np.uint8
         if frame.given_keyframe is not None:
             image = to_tensor(frame.given_keyframe)
         else:

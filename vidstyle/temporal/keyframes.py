@@ -8,7 +8,7 @@ from itertools import accumulate
 import cv2
 import numpy as np
 
-from vidstyle.concurrency import map_ahead
+from vidstyle.concurrency import parallel_map
 from vidstyle.flow.occlusion import (
     disocclusion_mask,
     missing_style_weight,
@@ -99,7 +99,7 @@ def warp_keyframes(
                 references.append(reference._replace(weight=weight))
         return frame, references
 
-    return map_ahead(iter, warp_to_frame, range(len(frames)), count=1)
+    return parallel_map(warp_to_frame, range(len(frames)), count=1)
 
 
 def find_untracked_pixels(frames: Sequence[FrameAnalysis]) -> Mask:

@@ -33,8 +33,8 @@ from vidstyle.temporal.state import LoopState
 from vidstyle.temporal.warm_start import warp_reference
 
 
-def stylize_frames(
-    interval: Interval, state: LoopState, optimizer: FrameOptimizer
+def stylize_interval(
+    interval: Interval, state: LoopState, _keyframe: None, optimizer: FrameOptimizer
 ) -> Iterator[LoopState]:
     """Stylizes each frame from the warped previous frame alone, as in Ruder et al. 2016.
 
@@ -65,4 +65,4 @@ def stylize_frames(
 
         # Minimise the content, style and temporal losses (eq. 7 and 8).
         previous = optimizer.optimize(frame, reference.warped, masks, plan_all_pixels)
-        yield state._replace(previous=previous)
+        yield state._replace(previous=previous, keyframe=None)

@@ -149,5 +149,6 @@ class LoopState(NamedTuple):
 
     previous: Stylization
     """The stylization of the frame that has just been finished."""
-    keyframe: Keyframe
-    """The most recently stylized keyframe. Within an interval, this keyframe still lies ahead."""
+    keyframe: Keyframe | None
+    """The most recently stylized keyframe, which within an interval still lies ahead. None once
+    Ruder's method, which has no keyframes, has stylized a frame."""

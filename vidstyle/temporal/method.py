@@ -1,0 +1,50 @@
+"""Chooses the video method, and lists all in which the two methods differ."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
+
+from vidstyle.config.settings import TemporalSettings
+from vidstyle.temporal import loop, ruder
+from vidstyle.temporal.frame_optimizer import FrameOptimizer
+from vidstyle.temporal.intervals import Interval
+from vidstyle.temporal.state import Keyframe, LoopState
+
+
+class VideoMethod(NamedTuple):
+    """The steps and needs of a video method: `temporal.loop` or `temporal.ruder`."""
+
+    stylize_keyframe: Callable[[Interval, Any, FrameOptimizer], Keyframe | None]
+    """Returns an interval's keyframe, given the keyframe before. Ruder's method returns None."""
+    stylize_interval: Callable[[Interval, LoopState, Any, FrameOptimizer], Iterator[LoopState]]
+    """Yields the state after each changed frame, given the state before and the keyframe."""
+    follows_camera: bool
+    """Whether `Interval.follow_camera` applies, which needs several frames to judge the camera."""
+    estimates_forward_flow: bool
+    """Whether the flow is estimated in both directions, as the paper's occlusion mask needs."""
+    keeps_floats: bool
+    """Whether stylized images stay float32. Without keyframes, rounding errors would accumulate."""
+    can_split_shots: bool
+    """Whether a segment of a shot can blend into the next segment, for parallel stylization."""
+
+
+def choose_method(settings: TemporalSettings) -> VideoMethod:
+    """Returns Ruder's method for a keyframe interval of 1, and otherwise the default method."""
+    if settings.keyframe_interval == 1:
+        return VideoMethod(
+            lambda *_: None,
+            ruder.stylize_interval,
+            follows_camera=False,
+            estimates_forward_flow=True,
+            keeps_floats=True,
+            can_split_shots=False,
+        )
+    return VideoMethod(
+        loop.stylize_keyframe,
+        loop.stylize_interval,
+        follows_camera=True,
+        estimates_forward_flow=False,
+        keeps_floats=False,
+        can_split_shots=True,
+    )
