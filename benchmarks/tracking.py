@@ -28,6 +28,7 @@ from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import track_masks, tracked_masks_path, write_mask
+from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.progress import Progress
 from vidstyle.tracking.model import load_model, preprocess
 from vidstyle.tracking.segment import iou
@@ -100,7 +101,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as directory:
         job = Job(arguments.clip, (), Path(directory) / "out.mp4", settings)
         wall, cpu = time.perf_counter(), time.process_time()
-        track_masks(job, Progress())
+        track_masks(prepare_job(job), Progress())
         wall, cpu = time.perf_counter() - wall, time.process_time() - cpu
         frames = source.info.frames
         print(f"{wall / frames:.2f} s per frame ({cpu / frames:.2f} CPU seconds), {frames} frames")

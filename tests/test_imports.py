@@ -17,7 +17,7 @@ LEVELS = [
     {"console", "nst", "flow", "media"},
     {"shots"},
     {"temporal", "tracking"},
-    {"engine"},
+    {"engine", "finisher"},
     {"stylizer", "pipeline", "blocks"},
     {"studio"},
     {"cli"},

@@ -15,6 +15,7 @@ from tests.pipeline.helpers import read_stack
 from vidstyle import cli
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.validation import check_job
 
 ROOT = Path(__file__).parent.parent
 FAST_SETTINGS = """
@@ -130,7 +131,7 @@ def test_gallery_commands_pass_validation(tmp_path, monkeypatch):
         make_inputs(argv)
         arguments = cli.parse(argv)
         settings = cli.settings_of(arguments)
-        Job.create(arguments.source, arguments.styles, arguments.output, settings).check()
+        check_job(Job.create(arguments.source, arguments.styles, arguments.output, settings))
 
 
 @pytest.mark.slow

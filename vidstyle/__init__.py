@@ -13,6 +13,7 @@ To read the code, start with `engine`. Modules and packages, from the highest le
 - `pipeline`: resumable jobs on files, `stylize` and `stylize_batch`.
 - `stylizer`: `Stylizer`, which stylizes images and frames in memory.
 - `engine`: the styles, networks and flow estimator behind both `pipeline` and `stylizer`.
+- `finisher`: the one way from a stylized image to a frame of the output.
 - `temporal`, `tracking`: temporally consistent stylization of one shot; object masks.
 - `shots`: cut detection and measurements of a shot.
 - `nst`: neural style transfer of one image: the network, the losses and the optimisers.

@@ -443,7 +443,7 @@ def _check_no_wildcard(arguments: argparse.Namespace) -> None:
     """
     from vidstyle.media.encode import output_kind, output_path
     from vidstyle.media.source import input_kind
-    from vidstyle.pipeline.job import are_swapped
+    from vidstyle.pipeline.validation import are_swapped
 
     source, settings = arguments.source, settings_of(arguments)
     extra_styles = arguments.styles[:-1]

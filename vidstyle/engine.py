@@ -29,7 +29,8 @@ from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
-from vidstyle.progress import Step, StepCallback
+from vidstyle.paths import FileCheck
+from vidstyle.progress import Step, StepCallback, ignore_progress
 from vidstyle.shots.light import measure_contrast
 from vidstyle.shots.scan import ShotScan, scan_uncut
 from vidstyle.temporal import driver
@@ -52,10 +53,17 @@ class Engine:
 
     Args:
         styles: any number of style images, each (H, W, 3).
+        check_file: a function that receives each flow file once the file has been read.
     """
 
-    def __init__(self, styles: Sequence[ImageArray], settings: Settings) -> None:
+    def __init__(
+        self,
+        styles: Sequence[ImageArray],
+        settings: Settings,
+        check_file: FileCheck = ignore_progress,
+    ) -> None:
         self.styles = styles
+        self.check_file = check_file
         self.settings = settings
         for number, style in enumerate(styles, 1):
             if measure_contrast(style) < _MAX_FLAT_STYLE_STD:
@@ -149,7 +157,8 @@ class Engine:
 
     def __getstate__(self) -> dict[str, object]:
         """Returns the state to pickle or copy, without the device, networks and style features."""
-        return {name: getattr(self, name) for name in ("styles", "settings", "init_image")}
+        names = "styles", "settings", "init_image", "check_file"
+        return {name: getattr(self, name) for name in names}
 
     @cached_property
     def device(self) -> torch.device:
@@ -159,7 +168,7 @@ class Engine:
     @cached_property
     def estimate_flow(self) -> FlowEstimator:
         """The optical flow estimator that the setting `flow` names."""
-        return create_flow_estimator(self.settings.flow, str(self.device))
+        return create_flow_estimator(self.settings.flow, str(self.device), self.check_file)
 
     @cached_property
     def _style_bank(self) -> StyleBank:

@@ -7,7 +7,6 @@ import os
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from contextvars import ContextVar
 from pathlib import Path
 from typing import TypeGuard, TypeVar
 
@@ -15,13 +14,12 @@ from vidstyle.errors import UsageError
 
 PathLike = str | os.PathLike[str]
 """A file system path, as a string or as an object such as `pathlib.Path`."""
+FileCheck = Callable[[Path], None]
+"""A function that receives each file just read, and raises MediaError if the file has changed."""
 Result = TypeVar("Result")
 
 _RETRY_DELAYS_SECONDS = 0.05, 0.1, 0.25, 0.5, 1
 """Pauses between the attempts to change a file that a virus scanner or a sync client holds open."""
-
-read_check: ContextVar[Callable[[Path], None]] = ContextVar("read_check")
-"""The running job's function that raises an error if a file has changed; see `confirm_read`."""
 
 
 def is_path(value: object) -> TypeGuard[PathLike]:
@@ -71,15 +69,6 @@ def stamp_file(path: Path) -> tuple[int, ...]:
         status = path.stat()
         return status.st_mtime_ns, status.st_size
     return ()
-
-
-def confirm_read(path: Path) -> None:
-    """Raises MediaError if a job is running, and the file that was just read has changed.
-
-    A job thus checks the files of a large directory one by one, as the job uses them.
-    """
-    if check := read_check.get(None):
-        check(path)
 
 
 def identify_file(path: Path) -> object:

@@ -5,17 +5,16 @@ from __future__ import annotations
 import logging
 import math
 import pickle
-from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from fractions import Fraction
 from functools import partial
 from itertools import chain, tee
 from numbers import Real
 from pathlib import Path
 from tempfile import SpooledTemporaryFile, gettempdir
-from typing import IO, Any, TypeVar, overload
+from typing import IO, Any, TypeVar, cast, overload
 
 import numpy as np
 import torch
@@ -26,6 +25,7 @@ from vidstyle.config.settings import FLAG_TABLE, Need, Settings
 from vidstyle.device import default_torch_state
 from vidstyle.engine import Engine, resize_step_images
 from vidstyle.errors import UsageError, WorkspaceError, translate_memory_errors
+from vidstyle.finisher import FrameFinisher
 from vidstyle.media.arrays import (
     ImageLike,
     MaskLike,
@@ -45,10 +45,8 @@ from vidstyle.media.masks import check_mask, read_masks
 from vidstyle.media.source import (
     DEFAULT_FPS,
     check_init_image,
-    choose_render_size,
+    choose_render_format,
     fill_transparent_pixels,
-    report_enlargement,
-    scale_size,
 )
 from vidstyle.media.timeline import exact_rate
 from vidstyle.ops.resize import resize, size_of
@@ -56,7 +54,6 @@ from vidstyle.paths import PathLike, is_path
 from vidstyle.progress import StepCallback
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import ShotScan, cut_after_leader, read_opening, scan_shot
-from vidstyle.temporal.composite import finish_frame, reveals_input
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.tracking.named import track_selection
 from vidstyle.tracking.segment import matte
@@ -67,6 +64,7 @@ from vidstyle.types import (
     Mask,
     MaskReader,
     Size,
+    to_uint8,
 )
 
 logger = logging.getLogger(__name__)
@@ -77,6 +75,23 @@ ImageT = TypeVar("ImageT", Image.Image, AnyArray, torch.Tensor)
 
 _MAX_UNSPOOLED_BYTES = 2**26
 """Size, in bytes, up to which the frames of a shot wait for stylization in memory, not on disk."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class _CallerFrame(Frame):
+    """One of the caller's images at the render size, with all that finishing the image needs."""
+
+    restore: Restorer
+    """Converts the finished frame back to the type and dtype of the caller's image."""
+    read_original: Callable[[], ImageArray] | None = None
+    """Returns the pixels at the output size, (H, W, 3 or 4). None if this frame serves instead.
+    A function, since stylization reads frames far ahead, and the large pixels can wait on disk."""
+    matte: Mask | None = None
+    """Opacity of the objects that `select` names, (h, w) in [0, 1]."""
+
+    def load_original(self) -> Frame:
+        """Returns the frame at the output size if finishing needs that size, or else this frame."""
+        return replace(self, **_split_alpha(self.read_original())) if self.read_original else self
 
 
 class Stylizer:
@@ -216,38 +231,34 @@ class Stylizer:
         fps: float | Fraction = DEFAULT_FPS,
     ) -> Generator[Any]:
         """Yields each image stylized and composited, in the type and dtype of the input."""
-        restorers: deque[Restorer] = deque()
-        user_keyframes = {index: to_pixels(image)[0] for index, image in (keyframes or {}).items()}
         settings = self._settings
-        pairs = self._read_frames(images, is_still, fps, restorers, user_keyframes)
-        first = next(pairs, None)
+        user_keyframes = {index: to_pixels(image)[0] for index, image in (keyframes or {}).items()}
+        converted = _convert_images(images)
+        first = next(converted, None)
         if first is None:
             return
-        pairs = chain([first], pairs)
-        render_size, output_size = (size_of(frame.image) for frame in first)
-        report_enlargement(render_size, output_size)
-        masks = self._open_masks(mask, output_size)
-        originals: deque[Frame | None] = deque()
-        is_shown = reveals_input(bool(masks or settings.selected_names), settings)
-        frames, ahead = tee(_queue_originals(pairs, originals, is_shown))
+        render = choose_render_format(size_of(first[0]), settings, is_still, bool(keyframes))
+        render.report_enlargement()
+        masks = self._open_masks(mask, render.output_size)
+        selects_by_name = settings.selected_names and not masks
+        if selects_by_name:
+            masks = [_read_matte]
+        self._warn_about_ignored(bool(masks), is_still)
+        style_count = len(self._engine.styles)
+        finisher = FrameFinisher(settings, render, StyleSchedule(settings, style_count, masks))
+
+        converted = chain([first], converted)
+        frames, ahead = tee(self._to_frames(converted, is_still, fps, finisher, user_keyframes))
         engine = self._engine.recolor_styles(ahead)
         del ahead  # or `tee` would keep every frame
-        mattes: dict[int, Mask] = {}
-        if settings.selected_names and not masks:
-            frames = self._select_by_name(frames, mattes)
-            masks = [lambda frame: resize(mattes[frame.index], size_of(frame.image), "bilinear")]
-        unmet: set[Need] = set() if masks else {"mask"}
-        if is_still:
-            unmet.add("video input")
-        if self._unchecked_keywords is not None:
-            settings.warn_about_ignored(self._unchecked_keywords, unmet)
-        self._unchecked_keywords = None  # a data set must not get a warning for each image
-        scale = max(render_size) / max(output_size)
-        schedule = StyleSchedule(settings, len(engine.styles), masks, scale=scale)
-        output_schedule = StyleSchedule(settings, len(engine.styles), masks)
-        on_step = resize_step_images(on_step, output_size)
+        if selects_by_name:
+            frames = self._select_by_name(frames)
+        scale = max(render.size) / max(render.output_size)
         stylize_shot = partial(
-            engine.stylize_shot, schedule=schedule, user_keyframes=user_keyframes, on_step=on_step
+            engine.stylize_shot,
+            schedule=StyleSchedule(settings, style_count, masks, scale=scale),
+            user_keyframes=user_keyframes,
+            on_step=resize_step_images(on_step, render.output_size),
         )
         if not settings.follow_light:
             frames = cut_after_leader(frames)
@@ -255,85 +266,68 @@ class Stylizer:
         if not settings.temporal_weight:  # independent frames need not wait for each other
             shots = (iter([frame]) for frame in frames)
         for shot in shots:
-            with _scan_ahead(shot, settings, mattes, originals) as (replay, scan, read_original):
+            with _scan_ahead(shot, settings) as (replay, scan):
                 for result in stylize_shot(replay, scan):
-                    frame = result.frame
-                    original = read_original() or frame
-                    coverage = output_schedule.composite_masks(original)
-                    mattes.pop(frame.index, None)
-                    finished = finish_frame(
-                        result.image, frame, original, coverage, settings, output_size
-                    )
-                    yield restorers.popleft()(stack_alpha(finished))
+                    frame = cast(_CallerFrame, result.frame)
+                    finished = finisher.finish(result.image, frame, frame.load_original())
+                    yield frame.restore(stack_alpha(finished))
         if unused := [index for index in user_keyframes if not 0 <= index <= frame.index]:
             logger.warning("keyframes %s are outside the video, and were not used", unused)
 
-    def _read_frames(
+    def _warn_about_ignored(self, has_masks: bool, is_still: bool) -> None:
+        """Warns about keywords that cannot act: once, not for each image of a data set."""
+        unmet: set[Need] = set() if has_masks else {"mask"}
+        if is_still:
+            unmet.add("video input")
+        if self._unchecked_keywords is not None:
+            self._settings.warn_about_ignored(self._unchecked_keywords, unmet)
+        self._unchecked_keywords = None
+
+    def _to_frames(
         self,
-        images: Iterable[ImageLike],
+        images: Iterable[tuple[ImageArray, Restorer]],
         is_still: bool,
         fps: float | Fraction,
-        restorers: deque[Restorer],
+        finisher: FrameFinisher,
         keyframes: dict[int, ImageArray],
-    ) -> Iterator[tuple[Frame, Frame]]:
-        """Yields each of the caller's images as two frames: at the render and the output size.
-
-        If the two sizes are equal, the two frames are the same object.
+    ) -> Iterator[Frame]:
+        """Yields a `_CallerFrame` for each result of `_convert_images`.
 
         Args:
-            restorers: a queue that receives one function per frame, which converts the stylized
-                frame back to the type and dtype of the caller's image.
-            keyframes: frame index → user keyframe. Each entry is replaced by the keyframe
-                composited over its frame, before the frame is yielded.
+            keyframes: frame index → user keyframe, as the engine reads them. Each entry is replaced
+                by the keyframe composited over its frame, before the frame is yielded.
         """
-        first_format = None
-        for index, image in enumerate(images):
-            pixels, restore = to_pixels(image)
-            size = size_of(pixels)
-            frame_format = f"{size[1]}×{size[0]} with {8 * pixels.itemsize} bits"
-            first_format = first_format or frame_format
-            if frame_format != first_format:
-                raise UsageError(
-                    f"frame {index} is {frame_format}, but frame 0 is {first_format}; "
-                    "convert all frames to one size and dtype"
-                )
-            restorers.append(restore)
-            size = scale_size(size, self._settings.size)
+        render = finisher.render_format
+        for index, (pixels, restore) in enumerate(images):
             filled = fill_transparent_pixels(pixels)
-            scaled = resize(filled, size)
-            frame = original = Frame(
+            original = resize(filled, render.output_size)
+            small = resize(filled, render.size)[..., :3] if render.is_enlarged else original
+            keeps_original = render.is_enlarged and finisher.needs_original(pixels.shape[2] == 4)
+            if index in keyframes:
+                name = f"keyframe {index}"
+                check_aspect_ratio(name, size_of(keyframes[index]), render.output_size)
+                painting = overlay_keyframe(keyframes[index], to_uint8(original[..., :3]))
+                keyframes[index] = resize(painting, render.size)
+            yield _CallerFrame(
                 index,
                 index / exact_rate(float(fps)),
-                np.ascontiguousarray(scaled[..., :3]),
-                alpha=scaled[..., 3] if scaled.shape[2] == 4 else None,
+                **_split_alpha(small),
                 is_still=is_still,
                 section=sum(index >= (cut or 0) for cut in _cut_indices(self._settings)),
                 detect_cuts="none" not in self._settings.cuts,
+                restore=restore,
+                read_original=original.view if keeps_original else None,
             )
-            render_size = choose_render_size(size, self._settings, is_still, bool(keyframes))
-            if render_size != size:
-                rgb = np.ascontiguousarray(resize(filled, render_size)[..., :3])
-                frame = replace(original, image=rgb, alpha=None)
-            if index in keyframes:
-                check_aspect_ratio(f"keyframe {index}", size_of(keyframes[index]), size)
-                painting = overlay_keyframe(keyframes[index], original.rgb)
-                keyframes[index] = resize(painting, render_size)
-            yield frame, original
 
-    def _select_by_name(self, frames: Iterator[Frame], mattes: dict[int, Mask]) -> Iterator[Frame]:
-        """Tracks the object classes that `--select` names, and yields the frames unchanged.
+    def _select_by_name(self, frames: Iterator[Frame]) -> Iterator[Frame]:
+        """Tracks the object classes that `--select` names, and yields the frames with their mattes.
 
         Logs a warning at the end if no frame has such an object.
-
-        Args:
-            mattes: a dictionary that this method fills. Before a frame is yielded, the frame's
-                index gets the opacity of the selected objects, (H, W) in [0, 1].
         """
         names, is_found = self._settings.selected_names, False
         for frame, mask in track_selection(frames, names, self._engine.device):
-            mattes[frame.index] = matte(frame.rgb, mask)
             is_found |= bool(mask.any())
-            yield frame
+            yield replace(cast(_CallerFrame, frame), matte=matte(frame.rgb, mask))
         if not is_found:
             logger.warning("--select: found no %s", " or ".join(names))
 
@@ -352,64 +346,65 @@ def _cut_indices(settings: Settings) -> list[int | None]:
     return [cut.frames for cut in settings.cuts if cut != "none"]
 
 
-def _queue_originals(
-    pairs: Iterable[tuple[Frame, Frame]], originals: deque[Frame | None], is_shown: bool
-) -> Iterator[Frame]:
-    """Yields the frames at the render size, and queues the frames at the output size.
+def _convert_images(images: Iterable[ImageLike]) -> Iterator[tuple[ImageArray, Restorer]]:
+    """Yields `to_pixels` of each image. Raises UsageError if the size or the bit depth changes."""
+    first_format = None
+    for index, (pixels, restore) in enumerate(map(to_pixels, images)):
+        frame_format = f"{pixels.shape[1]}×{len(pixels)} with {8 * pixels.itemsize} bits"
+        first_format = first_format or frame_format
+        if frame_format != first_format:
+            raise UsageError(
+                f"frame {index} is {frame_format}, but frame 0 is {first_format}; "
+                "convert all frames to one size and dtype"
+            )
+        yield pixels, restore
 
-    Args:
-        pairs: each frame at the render size and at the output size.
-        originals: a queue that receives one entry per frame: the frame at the output size, or None
-            if compositing needs only the frame at the render size.
-        is_shown: whether masks or `strength` can let the input's pixels show in the output.
-    """
-    for frame, original in pairs:
-        is_needed = original is not frame and (is_shown or original.alpha is not None)
-        originals.append(original if is_needed else None)
-        yield frame
+
+def _split_alpha(pixels: ImageArray) -> dict[str, Any]:
+    """Returns the fields `image` and `alpha` of a `Frame` with these pixels, (H, W, 3 or 4)."""
+    alpha = pixels[..., 3] if pixels.shape[2] == 4 else None
+    return {"image": np.ascontiguousarray(pixels[..., :3]), "alpha": alpha}
+
+
+def _read_matte(frame: Any) -> Mask:
+    """Returns the matte of a `_CallerFrame` at the size of the frame's image."""
+    return resize(frame.matte, size_of(frame.image), "bilinear")
 
 
 @contextmanager
 def _scan_ahead(
-    frames: Iterator[Frame],
-    settings: Settings,
-    mattes: dict[int, Mask],
-    originals: deque[Frame | None],
-) -> Iterator[tuple[Iterator[Frame], ShotScan, Callable[[], Frame | None]]]:
-    """Scans a shot whose frames can be read only once.
+    frames: Iterator[Frame], settings: Settings
+) -> Iterator[tuple[Iterator[Frame], ShotScan]]:
+    """Scans a shot whose frames can be read only once, and yields the frames and the scan.
 
-    The light needs the whole shot, which then waits in temporary files, with the shot's entries of
-    `mattes` and `originals`. The large originals have a file of their own, since stylization reads
-    the other frames far ahead.
-
-    Yields:
-        The shot's frames, the scan, and a function that returns the next entry of `originals`.
+    The light needs the whole shot, which then waits in a temporary file.
     """
-
-    def save(frame: Frame) -> Frame:
-        _write_spool(spool, (frame, mattes.pop(frame.index, None)))
-        _write_spool(original_spool, originals.popleft())
-        return frame
-
-    if settings.follow_light:
-        with (
-            SpooledTemporaryFile(_MAX_UNSPOOLED_BYTES) as spool,
-            SpooledTemporaryFile(_MAX_UNSPOOLED_BYTES) as original_spool,
-        ):
-            scan = scan_shot(map(save, frames), settings)
-            original_spool.seek(0)
-            read_original = partial(pickle.load, original_spool)
-            yield _read_spool(spool, scan.frames, mattes), scan, read_original
-    else:
+    if not settings.follow_light:
         opening = read_opening(frames)
         scan = scan_shot(opening, settings)
         frames = chain(iter(opening), frames)
         del opening  # so that the list is freed once it has been used
-        yield frames, scan, originals.popleft
+        yield frames, scan
+        return
+
+    def save(frame: Any) -> Frame:
+        read_original = frame.read_original and _spool(file, frame.read_original())
+        saved.append((_spool(file, replace(frame, read_original=None)), read_original))
+        return frame
+
+    saved: list[tuple[Callable[[], _CallerFrame], Any]] = []
+    with SpooledTemporaryFile(_MAX_UNSPOOLED_BYTES) as file:
+        scan = scan_shot(map(save, frames), settings)
+        yield (replace(read(), read_original=read_original) for read, read_original in saved), scan
 
 
-def _write_spool(file: IO[bytes], value: object) -> None:
-    """Appends a pickled value to a temporary file. Raises WorkspaceError if the disk is full."""
+def _spool(file: IO[bytes], value: object) -> Callable[[], Any]:
+    """Appends a value to a temporary file, and returns a function that reads the value back.
+
+    Raises:
+        WorkspaceError: the disk is full.
+    """
+    offset = file.tell()
     try:
         pickle.dump(value, file)
         file.flush()
@@ -419,13 +414,11 @@ def _write_spool(file: IO[bytes], value: object) -> None:
             "set TMPDIR to a directory with more room, or pass follow_light=False"
         ) from None
 
+    def read() -> Any:
+        file.seek(offset)
+        return pickle.load(file)
 
-def _read_spool(file: IO[bytes], indices: range, mattes: dict[int, Mask]) -> Iterator[Frame]:
-    """Yields the frames that `_scan_ahead` has saved, and puts their mattes back."""
-    file.seek(0)
-    for index in indices:
-        frame, mattes[index] = pickle.load(file)
-        yield frame
+    return read
 
 
 def _isolate(results: Generator[Any]) -> Generator[Any]:

@@ -26,7 +26,10 @@ from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
 from vidstyle.media.arrays import mask_reader, to_pixels
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import size_of
+from vidstyle.pipeline.fingerprint import compute_fingerprint
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.preparation import prepare_job
+from vidstyle.pipeline.validation import check_inputs
 from vidstyle.progress import ProgressCallback, Step
 from vidstyle.tracking.named import track_selection
 from vidstyle.tracking.segment import matte, refine_mask
@@ -135,8 +138,8 @@ def stylize(
     preset = keywords.pop("preset")
     settings = Settings.load(preset, **keywords)
     job = Job.create(source, styles, output_name, settings)
-    job.check_inputs()  # fail before `fingerprint` downloads the weights
-    output = root / _digest(job.fingerprint) / output_name
+    check_inputs(job)  # fail before `compute_fingerprint` downloads the weights
+    output = root / _digest(compute_fingerprint(prepare_job(job, fresh=True))) / output_name
     vidstyle.stylize(
         source,
         styles,

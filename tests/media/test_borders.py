@@ -16,6 +16,7 @@ from vidstyle.media.borders import crop_border
 from vidstyle.media.images import read_style
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.preparation import prepare_job
 
 PAINTING = Image.fromarray(read_style(SAMPLES / "styles" / "starry-night.jpg")).resize((300, 240))
 
@@ -76,7 +77,11 @@ def framed(tmp_path, monkeypatch):
 def measure_style_width(styles, preset=None, **keywords):
     """Returns the width of the style image that a job's engine gets."""
     with patch("vidstyle.pipeline.inputs.Engine", wraps=Engine) as engine:
-        JobInputs(Job.create("photo.png", styles, "out.png", Settings.load(preset, **keywords)))
+        JobInputs(
+            prepare_job(
+                Job.create("photo.png", styles, "out.png", Settings.load(preset, **keywords))
+            )
+        )
     return engine.call_args.args[0][0].shape[1]
 
 

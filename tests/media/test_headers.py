@@ -20,6 +20,7 @@ from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_output
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.validation import check_inputs
 
 
 def check(path, **run):
@@ -99,7 +100,7 @@ def test_stream_that_begins_mid_file_is_named(tmp_path, caplog):
 def test_gaps_of_a_directory_are_named(tmp_path, caplog):
     for number in (1, 2, 5):
         Image.fromarray(moving(0)).save(tmp_path / f"v2_{number}.png")
-    Job(tmp_path, (), tmp_path / "out.mp4", Settings()).check_inputs()
+    check_inputs(Job(tmp_path, (), tmp_path / "out.mp4", Settings()))
     assert f"missing after {tmp_path / 'v2_2.png'}" in caplog.text
 
 

@@ -23,6 +23,7 @@ from tests.pipeline.helpers import (
     make_style,
     make_symlink,
     make_video,
+    read_fingerprint,
 )
 from vidstyle import Stylizer, cli, stylize
 from vidstyle.config.settings import Settings
@@ -83,7 +84,7 @@ def test_fingerprint_does_not_depend_on_how_the_weights_are_selected(tmp_path):
     style = make_style(tmp_path / "style.png")
 
     def fingerprint(**run):
-        return Job.create(style, style, "a.png", Settings.load(**run)).fingerprint
+        return read_fingerprint(Job.create(style, style, "a.png", Settings.load(**run)))
 
     assert fingerprint() == fingerprint(model="vgg16") == fingerprint(model=weights_file())
     assert fingerprint() != fingerprint(model=style)

@@ -16,6 +16,9 @@ from tests.clips import make_clip, moving
 from tests.scenes import Scene, procedural_image
 from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.media.source import open_source
+from vidstyle.pipeline.fingerprint import compute_fingerprint
+from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.progress import Progress, Step
 from vidstyle.types import Frame, ImageArray
 
@@ -66,6 +69,10 @@ def fast_keywords(**keywords: Any) -> dict[str, Any]:
 def fast_settings(**keywords: Any) -> Settings:
     """Returns the `Settings` of `FAST_KEYWORDS` with further settings."""
     return Settings.load(**FAST_KEYWORDS | keywords)
+
+
+def read_fingerprint(job: Job) -> dict[str, str]:
+    return compute_fingerprint(prepare_job(job))
 
 
 def stylize_still(engine: Engine, image: ImageArray, **options: Any) -> ImageArray:

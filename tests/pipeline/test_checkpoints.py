@@ -1,7 +1,5 @@
 """Tests of the conversion between records and the arrays of a file."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np
@@ -45,7 +43,11 @@ def test_record_returns_from_a_file_with_its_types(record, tmp_path):
 
 @pytest.mark.parametrize("hint", [dict[str, int], list[int], tuple, int | str, object])
 def test_other_type_is_refused_by_the_name_of_its_field(hint):
-    state = NamedTuple("State", [("cache", hint | None)])
-    outer = NamedTuple("Outer", [("state", state)])
+    class State(NamedTuple):
+        cache: hint | None
+
+    class Outer(NamedTuple):
+        state: State
+
     with pytest.raises(TypeError, match=r"^cannot store Outer\.state\.cache, "):
-        to_arrays(outer(state(None)))
+        to_arrays(Outer(State(None)))

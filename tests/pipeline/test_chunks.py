@@ -35,6 +35,7 @@ from vidstyle.media.images import write_image
 from vidstyle.pipeline import encoder
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
 
 CHUNK = 8
@@ -446,5 +447,5 @@ def test_insufficient_disk_space_is_reported_in_readable_sizes(
     job = Job.create(tmp_path / "in.png", [], tmp_path / name, fast_settings(**NO_STYLE))
     info = replace(job.open_source().info, frames=10**6)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=20_000))
-    ChunkStore(job, info, keep_frames).check_disk_space()
+    ChunkStore(prepare_job(job), info, keep_frames).check_disk_space()
     assert f"needs about {required} of temporary disk space, but only 20.0kB" in caplog.text

@@ -104,7 +104,9 @@ def test_workers_share_one_long_take(tmp_path: Path, caplog: pytest.LogCaptureFi
     settings = fast_keywords(keyframe_interval=8)
     progress = Recorder()
     stylize(*job, **settings, progress=progress, workers=2, keep_workspace=True)
-    assert Job.create(*job, fast_settings(**settings)).workspace().load_split(0) == [24]
+    assert Workspace(Job.create(*job, fast_settings(**settings)).workspace_directory).load_split(
+        0
+    ) == [24]
     assert sorted(progress.frames) == list(range(48))
     assert progress.steps == []  # nothing was left to this process
     assert "a worker failed" not in caplog.text
@@ -137,7 +139,9 @@ def test_workers_encode_all_chunks(
         for crf in (20, 30):
             assert stylize(*job, **settings, crf=crf, **options).read_bytes() == expected[crf]
     assert not caplog.messages
-    Job.create(*job, fast_settings(**settings)).workspace().frame_file(300).write_bytes(b"damaged")
+    Workspace(Job.create(*job, fast_settings(**settings)).workspace_directory).frame_file(
+        300
+    ).write_bytes(b"damaged")
     assert stylize(*job, **settings, crf=20, **options).read_bytes() == expected[20]
     assert "0000300.png is damaged" in caplog.text
 

@@ -10,8 +10,11 @@ from tests.pipeline.helpers import FAST_KEYWORDS
 from tests.scenes import procedural_image
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
+from vidstyle.finisher import FrameFinisher
+from vidstyle.media.source import RenderFormat
+from vidstyle.ops.blending import blend_poisson, transfer_brightness
 from vidstyle.ops.convert import to_tensor
-from vidstyle.temporal.composite import blend_poisson, composite, transfer_brightness
+from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame
 
 NO_MASK = torch.ones(())
@@ -81,14 +84,17 @@ def test_brightness_is_even_up_to_bars_and_to_the_edge_of_a_mask(border, stylize
     inside = np.s_[24:72]
     frame = np.full((96, 192, 3), content if border == "mask" else 2, np.uint8)
     frame[inside] = content
-    image, masks = frame.copy(), None
+    image, masks = frame.copy(), []
     image[inside] = stylized
     if border == "mask":
         image[:24] += 9  # the image outside a mask need not equal the input
-        masks = torch.zeros(1, 1, 96, 192)
-        masks[0, 0, inside] = 1
+        mask = np.zeros((96, 192), np.float32)
+        mask[inside] = 1
+        masks = [lambda _: mask]
     settings = Settings.load(preserve_brightness=1)
-    result = composite(image, Frame(0, Fraction(0), frame), masks, settings)
+    schedule = StyleSchedule(settings, 1, masks)
+    finisher = FrameFinisher(settings, RenderFormat((96, 192), (96, 192)), schedule)
+    result = finisher.finish(image, *[Frame(0, Fraction(0), frame)] * 2).image
     assert np.ptp(result[inside]) <= 3
     assert np.abs(result.astype(int) - frame).max() <= 8
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 import vidstyle
-from tests.pipeline.helpers import fast_settings, make_style
-from vidstyle.pipeline import job
+from tests.pipeline.helpers import fast_settings, make_style, read_fingerprint
+from vidstyle.pipeline.job import Job
 
 
 @pytest.fixture(autouse=True)
@@ -19,7 +19,9 @@ def style(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def fingerprint(**keywords: object) -> dict[str, str]:
-    return job.Job.create("style.png", "style.png", "a.png", fast_settings(**keywords)).fingerprint
+    return read_fingerprint(
+        Job.create("style.png", "style.png", "a.png", fast_settings(**keywords))
+    )
 
 
 @pytest.mark.parametrize("name", ["content", "farneback"])
@@ -59,6 +61,6 @@ def test_renaming_every_input_keeps_the_fingerprint() -> None:
             init=image,
             flow=name,
         )
-        return job.Job.create(name, [], "a.png", settings).fingerprint
+        return read_fingerprint(Job.create(name, [], "a.png", settings))
 
     assert named("old") == named("new") != named("later", "2f")

@@ -22,8 +22,10 @@ from tests.scenes import Scene, procedural_image
 from vidstyle import stylize
 from vidstyle.errors import UsageError
 from vidstyle.media.sequences import format_frames
+from vidstyle.pipeline.fingerprint import find_workspace
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import track_masks, tracked_masks_path
+from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.progress import Progress, Step
 from vidstyle.tracking.segment import iou
 
@@ -50,7 +52,7 @@ def track(video: Path, **keywords: object) -> np.ndarray:
     """Returns the tracked boolean masks of all frames, (frames, H, W)."""
     settings = fast_settings(**keywords)
     job = Job(video, (), video.with_name("out.mp4"), settings)
-    track_masks(job, Progress())
+    track_masks(prepare_job(job), Progress())
     return read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
 
 
@@ -139,12 +141,12 @@ def test_interrupted_tracking_keeps_its_masks(tmp_path: Path) -> None:
     video = make_video(tmp_path, (SCENE, range(0, 15, 3)))
     settings = fast_settings(select=["38,54"])
     job = Job(video, (), tmp_path / "out.mp4", settings)
-    with pytest.raises(KeyboardInterrupt), job.workspace():
-        track_masks(job, Interrupt())
+    with pytest.raises(KeyboardInterrupt), find_workspace(prepare_job(job)):
+        track_masks(prepare_job(job), Interrupt())
     saved = {file: file.stat().st_mtime_ns for file in tracked_masks_path(job).glob("0/*")}
     assert len(saved) == 3
-    with job.workspace():
-        track_masks(job, Progress())
+    with find_workspace(prepare_job(job)):
+        track_masks(prepare_job(job), Progress())
     assert all(file.stat().st_mtime_ns == time for file, time in saved.items())
     masks = read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
     assert all(iou(masks[index], SCENE.on_disc(3 * index)) > 0.85 for index in (3, 4))

@@ -9,10 +9,12 @@ import numpy as np
 import pytest
 
 from tests.clips import make_clip
-from tests.pipeline.helpers import fast_settings, write_png
+from tests.pipeline.helpers import fast_settings, read_fingerprint, write_png
 from vidstyle.errors import UsageError
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.preparation import prepare_job
+from vidstyle.pipeline.validation import check_inputs
 
 COUNT = 60
 LOSSLESS = {"codec": "ffv1", "pix_fmt": "bgr0"}
@@ -53,7 +55,7 @@ def test_mask_stays_on_its_object(timing, kind, run, tmp_path, caplog):
         masks.mkdir()
         for index, number in enumerate(TIMINGS[timing]):
             write_png(masks / f"{index}.png", draw_bar(number))
-    inputs = JobInputs(create_job(record(tmp_path, timing), mask=[str(masks)], **run))
+    inputs = JobInputs(prepare_job(create_job(record(tmp_path, timing), mask=[str(masks)], **run)))
     for frame in inputs.source.frames():
         mask = inputs.schedule.at(frame).masks[0, 0].numpy()
         np.testing.assert_array_equal(mask > 0.5, frame.rgb[..., 1] > 127)
@@ -70,8 +72,8 @@ def write_bars(directory, numbers_by_name):
 def assert_paired(source, masks, **run):
     """Asserts that the masks are accepted, and that each mask is on the bar of its frame."""
     job = create_job(source, mask=[str(masks)], **run)
-    job.check_inputs()
-    inputs = JobInputs(job)
+    check_inputs(job)
+    inputs = JobInputs(prepare_job(job))
     for frame in inputs.source.frames():
         mask = inputs.schedule.at(frame).masks[0, 0].numpy()
         np.testing.assert_array_equal(mask > 0.5, frame.rgb[..., 1] > 127)
@@ -287,9 +289,9 @@ def test_masks_that_fit_no_rule_are_refused(count, tmp_path):
 def test_renaming_a_mask_for_another_frame_changes_the_fingerprint(tmp_path):
     source = write_bars(tmp_path / "in", {number: number for number in range(4)})
     masks = write_bars(tmp_path / "masks", {0: 0, 1: 1})
-    before = create_job(source, mask=[str(masks)]).fingerprint
+    before = read_fingerprint(create_job(source, mask=[str(masks)]))
     (masks / "0.png").rename(masks / "2.png")
-    assert create_job(source, mask=[str(masks)]).fingerprint != before
+    assert read_fingerprint(create_job(source, mask=[str(masks)])) != before
 
 
 @pytest.mark.parametrize("run", SELECTIONS, ids=str)
@@ -301,9 +303,9 @@ def test_keyframe_applies_to_its_frame_or_the_next(timing, run, tmp_path):
     job = create_job(record(tmp_path, timing), keyframes=[str(keyframe)], **run)
     if timing == "variable rate" and run == {"start": "1.3"}:  # frame 36 begins at 1.25 s
         with pytest.raises(UsageError, match="outside the range"):
-            JobInputs(job)
+            JobInputs(prepare_job(job))
         return
-    inputs = JobInputs(job)
+    inputs = JobInputs(prepare_job(job))
     (index,) = inputs._keyframes
     assert inputs.source.numbers[index - 1] < 36 <= inputs.source.numbers[index]
 
@@ -316,10 +318,10 @@ def test_flow_files_of_the_whole_input_are_refused_for_other_frames(run, tmp_pat
     flow = str(tmp_path / "flow")
     job = create_job(record(tmp_path, "variable rate"), flow=flow, **run)
     if run.keys() <= {"end"}:
-        job.check_inputs()
+        check_inputs(job)
         return
     with pytest.raises(UsageError, match=r"--flow: .* has the flow of 60 frames, but \d+ are"):
-        job.check_inputs()
+        check_inputs(job)
 
 
 def test_masks_that_share_only_the_first_file_number_with_their_frames_are_refused(tmp_path):

@@ -21,6 +21,7 @@ from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.pipeline.preview import preview
 from vidstyle.progress import Progress
 
@@ -94,7 +95,9 @@ def test_time_of_a_preview_leaves_out_the_download_of_the_network(tmp_path, monk
     monkeypatch.setattr("vidstyle.pipeline.inputs.time", clock)
     monkeypatch.setattr("vidstyle.engine.load_vgg", download)
     image = make_style(tmp_path / "style.png")
-    inputs = JobInputs(Job.create(image, [image], tmp_path / "out.png", fast_settings()))
+    inputs = JobInputs(
+        prepare_job(Job.create(image, [image], tmp_path / "out.png", fast_settings()))
+    )
     assert inputs.stylize_frame(0).seconds == 0
     assert clock.now > 0
 

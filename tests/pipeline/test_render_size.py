@@ -24,10 +24,11 @@ from tests.pipeline.helpers import (
 from tests.scenes import procedural_image
 from vidstyle import Progress, Stylizer, UsageError, stylize
 from vidstyle.config.settings import Settings
-from vidstyle.media.source import choose_render_size
+from vidstyle.media.source import choose_render_format
 from vidstyle.ops.resize import enlarge
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.preparation import prepare_job
 
 GRAIN = np.random.default_rng(0).integers(0, 40, (64, 128, 1), np.uint8)
 SCENE = procedural_image(64, 128, seed=1) // 2 + GRAIN + 60
@@ -72,7 +73,7 @@ def read_saved_frame(output="out"):
     ],
 )
 def test_presets_limit_the_longer_side(preset, size, expected):
-    assert choose_render_size(size, Settings.load(preset), False, False) == expected
+    assert choose_render_format(size, Settings.load(preset), False, False).size == expected
 
 
 @pytest.mark.parametrize(
@@ -87,7 +88,10 @@ def test_presets_limit_the_longer_side(preset, size, expected):
 def test_only_the_user_limits_the_size_of_painted_keyframes(preset, keywords, side):
     Path("mine.toml").write_text("render_size = 640")
     settings = Settings.load(preset, **keywords)
-    assert choose_render_size((3840, 3840), settings, False, has_keyframes=True) == (side, side)
+    assert choose_render_format((3840, 3840), settings, False, has_keyframes=True).size == (
+        side,
+        side,
+    )
 
 
 def test_painted_keyframe_keeps_its_detail_in_a_job_and_in_memory(monkeypatch):
@@ -232,7 +236,7 @@ def test_disk_space_follows_the_render_size(output, required, monkeypatch, caplo
     job = Job.create("in", "style.png", output, fast_settings(render_size=48))
     info = replace(job.open_source().info, frames=10**6)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=0))
-    ChunkStore(job, info, keep_frames=True).check_disk_space()
+    ChunkStore(prepare_job(job), info, keep_frames=True).check_disk_space()
     assert f"needs about {required}" in caplog.text
 
 

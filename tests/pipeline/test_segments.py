@@ -25,8 +25,10 @@ from vidstyle.config.settings import TemporalSettings
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.cluster import plan_segments
 from vidstyle.pipeline.encoder import ChunkEncoder
+from vidstyle.pipeline.fingerprint import find_workspace
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.pipeline.run import run_job
 from vidstyle.pipeline.segments import split_evenly, stylize_segment
 from vidstyle.shots.scan import scan_shot
@@ -66,16 +68,17 @@ def split_output(take, style, tmp_path_factory):
 
 
 def plan(job, workers):
+    job = prepare_job(job)
     source = JobInputs(job).source
-    with job.workspace() as workspace:
+    with find_workspace(job) as workspace:
         return [*plan_segments(job, workspace, source.info.frames / workers, Recorder())]
 
 
 def run_segments(job, segments, stop_after=None):
     """Does what workers do."""
     for segment in segments:
-        inputs = JobInputs(job)
-        with ChunkEncoder(inputs, ChunkStore(job, inputs.source.info, False)) as encoder:
+        inputs = JobInputs(prepare_job(job))
+        with ChunkEncoder(inputs, ChunkStore(inputs.job, inputs.source.info, False)) as encoder:
             stylize_segment(inputs, segment, encoder, Recorder(stop_after).frame)
             encoder.finish()
 

@@ -15,6 +15,7 @@ from tests.pipeline.helpers import (
     make_style,
     make_take,
     make_video,
+    read_fingerprint,
     read_stack,
     write_png,
 )
@@ -101,9 +102,9 @@ def test_jpeg_counts_as_edited_only_with_drawing(quality, video, keyframes):
 
 def test_renaming_keyframe_changes_fingerprint(video, keyframes, tmp_path):
     settings = fast_settings(keyframes=[str(keyframes)])
-    before = Job.create(video, [], tmp_path / "out", settings).fingerprint
+    before = read_fingerprint(Job.create(video, [], tmp_path / "out", settings))
     (keyframes / "frame_000000.png").rename(keyframes / "frame_000001.png")
-    assert Job.create(video, [], tmp_path / "out", settings).fingerprint != before
+    assert read_fingerprint(Job.create(video, [], tmp_path / "out", settings)) != before
 
 
 def test_invalid_keyframes_are_rejected(video, keyframes, tmp_path):

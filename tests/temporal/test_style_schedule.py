@@ -22,6 +22,7 @@ from vidstyle.errors import UsageError
 from vidstyle.media.source import Source, open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import open_masks
+from vidstyle.pipeline.validation import check_inputs
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame
 
@@ -176,12 +177,13 @@ def test_mask_video_supports_random_access(
         ((masks_at(schedule, frame(t))[0] > 0.5) == discs[t // 2 * 2]).mean() > 0.99
         for t in range(4)
     ] == [True] * 4
-    Job(
+    job = Job(
         make_blank_clip(SIZE),
         (),
         Path("out"),
         Settings.load(mask=[str(video)]),
-    ).check_inputs()
+    )
+    check_inputs(job)
     assert "ends 96 frames before the input" in caplog.messages[-1]
     for path in video, tmp_path / "masks":
         schedule = make_schedule(1, mask=[str(path)])

@@ -39,7 +39,7 @@ def replace_models(monkeypatch):
 
     monkeypatch.setattr(named, "detect", detect_colors)
     monkeypatch.setattr("vidstyle.pipeline.masks.detect", detect_colors)
-    monkeypatch.setattr("vidstyle.pipeline.job.check_installed", lambda: None)
+    monkeypatch.setattr("vidstyle.pipeline.validation.check_installed", lambda: None)
     monkeypatch.setattr(named, "segment_detection", lambda image, name, _: find(image, name))
     monkeypatch.setattr(named, "track", track_colors)
     return calls

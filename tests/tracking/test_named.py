@@ -29,9 +29,11 @@ from tests.tracking.helpers import COLORS, draw, find, replace_models, write_vid
 from vidstyle import Stylizer, UsageError, WeightsError, cli, stylize, stylize_batch
 from vidstyle.config.classes import CLASS_NAMES
 from vidstyle.config.settings import Settings
+from vidstyle.pipeline.fingerprint import find_workspace
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import MaskDirectory, track_masks, tracked_masks_path
+from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.progress import Progress
 from vidstyle.tracking import detect, named, segment
 from vidstyle.tracking.segment import fill_speckles, iou
@@ -123,7 +125,7 @@ def test_pixel_and_name_select_together(searches, tmp_path, monkeypatch):
     images = edit_film(4)
     settings = fast_settings(select=["person", "66,26"])
     job = Job(write_video(tmp_path / "in.mkv", images), (), tmp_path / "out.mp4", settings)
-    track_masks(job, Progress())
+    track_masks(prepare_job(job), Progress())
     masks = read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
     np.testing.assert_array_equal(masks[:18], [find(image, *COLORS) for image in images[:18]])
     np.testing.assert_array_equal(masks[18:], [find(image, "bob") for image in images[18:]])
@@ -150,11 +152,11 @@ def test_killed_job_resumes_with_the_same_masks(
     video = write_video(tmp_path / "in.mkv", edit_film(4))
     settings = fast_settings(select=[select])
     whole, killed = (Job(video, (), tmp_path / name, settings) for name in ("a.mp4", "b.mp4"))
-    track_masks(whole, Progress())
+    track_masks(prepare_job(whole), Progress())
     search_count = len(searches)
     with patch.object(MaskDirectory, "write", write_and_kill), pytest.raises(KeyboardInterrupt):
-        track_masks(killed, Progress())
-    track_masks(killed, Progress())
+        track_masks(prepare_job(killed), Progress())
+    track_masks(prepare_job(killed), Progress())
     expected, resumed = (read_files(tracked_masks_path(job) / "0") for job in (whole, killed))
     assert resumed == expected
     assert len(searches) <= 2 * search_count + 2
@@ -163,9 +165,9 @@ def test_killed_job_resumes_with_the_same_masks(
 def test_preview_searches_its_frame_once(searches, tmp_path):
     settings = fast_settings(select=["person"])
     image = write_png(tmp_path / "in.png", draw("ann"))
-    inputs = JobInputs(Job(image, (image,), tmp_path / "out.png", settings))
+    inputs = JobInputs(prepare_job(Job(image, (image,), tmp_path / "out.png", settings)))
     for frame in 2 * [*inputs.source.frames()]:
-        inputs.composite_frame(frame.rgb, frame, settings)
+        inputs.finish_preview(frame.rgb, frame, settings)
     assert len(searches) == 1
 
 
@@ -195,18 +197,18 @@ def test_killed_job_keeps_its_masks(searches, tmp_path, caplog):
     images = edit_film(4)
     settings = fast_settings(select=["people"])
     job = Job(write_video(tmp_path / "in.mkv", images), (), tmp_path / "out.mp4", settings)
-    with pytest.raises(KeyboardInterrupt), job.workspace():
-        track_masks(job, Interrupt())
+    with pytest.raises(KeyboardInterrupt), find_workspace(prepare_job(job)):
+        track_masks(prepare_job(job), Interrupt())
     saved = {file: file.stat().st_mtime_ns for file in tracked_masks_path(job).glob("0/*")}
-    with job.workspace():
-        track_masks(job, Progress())
+    with find_workspace(prepare_job(job)):
+        track_masks(prepare_job(job), Progress())
     assert len(saved) > 8
     assert all(file.stat().st_mtime_ns == time for file, time in saved.items())
     masks = read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
     np.testing.assert_array_equal(masks, [find(image, "ann", "bob") for image in images])
     assert not caplog.messages
     searches.clear()
-    track_masks(job, Progress())
+    track_masks(prepare_job(job), Progress())
     assert not searches
 
 

@@ -16,6 +16,7 @@ from vidstyle.errors import UsageError, WeightsError
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import object_selectors
+from vidstyle.pipeline.validation import check_job
 from vidstyle.tracking.model import load_model
 from vidstyle.tracking.segment import Point, iou, refine_mask, segment
 from vidstyle.tracking.track import Tracker, track
@@ -86,7 +87,7 @@ def test_missing_package_is_reported_before_the_job_starts(tmp_path, monkeypatch
     inputs = make_clip(tmp_path / "clip.mp4", 1), make_style(tmp_path / "style.png")
     job = Job.create(*inputs, tmp_path / "out.mp4", fast_settings(select=[(1, 1)]))
     with pytest.raises(UsageError, match="requires Transformers: pip install"):
-        job.check()
+        check_job(job)
 
 
 @pytest.mark.slow  # needs the extra `dev`

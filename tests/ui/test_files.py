@@ -20,6 +20,7 @@ from vidstyle import cli, stylize, stylize_batch
 from vidstyle.errors import UsageError
 from vidstyle.media import decode
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.validation import check_job
 
 
 @pytest.fixture(autouse=True)
@@ -115,7 +116,7 @@ def test_error_for_a_directory_with_files_offers_a_file_in_it(capsys):
 
 @pytest.mark.parametrize("output", [".", "shot/new%03d.png", "shot/new"])
 def test_output_may_be_beside_the_inputs(output):
-    Job.create("shot/%03d.png", "style.png", output, fast_settings()).check(overwrite=True)
+    check_job(Job.create("shot/%03d.png", "style.png", output, fast_settings()), overwrite=True)
 
 
 @pytest.mark.parametrize("output", ["new", "new/frame_%06d.png"])

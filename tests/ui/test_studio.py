@@ -533,7 +533,7 @@ def pause_worker(owner, name, condition=lambda *_: True):
 
 def test_strength_applies_if_changed_while_the_preview_is_composited(studio):
     wait_for_preview(studio)
-    with pause_worker(JobInputs, "composite_frame", lambda *_: studio.preview.result) as wait:
+    with pause_worker(JobInputs, "finish_preview", lambda *_: studio.preview.result) as wait:
         studio.update(frame=1)
         wait()
         studio.update(strength=0.0)

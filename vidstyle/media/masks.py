@@ -110,7 +110,7 @@ class MaskSequence:
     """
 
     def __init__(self, path: Path, source: Source) -> None:
-        self._source = open_source(path)
+        self._source = open_source(path, check_file=source.check_file)
         self._mask_indices = pair_masks(self._source, source).numbers
         self._has_labels = _is_label_map(path)
         self._size = source.info.size

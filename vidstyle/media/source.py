@@ -9,6 +9,7 @@ from copy import copy
 from dataclasses import replace
 from fractions import Fraction
 from pathlib import Path
+from typing import NamedTuple
 
 import cv2
 import numpy as np
@@ -42,8 +43,9 @@ from vidstyle.media.timeline import (
     has_variable_rate,
     resample_timeline,
 )
-from vidstyle.ops.resize import fit_size, resize
-from vidstyle.paths import advise_directory
+from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.paths import FileCheck, advise_directory
+from vidstyle.progress import ignore_progress
 from vidstyle.types import (
     AnyArray,
     BitDepth,
@@ -90,12 +92,18 @@ def input_kind(path: Path) -> MediaKind:
     return "video"
 
 
-def open_source(path: Path, settings: SourceSettings = _WHOLE_INPUT) -> Source:
-    """Opens an input of any kind, with the range, frame rate and size given in `settings`."""
+def open_source(
+    path: Path, settings: SourceSettings = _WHOLE_INPUT, check_file: FileCheck = ignore_progress
+) -> Source:
+    """Opens an input of any kind, with the range, frame rate and size given in `settings`.
+
+    Args:
+        check_file: a function that receives each image file once the file has been read.
+    """
     kind = input_kind(path)
     if kind == "image":
         settings = settings.model_copy(update={"start": None, "end": None, "cuts": ()})
-    return Source(path, kind, settings)
+    return Source(path, kind, settings, check_file)
 
 
 class Source:
@@ -125,9 +133,14 @@ class Source:
     """(height, width) of the input's first frame in pixels, before any resizing."""
     input_stop: int
     """Number of frames that the whole input has before the end of the selected range."""
+    check_file: FileCheck
+    """The function that receives each image file that is read, also for the input's masks."""
 
-    def __init__(self, path: Path, kind: MediaKind, settings: SourceSettings) -> None:
-        self._reader = reader = _open_reader(path, kind, settings)
+    def __init__(
+        self, path: Path, kind: MediaKind, settings: SourceSettings, check_file: FileCheck
+    ) -> None:
+        self.check_file = check_file
+        self._reader = reader = _open_reader(path, kind, settings, check_file)
         self._max_bit_depth: BitDepth = 16
         self.input_times, self.input_rate = reader.times, reader.rate
         timeline = build_timeline(reader.times, reader.rate, settings)
@@ -154,7 +167,6 @@ class Source:
             file_offset = reader.first_number
         first = next(reader.read([0]))
         height, width, channels = first.shape
-        self._aspect_ratio = Fraction(width, height)
         self.input_size = height, width
         height, width = scale_size(self.input_size, settings.size)
         selected_times = reader.times[number : self.input_stop + 1]
@@ -236,7 +248,7 @@ class Source:
         The image gets black bars if the aspect ratio has changed since the first frame.
         """
         height, width = self.info.size
-        relative_width = Fraction(image.shape[1], image.shape[0]) / self._aspect_ratio
+        relative_width = Fraction(*self.input_size) / Fraction(*size_of(image))
         top = max(int(height * (1 - 1 / relative_width) / 2), 0)
         left = max(int(width * (1 - relative_width) / 2), 0)
         scaled = resize(image, (height - 2 * top, width - 2 * left))
@@ -270,10 +282,10 @@ class Source:
 
 
 def _open_reader(
-    path: Path, kind: MediaKind, settings: SourceSettings
+    path: Path, kind: MediaKind, settings: SourceSettings, check_file: FileCheck
 ) -> VideoDecoder | AnimationReader | ImageSequenceReader:
     if kind != "video":
-        return ImageSequenceReader(path, settings)
+        return ImageSequenceReader(path, settings, check_file)
     return AnimationReader(path) if path.suffix.lower() in READABLE_SUFFIXES else index_video(path)
 
 
@@ -290,7 +302,8 @@ class ImageSequenceReader:
         MediaError: there are no images, or their sizes differ.
     """
 
-    def __init__(self, path: Path, settings: SourceSettings) -> None:
+    def __init__(self, path: Path, settings: SourceSettings, check_file: FileCheck) -> None:
+        self._check_file = check_file
         files = frame_files(path)
         if not files:
             raise MediaError(f"{path} contains no images; to stylize the videos in it, use --batch")
@@ -318,7 +331,9 @@ class ImageSequenceReader:
     def read(self, numbers: Iterable[int]) -> Iterator[ImageArray]:
         """Yields the images with these zero-based numbers as upright (H, W, 3 or 4) sRGB."""
         for number in numbers:
-            yield read_image(self.paths[number])
+            image = read_image(self.paths[number])
+            self._check_file(self.paths[number])
+            yield image
 
 
 class AnimationReader:
@@ -356,29 +371,52 @@ def scale_size(size: Size, max_side: int | None) -> Size:
     return round(height * scale), round(width * scale)
 
 
-def choose_render_size(size: Size, settings: Settings, is_still: bool, has_keyframes: bool) -> Size:
-    """Returns the (height, width) at which frames are stylized for an output of `size`.
+class RenderFormat(NamedTuple):
+    """The size and bit depth in which frames are stylized, and the size of the output."""
+
+    size: Size
+    """The render size, (height, width) in pixels."""
+    output_size: Size
+    """(height, width) of the output in pixels, which is at least `size`."""
+    bit_depth: BitDepth = 16
+    """The most bits per channel. An input of 8 bits is always stylized in 8 bits."""
+
+    @property
+    def is_enlarged(self) -> bool:
+        """Whether the stylized frames are smaller than the output."""
+        return self.size != self.output_size
+
+    def report_enlargement(self) -> None:
+        """Logs a warning if the stylized frames are smaller than the output."""
+        if self.is_enlarged:
+            logger.warning(
+                "stylizing at %d×%d and enlarging to %d×%d; "
+                "--render-size %d is sharper, but takes more time and memory",
+                *reversed(self.size),
+                *reversed(self.output_size),
+                max(self.output_size),
+            )
+
+
+def choose_render_format(
+    input_size: Size,
+    settings: Settings,
+    is_still: bool,
+    has_keyframes: bool,
+    bit_depth: BitDepth = 16,
+) -> RenderFormat:
+    """Resolves the settings `size` and `render_size` for an input of this (height, width).
 
     Args:
         is_still: whether the input is a photo, which is always stylized at the output's size.
         has_keyframes: whether the user has painted keyframes.
+        bit_depth: the most bits per channel that the stylized frames need.
     """
+    size = output_size = scale_size(input_size, settings.size)
     limit = settings.find_render_limit(has_keyframes)
-    if is_still or limit is None:
-        return size
-    return fit_size(size, limit, min(_MIN_RENDER_SIDE_PX, *size))
-
-
-def report_enlargement(render_size: Size, output_size: Size) -> None:
-    """Logs a warning if frames are stylized at a smaller (height, width) than the output has."""
-    if render_size != output_size:
-        logger.warning(
-            "stylizing at %d×%d and enlarging to %d×%d; "
-            "--render-size %d is sharper, but takes more time and memory",
-            *reversed(render_size),
-            *reversed(output_size),
-            max(output_size),
-        )
+    if limit and not is_still:
+        size = fit_size(size, limit, min(_MIN_RENDER_SIDE_PX, *size))
+    return RenderFormat(size, output_size, bit_depth)
 
 
 def fill_transparent_pixels(image: ImageArray) -> ImageArray:

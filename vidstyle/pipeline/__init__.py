@@ -5,12 +5,13 @@ The frames are stylized in *segments* (shots, or parts of long shots) and encode
 ranges of frames), which are finally joined. Read `run` first.
 
 - `run`: `stylize`, the entry point that runs a job from start to end.
-- `job`: the paths and settings of a job, their validation, and the job's fingerprint.
-- `stamps`: notices when an input changes during the job.
+- `job`, `validation`: the paths and settings of a job, and their checks.
+- `preparation`, `stamps`: fix the render format, and notice when an input changes during the job.
+- `fingerprint`: decides whether a job can resume an earlier run.
 - `inputs`, `masks`, `user_keyframes`: read the source, styles, masks and hand-painted keyframes.
 - `segments`: stylizes the unfinished frames of each shot or segment.
 - `workspace`, `saving`, `checkpoints`: save the frames and state from which a job resumes.
-- `encoder`, `chunks`: composite and encode the saved frames, then verify and join the chunks.
+- `encoder`, `chunks`: finish and encode the saved frames, then verify and join the chunks.
 - `batch`: runs one job per input in a directory.
 - `cluster`: stylizes segments in parallel with Ray.
 - `preview`: writes a contact sheet of presets or styles.

@@ -18,8 +18,9 @@ from vidstyle.media.images import READABLE_SUFFIXES, is_animated, read_image_siz
 from vidstyle.media.sequences import check_not_stream, frame_files, list_images
 from vidstyle.media.source import VIDEO_SUFFIXES
 from vidstyle.paths import PathLike, identify_file, to_path
-from vidstyle.pipeline.job import Job, check_workers
+from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.run import run_job, to_progress
+from vidstyle.pipeline.validation import check_styles, check_workers, find_unmet_needs, report_blend
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Progress
 
@@ -58,12 +59,12 @@ def stylize_batch(
     progress = to_progress(progress)
     sources = _list_inputs(to_path(directory), output_directory)
     jobs = [Job.create(source, style, output, settings) for output, source in sources.items()]
-    jobs[0].check_styles()
+    check_styles(jobs[0])
     inputs = {path for job in jobs for path in job.inputs}
     check_no_overlap({path for job in jobs for path in job.outputs}, inputs)
     check_workers(workers)
-    settings.warn_about_ignored(keywords, set.intersection(*map(Job.find_unmet_needs, jobs)))
-    jobs[0].report_blend(to_path(directory))
+    settings.warn_about_ignored(keywords, set.intersection(*map(find_unmet_needs, jobs)))
+    report_blend(jobs[0], to_path(directory))
     pending = []
     for job in jobs:
         if overwrite or not _is_finished(job):
@@ -89,7 +90,6 @@ def stylize_batch(
     if workers is not None and pending:
         from vidstyle.pipeline.cluster import on_local_device, stylize_on_ray  # loads torch
 
-        pending = [job.stamp_inputs(has_workers=True) for job in pending]
         ready = stylize_on_ray(pending, workers, progress, keep_workspace)
         settings = on_local_device(jobs[0]).settings
     outputs, failures = [], {}

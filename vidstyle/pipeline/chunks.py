@@ -28,7 +28,8 @@ from vidstyle.errors import UsageError
 from vidstyle.media.encode import final_path, join_chunks, output_kind
 from vidstyle.media.video import MIN_CHUNK_FRAMES, estimate_video_bytes
 from vidstyle.paths import delete_spent_file, flush_to_disk, hash_file, retry_while_open
-from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.fingerprint import list_chunk_settings
+from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace, read_file, translate_disk_errors
 from vidstyle.progress import timed
 from vidstyle.types import MediaInfo
@@ -44,7 +45,7 @@ class ChunkRecord(NamedTuple):
     """The settings and file digests of an encoded chunk, as stored in the chunk's JSON file."""
 
     settings: dict[str, str]
-    """The compositing and encoding settings of the chunk, from `Job.chunk_settings`."""
+    """The compositing and encoding settings of the chunk, from `list_chunk_settings`."""
     digests: dict[str, str]
     """The SHA-256 digest of each of the chunk's files, by file name."""
 
@@ -68,9 +69,10 @@ class ChunkStore:
         ranges: the frame indices of each chunk. An image or an animation is a single chunk.
     """
 
-    def __init__(self, job: Job, info: MediaInfo, keep_frames: bool) -> None:
+    def __init__(self, job: PreparedJob, info: MediaInfo, keep_frames: bool) -> None:
         self.workspace = Workspace(job.workspace_directory)
         self._job = job
+        self._settings = list_chunk_settings(job)
         self._info = info
         self._keep_frames = keep_frames
         self._kind = output_kind(job.output)
@@ -103,11 +105,10 @@ class ChunkStore:
         Raises:
             UsageError: a chunk has other settings, and its frames are gone. Nothing was deleted.
         """
-        settings = self._job.chunk_settings
         outdated = []
         for chunk in self.workspace.encoded_chunks():
             record = self._read_record(chunk)
-            if record is not None and record.settings != settings:
+            if record is not None and record.settings != self._settings:
                 if self._are_frames_deleted(chunk):
                     raise UsageError(self._describe_conflict(record.settings))
                 outdated.append(chunk)
@@ -135,9 +136,9 @@ class ChunkStore:
             staging.mkdir()
             try:
                 files = write(staging, record_file.stem)
-                self._job.check_unchanged()
+                self._job.stamps.check_all()
                 digests = {file.name: hash_file(file) for file in files}
-                record = ChunkRecord(self._job.chunk_settings, digests)
+                record = ChunkRecord(self._settings, digests)
                 staged_record = staging / record_file.name
                 staged_record.write_text(record.to_json(), "utf-8", newline="\n")
                 for file in [*files, staged_record]:
@@ -178,19 +179,19 @@ class ChunkStore:
         if self._kind == "frames":
             with translate_disk_errors(self.workspace.chunk_directory):
                 self.workspace.move_marker.touch()
-        join_chunks(self._job.output, files, times, self._info, self._job.check_unchanged)
+        join_chunks(self._job.output, files, times, self._info, self._job.stamps.check_all)
         if self._keep_frames:  # otherwise, the marker goes with the workspace
             self.workspace.move_marker.unlink(missing_ok=True)
 
     def check_disk_space(self) -> None:
         """Logs a warning if the disk is unlikely to hold the remaining frames and chunks."""
-        info = self._info
+        info, render = self._info, self._job.render_format
         frame_count = info.frames - len(self.workspace.finished_frames())
-        pixel_bytes = 3 * min(info.bytes_per_channel, self._job.render_bit_depth // 8)
+        pixel_bytes = 3 * min(info.bytes_per_channel, render.bit_depth // 8)
         saved_count = frame_count
         if not (self._keep_frames or self._kind == "image"):
             saved_count = min(frame_count, CHUNK_FRAMES + MAX_BACKLOG_FRAMES)
-        height, width = self._job.choose_render_size(info)
+        height, width = render.size
         required_bytes: float = pixel_bytes * height * width * saved_count
         if self._kind == "video":
             video_bytes = estimate_video_bytes(self._job.output, self._job.settings, info)
@@ -251,7 +252,7 @@ class ChunkStore:
         """Returns the error message for chunks that were made with the `earlier` settings."""
         differences = " and ".join(
             f"{name} {earlier.get(name)} (now {value})".replace("None", "unset")
-            for name, value in self._job.chunk_settings.items()
+            for name, value in self._settings.items()
             if earlier.get(name) != value
         )
         return (

@@ -17,7 +17,7 @@ from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from functools import lru_cache
 from logging.handlers import BufferingHandler
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 from uuid import UUID, uuid4
 
 import cv2
@@ -28,9 +28,11 @@ from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.nst.weights import resolve_model
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.encoder import ChunkEncoder
+from vidstyle.pipeline.fingerprint import find_workspace
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import track_masks
+from vidstyle.pipeline.preparation import PreparedJob, prepare_job
 from vidstyle.pipeline.segments import (
     Segment,
     find_gaps,
@@ -40,11 +42,13 @@ from vidstyle.pipeline.segments import (
     stylize_segment,
 )
 from vidstyle.pipeline.user_keyframes import read_keyframes
+from vidstyle.pipeline.validation import check_inputs
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Progress
 
 logger = logging.getLogger(__name__)
 
+JobT = TypeVar("JobT", bound=Job)
 Resources = Mapping[str, float]
 """Amounts of "CPU" and "GPU", which a node has or a task reserves."""
 
@@ -58,7 +62,7 @@ _MAX_TASK_RETRIES = 20
 class _WorkOrder(NamedTuple):
     """The description of a job that is sent to a worker with each of the job's tasks."""
 
-    job: Job
+    job: PreparedJob
     submission_id: UUID
     """Identifies one submission of the job, so that a worker knows when to reread the inputs."""
     keep_workspace: bool
@@ -85,10 +89,10 @@ class _Submission:
         # Another machine may be able to download another model.
         model = resolve_model(job.settings.model)
         try:
-            self.job = self.job.adopt_bit_depth()
+            self.job = prepare_job(job, has_workers=True)
             job = self.job.override(model=model)
             self._order = _WorkOrder(job, uuid4(), keep_workspace, os.getcwd(), threads)
-            info = job.check_inputs()
+            info = check_inputs(job)
             self.frame_count = info.frames
             self._chunks = ChunkStore(job, info, keep_workspace)
         except Exception as error:  # a corrupt input must not stop the other jobs
@@ -98,17 +102,18 @@ class _Submission:
         """Locks the workspace, and submits each segment as soon as its shot is scanned."""
         if self.error is not None:
             return
+        job = self._order.job
         try:
-            with self.job.stamps.check_reads(), ExitStack() as lock:
-                workspace = lock.enter_context(self.job.workspace())
+            with ExitStack() as lock:
+                workspace = lock.enter_context(find_workspace(job))
                 lock.callback(self._cancel)
                 self._chunks.prepare()
                 if self._chunks.open_chunks():
-                    track_masks(on_local_device(self.job), progress)
+                    track_masks(on_local_device(job), progress)
                 self._submit_ready_chunks()
                 if find_gaps(workspace, range(self.frame_count)):
                     self._chunks.check_disk_space()
-                    for segment in plan_segments(self.job, workspace, frames_per_worker, progress):
+                    for segment in plan_segments(job, workspace, frames_per_worker, progress):
                         if find_gaps(workspace, segment.frames):
                             self._submit(segment)
                 self.lock.push(lock.pop_all())
@@ -181,9 +186,9 @@ def stylize_on_ray(
 
     All jobs must name the same device. Each workspace is locked until the job's tasks have ended.
 
-    Yields each job once its tasks have ended, with the error that prevented its submission, if any.
-    A failed task is logged and leaves chunks open, for `stylize` to complete. Closing the generator
-    cancels the remaining tasks.
+    Yields each job once its tasks have ended: prepared, or with the error that prevented its
+    submission. A failed task is logged and leaves chunks open, for `stylize` to complete. Closing
+    the generator cancels the remaining tasks.
 
     Uses the cluster at `RAY_ADDRESS`, else the cluster that this machine belongs to, else starts
     Ray for the duration of the call.
@@ -204,7 +209,7 @@ def stylize_on_ray(
             yield submission.job, submission.error
 
 
-def on_local_device(job: Job) -> Job:
+def on_local_device(job: JobT) -> JobT:
     """Returns the job, with the device changed to `auto` if this process lacks the job's device.
 
     The head node may have no GPU, and Ray shows each worker its own GPU as `cuda:0`.
@@ -257,7 +262,7 @@ def _fits(resources: Resources, node: Resources) -> bool:
 
 
 def plan_segments(
-    job: Job, workspace: Workspace, frames_per_worker: float, progress: Progress
+    job: PreparedJob, workspace: Workspace, frames_per_worker: float, progress: Progress
 ) -> Iterator[Segment]:
     """Yields the segments of all shots, after splitting long shots for parallel stylization.
 
@@ -298,11 +303,7 @@ def _run_task(order: _WorkOrder, work: Segment | range) -> list[str]:
     cv2.setNumThreads(order.threads)
     inputs = _cached_inputs(on_local_device(order.job), order.submission_id)
     chunks = ChunkStore(order.job, inputs.output_source.info, order.keep_workspace)
-    with (
-        inputs.job.stamps.check_reads(),
-        _collect_warnings() as records,
-        ChunkEncoder(inputs, chunks) as encoder,
-    ):
+    with _collect_warnings() as records, ChunkEncoder(inputs, chunks) as encoder:
         if isinstance(work, Segment):
             stylize_segment(inputs, work, encoder, Progress().frame)
             encoder.finish()
@@ -312,7 +313,7 @@ def _run_task(order: _WorkOrder, work: Segment | range) -> list[str]:
 
 
 @lru_cache(maxsize=1)
-def _cached_inputs(job: Job, _submission_id: UUID) -> JobInputs:
+def _cached_inputs(job: PreparedJob, _submission_id: UUID) -> JobInputs:
     """Reads a job's files once per submission. The files may change before the next submission."""
     return JobInputs(job)
 

@@ -1,25 +1,20 @@
-"""Composites and encodes the chunks of a job in a background thread, while stylization goes on."""
+"""Finishes and encodes the chunks of a job in a background thread, while stylization goes on."""
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Iterator
 from functools import cached_property, partial
-from itertools import islice
 from pathlib import Path
 from typing import Self
 
-import torch
-
 from vidstyle.concurrency import TaskQueue, parallel_map, stop_if_abandoned
 from vidstyle.errors import MediaError
+from vidstyle.finisher import FrameFinisher
 from vidstyle.media.encode import write_chunk
-from vidstyle.ops.resize import enlarge
 from vidstyle.pipeline.chunks import MAX_BACKLOG_FRAMES, ChunkStore
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.progress import IndexCallback, Progress, ignore_progress, timed
-from vidstyle.temporal.composite import finish_frame, needs_content, reveals_input
-from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame, ImageArray
 
 logger = logging.getLogger(__name__)
@@ -30,7 +25,7 @@ class _UnreadableFrameError(Exception):
 
 
 class ChunkEncoder:
-    """Composites saved frames and encodes them into chunks, one chunk at a time.
+    """Finishes saved frames and encodes them into chunks, one chunk at a time.
 
     Use the encoder as a context manager. Leaving the `with` block abandons a chunk that is being
     encoded, and keeps the chunk's frames.
@@ -122,42 +117,25 @@ class ChunkEncoder:
     def _write(
         self, chunk: range, on_frame: IndexCallback, directory: Path, stem: str
     ) -> list[Path]:
-        """Composites and encodes a chunk into `directory`, and returns the files written."""
+        """Finishes and encodes a chunk into `directory`, and returns the files written."""
+        inputs, info = self._inputs, self._inputs.output_info
 
         def report_frames() -> Iterator[Frame]:
-            for frame in self._composite_frames(chunk):
+            images = parallel_map(self._read_frame, chunk)
+            sources = inputs.source, inputs.output_source
+            for frame in self._finisher.finish_all(images, chunk.start, *sources, info.has_alpha):
                 stop_if_abandoned()
                 on_frame(frame.index)
                 yield frame
 
-        job, info = self._inputs.job, self._inputs.output_info
-        times = self._inputs.source.times
+        job, times = inputs.job, inputs.source.times
         return write_chunk(directory, stem, job.output, report_frames, times, info, job.settings)
 
     @cached_property
-    def _schedule(self) -> StyleSchedule:
-        return self._inputs.open_schedule(self._inputs.output_source)
-
-    def _composite_frames(self, chunk: range) -> Iterator[Frame]:
-        """Returns a chunk's frames at the output size, with masks, strength and colours applied."""
-        inputs, has_masks = self._inputs, self._schedule.shows_content
-        settings, info = inputs.job.settings, inputs.output_info
-        if not (info.has_alpha or needs_content(has_masks, settings)):  # spares decoding again
-            images = parallel_map(lambda index: enlarge(self._read_frame(index), info.size), chunk)
-            return inputs.source.to_frames(images, chunk.start)
-
-        def read_and_composite(item: tuple[Frame, Frame, torch.Tensor | None]) -> Frame:
-            frame, original, masks = item
-            stylized = self._read_frame(frame.index)
-            return finish_frame(stylized, frame, original, masks, settings, info.size)
-
-        needs_full_size = info.has_alpha or reveals_input(has_masks, settings)
-        originals = inputs.output_source if needs_full_size else inputs.source
-        pairs = islice(inputs.source.frame_pairs(originals, chunk.start), len(chunk))
-        # The schedule is stateful, so the masks are read on this thread.
-        read_masks = self._schedule.composite_masks
-        items = ((frame, original, read_masks(original)) for frame, original in pairs)
-        return parallel_map(read_and_composite, items)
+    def _finisher(self) -> FrameFinisher:
+        job = self._inputs.job
+        schedule = self._inputs.open_schedule(self._inputs.output_source)
+        return FrameFinisher(job.settings, job.render_format, schedule)
 
     def _read_frame(self, index: int) -> ImageArray:
         try:

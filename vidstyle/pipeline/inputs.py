@@ -12,15 +12,15 @@ from typing import Any
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine, resize_step_images
 from vidstyle.errors import UsageError
+from vidstyle.finisher import FrameFinisher
 from vidstyle.media.borders import crop_border
 from vidstyle.media.images import read_style
 from vidstyle.media.source import Source
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import open_masks
+from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.user_keyframes import read_keyframes
 from vidstyle.progress import StepCallback
-from vidstyle.temporal.composite import composite
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame, ImageArray, MediaInfo
@@ -30,30 +30,22 @@ class JobInputs:
     """The opened source, styles, masks and user keyframes of a job, ready for stylization.
 
     Args:
-        job: a job that has passed `Job.check_inputs`.
+        job: a job that has passed `check_inputs`.
         on_step: a function that is called after every optimiser step.
-        max_side: the longest side, in pixels, to which frames are downscaled for previews.
 
     Attributes:
-        source: the input as it is stylized: at the render size, or at the size of a preview.
-        output_source: the input at the size and the bit depth of the output, or of a preview.
+        source: the input as it is stylized, in the job's render format.
+        output_source: the input at the size and the bit depth of the output.
 
     Raises:
         UsageError: the device or flow estimator is not available, or no user keyframe was edited.
         MediaError: a file cannot be read.
     """
 
-    def __init__(
-        self,
-        job: Job,
-        on_step: StepCallback | None = None,
-        max_side: int | None = None,
-    ) -> None:
+    def __init__(self, job: PreparedJob, on_step: StepCallback | None = None) -> None:
         settings = job.settings
         self.job = job
         self.source, self.output_source = job.open_sources()
-        if max_side is not None:
-            self.source = self.output_source = self.output_source.downscale(max_side)
         # Keyframes are compared at the output size, since shrinking can hide a small edit.
         keyframes = read_keyframes(settings.keyframes, self.output_source)
         if settings.keyframes and not keyframes:
@@ -66,7 +58,7 @@ class JobInputs:
             for index, keyframe in keyframes.items()
         }
         styles = [_read_cropped_style(path, settings) for path in job.styles]
-        engine = Engine(styles or [*self._keyframes.values()], settings)
+        engine = Engine(styles or [*self._keyframes.values()], settings, job.stamps.check)
         self._engine = engine.recolor_styles(self.source.frames())
         self._on_step = resize_step_images(on_step, self.output_source.info.size)
 
@@ -89,7 +81,7 @@ class JobInputs:
         info = source.info
         scale = max(info.size) / max(self.output_source.info.size)
         masks = open_masks(self.job, source)
-        self.job.check_unchanged()  # masks, styles or keyframes may have changed while opening
+        self.job.stamps.check_all()  # masks, styles or keyframes may have changed while opening
         style_count = len(self._engine.styles)
         return StyleSchedule(self.job.settings, style_count, masks, info.rate, info.start, scale)
 
@@ -113,13 +105,14 @@ class JobInputs:
         (result,) = self.stylize_shot([frame])
         return replace(result, seconds=time.monotonic() - start)
 
-    def composite_frame(self, stylized: ImageArray, frame: Frame, settings: Settings) -> ImageArray:
-        """Resizes a stylized image, (h, w, 3), to its content frame, and composites the two.
+    def finish_preview(self, stylized: ImageArray, frame: Frame, settings: Settings) -> ImageArray:
+        """Finishes a stylized image of any size, (h, w, 3), for a job from `prepare_preview`.
 
-        The masks, strength and colour preservation are applied as in the job's output.
+        Args:
+            settings: the settings of finishing, such as `strength`, in place of the job's.
         """
-        image = resize(stylized, size_of(frame.rgb))
-        return composite(image, frame, self.schedule.composite_masks(frame), settings)
+        finisher = FrameFinisher(settings, self.job.render_format, self.schedule)
+        return finisher.finish(resize(stylized, size_of(frame.image)), frame, frame).image
 
 
 def _read_cropped_style(path: Path, settings: Settings) -> ImageArray:

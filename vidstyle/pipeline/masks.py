@@ -22,6 +22,7 @@ from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.workspace import (
     MASKS_DIRECTORY,
     read_arrays,
@@ -51,7 +52,7 @@ def tracked_masks_path(job: Job) -> Path:
     return job.mask_cache or job.workspace_directory / MASKS_DIRECTORY
 
 
-def track_masks(job: Job, progress: Progress) -> None:
+def track_masks(job: PreparedJob, progress: Progress) -> None:
     """Tracks the selected objects through a job's video, and saves one mask per object and frame.
 
     The points of `select` select an object in the first frame of the video, the masks of
@@ -70,7 +71,8 @@ def track_masks(job: Job, progress: Progress) -> None:
     if not settings.tracks_objects:
         return
     # Ignore `size`, so that SAM 2 sees the source's detail even if the output is small.
-    source = job.override(size=None).open_source().downscale(MAX_MASK_SIDE_PX)
+    unscaled = open_source(job.source, settings.override(size=None), job.stamps.check)
+    source = unscaled.downscale(MAX_MASK_SIDE_PX)
     info = source.info
     indices = range(info.frames)
     names = settings.mask or (" ".join(map(str, settings.select)),)
@@ -83,7 +85,7 @@ def track_masks(job: Job, progress: Progress) -> None:
         with suggest_cpu(resolve_device(settings.device)):
             shot_starts = _track_shots(source, settings, select, masks, progress)
         try:
-            job.check_unchanged()
+            job.stamps.check_all()
         except MediaError:
             shutil.rmtree(masks.path.parent)  # the masks may stem from both versions of a file
             raise
@@ -199,10 +201,8 @@ def object_selectors(settings: Settings, source: Source) -> list[ObjectSelector]
     def from_points(frame: Frame) -> BoolMask:
         if frame.index or not settings.selected_points:
             return select_nothing(frame)
-        unscaled = open_source(source.info.path).info
-        points = [
-            Point(p.x / unscaled.width, p.y / unscaled.height) for p in settings.selected_points
-        ]
+        height, width = source.input_size
+        points = [Point(pixel.x / width, pixel.y / height) for pixel in settings.selected_points]
         # One prompt per point, since a joint prompt fails for points on different objects.
         return np.logical_or.reduce([segment(frame.rgb, [point], device) for point in points])
 

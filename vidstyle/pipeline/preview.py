@@ -18,6 +18,8 @@ from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import existing_frames
 from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.preparation import prepare_preview
+from vidstyle.pipeline.validation import check_inputs, find_unmet_needs, report_blend
 from vidstyle.progress import Progress
 from vidstyle.types import ImageArray, to_uint8
 
@@ -68,12 +70,12 @@ def preview(
         names = [style.name for style in blend if style not in styles]
         jobs[", ".join([*names, preset])] = Job.create(source, blend, sheet, presets[preset])
     for job in jobs.values():
-        info = job.check_inputs()
+        info = check_inputs(job)
         check_no_overlap(job.outputs, job.inputs)
     check_parent_writable(sheet)
     check_file(sheet, overwrite)
-    job.settings.warn_about_ignored(keywords, job.find_unmet_needs())
-    job.report_blend(source)
+    job.settings.warn_about_ignored(keywords, find_unmet_needs(job))
+    report_blend(job, source)
 
     from vidstyle.pipeline.inputs import JobInputs  # after validation: torch takes seconds to load
 
@@ -83,14 +85,14 @@ def preview(
         progress.stage(f"stylizing {name}", len(cells), len(jobs))
         settings = job.settings
         preview_job = replace(job, settings=preview_settings(settings))
-        inputs = JobInputs(preview_job, max_side=_MAX_THUMBNAIL_SIDE_PX)
+        inputs = JobInputs(prepare_preview(preview_job, _MAX_THUMBNAIL_SIDE_PX))
         is_prompted = settings.selected_points or settings.mask_track  # prompts refer to frame 0
         index = 0 if settings.start or is_prompted else info.frames // 2
         cache_key = str((job.styles, settings.frame_values()))
         if cache_key not in cache:  # presets that differ only in compositing share one result
             cache[cache_key] = inputs.stylize_frame(index)
         stylized = cache[cache_key]
-        image = inputs.composite_frame(stylized.image, stylized.frame, settings)
+        image = inputs.finish_preview(stylized.image, stylized.frame, settings)
         cells.append((image, name))
 
     originals = [(stylized.frame.image, f"source\nat {float(stylized.frame.time):.1f} s")]

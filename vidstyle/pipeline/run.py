@@ -12,11 +12,13 @@ from vidstyle.config.loading import Presets
 from vidstyle.config.settings import Settings
 from vidstyle.console import ProgressBar
 from vidstyle.errors import WorkspaceError, translate_memory_errors
-from vidstyle.media.source import report_enlargement
 from vidstyle.ops.resize import resize
 from vidstyle.paths import PathLike
 from vidstyle.pipeline.chunks import ChunkStore
-from vidstyle.pipeline.job import Job, check_workers
+from vidstyle.pipeline.fingerprint import find_workspace
+from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.preparation import prepare_job
+from vidstyle.pipeline.validation import check_job, check_workers, find_unmet_needs, report_blend
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Progress, record_stage_times
 from vidstyle.types import ImageArray
@@ -77,8 +79,8 @@ def stylize(
         WeightsError: the model weights cannot be loaded.
     """
     job = Job.create(source, style, output, Settings.load(preset, **keywords))
-    job.settings.warn_about_ignored(keywords, job.find_unmet_needs())
-    job.report_blend(job.source)
+    job.settings.warn_about_ignored(keywords, find_unmet_needs(job))
+    report_blend(job, job.source)
     return run_job(job, to_progress(progress), overwrite, fresh, keep_workspace, workers)
 
 
@@ -97,14 +99,12 @@ def run_job(
     workers: int | None = None,
 ) -> Path:
     """Validates and runs a job, and returns the path of the output. See `stylize`."""
-    job.check(overwrite or (not fresh and Workspace(job.workspace_directory).move_marker.exists()))
+    is_moving_frames = not fresh and Workspace(job.workspace_directory).move_marker.exists()
+    check_job(job, overwrite or is_moving_frames)
     check_workers(workers)
-    if not fresh:
-        job = job.adopt_bit_depth()
     with record_stage_times(), closing(progress), ExitStack() as stack:
         progress.stage("starting")
-        job = job.stamp_inputs(bool(workers))
-        stack.enter_context(job.stamps.check_reads())
+        job = prepare_job(job, bool(workers), fresh)
         from vidstyle.device import default_torch_state
         from vidstyle.pipeline.cluster import on_local_device, stylize_on_ray
         from vidstyle.pipeline.inputs import JobInputs
@@ -112,7 +112,7 @@ def run_job(
         stack.enter_context(default_torch_state())
         inputs = JobInputs(on_local_device(job) if workers else job, progress.step)
         _report_render_format(inputs)
-        workspace = job.workspace()
+        workspace = find_workspace(job)
         if fresh:
             workspace.clear()
         if workers is not None:
@@ -127,7 +127,7 @@ def run_job(
                 progress.stage("joining the chunks")
                 chunks.join(inputs.source.times)
             except Exception:  # a half-written input causes errors of any kind
-                job.check_unchanged()
+                job.stamps.check_all()
                 raise
             if not keep_workspace:
                 workspace.remove()
@@ -136,9 +136,8 @@ def run_job(
 
 def _report_render_format(inputs: JobInputs) -> None:
     """Logs a warning if the stylized frames have fewer pixels or bits than the output."""
-    render, output = inputs.source.info, inputs.output_source.info
-    report_enlargement(render.size, output.size)
-    if render.bytes_per_channel < output.bytes_per_channel:
+    inputs.job.render_format.report_enlargement()
+    if inputs.source.info.bytes_per_channel < inputs.output_source.info.bytes_per_channel:
         logger.warning(
             "%s: the frames were stylized in 8 bits, fewer than %s can hold; "
             "for the input's full depth, stylize them again with --fresh",

@@ -20,7 +20,7 @@ from vidstyle.media.source import Source
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.pipeline.encoder import ChunkEncoder
 from vidstyle.pipeline.inputs import JobInputs
-from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.saving import FrameCallback, save_frames
 from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
 from vidstyle.progress import Progress, timed_iterator
@@ -48,7 +48,7 @@ class Segment(NamedTuple):
 
 
 def scan_shots(
-    job: Job, source: Source, workspace: Workspace, progress: Progress
+    job: PreparedJob, source: Source, workspace: Workspace, progress: Progress
 ) -> Iterator[ShotScan]:
     """Lazily yields the scan of each shot: read from the workspace, or made and saved there."""
     info = source.info

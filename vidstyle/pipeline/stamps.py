@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 from vidstyle.errors import MediaError
-from vidstyle.paths import hash_file, read_check, stamp_file
+from vidstyle.paths import hash_file, stamp_file
 
 
 class InputStamps:
@@ -21,17 +21,12 @@ class InputStamps:
             with suppress(OSError):
                 self._digests[file] = hash_file(file)
 
-    @property
-    def files(self) -> list[Path]:
-        """The files that must not change."""
-        return [*self._stamps]
-
     def find_digest(self, file: Path) -> str:
-        """Returns a file's SHA-256 digest: from the job's start if the file is among `files`."""
+        """Returns a file's SHA-256 digest: from the job's start if the file is watched."""
         return self._digests.get(file) or hash_file(file)
 
     def check(self, file: Path) -> None:
-        """Raises MediaError if one of `files` is gone or has other content. Other paths pass.
+        """Raises MediaError if a watched file is gone or has other content. Other paths pass.
 
         The content is compared only once the size or the modification time is new.
         """
@@ -47,11 +42,10 @@ class InputStamps:
             )
         self._stamps[file] = stamp
 
-    @contextmanager
-    def check_reads(self) -> Iterator[None]:
-        """Within a `with` block, checks each image and flow file right after the file is read."""
-        token = read_check.set(self.check)
-        try:
-            yield
-        finally:
-            read_check.reset(token)
+    def check_all(self) -> None:
+        """Raises MediaError if any watched file is gone or has other content.
+
+        Call this method between reading the inputs and saving what was computed from them.
+        """
+        for file in self._stamps:
+            self.check(file)

@@ -1,7 +1,7 @@
 """The temporary files of a job, from which an interrupted job resumes bit-identically.
 
     OUTPUT.vidstyle/
-      job.json                      the job's fingerprint (`Job.fingerprint`) and bit depth
+      job.json                      the job's fingerprint (`compute_fingerprint`) and bit depth
       lock, owner                   the job's lock, and the process that has taken the lock
       scans/0000400.npz             the bars and the light of the shot that starts at this frame
       frames/0000512.png            a stylized frame, before compositing
@@ -83,8 +83,8 @@ class Workspace:
 
     Args:
         directory: the path of the workspace, from `Job.workspace_directory`.
-        fingerprint: the file hashes and settings that determine the frames, from `Job.fingerprint`.
-            The fingerprint is needed only to use the workspace as a context manager.
+        fingerprint: the file hashes and settings that determine the frames; see
+            `find_workspace`. Needed only to use the workspace as a context manager.
 
     Attributes:
         move_marker: a file that exists while finished frames are being moved into an output

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from vidstyle.config.settings import Settings
-from vidstyle.media.source import choose_render_size, scale_size
+from vidstyle.media.source import RenderFormat, choose_render_format
 from vidstyle.nst.schedule import plan_image
 from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.preview import MAX_PREVIEW_STEPS, preview_settings
 from vidstyle.temporal.driver import StylizedFrame
-from vidstyle.types import MediaInfo, Size
+from vidstyle.types import MediaInfo
 
 _PRUNING_SPEEDUP = 2.3
 """Assumed time to stylize one image with the full network, relative to the pruned network."""
@@ -21,16 +21,9 @@ _OUTPUT_SIZE_FRACTION = 0.3
 """Assumed fraction of `_FRAME_HANDLING_COST` that follows the output size: the codecs' work."""
 
 
-def find_job_sizes(info: MediaInfo, settings: Settings) -> tuple[Size, Size]:
-    """Returns a job's render size and output size, each as (height, width) in pixels.
-
-    Args:
-        info: the properties of the source at the source's own size.
-    """
-    output_size = scale_size(info.size, settings.size)
-    is_still = info.kind == "image"
-    render_size = choose_render_size(output_size, settings, is_still, bool(settings.keyframes))
-    return render_size, output_size
+def find_job_sizes(info: MediaInfo, settings: Settings) -> RenderFormat:
+    """Returns a job's render size and output size, given the input's properties at its own size."""
+    return choose_render_format(info.size, settings, info.kind == "image", bool(settings.keyframes))
 
 
 def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) -> float:
@@ -46,7 +39,7 @@ def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) 
         info: the properties of the full job's source.
         settings: the full job's settings, before `preview_settings`.
     """
-    size, output_size = find_job_sizes(info, settings)
+    size, output_size, _ = find_job_sizes(info, settings)
     handled_side = max(size) + _OUTPUT_SIZE_FRACTION * (max(output_size) - max(size))
     preview_side = max(size_of(stylized.frame.rgb))
     handling_cost = _FRAME_HANDLING_COST * info.frames * handled_side / preview_side

@@ -13,9 +13,10 @@ from PIL import Image
 from vidstyle.console import ProgressMeter
 from vidstyle.errors import UsageError
 from vidstyle.media.masks import read_masks
+from vidstyle.pipeline.fingerprint import compute_fingerprint
 from vidstyle.pipeline.inputs import JobInputs
-from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import track_masks, tracked_masks_path
+from vidstyle.pipeline.preparation import PreparedJob, prepare_job, prepare_preview
 from vidstyle.pipeline.run import run_job
 from vidstyle.progress import Step
 from vidstyle.studio.parameters import PREVIEW_SIDE_PX, Parameters
@@ -51,7 +52,7 @@ class Task(ProgressMeter):
 
     def show_frame(self, frame: Frame, stylized: ImageArray) -> None:
         """Composites a stylized image over its content frame, and stores the pair in `images`."""
-        image = self._inputs.composite_frame(stylized, frame, self.parameters.job.settings)
+        image = self._inputs.finish_preview(stylized, frame, self.parameters.job.settings)
         self.images = Image.fromarray(frame.rgb), Image.fromarray(to_uint8(image))
 
     def describe_empty_selection(self) -> str:
@@ -82,7 +83,8 @@ class FramePreview(Task):
             parameters = self.parameters
             self.track(until=parameters.frame)
             self.stage("searching for people" if parameters.select_people else "rendering preview")
-            self._inputs = JobInputs(parameters.preview_job, self.step, PREVIEW_SIDE_PX)
+            job = prepare_preview(parameters.preview_job, PREVIEW_SIDE_PX)
+            self._inputs = JobInputs(job, self.step)
             # Searching first keeps the search out of the time from which the job is estimated.
             masks = self._inputs.schedule.at(parameters.content).masks
             if parameters.select_people and masks is not None and not masks[0].std():
@@ -123,17 +125,18 @@ class VideoJob(Task):
         """Runs the job, resuming an earlier run that had the same inputs and frame settings."""
         self.track()
         job = self.parameters.job
+        prepared = prepare_job(job, fresh=True)  # the workspace is not known yet
         if self.parameters.select_people:
-            self._track_people(job)
-        digest = hashlib.sha256(repr(job.fingerprint).encode()).hexdigest()
+            self._track_people(prepared)
+        digest = hashlib.sha256(repr(compute_fingerprint(prepared)).encode()).hexdigest()
         path = job.source.parent / digest[:12] / job.output
-        self._inputs = JobInputs(job, None, PREVIEW_SIDE_PX)
+        self._inputs = JobInputs(prepare_preview(job, PREVIEW_SIDE_PX))
         self._content_frames = self._inputs.source.frames()
         output = run_job(replace(job, output=path), self, overwrite=True, keep_workspace=True)
         # Each result needs its own URL, or the browser would keep showing the previous result.
         self.output = output.replace(make_directory(self.parameters.source) / job.output)
 
-    def _track_people(self, job: Job) -> None:
+    def _track_people(self, job: PreparedJob) -> None:
         """Tracks the people into the job's mask cache, and warns if there are none.
 
         Raises:

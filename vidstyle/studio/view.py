@@ -364,10 +364,10 @@ def _status_html(studio: Studio) -> str:
 
 def _describe_enlargement(parameters: Parameters) -> str:
     """Returns a sentence with the job's render size if the frames will be enlarged, or else ""."""
-    render_size, output_size = find_job_sizes(parameters.source.info, parameters.job.settings)
-    if render_size == output_size:
+    render_format = find_job_sizes(parameters.source.info, parameters.job.settings)
+    if not render_format.is_enlarged:
         return ""
-    render_side = max(render_size)
+    render_side = max(render_format.size)
     return f"With this preset, the strokes are made at {render_side} pixels, and then enlarged. "
 
 

@@ -19,19 +19,17 @@ The steps of the methods:
 - `detail`: finds and corrects changes of thin structures, such as text.
 - `sharpness`: restores the contrast that warping and blending remove.
 
-The data, and the steps before and after stylization:
+The data:
 
 - `state`: what is carried from frame to frame, above all `Stylization`.
 - `context`: the settings and estimators with which a shot is stylized.
 - `style_schedule`: the style weights and style masks of each frame.
-- `composite`: blends a stylized frame over the input frame.
 
 Terms that the modules share:
 
 - Active area: the part of a frame between the letterbox bars. Only this part is stylized.
 - (H, W) is the render size, and (h, w) the working resolution, at which flow and masks are
-  computed. Inside the methods, both sizes cover only the active area. In `composite` alone,
-  (H, W) is the output size, and (h, w) the render size.
+  computed. Inside the methods, both sizes cover only the active area.
 - Strokes: the brush texture that stylization adds to the content.
 - Keyframe: a frame that is stylized ahead of the frames before it, as a long-term reference. A
   given keyframe is supplied from outside: painted by the user, or stylized elsewhere.

@@ -52,7 +52,7 @@ class StyleSchedule:
         self.shows_content = bool(masks) and not self._has_background_style
 
     def composite_masks(self, frame: Frame) -> torch.Tensor | None:
-        """Returns the style masks for `composite`, outside which a frame stays unstylized.
+        """Returns the style masks for compositing, outside which a frame stays unstylized.
 
         The masks are (num_styles, 1, H, W) in [0, 1]. Returns None if the styles cover the frame.
         """

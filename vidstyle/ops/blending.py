@@ -1,20 +1,16 @@
-"""Compositing of a stylized frame over the input frame, by the mask and colour settings."""
+"""Operations that blend a stylized image with the input: by opacity, brightness or gradients."""
 
 from __future__ import annotations
-
-from dataclasses import replace
 
 import cv2
 import numpy as np
 import torch
 from torch.nn import functional
 
-from vidstyle.config.settings import Settings
-from vidstyle.ops.color import transfer_luminance
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import blend_images, guided_filter
-from vidstyle.ops.resize import enlarge, fit_size, resize, size_of
-from vidstyle.types import FloatArray, Frame, ImageArray, Size
+from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.types import FloatArray, ImageArray
 
 _POISSON_PADDING_PX = 8
 """Padding around the images for Poisson blending, in pixels. The padding keeps the image border
@@ -36,88 +32,7 @@ _MAX_WHITE_KEEPING_AMOUNT = 0.6
 levels alike would look like a grey veil."""
 
 
-def reveals_input(has_masks: bool, settings: Settings) -> bool:
-    """Returns whether masks or `strength` let the input's own pixels show in the output."""
-    return has_masks or settings.strength < 1
-
-
-def needs_content(has_masks: bool, settings: Settings) -> bool:
-    """Returns whether `composite` needs the input frame, because of masks or colour settings.
-
-    If not, `composite` returns the stylized image unchanged.
-    """
-    adjusts_colors = bool(settings.preserve_color or settings.preserve_brightness)
-    return adjusts_colors or reveals_input(has_masks, settings)
-
-
-def finish_frame(
-    stylized: ImageArray,
-    frame: Frame,
-    original: Frame,
-    masks: torch.Tensor | None,
-    settings: Settings,
-    size: Size,
-) -> Frame:
-    """Turns a stylized image into a frame of the output: composited, enlarged, and with alpha.
-
-    Args:
-        stylized: the stylized image at the render size, (h, w, 3).
-        frame: the input frame as it was stylized, at the render size.
-        original: the input frame in the output's format. `frame` can stand in, which is faster,
-            unless the input has alpha or `reveals_input` holds.
-        masks: the style masks, (num_styles, 1, H, W) in [0, 1]. None if the styles cover the frame.
-        size: (H, W), the size of the output in pixels.
-    """
-    image = composite(stylized, frame, masks, settings, original)
-    return replace(original, image=enlarge(image, size))
-
-
-def composite(
-    stylized: ImageArray,
-    frame: Frame,
-    masks: torch.Tensor | None,
-    settings: Settings,
-    original: Frame | None = None,
-) -> ImageArray:
-    """Composites a stylized image over the input frame.
-
-    The opacity of the stylized image is `strength` times the sum of the style masks.
-    `preserve_color` blends linearly towards stylizing only the luminance (Gatys et al. 2016,
-    "Preserving Color in Neural Artistic Style Transfer"). For `preserve_brightness`, see
-    `transfer_brightness`.
-
-    Colours are adjusted at the render size, (h, w). Only the last mix has the output size, (H, W).
-
-    Args:
-        stylized: the stylized image, (h, w, 3).
-        frame: the input frame as it was stylized, at the render size.
-        masks: the style masks, (num_styles, 1, H, W) in [0, 1]. None if the styles cover the frame.
-        original: the input frame at the output's size and bit depth. By default, `frame`.
-
-    Returns:
-        The composite, with the shape and dtype of `original`. If not `needs_content`, `stylized`.
-    """
-    if not needs_content(masks is not None, settings):
-        return stylized
-    image = to_tensor(stylized)
-    content = to_tensor(frame.image)
-    coverage = torch.ones(()) if masks is None else masks.sum(dim=0, keepdim=True).clamp(0, 1)
-    opacity = settings.strength * coverage
-    if masks is not None:
-        coverage = resize(coverage, size_of(stylized), "bilinear")
-    if settings.preserve_brightness:
-        image = transfer_brightness(image, content, settings.preserve_brightness, coverage)
-    if settings.preserve_color:
-        image = torch.lerp(image, transfer_luminance(image, content), settings.preserve_color)
-    if masks is not None and settings.mask_blend == "poisson":
-        image = blend_poisson(image, content, coverage)
-    if original is None or original is frame:  # nothing to enlarge, so round only once
-        return to_array(content.lerp_(image, opacity), frame.image.dtype)
-    foreground = enlarge(to_array(image, original.image.dtype), size_of(original.image))
-    return _mix_integers(original.image, foreground, opacity)
-
-
-def _mix_integers(
+def mix_integers(
     background: ImageArray, foreground: ImageArray, opacity: torch.Tensor
 ) -> ImageArray:
     """Mixes two images, (H, W, 3) of one dtype, by an opacity that is (1, 1, H, W) or a scalar.

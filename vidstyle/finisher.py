@@ -1,0 +1,133 @@
+"""`FrameFinisher`, the one way from a stylized image to a frame of the output.
+
+(h, w) is the render size, and (H, W) the output size.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+from itertools import repeat
+from typing import NamedTuple
+
+import torch
+
+from vidstyle.concurrency import parallel_map
+from vidstyle.config.settings import Settings
+from vidstyle.media.source import RenderFormat, Source
+from vidstyle.ops.blending import blend_poisson, mix_integers, transfer_brightness
+from vidstyle.ops.color import transfer_luminance
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.resize import enlarge, resize, size_of
+from vidstyle.temporal.style_schedule import StyleSchedule
+from vidstyle.types import Frame, ImageArray
+
+
+class _Input(NamedTuple):
+    """The input of one frame, over which the stylized image is composited."""
+
+    frame: Frame
+    """The input frame as it was stylized, (h, w)."""
+    original: Frame
+    """The input frame in the output's format, (H, W), if `needs_original`. Otherwise `frame`."""
+    masks: torch.Tensor | None
+    """The style masks, (num_styles, 1, H, W) in [0, 1]. None if the styles cover the frame."""
+
+
+@dataclass(frozen=True)
+class FrameFinisher:
+    """Composites, enlarges and adds alpha, for jobs, workers, previews and `Stylizer` alike.
+
+    An effect on the finished frame belongs in `_finish`. An effect that reads the input belongs in
+    `_composite`, with its condition in `_composites`, or for the output size in `_reveals_input`.
+    """
+
+    settings: Settings
+    render_format: RenderFormat
+    schedule: StyleSchedule
+    """The source of the style masks at the output size, which the calling thread reads."""
+
+    @property
+    def _reveals_input(self) -> bool:
+        """Whether the input's own pixels, at the output size, can show in the output."""
+        return self.schedule.shows_content or self.settings.strength < 1
+
+    @property
+    def _composites(self) -> bool:
+        """Whether `_composite` changes the stylized image, and so needs the input at any size."""
+        adjusts_colors = self.settings.preserve_color or self.settings.preserve_brightness
+        return bool(adjusts_colors or self._reveals_input)
+
+    def needs_original(self, has_alpha: bool) -> bool:
+        """Returns whether finishing needs the input at the output size."""
+        return has_alpha or self._reveals_input
+
+    def finish(self, image: ImageArray, frame: Frame, original: Frame) -> Frame:
+        """Returns the output frame, (H, W), for a stylized image, (h, w, 3).
+
+        Args:
+            frame: the input frame as it was stylized, (h, w).
+            original: the input frame in the output's format. Unless `needs_original`, `frame`.
+        """
+        return self._finish(replace(frame, image=image), self._read_masks((frame, original)))
+
+    def finish_all(
+        self,
+        images: Iterable[ImageArray],
+        first: int,
+        source: Source,
+        output: Source,
+        has_alpha: bool,
+    ) -> Iterator[Frame]:
+        """Finishes consecutive stylized images in a pool, and decodes the input only if needed.
+
+        Args:
+            first: the index of the frame to which the first image belongs.
+            source, output: the input in the render format, and in the output's format.
+            has_alpha: whether any frame of the input has alpha.
+        """
+        inputs: Iterable[_Input | None] = repeat(None)
+        if has_alpha or self._composites:
+            originals = output if self.needs_original(has_alpha) else source
+            inputs = map(self._read_masks, source.frame_pairs(originals, first))
+        pairs = zip(source.to_frames(images, first), inputs, strict=False)
+        return parallel_map(lambda pair: self._finish(*pair), pairs)
+
+    def _read_masks(self, frames: tuple[Frame, Frame]) -> _Input:
+        """Adds the masks to an input frame at the render size and at the output size."""
+        return _Input(*frames, self.schedule.composite_masks(frames[1]))
+
+    def _finish(self, stylized: Frame, shown: _Input | None) -> Frame:
+        """Returns the output frame for a stylized frame. `shown` is None if not decoded."""
+        image = stylized.image
+        if shown and self._composites:
+            image = self._composite(image, shown)
+        image = enlarge(image, self.render_format.output_size)
+        return replace(stylized, image=image, alpha=shown.original.alpha if shown else None)
+
+    def _composite(self, stylized: ImageArray, shown: _Input) -> ImageArray:
+        """Composites a stylized image, (h, w, 3), over the input, in the format of `original`.
+
+        The opacity of the stylized image is `strength` times the sum of the style masks.
+        `preserve_color` blends linearly towards stylizing only the luminance (Gatys et al. 2016,
+        "Preserving Color in Neural Artistic Style Transfer"). For `preserve_brightness`, see
+        `transfer_brightness`. Colours are adjusted at the render size.
+        """
+        settings = self.settings
+        frame, original, masks = shown
+        image = to_tensor(stylized)
+        content = to_tensor(frame.image)
+        coverage = torch.ones(()) if masks is None else masks.sum(dim=0, keepdim=True).clamp(0, 1)
+        opacity = settings.strength * coverage
+        if masks is not None:
+            coverage = resize(coverage, size_of(stylized), "bilinear")
+        if settings.preserve_brightness:
+            image = transfer_brightness(image, content, settings.preserve_brightness, coverage)
+        if settings.preserve_color:
+            image = torch.lerp(image, transfer_luminance(image, content), settings.preserve_color)
+        if masks is not None and settings.mask_blend == "poisson":
+            image = blend_poisson(image, content, coverage)
+        if original is frame:  # nothing to enlarge, so round only once
+            return to_array(content.lerp_(image, opacity), frame.image.dtype)
+        foreground = enlarge(to_array(image, original.image.dtype), size_of(original.image))
+        return mix_integers(original.image, foreground, opacity)

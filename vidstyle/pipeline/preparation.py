@@ -1,0 +1,79 @@
+"""Records the state of a job's input files, and resolves the job's render format, once."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from vidstyle.media.encode import find_bit_depth
+from vidstyle.media.sequences import frame_files
+from vidstyle.media.source import RenderFormat, Source, choose_render_format, open_source
+from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.stamps import InputStamps
+from vidstyle.pipeline.workspace import Workspace
+
+
+@dataclass(frozen=True, kw_only=True)
+class PreparedJob(Job):
+    """A job with all that is fixed when the job starts. Picklable, for workers."""
+
+    render_format: RenderFormat
+    """The size and bit depth of the stylized frames."""
+    stamps: InputStamps = field(compare=False)
+    """The state of each file that must not change while the job runs."""
+
+    def open_sources(self) -> tuple[Source, Source]:
+        """Opens the job's input twice: in the render format, and in the output's format."""
+        source = open_source(self.source, self.settings, self.stamps.check)
+        self.stamps.check_all()  # a deleted frame would shift the later frames
+        size, output_size, bit_depth = self.render_format
+        output_depth = find_bit_depth(self.output, self.settings)
+        return source.convert(size, bit_depth), source.convert(output_size, output_depth)
+
+    def check_single_files(self) -> None:
+        """Raises MediaError if the input or a mask is a single file, and has changed.
+
+        Unlike `InputStamps.check_all`, this check is cheap enough for every keyframe interval. The
+        files of directories are checked as they are read.
+        """
+        for path in self.source, *map(Path, self.settings.mask):
+            self.stamps.check(path)
+
+
+def prepare_job(job: Job, has_workers: bool = False, fresh: bool = False) -> PreparedJob:
+    """Returns a job that is ready to run. A job that is already prepared is returned as it is.
+
+    The job stylizes in the bit depth of its output. A resumed job keeps the bit depth of its saved
+    frames instead, since the output's format may change between two runs.
+
+    Args:
+        has_workers: whether workers run the job, each of which reads the styles anew too.
+        fresh: whether to ignore the frames of an earlier run.
+
+    Raises:
+        UsageError, MediaError: the input cannot be opened, or the output's format is unknown.
+        WorkspaceError: the workspace cannot be read.
+    """
+    if isinstance(job, PreparedJob):
+        return job
+    settings = job.settings
+    paths: list[Any] = [job.source, *settings.mask, *settings.flow_files]
+    if has_workers:
+        paths += [*job.styles, *settings.keyframes, settings.init_image]
+    stamps = InputStamps(
+        file for path in paths if path for file in frame_files(Path(path)).values()
+    )
+    saved_depth = None if fresh else Workspace(job.workspace_directory).read_bit_depth()
+    bit_depth = saved_depth or find_bit_depth(job.output, settings)
+    source = job.open_source()
+    is_still, has_keyframes = source.info.kind == "image", bool(settings.keyframes)
+    render = choose_render_format(source.input_size, settings, is_still, has_keyframes, bit_depth)
+    return PreparedJob(**vars(job), render_format=render, stamps=stamps)
+
+
+def prepare_preview(job: Job, max_side: int) -> PreparedJob:
+    """Returns a job that stylizes and outputs at up to `max_side` pixels, and watches no file."""
+    size = job.open_source().downscale(max_side).info.size
+    render = RenderFormat(size, size, find_bit_depth(job.output, job.settings))
+    return PreparedJob(**vars(job), render_format=render, stamps=InputStamps())

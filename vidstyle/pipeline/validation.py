@@ -1,0 +1,163 @@
+"""Validates the paths and settings of a job, without loading torch."""
+
+from __future__ import annotations
+
+import logging
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from importlib.util import find_spec
+from pathlib import Path
+
+from vidstyle.config.settings import Need
+from vidstyle.errors import UsageError, VidstyleError
+from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_kind
+from vidstyle.media.images import read_image_size
+from vidstyle.media.masks import check_mask
+from vidstyle.media.pairing import report_pairing
+from vidstyle.media.sequences import existing_frames, is_sequence, warn_about_gaps
+from vidstyle.media.source import check_init_image, input_kind, open_source
+from vidstyle.paths import advise_directory
+from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.user_keyframes import check_keyframes
+from vidstyle.pipeline.workspace import Workspace
+from vidstyle.tracking import check_installed
+from vidstyle.types import MediaInfo
+
+logger = logging.getLogger(__name__)
+
+
+def find_unmet_needs(job: Job) -> set[Need]:
+    """Returns what some settings need in order to act, and a job lacks."""
+    unmet: set[Need] = set() if job.settings.mask_count else {"mask"}
+    with suppress(VidstyleError):  # `check_job` reports an invalid path
+        if output_kind(job.output) != "video":
+            unmet.add("video output")
+        if input_kind(job.source) == "image":
+            unmet.add("video input")
+    if unmet >= {"video input", "video output"}:
+        unmet.add("video")
+    return unmet
+
+
+def check_job(job: Job, overwrite: bool = False) -> None:
+    """Validates all paths and settings of a job.
+
+    Raises:
+        UsageError: a path or setting is invalid.
+        MediaError: a file cannot be read.
+    """
+    info = check_inputs(job)
+    check_no_overlap(job.outputs, job.inputs)
+    check_output(job.output, job.settings, overwrite, info)
+    if sys.platform == "win32":
+        names = [file.name for file in existing_frames(job.source)]
+        names += [job.output.name] * is_sequence(job.output)
+        Workspace(job.workspace_directory).check_windows_limit(names)
+    directory = job.settings.workspace
+    try:
+        if directory is not None:
+            check_parent_writable(directory / job.output.name)
+    except UsageError:
+        raise UsageError(
+            f"--workspace: cannot write to {directory}; choose a writable directory"
+        ) from None
+
+
+def check_inputs(job: Job) -> MediaInfo:
+    """Validates the source, styles, user keyframes and masks, but not the output.
+
+    Returns:
+        The properties of the source, such as its size and number of frames.
+
+    Raises:
+        UsageError: a path or setting is invalid.
+        MediaError: a file cannot be read.
+    """
+    source = job.open_source()
+    warn_about_gaps(existing_frames(job.source))
+    check_styles(job)
+    check_keyframes(job.settings.keyframes, source)
+    for mask in map(Path, job.settings.mask):
+        check_mask(mask, source.info.size, job.settings.mask_invert)
+        report_pairing(open_source(mask), source, job.settings.mask_track)
+    flow_count = 1 + sum(file.name.startswith("backward") for file in job.settings.flow_files)
+    count = source.info.frames
+    if flow_count not in (1, count) and source.numbers != [*range(count)]:
+        raise UsageError(
+            f"--flow: {job.settings.flow} has the flow of {flow_count} frames, but "
+            f"{count} are stylized; compute the flow of just those, numbered from 1"
+        )
+    height, width = source.input_size
+    for point in job.settings.selected_points:
+        if point.x >= width or point.y >= height:
+            raise UsageError(
+                f"--select: {point} is outside {job.source} ({width}×{height}); "
+                "give X,Y in pixels from the top left corner"
+            )
+    return source.info
+
+
+def check_styles(job: Job) -> None:
+    """Validates the style images and their settings, which all jobs of a batch share.
+
+    Raises:
+        UsageError: a style is not an image, or the style and mask settings do not fit together.
+        MediaError: an image cannot be read.
+    """
+    check_init_image(job.settings)
+    for path in job.styles:
+        if existing_frames(path):
+            raise UsageError(f"{path}: compare its styles with --preview, or pass one of them")
+        if input_kind(path) != "image":
+            is_swapped = are_swapped(job.source, job.styles)
+            advice = "" if is_swapped else f"; {advise_directory(path)}"
+            raise UsageError(
+                f"{path}: a style must be an image; pass the input first, then the styles" + advice
+            )
+        read_image_size(path)  # raises if the file is not an image, despite its suffix
+    if job.styles:
+        # Raises if the number of weights or masks does not match.
+        job.settings.blend_weights(len(job.styles), job.settings.mask_count)
+    if job.settings.mask_track and not job.settings.mask_count:
+        raise UsageError(
+            "--mask-track: no mask to track; pass one with --mask, or a point with --select"
+        )
+    if job.settings.tracks_objects:
+        check_installed()
+
+
+def report_blend(job: Job, input_path: Path) -> None:
+    """Logs a warning if several styles are blended without weights, as after a wildcard.
+
+    Args:
+        input_path: the input as the user has named it: for a batch, the directory.
+
+    Raises:
+        UsageError, MediaError: the styles do not pass `check_styles`.
+    """
+    settings = job.settings
+    is_deliberate = settings.style_blend or settings.style_schedule or settings.mask_count
+    if len(job.styles) > 1 and not is_deliberate:
+        check_styles(job)
+        logger.warning(
+            "the input is %s, and the other %d images are blended equally as styles; "
+            "--style-blend sets their weights",
+            input_path,
+            len(job.styles),
+        )
+
+
+def are_swapped(source: Path, styles: Sequence[Path]) -> bool:
+    """Returns whether the input is an image and the last style is not, as in `a.jpg clip.mp4`."""
+    return input_kind(source) == "image" and input_kind(styles[-1]) != "image"
+
+
+def check_workers(workers: int | None) -> None:
+    """Raises UsageError if `workers` is below 1 or Ray is missing. None means no parallelism."""
+    if workers is None:
+        return
+    if workers < 1:
+        raise UsageError(f"--workers: must be at least 1, got {workers}")
+    if find_spec("ray") is None:
+        raise UsageError("parallel stylization requires Ray: pip install ray")
