@@ -15,7 +15,7 @@ import torch
 from vidstyle.concurrency import parallel_map
 from vidstyle.config.settings import Settings
 from vidstyle.media.source import RenderFormat, Source
-from vidstyle.ops.blending import blend_poisson, mix_integers, transfer_brightness
+from vidstyle.ops.blending import add_difference, blend_poisson, mix_integers, transfer_brightness
 from vidstyle.ops.color import transfer_luminance
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import enlarge, resize, size_of
@@ -46,11 +46,19 @@ class FrameFinisher:
     render_format: RenderFormat
     schedule: StyleSchedule
     """The source of the style masks at the output size, which the calling thread reads."""
+    is_painted: bool = False
+    """Whether the user has painted keyframes, which cover the input at any style weight."""
+
+    @property
+    def _detail_amount(self) -> float:
+        """The fraction of the input's detail above the render size that a weak style returns."""
+        is_lost = self.render_format.is_enlarged and not self.is_painted
+        return 1 - self.settings.balance.style if is_lost else 0
 
     @property
     def _reveals_input(self) -> bool:
         """Whether the input's own pixels, at the output size, can show in the output."""
-        return self.schedule.shows_content or self.settings.strength < 1
+        return self.schedule.shows_content or self.settings.strength < 1 or self._detail_amount > 0
 
     @property
     def _composites(self) -> bool:
@@ -112,6 +120,9 @@ class FrameFinisher:
         `preserve_color` blends linearly towards stylizing only the luminance (Gatys et al. 2016,
         "Preserving Color in Neural Artistic Style Transfer"). For `preserve_brightness`, see
         `transfer_brightness`. Colours are adjusted at the render size.
+
+        Below a style weight of 1, the enlarged image gets a part of the detail that the input loses
+        by the same shrinking and enlarging. Towards a weight of 0, the result is thus the input.
         """
         settings = self.settings
         frame, original, masks = shown
@@ -129,5 +140,9 @@ class FrameFinisher:
             image = blend_poisson(image, content, coverage)
         if original is frame:  # nothing to enlarge, so round only once
             return to_array(content.lerp_(image, opacity), frame.image.dtype)
-        foreground = enlarge(to_array(image, original.image.dtype), size_of(original.image))
+        dtype, size = original.image.dtype, size_of(original.image)
+        foreground = enlarge(to_array(image, dtype), size)
+        if self._detail_amount:
+            softened = enlarge(to_array(content, dtype), size)
+            foreground = add_difference(foreground, original.image, softened, self._detail_amount)
         return mix_integers(original.image, foreground, opacity)

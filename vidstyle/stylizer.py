@@ -245,7 +245,8 @@ class Stylizer:
             masks = [_read_matte]
         self._warn_about_ignored(bool(masks), is_still)
         style_count = len(self._engine.styles)
-        finisher = FrameFinisher(settings, render, StyleSchedule(settings, style_count, masks))
+        output_schedule = StyleSchedule(settings, style_count, masks)
+        finisher = FrameFinisher(settings, render, output_schedule, bool(keyframes))
 
         converted = chain([first], converted)
         frames, ahead = tee(self._to_frames(converted, is_still, fps, finisher, user_keyframes))

@@ -23,6 +23,7 @@ from tests.pipeline.helpers import (
 )
 from tests.scenes import procedural_image
 from vidstyle import Progress, Stylizer, UsageError, stylize
+from vidstyle.config.loading import preset_file
 from vidstyle.config.settings import Settings
 from vidstyle.media.source import choose_render_format
 from vidstyle.ops.resize import enlarge
@@ -94,6 +95,12 @@ def test_only_the_user_limits_the_size_of_painted_keyframes(preset, keywords, si
     )
 
 
+def test_settings_that_render_keyframes_differently_are_not_equal():
+    shutil.copy(preset_file("draft"), "copy.toml")
+    assert Settings.load("copy.toml") != Settings.load("draft")
+    assert len({Settings.load("copy.toml"), Settings.load("draft", render_size=960)}) == 1
+
+
 def test_painted_keyframe_keeps_its_detail_in_a_job_and_in_memory(monkeypatch):
     monkeypatch.setattr("vidstyle.config.settings.preset_values", lambda _: KEYWORDS)
     painting = 255 - FRAMES[0]
@@ -142,7 +149,13 @@ def test_output_is_the_enlarged_result_of_a_small_job(keywords, caplog):
 
 
 @pytest.mark.parametrize(
-    "keywords", [{}, {"mask_blend": "poisson"}, {"preserve_brightness": 0.6, "preserve_color": 1}]
+    "keywords",
+    [
+        {},
+        {"mask_blend": "poisson"},
+        {"preserve_brightness": 0.6, "preserve_color": 1},
+        {"style_weight": 0.8},
+    ],
 )
 def test_pixels_outside_a_mask_are_the_inputs(keywords):
     result = read_stack(run(mask="left.png", **keywords))
@@ -154,6 +167,31 @@ def test_strength_mixes_with_the_input_at_its_full_size():
     opaque = read_stack(run())
     half = read_stack(run(strength=0.5, overwrite=True))
     assert np.abs(half - (opaque + FRAMES) / 2).max() <= 0.5
+
+
+@pytest.mark.parametrize("dtype", [np.uint8, np.uint16])
+@pytest.mark.parametrize("weight", [0.01, 0.5, 0.99, 1, 3])
+def test_weak_style_returns_the_lost_detail_by_degrees(weight, dtype):
+    """The checkerboard has a mean of 0 in each pixel of the render size, so shrinking loses it."""
+    unit = np.iinfo(dtype).max // 255
+    checkerboard = np.indices((64, 96, 1)).sum(axis=0) % 2 * 20 - 10
+    blocks = FRAMES[0, ::2, ::2].repeat(2, axis=0).repeat(2, axis=1)
+    frame = (unit * (blocks + checkerboard)).astype(dtype)
+    (result,) = Stylizer("style.png", **KEYWORDS, style_weight=weight).video([frame])
+    amplitude = (result / unit * np.sign(checkerboard)).mean()
+    assert amplitude == pytest.approx(10 * max(1 - weight, 0), abs=0.5)
+
+
+def test_weakest_style_is_close_to_the_input():
+    assert np.abs(read_stack(run(style_weight=0.001)) - FRAMES).mean() < 1
+
+
+def test_weak_style_adds_no_detail_to_a_painted_keyframe():
+    painting = np.full_like(FRAMES[0], 200)
+    first, *_ = read_stack(run(keyframes=write_png(Path("0.png"), painting), style_weight=0.1))
+    np.testing.assert_array_equal(first, painting)
+    stylizer = Stylizer("style.png", **KEYWORDS, style_weight=0.1)
+    np.testing.assert_array_equal(next(stylizer.video(FRAMES, keyframes={0: painting})), painting)
 
 
 def test_feather_counts_in_pixels_of_the_output():
@@ -197,6 +235,8 @@ def test_odd_and_rotated_video_keeps_its_shape(rotation):
         {},
         {"preserve_brightness": 0.6, "recolor_style": True},
         {"mask": "left.png", "mask_feather": 6, "cuts": "2f"},
+        {"style_weight": 0.3},
+        {"style_weight": 0.3, "mask": "left.png", "preserve_color": 1},
         {"strength": 0.5, "follow_light": False, "size": 80},
     ],
 )

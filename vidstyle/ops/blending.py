@@ -10,7 +10,7 @@ from torch.nn import functional
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import blend_images, guided_filter
 from vidstyle.ops.resize import fit_size, resize, size_of
-from vidstyle.types import FloatArray, ImageArray
+from vidstyle.types import AnyArray, FloatArray, ImageArray
 
 _POISSON_PADDING_PX = 8
 """Padding around the images for Poisson blending, in pixels. The padding keeps the image border
@@ -45,6 +45,17 @@ def mix_integers(
         start = background[..., channel].astype(np.float32)
         mixed[..., channel] = blend_images(start, foreground[..., channel], alpha).round()
     return mixed
+
+
+def add_difference(
+    image: ImageArray, minuend: ImageArray, subtrahend: ImageArray, amount: float
+) -> AnyArray:
+    """Returns image + amount · (minuend − subtrahend), clipped, for three images of one dtype.
+
+    The two signs of the difference are added in turn, so that no image is converted to floats.
+    """
+    brightened = cv2.addWeighted(image, 1, cv2.subtract(minuend, subtrahend), amount, 0)
+    return cv2.addWeighted(brightened, 1, cv2.subtract(subtrahend, minuend), -amount, 0)
 
 
 def transfer_brightness(

@@ -135,7 +135,9 @@ class ChunkEncoder:
     def _finisher(self) -> FrameFinisher:
         job = self._inputs.job
         schedule = self._inputs.open_schedule(self._inputs.output_source)
-        return FrameFinisher(job.settings, job.render_format, schedule)
+        return FrameFinisher(
+            job.settings, job.render_format, schedule, bool(job.settings.keyframes)
+        )
 
     def _read_frame(self, index: int) -> ImageArray:
         try:
