@@ -682,109 +682,156 @@ def test_unreadable_input_leaves_parameters_unchanged(studio, tmp_path):
     assert studio.parameters is before
 
 
-@pytest.mark.filterwarnings("ignore")  # from Gradio
-def test_job_started_in_chromium_continues_after_tab_is_closed(
-    chromium, tmp_path, monkeypatch, sam
-):
-    sync_api = pytest.importorskip("playwright.sync_api")
+@pytest.fixture
+def server(tmp_path, monkeypatch):
+    """The address at which a new studio is served, and that studio."""
     monkeypatch.setenv("GRADIO_TEMP_DIR", str(tmp_path / ".cache" / "uploads"))
+    studio = Studio(bundled_styles())
+    page = build_page(studio)
+    _, address, _ = page.launch(**LAUNCH_OPTIONS)
+    yield address, studio
+    shut_down(studio)
+    page.close()
+    gc.collect()  # keeps Gradio's unclosed-file warnings out of other tests
+
+
+@pytest.fixture
+def open_tab(chromium, server):
+    """A function that shows the studio in a new tab. No request may leave the local address."""
+    sync_api = pytest.importorskip("playwright.sync_api")
+    address, _ = server
+    requested_urls = []
+
+    def open_tab():
+        # A screen of 1366×768, without the bars of the browser and the system.
+        tab = browser.new_page(viewport={"width": 1366, "height": 620})
+        tab.set_default_timeout(60_000)
+        tab.on("request", lambda request: requested_urls.append(request.url))
+        tab.goto(address)
+        return tab
+
+    with sync_api.sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=chromium)
+        yield open_tab
+        browser.close()
+    network_urls = [url for url in requested_urls if url.startswith(("http", "ws"))]
+    assert network_urls
+    assert all(address in url for url in network_urls)
+
+
+@pytest.fixture
+def browser_tab(open_tab, server):
+    """A tab of Chromium that shows a new studio, and that studio."""
+    _, studio = server
+    return open_tab(), studio
+
+
+def wait_for_command(tab, text):
+    """Waits until the displayed command contains a text."""
+    tab.wait_for_function(f"document.querySelector('#command textarea')?.value.includes('{text}')")
+
+
+def open_video(tab, path):
+    tab.set_input_files("#open input", path)
+    wait_for_command(tab, path.name)
+
+
+def css_label(element):
+    """Returns the text that the style sheet adds after an element, or `none`."""
+    return element.evaluate("element => getComputedStyle(element, '::after').content")
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_file_outside_the_uploads_is_not_served(server, tmp_path):
+    address, _ = server
     secret = tmp_path / "secret.txt"
     secret.write_text("must not be served")
-    clip = make_clip(tmp_path / "my clip.mp4", 4)
-    disc = make_clip(tmp_path / "disc.mp4", [SCENE.frame(0), SCENE.frame(1)])
-    studio = Studio(bundled_styles())
+    with pytest.raises(urllib.error.HTTPError, match="403"):
+        urllib.request.urlopen(f"{address}gradio_api/file={secret}")
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_stroke_in_chromium_selects_an_object(sam, browser_tab, tmp_path):
+    tab, studio = browser_tab
     model_loaded = threading.Event()
     add_stroke = studio.add_stroke
     studio.add_stroke = lambda points: model_loaded.wait(60) and add_stroke(points)
-    page = build_page(studio)
-    _, address, _ = page.launch(**LAUNCH_OPTIONS)
-    requested_urls = []
-    try:
-        with pytest.raises(urllib.error.HTTPError, match="403"):
-            urllib.request.urlopen(f"{address}gradio_api/file={secret}")
-        with sync_api.sync_playwright() as playwright:
-            browser = playwright.chromium.launch(executable_path=chromium)
-            tab = browser.new_page()
-            tab.set_default_timeout(60_000)
-            tab.on("request", lambda request: requested_urls.append(request.url))
-            tab.goto(address)
-            tab.set_input_files("#open input", disc)
-            tab.click("#select")
-            tab.wait_for_selector("#brush img")
-            brush = tab.locator("#brush figure")
-            width = brush.bounding_box()["width"]
-            x, y = (width * fraction for fraction in disc_center(1))
-            start, end = ({"x": x, "y": y + offset * width} for offset in (-0.09, 0.09))
-            # Unlike the mouse, this scrolls to the stroke and waits until the layout is stable.
-            brush.drag_to(brush, source_position=start, target_position=end)
-            label = "element => getComputedStyle(element, '::after').content"
-            assert "Selecting the object" in brush.evaluate(label)
-            model_loaded.set()
-            tab.wait_for_selector("body:not(.segmenting)")
-            tab.click("#mask-mode label:nth-of-type(2)")
-            wait_until(lambda: studio.parameters.mask_mode == "only")
-            highlighted = np.asarray(
-                draw_selection(studio.parameters.selection, studio.parameters.content)
-            )
-            assert max(mean_differences(highlighted, SCENE.frame(1), 1)) > 20
+    open_video(tab, make_clip(tmp_path / "disc.mp4", [SCENE.frame(0), SCENE.frame(1)]))
+    tab.click("#select")
+    tab.wait_for_selector("#brush img")
+    brush = tab.locator("#brush figure")
+    width = brush.bounding_box()["width"]
+    x, y = (width * fraction for fraction in disc_center(1))
+    start, end = ({"x": x, "y": y + offset * width} for offset in (-0.09, 0.09))
+    # Unlike the mouse, this scrolls to the stroke and waits until the layout is stable.
+    brush.drag_to(brush, source_position=start, target_position=end)
+    assert "Selecting the object" in css_label(brush)
+    model_loaded.set()
+    tab.wait_for_selector("body:not(.segmenting)")
+    tab.click("#mask-mode label:nth-of-type(2)")
+    wait_until(lambda: studio.parameters.mask_mode == "only")
+    highlighted = np.asarray(draw_selection(studio.parameters.selection, studio.parameters.content))
+    assert max(mean_differences(highlighted, SCENE.frame(1), 1)) > 20
 
-            command = "document.querySelector('#command textarea')?.value"
-            tab.set_input_files("#open input", clip)
-            tab.wait_for_function(f"{command}.includes('my clip.mp4')")
-            tab.click("#styles label:nth-of-type(2)")
-            tab.wait_for_function(f"{command}.includes('stained-glass.jpg')")
-            for slider, value in ("weight", "1.1"), ("scale", "1.05"):
-                tab.press(f"#{slider} [type=range]", "ArrowRight")
-                tab.wait_for_function(f"{command}.includes('--style-{slider} {value}')")
-                assert tab.input_value(f"#{slider} [type=number]:visible") == value
-            tab.fill("#weight [type=number]", "0")
-            tab.fill("#weight [type=number]", "0.5")
-            tab.wait_for_function(f"{command}.includes('--style-weight 0.5')")
-            assert not tab.locator(".toast-body").count()
-            for end in tab.locator("#sidebar :is(.min_value, .max_value)").all():
-                assert end.evaluate(label) != "none", "a slider's end is not labelled with a word"
-            with tab.expect_download() as download:
-                tab.click("#export-frame")
-            name = download.value.suggested_filename
-            image = draw_square(download.value.path(), tmp_path / name)
-            tab.set_input_files("#add-keyframes input", tmp_path / name)
-            tab.wait_for_selector("#remove-keyframe")
-            tab.wait_for_function(f"{command}.includes('--keyframes {name}')")
-            tab.click("#start")
-            tab.wait_for_selector("#stop, #result video")  # the job may already be done
-            tab.close()
-            wait_for_job(studio)
 
-            tab = browser.new_page()
-            tab.set_default_timeout(60_000)
-            tab.goto(address)
-            tab.wait_for_selector("#result video")
-            with tab.expect_download() as download:
-                tab.click("#download")
-            stylized = read_frames(download.value.path())
-            assert len(stylized) == 4
-            assert np.abs(stylized[int(name[6:12])] - image.astype(int)).mean() < 5
-            with pytest.raises(sync_api.TimeoutError):  # an idle tab hardly polls
-                tab.wait_for_event("request", lambda sent: "/join" in sent.url, timeout=1000)
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_controls_in_chromium_change_the_command(browser_tab, tmp_path):
+    tab, _ = browser_tab
+    open_video(tab, make_clip(tmp_path / "first.mp4", 2))
+    open_video(tab, make_clip(tmp_path / "my clip.mp4", 4))
+    tab.click("#styles label:nth-of-type(2)")
+    wait_for_command(tab, "stained-glass.jpg")
+    for slider, value in ("weight", "1.1"), ("scale", "1.05"):
+        tab.press(f"#{slider} [type=range]", "ArrowRight")
+        wait_for_command(tab, f"--style-{slider} {value}")
+        assert tab.input_value(f"#{slider} [type=number]:visible") == value
+    tab.fill("#weight [type=number]", "0")
+    tab.fill("#weight [type=number]", "0.5")
+    wait_for_command(tab, "--style-weight 0.5")
+    assert not tab.locator(".toast-body").count()
+    for end in tab.locator("#sidebar :is(.min_value, .max_value)").all():
+        assert css_label(end) != "none", "a slider's end is not labelled with a word"
 
-            replace_models(monkeypatch)
-            tab.set_input_files("#open input", write_entering_person(tmp_path))
-            tab.wait_for_function(f"{command}.includes('people.mkv')")
-            tab.fill("#first-frame [type=number]", "3")
-            tab.wait_for_function(f"{command}.includes('--start 3f')")
-            tab.check("#select-people input")
-            tab.wait_for_function(f"{command}.includes('--select person')")
-            tab.click("#start")
-            tab.wait_for_selector("#result video")
-            assert find_spared_person(studio.result) == [False] * 2 + [True] * 4
-            browser.close()
-        network_urls = [url for url in requested_urls if url.startswith(("http", "ws"))]
-        assert network_urls
-        assert all(address in url for url in network_urls)
-    finally:
-        shut_down(studio)
-        page.close()
-        gc.collect()  # keeps Gradio's unclosed-file warnings out of other tests
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_job_started_in_chromium_continues_after_tab_is_closed(browser_tab, open_tab, tmp_path):
+    sync_api = pytest.importorskip("playwright.sync_api")
+    tab, studio = browser_tab
+    open_video(tab, make_clip(tmp_path / "my clip.mp4", 4))
+    with tab.expect_download() as download:
+        tab.click("#export-frame")
+    name = download.value.suggested_filename
+    image = draw_square(download.value.path(), tmp_path / name)
+    tab.set_input_files("#add-keyframes input", tmp_path / name)
+    tab.wait_for_selector("#remove-keyframe")
+    wait_for_command(tab, f"--keyframes {name}")
+    tab.click("#start")
+    tab.wait_for_selector("#stop, #result video")  # the job may already be done
+    tab.close()
+    wait_for_job(studio)
+
+    tab = open_tab()
+    tab.wait_for_selector("#result video")
+    with tab.expect_download() as download:
+        tab.click("#download")
+    stylized = read_frames(download.value.path())
+    assert len(stylized) == 4
+    assert np.abs(stylized[int(name[6:12])] - image.astype(int)).mean() < 5
+    with pytest.raises(sync_api.TimeoutError):  # an idle tab hardly polls
+        tab.wait_for_event("request", lambda sent: "/join" in sent.url, timeout=1000)
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_people_are_selected_in_a_range_in_chromium(searches, browser_tab, tmp_path):
+    tab, studio = browser_tab
+    open_video(tab, write_entering_person(tmp_path))
+    tab.fill("#first-frame [type=number]", "3")
+    wait_for_command(tab, "--start 3f")
+    tab.check("#select-people input")
+    wait_for_command(tab, "--select person")
+    tab.click("#start")
+    tab.wait_for_selector("#result video")
+    assert find_spared_person(studio.result) == [False] * 2 + [True] * 4
 
 
 def test_device_applies_to_preview_and_job():
@@ -800,29 +847,6 @@ def test_out_of_memory_is_reported_in_one_line(studio, monkeypatch):
     assert studio.video_job.error.startswith("out of memory; close other programs")
     assert "lower output size" in studio.video_job.error
     assert properties_of(studio, "start")["value"] == "Resume"
-
-
-@pytest.fixture
-def browser_tab(chromium, tmp_path, monkeypatch):
-    """A tab of Chromium that shows a new studio, and that studio."""
-    sync_api = pytest.importorskip("playwright.sync_api")
-    monkeypatch.setenv("GRADIO_TEMP_DIR", str(tmp_path / "uploads"))
-    studio = Studio(bundled_styles())
-    page = build_page(studio)
-    _, address, _ = page.launch(**LAUNCH_OPTIONS)
-    try:
-        with sync_api.sync_playwright() as playwright:
-            browser = playwright.chromium.launch(executable_path=chromium)
-            # A screen of 1366×768, without the bars of the browser and the system.
-            tab = browser.new_page(viewport={"width": 1366, "height": 620})
-            tab.set_default_timeout(60_000)
-            tab.goto(address)
-            yield tab, studio
-            browser.close()
-    finally:
-        shut_down(studio)
-        page.close()
-        gc.collect()  # keeps Gradio's unclosed-file warnings out of other tests
 
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
