@@ -29,7 +29,7 @@ from PIL import Image, ImageCms
 
 import vidstyle.pipeline.batch
 import vidstyle.pipeline.inputs  # noqa: F401  (loads torch once, before forking)
-from tests.clips import make_clip, moving
+from tests.clips import Display, Extras, make_clip, moving
 from vidstyle import cli
 from vidstyle.config.settings import SourceSettings
 from vidstyle.media.images import write_image
@@ -40,9 +40,19 @@ MAX_MEMORY_BYTES = 3 * 2**30
 HEADER_BYTES = 512
 PASSED = ("result", "error")
 VIDEOS = {
-    "h264.mp4": {"audio": "aac", "rotation": 90, "subtitles": [(0, 0.2, "text")]},
-    "faststart.mp4": {"audio": "aac", "container_options": {"movflags": "+faststart"}},
-    "h264.mkv": {"audio": "flac", "subtitles": [(0, 0.2, "text")], "chapters": [(0, 0.2, "one")]},
+    "h264.mp4": {
+        "audio": "aac",
+        "display": Display(rotation=90),
+        "extras": Extras(subtitles=[(0, 0.2, "text")]),
+    },
+    "faststart.mp4": {
+        "audio": "aac",
+        "extras": Extras(container_options={"movflags": "+faststart"}),
+    },
+    "h264.mkv": {
+        "audio": "flac",
+        "extras": Extras(subtitles=[(0, 0.2, "text")], chapters=[(0, 0.2, "one")]),
+    },
     "vp9.webm": {"codec": "libvpx-vp9", "audio": "libopus"},
     "prores.mov": {"codec": "prores_ks", "pix_fmt": "yuv422p10le", "audio": "pcm_s16le"},
     "mpeg4.avi": {"codec": "mpeg4", "audio": "mp2"},
@@ -71,10 +81,10 @@ fps = 12.5
 def make_originals(directory: Path) -> list[list[Path]]:
     """Writes the undamaged files, and returns the videos, the images and the settings files."""
     directory.mkdir()
-    videos = [
-        make_clip(directory / name, 6, metadata={"title": "Café"}, **options)
-        for name, options in VIDEOS.items()
-    ]
+    videos = []
+    for name, options in VIDEOS.items():
+        extras = options.get("extras", Extras())._replace(metadata={"title": "Café"})
+        videos.append(make_clip(directory / name, 6, **options | {"extras": extras}))
     first, *others = (Image.fromarray(moving(index)) for index in range(3))
     exif = Image.Exif()
     exif.update({271: "Camera", 274: 3})  # make, orientation

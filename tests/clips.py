@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from fractions import Fraction
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import av
 import numpy as np
@@ -35,6 +35,41 @@ def quadrants(width: int = 64, height: int = 48) -> ImageUint8:
     return image
 
 
+class Colors(NamedTuple):
+    """The YUV encoding and the colour tags of a clip, as FFmpeg's codes."""
+
+    matrix: int = 1
+    color_range: int = 1
+    tagged: bool = True
+    """Whether `matrix` and `color_range` are stored, with a matching transfer and primaries."""
+    transfer: int | None = None
+    primaries: int | None = None
+
+
+class Display(NamedTuple):
+    """How a player must stretch, rotate and mirror the frames of a clip."""
+
+    aspect: Fraction | None = None
+    """Width of a pixel divided by its height."""
+    rotation: int = 0
+    """Anticlockwise, in degrees."""
+    mirrored: bool = False
+
+
+class Extras(NamedTuple):
+    """Further contents of a clip's container, and the options of its muxer."""
+
+    audio_seconds: float | None = None
+    """Duration of the audio. Defaults to that of the video."""
+    subtitles: list[tuple[float, float, str]] | None = None
+    """(start, end, text), in seconds. Stored as SubRip in Matroska and as mov_text elsewhere."""
+    chapters: list[tuple[float, float, str]] | None = None
+    """(start, end, title), in seconds."""
+    font: bytes | None = None
+    metadata: dict[str, str] | None = None
+    container_options: dict[str, str] | None = None
+
+
 def make_clip(
     path: Path,
     images: list[ImageUint8] | int = 12,
@@ -46,21 +81,10 @@ def make_clip(
     codec: str = "libx264",
     pix_fmt: str = "yuv420p",
     options: dict[str, str] | None = None,
-    matrix: int = 1,
-    color_range: int = 1,
-    tagged: bool = True,
-    transfer: int | None = None,
-    primaries: int | None = None,
-    aspect: Fraction | None = None,
-    rotation: int = 0,
-    mirrored: bool = False,
     audio: str | Sequence[str] | None = None,
-    seconds: float | None = None,
-    subtitles: list[tuple[float, float, str]] | None = None,
-    chapters: list[tuple[float, float, str]] | None = None,
-    font: bytes | None = None,
-    metadata: dict[str, str] | None = None,
-    container_options: dict[str, str] | None = None,
+    colors: Colors | None = None,
+    display: Display | None = None,
+    extras: Extras | None = None,
 ) -> Path:
     """Writes a video and returns its path.
 
@@ -68,54 +92,51 @@ def make_clip(
         images: the frames, (H, W, 3) uint8, or the number of `moving` frames to generate.
         size: (width, height) of the generated frames.
         pts, time_base: exact timestamps. By default, frames are evenly spaced at `rate`.
-        matrix, color_range: FFmpeg's codes for the YUV encoding. Stored only if `tagged`.
         audio: the codec of a mono sine track (`aac`, `libopus`, …), or one codec per track.
-        seconds: duration of the audio. Defaults to that of the video.
-        subtitles, chapters: (start, end, text), in seconds. Subtitles are SubRip in Matroska and
-            mov_text elsewhere.
     """
+    colors, display, extras = colors or Colors(), display or Display(), extras or Extras()
     frames = [moving(i, *size) for i in range(images)] if isinstance(images, int) else images
     pts = list(range(len(frames))) if pts is None else pts
     time_base = time_base or 1 / Fraction(rate)
-    duration = seconds or float((pts[-1] + 1) * time_base)
+    duration = extras.audio_seconds or float((pts[-1] + 1) * time_base)
     if codec == "libx264":
         options = {"crf": "10", **(options or {})}
-    with av.open(str(path), "w", container_options=container_options or {}) as container:
-        container.metadata.update(metadata or {})
+    with av.open(str(path), "w", container_options=extras.container_options or {}) as container:
+        container.metadata.update(extras.metadata or {})
         video = container.add_stream(codec, rate=Fraction(rate), options=options)
         context = video.codec_context
         context.height, context.width = frames[0].shape[:2]
         context.pix_fmt = pix_fmt
         video.time_base = context.time_base = time_base
-        if aspect:
-            context.sample_aspect_ratio = aspect
-        if tagged:
-            context.colorspace, context.color_range = matrix, color_range
-            context.color_primaries = context.color_trc = {1: 1, 9: 9}.get(matrix, 6)
-        if transfer:
-            context.color_trc = transfer
-        if primaries:
-            context.color_primaries = primaries
-        if rotation or mirrored:
-            video.set_display_rotation(rotation, hflip=mirrored)
+        if display.aspect:
+            context.sample_aspect_ratio = display.aspect
+        if colors.tagged:
+            context.colorspace, context.color_range = colors.matrix, colors.color_range
+            context.color_primaries = context.color_trc = {1: 1, 9: 9}.get(colors.matrix, 6)
+        if colors.transfer:
+            context.color_trc = colors.transfer
+        if colors.primaries:
+            context.color_primaries = colors.primaries
+        if display.rotation or display.mirrored:
+            video.set_display_rotation(display.rotation, hflip=display.mirrored)
         packets: list[av.Packet] = []
         for audio_codec in [audio] if isinstance(audio, str) else audio or ():
             packets += _add_sine_audio(container, audio_codec, duration)
-        if subtitles:
-            packets += _add_subtitles(container, subtitles)
-        if font:
-            container.add_attachment("sign.ttf", "font/ttf", font)
-        if chapters:
-            container.set_chapters([_chapter(*chapter) for chapter in chapters])
+        if extras.subtitles:
+            packets += _add_subtitles(container, extras.subtitles)
+        if extras.font:
+            container.add_attachment("sign.ttf", "font/ttf", extras.font)
+        if extras.chapters:
+            container.set_chapters([_chapter(*chapter) for chapter in extras.chapters])
         for image, timestamp in zip(frames, pts, strict=True):
             # 4 | 0x6000 | 0x40000: bicubic, full chroma, accurate rounding.
             frame = av.VideoFrame.from_ndarray(image).reformat(
                 format=pix_fmt,
-                dst_colorspace={6: 5}.get(matrix, matrix),
-                dst_color_range=color_range,
+                dst_colorspace={6: 5}.get(colors.matrix, colors.matrix),
+                dst_color_range=colors.color_range,
                 interpolation=4 | 0x6000 | 0x40000,
             )
-            if not tagged:
+            if not colors.tagged:
                 frame.colorspace, frame.color_range = 2, 0
             frame.pts, frame.time_base = timestamp, time_base
             packets += video.encode(frame)

@@ -13,7 +13,7 @@ import OpenEXR
 import pytest
 from PIL import Image, ImageCms, PngImagePlugin
 
-from tests.clips import make_clip, moving, read_frames, read_times
+from tests.clips import Colors, Display, Extras, make_clip, moving, read_frames, read_times
 from tests.media.helpers import convert, write_frames
 from vidstyle.config.settings import EncodeSettings, Settings, SourceSettings
 from vidstyle.errors import UsageError
@@ -41,7 +41,7 @@ def test_dropped_frames_of_an_avi_hold_the_one_before(tmp_path, codec):
 
 @pytest.mark.parametrize("start", [None, "2f"])
 def test_crop_of_the_container_is_applied(tmp_path, start):
-    path = make_clip(tmp_path / "a.mov", 4, aspect=Fraction(1))
+    path = make_clip(tmp_path / "a.mov", 4, display=Display(aspect=Fraction(1)))
     whole = next(open_source(path, SourceSettings(start=start)).frames()).image
     data = bytearray(path.read_bytes())
     clap = struct.pack(">I4s8i", 40, b"clap", 56, 1, 32, 1, 2, 1, -4, 1)
@@ -57,9 +57,9 @@ def test_crop_of_the_container_is_applied(tmp_path, start):
 @pytest.mark.parametrize(
     ("contents", "lost"),
     [
-        ({"rotation": 30}, "the oblique rotation"),
-        ({"transfer": 9}, "the colour space"),
-        ({"audio": "aac", "seconds": 1.16}, "audio beyond the frames"),
+        ({"display": Display(rotation=30)}, "the oblique rotation"),
+        ({"colors": Colors(transfer=9)}, "the colour space"),
+        ({"audio": "aac", "extras": Extras(audio_seconds=1.16)}, "audio beyond the frames"),
         ({"audio": "aac", "pts": [25, 26, 27, 28]}, "audio beyond the frames"),
     ],
 )

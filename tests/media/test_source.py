@@ -14,7 +14,16 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from tests.clips import corrupt_packets, make_clip, make_variable_size_clip, moving, quadrants
+from tests.clips import (
+    Colors,
+    Display,
+    Extras,
+    corrupt_packets,
+    make_clip,
+    make_variable_size_clip,
+    moving,
+    quadrants,
+)
 from tests.media.helpers import matches_frame, mean_abs_error, read
 from vidstyle.config.settings import SourceSettings
 from vidstyle.errors import MediaError, UsageError
@@ -31,7 +40,7 @@ def clip(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 PRORES: dict[str, Any] = {"codec": "prores_ks", "pix_fmt": "yuv422p10le"}
 # AVI has no colour tags, and untagged videos of this size are BT.601.
-MPEG4: dict[str, Any] = {"codec": "mpeg4", "matrix": 6, "options": {"bf": "2"}}
+MPEG4: dict[str, Any] = {"codec": "mpeg4", "colors": Colors(matrix=6), "options": {"bf": "2"}}
 
 
 @pytest.mark.parametrize(
@@ -100,7 +109,9 @@ def test_empty_range_raises_usage_error(clip: Path) -> None:
 def test_start_time_matches_video_players(tmp_path: Path) -> None:
     """Time counts from the container's start, and a held frame may begin before the range."""
     late_pts = list(range(20, 40))
-    audio_first = make_clip(tmp_path / "a.mov", 20, rate=10, pts=late_pts, audio="aac", seconds=4)
+    audio_first = make_clip(
+        tmp_path / "a.mov", 20, rate=10, pts=late_pts, audio="aac", extras=Extras(audio_seconds=4)
+    )
     frames = read(audio_first, start="2.5", end="3")
     assert len(frames) == 5
     assert all(matches_frame(frame.rgb, 5 + frame.index) for frame in frames)
@@ -111,7 +122,9 @@ def test_start_time_matches_video_players(tmp_path: Path) -> None:
     assert (held.time, source.info.duration) == (5, 2)
     assert matches_frame(held.rgb, 2)
 
-    broadcast = make_clip(tmp_path / "a.ts", 10, container_options={"output_ts_offset": "100"})
+    broadcast = make_clip(
+        tmp_path / "a.ts", 10, extras=Extras(container_options={"output_ts_offset": "100"})
+    )
     assert [round(frame.time * 25) for frame in read(broadcast, start="0.2")] == [5, 6, 7, 8, 9]
 
 
@@ -141,13 +154,15 @@ def test_resampling_drops_or_repeats_frames_evenly(tmp_path: Path) -> None:
 @pytest.mark.parametrize("rotation", [0, 90, 180, -90])
 def test_display_matrix_is_applied(tmp_path: Path, rotation: int, mirrored: bool) -> None:
     image = quadrants(96, 48)
-    path = make_clip(tmp_path / "a.mp4", [image] * 2, rotation=rotation, mirrored=mirrored)
+    path = make_clip(
+        tmp_path / "a.mp4", [image] * 2, display=Display(rotation=rotation, mirrored=mirrored)
+    )
     expected = np.rot90(image, rotation // 90)[:, :: -1 if mirrored else 1]
     assert all(mean_abs_error(frame.rgb, expected) < 4 for frame in read(path))
 
 
 def test_frames_have_square_pixels(tmp_path: Path) -> None:
-    wide = make_clip(tmp_path / "wide.mp4", 1, aspect=Fraction(4, 3))
+    wide = make_clip(tmp_path / "wide.mp4", 1, display=Display(aspect=Fraction(4, 3)))
     assert read(wide)[0].rgb.shape == (48, 85, 3)
     source = open_source(wide, SourceSettings(size=50))
     assert (source.info.width, source.info.height) == (50, 28)
@@ -158,12 +173,12 @@ def test_tagged_and_untagged_colors_are_decoded(tmp_path: Path) -> None:
     """Untagged video is BT.601 up to 576 lines, and BT.709 above."""
     lossless: dict[str, Any] = {"codec": "ffv1", "pix_fmt": "yuv444p"}
     for matrix, color_range in ((1, 1), (6, 2)):
-        tagged = {"matrix": matrix, "color_range": color_range, **lossless}
+        tagged = {"colors": Colors(matrix=matrix, color_range=color_range), **lossless}
         path = make_clip(tmp_path / f"{matrix}.mkv", [quadrants()], **tagged)
         assert mean_abs_error(read(path)[0].rgb, quadrants()) < 0.9
     for matrix, height in ((6, 576), (1, 720)):
         image = quadrants(64, height)
-        untagged = {"matrix": matrix, "tagged": False, **lossless}
+        untagged = {"colors": Colors(matrix=matrix, tagged=False), **lossless}
         path = make_clip(tmp_path / f"{height}.mkv", [image], **untagged)
         assert mean_abs_error(read(path)[0].rgb, image) < 0.9
 
@@ -174,7 +189,7 @@ def test_tagged_and_untagged_colors_are_decoded(tmp_path: Path) -> None:
 def test_wide_gamut_is_converted(tmp_path: Path, primaries: int, stored: tuple[int, ...]) -> None:
     """`stored` is one sRGB red in BT.2020, DCI-P3 and Display P3, as converted by zimg."""
     image = np.full((16, 16, 3), stored, np.uint8)
-    path = make_clip(tmp_path / "a.mov", [image], primaries=primaries, **PRORES)
+    path = make_clip(tmp_path / "a.mov", [image], colors=Colors(primaries=primaries), **PRORES)
     np.testing.assert_allclose(read(path)[0].rgb[8, 8], (210, 40, 40), atol=4)
 
 
@@ -182,7 +197,9 @@ def test_ten_bits_are_kept_and_hdr_is_tone_mapped(tmp_path: Path) -> None:
     (frame,) = read(make_clip(tmp_path / "a.mov", 1, **PRORES))
     assert frame.image.dtype == np.uint16
     for transfer in (16, 18):  # PQ and HLG
-        hdr = make_clip(tmp_path / f"{transfer}.mov", 1, transfer=transfer, matrix=9, **PRORES)
+        hdr = make_clip(
+            tmp_path / f"{transfer}.mov", 1, colors=Colors(transfer=transfer, matrix=9), **PRORES
+        )
         expected = to_srgb(moving(0), 9, transfer)
         assert mean_abs_error(read(hdr)[0].rgb, expected) < 8
 
@@ -229,7 +246,13 @@ def test_broadcast_changes_its_pixel_shape_and_size(tmp_path: Path) -> None:
     """The clock restarts with each part. The last two have the same shape on screen."""
     options = {"flags": "+ildct+ilme"}
     parts = [
-        make_clip(tmp_path / f"{n}.ts", 6, size=(width, 48), aspect=aspect, options=options)
+        make_clip(
+            tmp_path / f"{n}.ts",
+            6,
+            size=(width, 48),
+            display=Display(aspect=aspect),
+            options=options,
+        )
         for n, (width, aspect) in enumerate(
             [(64, Fraction(2)), (64, Fraction(1)), (32, Fraction(2))]
         )
@@ -282,7 +305,9 @@ def test_corrupt_frames_are_replaced_to_keep_audio_in_sync(
 def test_truncated_file_logs_a_warning(
     tmp_path: Path, name: str, options: dict[str, str], caplog: pytest.LogCaptureFixture
 ) -> None:
-    path = make_clip(tmp_path / name, 50, options={"g": "1"}, container_options=options)
+    path = make_clip(
+        tmp_path / name, 50, options={"g": "1"}, extras=Extras(container_options=options)
+    )
     path.write_bytes(path.read_bytes()[: path.stat().st_size // 2])
     assert open_source(path, SourceSettings()).info.frames < 30
     assert f"{name} is truncated" in caplog.text

@@ -11,7 +11,7 @@ import av
 import numpy as np
 import pytest
 
-from tests.clips import make_clip, moving, read_packets, read_times
+from tests.clips import Colors, Extras, make_clip, moving, read_packets, read_times
 from tests.media.helpers import convert
 from vidstyle.config.settings import EncodeSettings, SourceSettings
 from vidstyle.media.encode import check_output
@@ -20,11 +20,14 @@ from vidstyle.media.source import open_source
 SUBTITLES = [(0.1, 0.35, "first <i>words</i>"), (0.5, 0.9, "zweite Wörter")]
 
 
-def make_tagged_clip(path: Path, **overrides: Any) -> Path:
+def make_tagged_clip(
+    path: Path,
+    audio: str | list[str] = "aac",
+    subtitles: list[tuple[float, float, str]] = SUBTITLES,
+) -> Path:
     """Writes 30 frames (1.2 s) with audio, subtitles and metadata."""
     tags = {"title": "The title", "artist": "Nobody", "location": "+52.5200+013.4050/"}
-    defaults = {"audio": "aac", "subtitles": SUBTITLES, "metadata": tags}
-    return make_clip(path, 30, **(defaults | overrides))
+    return make_clip(path, 30, audio=audio, extras=Extras(subtitles=subtitles, metadata=tags))
 
 
 def read_subtitles(path: Path) -> list[tuple[Fraction, bytes]]:
@@ -112,31 +115,43 @@ TIMECODE = {"timecode": "01:02:03:04"}
 @pytest.mark.parametrize(
     ("source", "contents", "target", "start", "lost"),
     [
-        ("in.mkv", {"subtitles": SUBTITLES, "font": FONT, "chapters": CHAPTERS}, "a.mkv", None, ""),
-        ("in.mov", {"metadata": TIMECODE, "chapters": CHAPTERS}, "a.mp4", None, ""),
         (
             "in.mkv",
-            {"subtitles": SUBTITLES, "font": FONT},
+            {"extras": Extras(subtitles=SUBTITLES, font=FONT, chapters=CHAPTERS)},
+            "a.mkv",
+            None,
+            "",
+        ),
+        ("in.mov", {"extras": Extras(metadata=TIMECODE, chapters=CHAPTERS)}, "a.mp4", None, ""),
+        (
+            "in.mkv",
+            {"extras": Extras(subtitles=SUBTITLES, font=FONT)},
             "a.mp4",
             None,
             "attachment tracks, subtitle tracks",
         ),
         (
             "in.mp4",
-            {"audio": ["aac", "aac"], "chapters": CHAPTERS},
+            {"audio": ["aac", "aac"], "extras": Extras(chapters=CHAPTERS)},
             "a.gif",
             None,
             "audio tracks, chapters",
         ),
-        ("in.mov", {"metadata": TIMECODE}, "a.mov", "1f", "the timecode"),
+        ("in.mov", {"extras": Extras(metadata=TIMECODE)}, "a.mov", "1f", "the timecode"),
         (
             "in.mkv",
-            {"metadata": {"location": "+52+013/"}},
+            {"extras": Extras(metadata={"location": "+52+013/"})},
             "a.mp4",
             None,
             "the location (for privacy)",
         ),
-        ("in.mp4", {"transfer": 18, "matrix": 9}, "frames", None, "HDR (tone-mapped to SDR)"),
+        (
+            "in.mp4",
+            {"colors": Colors(transfer=18, matrix=9)},
+            "frames",
+            None,
+            "HDR (tone-mapped to SDR)",
+        ),
         ("in.mp4", {"options": {"x264-params": "frame-packing=3"}}, "a.mp4", None, "the 3D layout"),
     ],
 )
@@ -159,7 +174,7 @@ def test_one_warning_names_what_is_lost_before_the_work(
 
 @pytest.mark.parametrize("suffix", [".mp4", ".mov", ".mkv", ".webm"])
 def test_chapters_are_trimmed_with_the_video(tmp_path: Path, suffix: str) -> None:
-    original = make_clip(tmp_path / "in.mkv", 30, chapters=CHAPTERS)
+    original = make_clip(tmp_path / "in.mkv", 30, extras=Extras(chapters=CHAPTERS))
     with av.open(str(convert(original, tmp_path / f"a{suffix}", start="0.4", end="1"))) as output:
         chapters = [
             (
@@ -173,7 +188,7 @@ def test_chapters_are_trimmed_with_the_video(tmp_path: Path, suffix: str) -> Non
 
 
 def test_attached_fonts_are_copied(tmp_path: Path) -> None:
-    original = make_clip(tmp_path / "in.mkv", font=FONT)
+    original = make_clip(tmp_path / "in.mkv", extras=Extras(font=FONT))
     with av.open(str(convert(original, tmp_path / "a.mkv"))) as output:
         (font,) = output.streams.attachments
         assert (font.name, font.mimetype, font.data) == ("sign.ttf", "font/ttf", FONT)
@@ -183,7 +198,9 @@ def test_camera_tags_and_timecode_are_copied(tmp_path: Path) -> None:
     """The timecode is only true of an output that starts with the first frame."""
     tags = {"com.apple.quicktime.model": "Phone", **TIMECODE}
     options = {"movflags": "use_metadata_tags"}
-    original = make_clip(tmp_path / "in.mov", metadata=tags, container_options=options)
+    original = make_clip(
+        tmp_path / "in.mov", extras=Extras(metadata=tags, container_options=options)
+    )
     for start, timecode in ((None, "01:02:03:04"), ("2f", None)):
         with av.open(str(convert(original, tmp_path / f"{start}.mp4", start=start))) as output:
             assert output.metadata["com.apple.quicktime.model"] == "Phone"
@@ -193,7 +210,7 @@ def test_camera_tags_and_timecode_are_copied(tmp_path: Path) -> None:
 @pytest.mark.parametrize("suffix", [".mkv", ".mp4"])
 def test_subtitle_on_screen_at_the_start_is_kept(tmp_path: Path, suffix: str) -> None:
     subtitles = [(0.0, 0.1, "over"), (0.1, 0.6, "on screen"), (0.8, 1.2, "later")]
-    original = make_clip(tmp_path / f"in{suffix}", 30, subtitles=subtitles)
+    original = make_clip(tmp_path / f"in{suffix}", 30, extras=Extras(subtitles=subtitles))
     with av.open(str(convert(original, tmp_path / f"a{suffix}", start="0.4", end="1"))) as output:
         shown = [
             (p.pts * p.time_base * 10, p.duration * p.time_base * 10, bytes(p)[-5:])
@@ -377,7 +394,9 @@ def test_audio_and_subtitles_are_trimmed_with_the_video(tmp_path: Path, audio: s
 def test_output_starts_at_the_first_video_frame(tmp_path: Path) -> None:
     """The source's audio starts two seconds before its video."""
     late_pts = list(range(20, 40))
-    original = make_clip(tmp_path / "in.mov", 20, rate=10, pts=late_pts, audio="aac", seconds=4)
+    original = make_clip(
+        tmp_path / "in.mov", 20, rate=10, pts=late_pts, audio="aac", extras=Extras(audio_seconds=4)
+    )
     for run, duration in (({}, 2), ({"start": "2.5", "end": "3"}, 0.5)):
         output = convert(original, tmp_path / "a.mov", overwrite=True, **run)
         assert read_times(output) == [Fraction(number, 10) for number in range(int(10 * duration))]
@@ -386,7 +405,9 @@ def test_output_starts_at_the_first_video_frame(tmp_path: Path) -> None:
 
 def test_transport_stream_offset_is_removed_in_sync(tmp_path: Path) -> None:
     options = {"output_ts_offset": "100"}
-    original = make_clip(tmp_path / "in.ts", 20, audio="aac", container_options=options)
+    original = make_clip(
+        tmp_path / "in.ts", 20, audio="aac", extras=Extras(container_options=options)
+    )
     output = convert(original, tmp_path / "a.mp4")
     video_starts = [read_times(path)[0] for path in (original, output)]
     audio_starts = [read_packets(path, "audio")[0][0] for path in (original, output)]
@@ -396,13 +417,15 @@ def test_transport_stream_offset_is_removed_in_sync(tmp_path: Path) -> None:
 
 def test_late_chapter_and_marker_keep_their_start_in_mp4(tmp_path: Path) -> None:
     chapters = [(0.4, 0.7, "Late"), (0.7, 0.7, "Marker")]
-    original = make_clip(tmp_path / "in.mkv", 30, chapters=chapters)
+    original = make_clip(tmp_path / "in.mkv", 30, extras=Extras(chapters=chapters))
     with av.open(str(convert(original, tmp_path / "a.mp4"))) as output:
         assert [c["start"] * c["time_base"] * 10 for c in output.chapters()] == [0, 4, 7]
 
 
 def test_copyright_does_not_displace_the_standard_mp4_tags(tmp_path: Path) -> None:
-    original = make_clip(tmp_path / "in.mp4", metadata={"title": "T", "copyright": "C"})
+    original = make_clip(
+        tmp_path / "in.mp4", extras=Extras(metadata={"title": "T", "copyright": "C"})
+    )
     assert b"\xa9nam" in convert(original, tmp_path / "a.mp4").read_bytes()
 
 
@@ -422,7 +445,9 @@ def test_program_stream_with_untimed_frames_keeps_them_all(tmp_path: Path) -> No
 @pytest.mark.parametrize("output", ["a.mp4", "a.mkv", "a.webm"])
 def test_tags_that_are_not_utf_8_are_harmless(tmp_path: Path, output: str) -> None:
     tags = {"title": "cafX au lait", "camera": "cafX"}
-    clip = make_clip(tmp_path / "in.mkv", 5, metadata=tags, chapters=[(0, 0.2, "cafX")])
+    clip = make_clip(
+        tmp_path / "in.mkv", 5, extras=Extras(metadata=tags, chapters=[(0, 0.2, "cafX")])
+    )
     clip.write_bytes(clip.read_bytes().replace(b"cafX", "café".encode("latin-1")))
     with av.open(str(convert(clip, tmp_path / output))) as result:
         assert result.metadata["title"].endswith(" au lait")

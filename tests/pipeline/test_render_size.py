@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from tests.clips import make_clip, quadrants, read_frames
+from tests.clips import Display, make_clip, quadrants, read_frames
 from tests.pipeline.helpers import (
     Interrupted,
     Recorder,
@@ -223,7 +223,9 @@ def test_bars_stay_black(keywords):
 @pytest.mark.parametrize("rotation", [0, 90])
 def test_odd_and_rotated_video_keeps_its_shape(rotation):
     image = quadrants(97, 65)
-    clip = make_clip(Path("in.mp4"), [image] * 2, pix_fmt="yuv444p", rotation=rotation)
+    clip = make_clip(
+        Path("in.mp4"), [image] * 2, pix_fmt="yuv444p", display=Display(rotation=rotation)
+    )
     _, result = read_frames(run("out.mkv", clip, codec="ffv1", strength=0.01))
     np.testing.assert_allclose(result, np.rot90(image, rotation // 90), atol=12)
     assert read_saved_frame("out.mkv").shape[:2] == ((48, 32) if rotation else (32, 48))

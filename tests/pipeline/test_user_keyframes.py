@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from tests.clips import make_clip, read_frames
+from tests.clips import Colors, make_clip, read_frames
 from tests.pipeline.helpers import (
     FRAMES,
     fast_keywords,
@@ -153,7 +153,7 @@ def test_part_of_a_number_matches_no_frame(name, message, tmp_path):
 def test_hdr_keyframe_counts_as_edited_in_a_smaller_job_only_if_painted(export_size, tmp_path):
     lights = np.zeros((96, 128, 3), np.uint8)
     lights[::4] = lights[1::4] = lights[2::4] = 255
-    video = make_clip(tmp_path / "pq.mp4", [lights] * 2, matrix=9, transfer=16)
+    video = make_clip(tmp_path / "pq.mp4", [lights] * 2, colors=Colors(matrix=9, transfer=16))
     export_keyframes(video, tmp_path / "keys", Settings(size=export_size), overwrite=False)
     file = tmp_path / "keys" / "frame_000000.png"
     source = open_source(video, SourceSettings(size=32))
