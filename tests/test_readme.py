@@ -1,5 +1,6 @@
 """Checks the commands, examples, options and links in the README and docs/."""
 
+import contextlib
 import re
 import runpy
 import shlex
@@ -45,48 +46,60 @@ def documented_commands(page):
     return commands
 
 
-def make_inputs(argv):
-    """Creates a command's inputs: copies of the sample media, or small synthetic files."""
-    previous = ""
-    for word in argv:
-        names = re.findall(r"[^ ]+\.jpg", word) if ": " in word else [word]
-        for name in names:
-            path = Path(name)
-            is_output = previous in ("-o", "--export-keyframes")
-            if not is_output and not name.startswith("-") and not path.exists():
-                make_input(path, name, argv)
-        previous = word
+def write_dog(path, frames=3):
+    """Writes the start of the sample clip at 128×96. The dog covers the pixel 60,40."""
+    images = read_frames(ROOT / "sample_media" / "clip.mp4")[:frames]
+    size, area = (128, 96), cv2.INTER_AREA
+    make_clip(path, [cv2.resize(image[:, 40:520], size, interpolation=area) for image in images])
 
 
-def make_input(path, name, argv):
-    path.parent.mkdir(parents=True, exist_ok=True)
-    if path.suffix == ".mp4" and "dog" in argv:  # one frame, since tracking is slow
-        make_clip(path, [read_frames(ROOT / "sample_media" / "clip.mp4")[0]])
-    elif (ROOT / path).is_file():
-        shutil.copy(ROOT / path, path)
-    elif "%" in name:
-        for number in range(1001, 1004):
-            write_rgb(Path(name % number), moving(number))
-    elif name.endswith("/") and "--keyframes" in argv:
-        write_rgb(path / "frame_000000.png", 255 - moving(0))
-    elif name.endswith("/") and "--batch" in argv:
-        path.mkdir()
-        make_clip(path / "a.mp4", 2)
-    elif name.endswith("/"):
-        write_rgb(path / "0.png", moving(0))
-        write_rgb(path / "1.png", moving(1))
-    elif path.suffix == ".mp4" and "--select" in argv:  # needs an object at 60,40
-        make_clip(path, [cv2.circle(moving(i), (56, 38), 8, (255, 0, 0), -1) for i in range(3)])
-    elif path.suffix in (".mp4", ".mkv", ".mov"):
-        make_clip(path, 27 if "24f" in argv else 3)
-    elif name in ("style.jpg", "second.jpg"):  # unlike the content, so that its effect shows
-        write_rgb(path, 255 * (moving(0) < 128).astype(np.uint8))
-    elif path.suffix in (".jpg", ".png"):
-        write_rgb(path, moving(0))
+def write_style(path):
+    """Writes a style that is unlike the content, so that its effect shows."""
+    write_rgb(path, 255 * (moving(0) < 128).astype(np.uint8))
+
+
+def copy_sample(path):
+    shutil.copy(ROOT / path, path)
+
+
+INPUTS = {
+    "clip.mp4": write_dog,
+    "clips/a.mp4": lambda path: make_clip(path, 2),
+    "fade_to_white.mp4": lambda path: make_clip(path, 3),
+    "frame_000024.png": lambda path: write_rgb(path, moving(0)),
+    "frames/0.png": lambda path: write_rgb(path, moving(0)),
+    "frames/1.png": lambda path: write_rgb(path, moving(1)),
+    "keyframes/frame_000000.png": lambda path: write_rgb(path, 255 - moving(0)),
+    "mask.png": lambda path: write_rgb(path, moving(0)),
+    "photo.jpg": lambda path: write_rgb(path, moving(0)),
+    "sample_media/clip.mp4": lambda path: make_clip(path, read_frames(ROOT / path)[:1]),
+    "sample_media/styles/auvers.jpg": copy_sample,
+    "sample_media/styles/stained-glass.jpg": copy_sample,
+    "second.jpg": write_style,
+    "shot.1001.png": lambda path: write_rgb(path, moving(1001)),
+    "shot.1002.png": lambda path: write_rgb(path, moving(1002)),
+    "shot.1003.png": lambda path: write_rgb(path, moving(1003)),
+    "style.jpg": write_style,
+    "styles/0.png": lambda path: write_rgb(path, moving(0)),
+    "styles/1.png": lambda path: write_rgb(path, moving(1)),
+}
+"""The name of each file that the documented commands read → a function that writes it."""
+LONG_CLIP_OUTPUTS = {"2/"}
+"""Outputs of the commands that need 27 frames of clip.mp4, which would slow down all others."""
+
+
+@pytest.fixture(scope="module")
+def inputs(tmp_path_factory):
+    """A directory with the files of `INPUTS`."""
+    directory = tmp_path_factory.mktemp("inputs")
+    with contextlib.chdir(directory):
+        for name, write in INPUTS.items():
+            Path(name).parent.mkdir(parents=True, exist_ok=True)
+            write(Path(name))
+    return directory
 
 
 def write_rgb(path, image):
-    path.parent.mkdir(exist_ok=True)
     cv2.imwrite(str(path), image[..., ::-1])
 
 
@@ -113,11 +126,11 @@ def check_outputs(argv):
 
 
 @pytest.mark.parametrize("page", ["README.md", "docs/presets.md", "docs/recipes.md"])
-def test_every_command_on_a_page_runs(page, tmp_path, monkeypatch, sam, detector):
+def test_every_command_on_a_page_runs(page, inputs, tmp_path, monkeypatch, sam, detector):
     for number, argv in enumerate(documented_commands(page)):
-        (tmp_path / f"{number}").mkdir()
-        monkeypatch.chdir(tmp_path / f"{number}")
-        make_inputs(argv)
+        monkeypatch.chdir(shutil.copytree(inputs, tmp_path / f"{number}"))
+        if cli.parse(argv).output in LONG_CLIP_OUTPUTS:
+            write_dog(Path("clip.mp4"), 27)
         Path("fast.toml").write_text(FAST_SETTINGS)
         assert cli.main([*argv, *FAST_FLAGS]) == 0, argv
         check_outputs([*argv, *FAST_FLAGS])
@@ -127,8 +140,8 @@ def test_every_command_on_a_page_runs(page, tmp_path, monkeypatch, sam, detector
 def test_gallery_commands_pass_validation(tmp_path, monkeypatch):
     """The commands are not run, because these videos take too long."""
     monkeypatch.chdir(tmp_path)
+    shutil.copytree(ROOT / "sample_media", "sample_media")
     for argv in documented_commands("docs/gallery.md"):
-        make_inputs(argv)
         arguments = cli.parse(argv)
         settings = cli.settings_of(arguments)
         check_job(Job.create(arguments.source, arguments.styles, arguments.output, settings))
