@@ -6,7 +6,7 @@ from typing import Any
 
 import numpy as np
 
-from vidstyle.config.settings import Settings
+from tests.pipeline.helpers import fast_settings
 from vidstyle.engine import Engine
 from vidstyle.shots.scan import scan_uncut
 from vidstyle.temporal.driver import EndKeyframe, StylizedFrame
@@ -42,9 +42,9 @@ def panning(count: int, speed: int = 2) -> list[Frame]:
 
 def make_engine(*styles: ImageArray, **keywords: object) -> Engine:
     """Returns a fast engine: few steps and shallow layers."""
-    few_steps = {"iterations": 3, "keyframe_iterations": 2}
-    shallow = {"style_layers": ["relu1_1", "relu2_1"], "content_layers": ["relu2_1"]}
-    return Engine(styles or [STYLE], Settings.load(**few_steps | shallow | keywords))
+    # The engine's tests measure the images, and their thresholds were chosen with these values.
+    overrides = {"iterations": 3, "keyframe_iterations": 2, "content_layers": ["relu2_1"]}
+    return Engine(styles or [STYLE], fast_settings(**overrides | keywords))
 
 
 def stack_images(results: Iterable[StylizedFrame]) -> Any:

@@ -9,6 +9,7 @@ import torch
 from stylization import stylize, stylize_images
 
 from tests.clips import make_clip, moving
+from tests.pipeline.helpers import fast_toml
 from vidstyle import __version__
 from vidstyle.config.settings import Settings
 from vidstyle.errors import OutOfMemoryError, UsageError
@@ -18,7 +19,7 @@ from vidstyle.progress import ignore_progress
 @pytest.fixture
 def options(tmp_path):
     preset = tmp_path / "fast.toml"
-    preset.write_text("iterations = 2\nkeyframe_iterations = 1\nworking_size = 32")
+    preset.write_text(fast_toml())
     return {"preset": str(preset), "style": torch.from_numpy(moving(0)[None] / 255).float()}
 
 

@@ -12,20 +12,17 @@ import numpy as np
 import pytest
 
 from tests.clips import make_clip, moving, read_frames
-from tests.pipeline.helpers import read_stack
+from tests.pipeline.helpers import fast_toml, read_stack
 from vidstyle import cli
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.validation import check_job
 
 ROOT = Path(__file__).parent.parent
-FAST_SETTINGS = """
-style_layers = "relu1_1"
-content_layers = "relu1_1"
-iterations = 3
-keyframe_iterations = 1
-working_size = 32
-"""
+FAST_SETTINGS = fast_toml(
+    iterations=5,  # with three, the preset gatys stays below `MIN_CHANGE_LEVELS`
+    working_size=32,  # saves time
+)
 FAST_FLAGS = ["--config", "fast.toml", "--size", "64", "--overwrite"]
 HARDWARE_FLAGS = {"--workers", "--device"}
 """Flags that need a cluster or a GPU."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from contextlib import suppress
 from fractions import Fraction
 from pathlib import Path
@@ -69,6 +70,21 @@ def fast_keywords(**keywords: Any) -> dict[str, Any]:
 def fast_settings(**keywords: Any) -> Settings:
     """Returns the `Settings` of `FAST_KEYWORDS` with further settings."""
     return Settings.load(**FAST_KEYWORDS | keywords)
+
+
+def fast_flags(**keywords: Any) -> list[str]:
+    """Returns `FAST_KEYWORDS` with further settings as command-line arguments."""
+    words = []
+    for keyword, value in fast_keywords(**keywords).items():
+        values = value if isinstance(value, list) else [value]
+        words += [f"--{keyword.replace('_', '-')}", *map(str, values)]
+    return words
+
+
+def fast_toml(**keywords: Any) -> str:
+    """Returns `FAST_KEYWORDS` with further settings as the text of a settings file."""
+    settings = fast_keywords(**keywords)
+    return "".join(f"{keyword} = {json.dumps(value)}\n" for keyword, value in settings.items())
 
 
 def read_fingerprint(job: Job) -> dict[str, str]:

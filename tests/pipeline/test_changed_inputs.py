@@ -9,12 +9,10 @@ import numpy as np
 import pytest
 
 from tests.clips import make_clip, moving
-from tests.pipeline.helpers import make_style, write_png
+from tests.pipeline.helpers import FAST_KEYWORDS, make_style, write_png
 from tests.tracking.helpers import draw, replace_models, write_video
 from vidstyle import BatchError, MediaError, Progress, stylize, stylize_batch
 from vidstyle.media import encode
-
-FAST = {"iterations": 1, "style_layers": "relu1_1", "content_layers": "relu1_1"}
 
 
 class Changer(Progress):
@@ -48,7 +46,7 @@ def files(tmp_path, monkeypatch):
     [("clip.mp4", "clip.mp4"), ("frames", "frames/2.png"), ("clip.mp4", "masks/2.png")],
 )
 def test_job_stops_and_resumes_with_the_earlier_file(source, changed, stage):
-    keywords = {**FAST, "strength": 0.5, "mask": "masks"}
+    keywords = {**FAST_KEYWORDS, "strength": 0.5, "mask": "masks"}
     file = Path(changed)
     earlier = file.read_bytes()
     progress = Changer(stage, lambda: shutil.copy(f"other{file.suffix}", file))
@@ -63,12 +61,12 @@ def test_job_stops_and_resumes_with_the_earlier_file(source, changed, stage):
 def test_half_written_input_is_named_as_changed():
     progress = Changer("analysing the shot", lambda: Path("clip.mp4").write_bytes(b""))
     with pytest.raises(MediaError, match="has changed during the job"):
-        stylize("clip.mp4", "style.png", "out.mp4", progress=progress, **FAST)
+        stylize("clip.mp4", "style.png", "out.mp4", progress=progress, **FAST_KEYWORDS)
 
 
 def test_style_is_read_only_once_and_may_change():
     progress = Changer("analysing the shot", Path("style.png").unlink)
-    assert stylize("clip.mp4", "style.png", "out.mp4", progress=progress, **FAST).exists()
+    assert stylize("clip.mp4", "style.png", "out.mp4", progress=progress, **FAST_KEYWORDS).exists()
 
 
 def test_change_while_the_audio_is_copied_leaves_the_earlier_output(monkeypatch):
@@ -82,7 +80,7 @@ def test_change_while_the_audio_is_copied_leaves_the_earlier_output(monkeypatch)
     monkeypatch.setattr(encode, "join_video_chunks", change_and_join)
     Path("out.mp4").write_bytes(b"earlier")
     with pytest.raises(MediaError, match=r"^clip.mp4 has changed during the job"):
-        stylize("clip.mp4", "style.png", "out.mp4", overwrite=True, **FAST)
+        stylize("clip.mp4", "style.png", "out.mp4", overwrite=True, **FAST_KEYWORDS)
     assert Path("out.mp4").read_bytes() == b"earlier"
 
 
@@ -94,10 +92,11 @@ def test_workers_of_a_batch_save_nothing_from_a_changed_input():
     shutil.copy("clip.mp4", "clips")
     progress = Changer("analysing the shot", lambda: shutil.copy("other.mp4", "clips/clip.mp4"))
     with pytest.raises(BatchError):
-        stylize_batch("clips", "style.png", "out", workers=1, progress=progress, **FAST)
+        stylize_batch("clips", "style.png", "out", workers=1, progress=progress, **FAST_KEYWORDS)
     shutil.copy("clip.mp4", "clips")
-    [resumed] = stylize_batch("clips", "style.png", "out", **FAST)
-    assert resumed.read_bytes() == stylize("clip.mp4", "style.png", "a.mp4", **FAST).read_bytes()
+    [resumed] = stylize_batch("clips", "style.png", "out", **FAST_KEYWORDS)
+    expected = stylize("clip.mp4", "style.png", "a.mp4", **FAST_KEYWORDS)
+    assert resumed.read_bytes() == expected.read_bytes()
 
 
 @pytest.mark.parametrize("stage", ["analysing the shot", "joining the chunks"])
@@ -119,7 +118,7 @@ def test_file_of_a_directory_stops_the_job_before_its_frame_is_saved(changed):
     cv2.writeOpticalFlow("other.flo", np.ones((48, 64, 2), np.float32))
     file, progress = Path(changed), Progress()
     progress.frame = lambda index, _: index or shutil.copy(f"other{file.suffix}", file)
-    keywords = {**FAST, "flow": "flow", "keyframe_interval": 2, "cuts": "none"}
+    keywords = {**FAST_KEYWORDS, "flow": "flow", "keyframe_interval": 2, "cuts": "none"}
     with pytest.raises(MediaError, match=f"{file.name} has changed"):
         stylize("frames", "style.png", "out.mp4", progress=progress, **keywords)
     assert not Path("out.mp4.vidstyle/frames/0000035.png").exists()
@@ -133,7 +132,9 @@ def test_more_intervals_do_not_visit_a_frame_more_often(monkeypatch):
 
     def count_visits(interval):
         visits.clear()
-        stylize("frames", "style.png", f"{interval}.mp4", keyframe_interval=interval, **FAST)
+        stylize(
+            "frames", "style.png", f"{interval}.mp4", keyframe_interval=interval, **FAST_KEYWORDS
+        )
         return visits.count(Path("frames/7.png"))
 
     assert count_visits(2) == count_visits(24) > 0
@@ -145,5 +146,7 @@ def test_masks_that_were_tracked_in_a_changing_video_are_deleted(monkeypatch):
     write_video(Path("bob.mkv"), [draw("bob")] * 3)
     progress = Changer("tracking", lambda: shutil.copy("bob.mkv", "ann.mkv"))
     with pytest.raises(MediaError, match="has changed during the job"):
-        stylize("ann.mkv", "style.png", "out.mp4", select="person", progress=progress, **FAST)
+        stylize(
+            "ann.mkv", "style.png", "out.mp4", select="person", progress=progress, **FAST_KEYWORDS
+        )
     assert not Path("out.mp4.vidstyle/masks").exists()

@@ -10,7 +10,7 @@ from PIL import Image, ImageDraw
 
 from tests.clips import make_clip
 from tests.costs import measure_cost
-from tests.pipeline.helpers import fast_settings, make_style, write_png
+from tests.pipeline.helpers import fast_settings, fast_toml, make_style, write_png
 from tests.scenes import Scene
 from vidstyle import cli
 from vidstyle.config.settings import Settings
@@ -56,8 +56,8 @@ def test_sheet_has_a_labelled_tile_per_style(styles, labels, tmp_path, monkeypat
         Image.new("RGB", (64, 48), color).save(f"styles/{color}.png")
     captions = []
     monkeypatch.setattr(ImageDraw.ImageDraw, "text", lambda *args, **_: captions.append(args[2]))
-    fast = "--style-layers relu1_1 --content-layers relu1_1 --iterations 1 --working-size 32"
-    assert cli.main(f"clip.mp4 {styles} --preview {fast}".split()) == 0
+    (tmp_path / "fast.toml").write_text(fast_toml())  # --preview refuses --keyframe-iterations
+    assert cli.main(f"clip.mp4 {styles} --preview --config fast.toml".split()) == 0
     assert [caption.splitlines()[0] for caption in captions] == ["source", *labels]
     with Image.open("clip.preview.png") as sheet:
         assert [np.argmax(sheet.getpixel((x, 40))) for x in (270, 494)] == [2, 0]

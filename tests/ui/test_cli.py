@@ -10,12 +10,11 @@ import pytest
 from PIL import Image
 
 from tests.clips import make_clip, read_frames
+from tests.pipeline.helpers import fast_flags
 from vidstyle import cli
 from vidstyle.config.flags import format_command
 from vidstyle.config.settings import FLAG_TABLE, Settings
 from vidstyle.errors import UsageError
-
-FEW_STEPS = ["--keyframe-iterations", "1", "--iterations", "1"]
 
 
 def settings_of(*words):
@@ -229,18 +228,20 @@ def test_usage_errors_and_unreadable_files_are_reported_before_torch_is_imported
 @pytest.mark.slow
 def test_stylization_and_quiet_batch(files, capsys):
     command = ["clip.mp4", "style.jpg", "-o", "stylized.mp4"]
-    assert cli.main([*command, *FEW_STEPS]) == 0
+    assert cli.main([*command, *fast_flags()]) == 0
     assert capsys.readouterr().out.startswith("Wrote stylized.mp4 in ")
     assert len(read_frames(Path("stylized.mp4"))) == 2
     capsys.readouterr()
-    assert cli.main(["clips", "style.jpg", "-o", "stylized", "--batch", "--quiet", *FEW_STEPS]) == 0
+    assert (
+        cli.main(["clips", "style.jpg", "-o", "stylized", "--batch", "--quiet", *fast_flags()]) == 0
+    )
     assert capsys.readouterr() == ("", "")
     assert len(read_frames(Path("stylized/one.mp4"))) == 1
 
 
 @pytest.mark.slow
 def test_verbose_logs_device_model_shots_and_stage_times(files, capsys):
-    command = ["clip.mp4", "style.jpg", "-o", "a.mp4", "-y", *FEW_STEPS]
+    command = ["clip.mp4", "style.jpg", "-o", "a.mp4", "-y", *fast_flags()]
     # A new process, because the model is loaded, and logged, only once per process.
     result = subprocess.run(
         [sys.executable, "-m", "vidstyle", *command, "-v", "--device", "cpu"],

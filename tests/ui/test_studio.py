@@ -20,6 +20,7 @@ import torch
 pytest.importorskip("gradio")
 
 from tests.clips import make_clip, moving, read_frames
+from tests.pipeline.helpers import fast_keywords
 from tests.scenes import Scene
 from tests.tracking.helpers import draw, replace_models, write_video
 from vidstyle import cli
@@ -37,13 +38,7 @@ from vidstyle.tracking import named
 
 pytestmark = pytest.mark.slow
 
-FAST_SETTINGS = {
-    "iterations": 2,
-    "keyframe_iterations": 1,
-    "content_layers": ["relu2_1"],
-    "style_layers": ["relu2_1"],
-    "working_size": 128,
-}
+FAST_SETTINGS = fast_keywords(working_size=128)  # halves the sides of `SCENE`, to save time
 RED = (250, 20, 20)
 SCENE = Scene(size=(144, 256), disc_start=(0.4, 0.5), disc_step=(6, 0), disc_radius=0.25)
 """A disc moving over a textured background."""

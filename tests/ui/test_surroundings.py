@@ -14,6 +14,7 @@ import torch
 
 from tests.pipeline.helpers import (
     FAST_KEYWORDS,
+    fast_flags,
     make_style,
     make_take,
     read_files,
@@ -23,7 +24,6 @@ from vidstyle import ProgressBar, cli, stylize
 from vidstyle.device import resolve_device, suggest_cpu
 from vidstyle.errors import MediaError, UsageError
 
-FAST_FLAGS = ["--preset", "draft", "--size", "32"]
 needs_windows = pytest.mark.skipif(sys.platform != "win32", reason="needs Windows")
 
 
@@ -49,7 +49,7 @@ def files(tmp_path, monkeypatch):
 def test_file_system_decides_whether_two_spellings_are_one_file(command, message, capsys):
     is_one_file = Path("SHOT").exists()
     before = read_files(Path("shot"))
-    assert cli.main([*command.split(), *FAST_FLAGS]) == (2 if is_one_file else 0)
+    assert cli.main([*command.split(), *fast_flags()]) == (2 if is_one_file else 0)
     assert (message in capsys.readouterr().err) == is_one_file
     assert [Path(f"shot/IMG_{number}.PNG").read_bytes() for number in (1, 2)] == before
 
@@ -124,7 +124,7 @@ def test_command_outlives_its_output_streams(loss):
     command = [sys.executable, "-m", "vidstyle", "clip.mkv", "style.png", "-o", "out.mp4", "-v"]
     if loss == "streams":
         command = ["sh", "-c", 'exec "$@" >&- 2>&-', "sh", *command]
-    with subprocess.Popen([*command, *FAST_FLAGS], stdout=writer, stderr=writer) as process:
+    with subprocess.Popen([*command, *fast_flags()], stdout=writer, stderr=writer) as process:
         os.close(writer)
         os.read(reader, 1)
         os.close(reader)
