@@ -15,7 +15,7 @@ import torch
 from PIL import Image
 
 import vidstyle
-from tests.pipeline.helpers import make_symlink, read_stack, write_png
+from tests.pipeline.helpers import fast_keywords, make_symlink, read_stack, write_png
 from tests.scenes import procedural_image
 from vidstyle import (
     BatchError,
@@ -43,13 +43,10 @@ STYLE, OTHER_STYLE = (procedural_image(32, 32, seed=seed) for seed in (3, 4))
 SCENES = [procedural_image(40, 64, seed=seed) for seed in (1, 2)]
 FRAMES = [scene[:, shift : shift + 48] for scene in SCENES for shift in range(3)]
 PHOTO = FRAMES[0]
-FAST = {
-    "style_layers": "relu1_1",
-    "content_layers": "relu1_1",
-    "iterations": 2,
-    "keyframe_iterations": 1,
-    "working_size": 32,
-}
+FAST = fast_keywords(
+    style_layers="relu1_1", content_layers="relu1_1", iterations=2, working_size=32
+)
+"""Single layers, which also serve as flags, and a working size below the size of the frames."""
 
 
 @pytest.fixture(autouse=True)
