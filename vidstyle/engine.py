@@ -29,8 +29,8 @@ from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
-from vidstyle.paths import FileCheck
-from vidstyle.progress import Step, StepCallback, ignore_progress
+from vidstyle.paths import FileCheck, accept_file
+from vidstyle.progress import Step, StepCallback
 from vidstyle.shots.light import measure_contrast
 from vidstyle.shots.scan import ShotScan, scan_uncut
 from vidstyle.temporal import driver
@@ -60,7 +60,7 @@ class Engine:
         self,
         styles: Sequence[ImageArray],
         settings: Settings,
-        check_file: FileCheck = ignore_progress,
+        check_file: FileCheck = accept_file,
     ) -> None:
         self.styles = styles
         self.check_file = check_file

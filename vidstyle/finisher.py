@@ -39,7 +39,7 @@ class FrameFinisher:
     """Composites, enlarges and adds alpha, for jobs, workers, previews and `Stylizer` alike.
 
     An effect on the finished frame belongs in `_finish`. An effect that reads the input belongs in
-    `_composite`, with its condition in `_composites`, or for the output size in `_reveals_input`.
+    `_composite`, and must turn on `_composites`, or `_reveals_input` if it needs the output size.
     """
 
     settings: Settings
@@ -75,7 +75,8 @@ class FrameFinisher:
 
         Args:
             frame: the input frame as it was stylized, (h, w).
-            original: the input frame in the output's format. Unless `needs_original`, `frame`.
+            original: the input frame in the output's format if `needs_original` holds. Otherwise,
+                pass `frame` again.
         """
         return self._finish(replace(frame, image=image), self._read_masks((frame, original)))
 
@@ -105,15 +106,19 @@ class FrameFinisher:
         """Adds the masks to an input frame at the render size and at the output size."""
         return _Input(*frames, self.schedule.composite_masks(frames[1]))
 
-    def _finish(self, stylized: Frame, shown: _Input | None) -> Frame:
-        """Returns the output frame for a stylized frame. `shown` is None if not decoded."""
-        image = stylized.image
-        if shown and self._composites:
-            image = self._composite(image, shown)
-        image = enlarge(image, self.render_format.output_size)
-        return replace(stylized, image=image, alpha=shown.original.alpha if shown else None)
+    def _finish(self, stylized: Frame, footage: _Input | None) -> Frame:
+        """Returns the output frame for a stylized frame, whose image must not be modified.
 
-    def _composite(self, stylized: ImageArray, shown: _Input) -> ImageArray:
+        Args:
+            footage: the frame's input, or None if `finish_all` has not decoded the input.
+        """
+        image = stylized.image
+        if footage and self._composites:
+            image = self._composite(image, footage)
+        image = enlarge(image, self.render_format.output_size)
+        return replace(stylized, image=image, alpha=footage.original.alpha if footage else None)
+
+    def _composite(self, stylized: ImageArray, footage: _Input) -> ImageArray:
         """Composites a stylized image, (h, w, 3), over the input, in the format of `original`.
 
         The opacity of the stylized image is `strength` times the sum of the style masks.
@@ -125,7 +130,7 @@ class FrameFinisher:
         by the same shrinking and enlarging. Towards a weight of 0, the result is thus the input.
         """
         settings = self.settings
-        frame, original, masks = shown
+        frame, original, masks = footage
         image = to_tensor(stylized)
         content = to_tensor(frame.image)
         coverage = torch.ones(()) if masks is None else masks.sum(dim=0, keepdim=True).clamp(0, 1)

@@ -22,6 +22,10 @@ _RETRY_DELAYS_SECONDS = 0.05, 0.1, 0.25, 0.5, 1
 """Pauses between the attempts to change a file that a virus scanner or a sync client holds open."""
 
 
+def accept_file(_: Path) -> None:
+    """The `FileCheck` that accepts any file, for reading outside of a job."""
+
+
 def is_path(value: object) -> TypeGuard[PathLike]:
     """Returns whether a value is a single path."""
     return isinstance(value, str | os.PathLike)

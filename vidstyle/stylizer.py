@@ -10,7 +10,7 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from fractions import Fraction
 from functools import partial
-from itertools import chain, tee
+from itertools import chain
 from numbers import Real
 from pathlib import Path
 from tempfile import SpooledTemporaryFile, gettempdir
@@ -249,9 +249,11 @@ class Stylizer:
         finisher = FrameFinisher(settings, render, output_schedule, bool(keyframes))
 
         converted = chain([first], converted)
-        frames, ahead = tee(self._to_frames(converted, is_still, fps, finisher, user_keyframes))
-        engine = self._engine.recolor_styles(ahead)
-        del ahead  # or `tee` would keep every frame
+        frames = self._to_frames(converted, is_still, fps, finisher, user_keyframes)
+        seen: list[Frame] = []  # `tee` would hold dozens of frames, with their large originals
+        engine = self._engine.recolor_styles(_record(frames, seen))
+        frames = chain(iter(seen), frames)
+        del seen  # so that the list is freed once it has been used
         if selects_by_name:
             frames = self._select_by_name(frames)
         scale = max(render.size) / max(render.output_size)
@@ -361,6 +363,13 @@ def _convert_images(images: Iterable[ImageLike]) -> Iterator[tuple[ImageArray, R
         yield pixels, restore
 
 
+def _record(frames: Iterator[Frame], seen: list[Frame]) -> Iterator[Frame]:
+    """Yields frames, and appends each frame that is read to `seen`."""
+    for frame in frames:
+        seen.append(frame)
+        yield frame
+
+
 def _split_alpha(pixels: ImageArray) -> dict[str, Any]:
     """Returns the fields `image` and `alpha` of a `Frame` with these pixels, (H, W, 3 or 4)."""
     alpha = pixels[..., 3] if pixels.shape[2] == 4 else None
@@ -378,7 +387,8 @@ def _scan_ahead(
 ) -> Iterator[tuple[Iterator[Frame], ShotScan]]:
     """Scans a shot whose frames can be read only once, and yields the frames and the scan.
 
-    The light needs the whole shot, which then waits in a temporary file.
+    The light needs the whole shot, which then waits in a temporary file. Only each frame's
+    functions, which cannot be pickled, stay in memory.
     """
     if not settings.follow_light:
         opening = read_opening(frames)
@@ -390,13 +400,14 @@ def _scan_ahead(
 
     def save(frame: Any) -> Frame:
         read_original = frame.read_original and _spool(file, frame.read_original())
-        saved.append((_spool(file, replace(frame, read_original=None)), read_original))
+        functions = {"restore": frame.restore, "read_original": read_original}
+        saved.append((_spool(file, replace(frame, restore=None, read_original=None)), functions))
         return frame
 
-    saved: list[tuple[Callable[[], _CallerFrame], Any]] = []
+    saved: list[tuple[Callable[[], _CallerFrame], dict[str, Any]]] = []
     with SpooledTemporaryFile(_MAX_UNSPOOLED_BYTES) as file:
         scan = scan_shot(map(save, frames), settings)
-        yield (replace(read(), read_original=read_original) for read, read_original in saved), scan
+        yield (replace(read(), **functions) for read, functions in saved), scan
 
 
 def _spool(file: IO[bytes], value: object) -> Callable[[], Any]:

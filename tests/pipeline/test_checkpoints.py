@@ -7,7 +7,7 @@ import pytest
 
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.pipeline.workspace import read_arrays, write_arrays
-from vidstyle.types import FloatArray, Region
+from vidstyle.types import ImageArray, Region
 
 
 class Inner(NamedTuple):
@@ -21,7 +21,7 @@ class Record(NamedTuple):
     inner: Inner | None = None
     name: str = "shot"
     is_set: bool = True
-    pair: tuple[FloatArray, int] | None = None
+    pair: tuple[ImageArray, int] | None = None
 
 
 def reload(record, tmp_path):
@@ -34,7 +34,7 @@ def reload(record, tmp_path):
     [
         Record(),
         Record(history=(Inner(1), Inner(), Inner(3)), inner=Inner(), is_set=False),
-        Record(pair=(np.float32([[1, 2]]), 3)),
+        Record(pair=(np.uint8([[1, 2]]), 3)),
     ],
 )
 def test_record_returns_from_a_file_with_its_types(record, tmp_path):
@@ -51,3 +51,8 @@ def test_other_type_is_refused_by_the_name_of_its_field(hint):
 
     with pytest.raises(TypeError, match=r"^cannot store Outer\.state\.cache, "):
         to_arrays(Outer(State(None)))
+
+
+def test_tuple_of_another_length_is_refused_by_the_name_of_its_field():
+    with pytest.raises(TypeError, match=r"^cannot store Record\.offset, "):
+        to_arrays(Record(offset=(1.0, 2.0, 3.0)))

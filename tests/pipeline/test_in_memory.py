@@ -149,6 +149,19 @@ def test_frames_of_a_long_shot_do_not_stay_in_memory(follow_light, monkeypatch):
     assert measure_peak(300) - measure_peak(100) < 10 * image.nbytes
 
 
+@pytest.mark.parametrize("recolor_style", [False, True])
+def test_large_originals_wait_on_disk(recolor_style, monkeypatch):
+    monkeypatch.setattr("vidstyle.stylizer._MAX_UNSPOOLED_BYTES", 1)
+    image = np.tile(PHOTO, (16, 16, 1))
+    stylizer = Stylizer(STYLE, **FAST, render_size=32, strength=0.5, recolor_style=recolor_style)
+    next(stylizer.video([image]))  # loads modules, whose memory must not count
+    tracemalloc.start()
+    next(stylizer.video(itertools.repeat(image, 60)))
+    peak = tracemalloc.get_traced_memory()[1]
+    tracemalloc.stop()
+    assert peak < 35 * image.nbytes  # the detection of cuts reads up to 24 frames ahead
+
+
 def test_full_temporary_directory_is_reported(monkeypatch):
     def fail(*_):
         raise OSError(errno.ENOSPC, "No space left on device")

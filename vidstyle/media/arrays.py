@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -44,8 +43,7 @@ are uint8, uint16, or floats in [0, 1].
 MaskLike = AnyArray | torch.Tensor
 """A mask as a caller passes it, in [0, 1]: (H, W) for all frames, or (T, H, W) for T frames."""
 Restorer = Callable[[ImageArray], Any]
-"""A function that converts a stylized image to the type, dtype and device of the caller's image.
-The function can be pickled."""
+"""A function that converts a stylized image to the type, dtype and device of the caller's image."""
 _RANGE_TOLERANCE = 1e-3
 """Largest distance outside [0, 1] at which a float value is clipped instead of rejected.
 
@@ -81,7 +79,7 @@ def to_pixels(image: ImageLike) -> tuple[ImageArray, Restorer]:
         MediaError: the image file is corrupt or has an unsupported format.
     """
     if is_path(image):
-        return read_image(image_path(image)), _restore_pillow
+        return read_image(image_path(image)), lambda result: Image.fromarray(to_uint8(result))
     if isinstance(image, Image.Image):
         check_format(image)
         if image.mode.startswith(("I", "F")):  # Pillow would clip these to 8 bits
@@ -101,7 +99,7 @@ def to_pixels(image: ImageLike) -> tuple[ImageArray, Restorer]:
     if dtype.kind != "f":
         raise UsageError(f"expected an image of uint8, uint16 or float, got {dtype}")
     pixels = quantize(_to_unit_range(image, "float image"))
-    return pixels, partial(_restore_floats, dtype)
+    return pixels, lambda result: (result / 65535).astype(dtype)
 
 
 def _tensor_to_pixels(image: torch.Tensor) -> tuple[ImageArray, Restorer]:
@@ -112,26 +110,12 @@ def _tensor_to_pixels(image: torch.Tensor) -> tuple[ImageArray, Restorer]:
     if image.is_floating_point():
         image = image.float()  # NumPy has no bfloat16
     pixels, restore_array = to_pixels(image.reshape(shape[-3:]).permute(1, 2, 0).numpy(force=True))
-    return pixels, partial(_restore_tensor, restore_array, shape[:-2], device, dtype)
 
+    def restore(result: ImageArray) -> torch.Tensor:
+        tensor = torch.from_numpy(restore_array(result)).permute(2, 0, 1).contiguous()
+        return tensor.reshape(*shape[:-2], *size_of(result)).to(device, dtype)
 
-def _restore_pillow(result: ImageArray) -> Image.Image:
-    return Image.fromarray(to_uint8(result))
-
-
-def _restore_floats(dtype: np.dtype[Any], result: ImageArray) -> AnyArray:
-    return (result / 65535).astype(dtype)
-
-
-def _restore_tensor(
-    restore_array: Restorer,
-    leading_shape: tuple[int, ...],
-    device: torch.device,
-    dtype: torch.dtype,
-    result: ImageArray,
-) -> torch.Tensor:
-    tensor = torch.from_numpy(restore_array(result)).permute(2, 0, 1).contiguous()
-    return tensor.reshape(*leading_shape, *size_of(result)).to(device, dtype)
+    return pixels, restore
 
 
 def mask_reader(mask: MaskLike, output_size: Size) -> MaskReader:

@@ -37,8 +37,8 @@ class Pairing(NamedTuple):
 
     numbers: list[int]
     """The number of the mask, from 0, for each selected frame."""
-    rule: Literal["single mask", "in order", "in order up to the end", "timestamps", "resampled"]
-    """How the masks were paired. "In order" means one mask for each frame of the whole input."""
+    rule: Literal["single mask", "in order", "timestamps", "resampled"]
+    """How the masks were paired."""
 
 
 def pair_masks(masks: Source, source: Source) -> Pairing:
@@ -69,10 +69,8 @@ def pair_masks(masks: Source, source: Source) -> Pairing:
         problem = "has gaps in its numbers"
     elif covers_only_a_part and _is_named_after_later_frames(masks.names, source.input_names):
         problem = f"starts at {masks.names[0]}, and is not numbered like the first frames"
-    elif count == frame_count:
+    elif count in (frame_count, source.input_stop):
         return Pairing(source.numbers, "in order")
-    elif count == source.input_stop:
-        return Pairing(source.numbers, "in order up to the end")
     elif resampled is not None:
         return Pairing(resampled, "resampled")
     else:
@@ -111,7 +109,7 @@ def report_pairing(masks: Source, source: Source, is_tracked: bool) -> None:
             *(path, count, frame_count),
             *(source.numbers[0], first, source.numbers[-1], last),
         )
-    is_ambiguous = rule == "in order" and has_variable_rate(source.input_times, source.input_rate)
+    is_ambiguous = count == frame_count and has_variable_rate(source.input_times, source.input_rate)
     if is_ambiguous and (shift := _measure_possible_shift(masks, source)):
         logger.warning(
             "--mask: %s is paired in order, but %s has an irregular clock, so masks can be up to "

@@ -44,8 +44,7 @@ from vidstyle.media.timeline import (
     resample_timeline,
 )
 from vidstyle.ops.resize import fit_size, resize, size_of
-from vidstyle.paths import FileCheck, advise_directory
-from vidstyle.progress import ignore_progress
+from vidstyle.paths import FileCheck, accept_file, advise_directory
 from vidstyle.types import (
     AnyArray,
     BitDepth,
@@ -93,7 +92,7 @@ def input_kind(path: Path) -> MediaKind:
 
 
 def open_source(
-    path: Path, settings: SourceSettings = _WHOLE_INPUT, check_file: FileCheck = ignore_progress
+    path: Path, settings: SourceSettings = _WHOLE_INPUT, check_file: FileCheck = accept_file
 ) -> Source:
     """Opens an input of any kind, with the range, frame rate and size given in `settings`.
 

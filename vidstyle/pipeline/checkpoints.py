@@ -7,8 +7,8 @@ The conversion follows the declared types of the record's fields. These can be a
 from __future__ import annotations
 
 from collections.abc import Mapping
-from types import NoneType
-from typing import Any, get_args, get_origin, get_type_hints
+from types import NoneType, UnionType
+from typing import Any, Union, get_args, get_origin, get_type_hints
 
 import numpy as np
 
@@ -41,8 +41,11 @@ def _flatten(value: Any, hint: Any, key: str) -> dict[str, Any]:
         return {key: (value.start, value.stop)}
     if hint is np.ndarray or hint in _SCALAR_TYPES:
         return {key: value}
+    fields = _list_fields(hint, len(value))
+    if len(fields) != len(value):
+        raise TypeError(f"cannot store {key}, a {hint}, with {len(value)} items")
     arrays = {key: len(value)}
-    for item, (name, item_hint) in zip(value, _list_fields(hint, len(value)), strict=True):
+    for item, (name, item_hint) in zip(value, fields, strict=True):
         arrays |= _flatten(item, item_hint, f"{key}.{name}")
     return arrays
 
@@ -63,10 +66,11 @@ def _rebuild(arrays: Mapping[str, Any], hint: Any, key: str) -> Any:
 
 def _resolve_hint(hint: Any, key: str) -> Any:
     """Returns a type without `| None`, and `np.ndarray` for any array. Refuses other types."""
-    if get_args(hint)[1:] == (NoneType,):
-        hint = get_args(hint)[0]
-    if get_origin(hint) is get_origin(AnyArray):
+    options = {*get_args(hint)} - {NoneType} if get_origin(hint) in (Union, UnionType) else {hint}
+    if all(get_origin(option) is get_origin(AnyArray) for option in options):
         return np.ndarray
+    if len(options) == 1:
+        (hint,) = options
     is_tuple = get_origin(hint) is tuple or hasattr(hint, "_fields")
     if not (is_tuple or hint in (*_SCALAR_TYPES, slice, np.ndarray)):
         raise TypeError(f"cannot store {key}, a {hint}; declare an array, a scalar or a tuple[...]")

@@ -195,17 +195,17 @@ def _analyze_frames(
     Args:
         shot: the measurements of the shot before the first of `scenes`.
     """
+    pool = TaskQueue[FrameAnalysis](thread_count())
 
     def describe(items: Iterator[Any]) -> Iterator[object]:
+        """Describes the frames in order, and has the pool estimate each frame's flow at once."""
         previous = checkpoint.content if checkpoint else None
         for pair in describe_frames(items, shot, previous, context):
             yield pool.submit(add_flow, context.estimate_flow, method.estimates_forward_flow, pair)
 
     windows = ((window, context.blend_at(window[0].original)) for window in _look_ahead(scenes))
-    with (
-        TaskQueue[FrameAnalysis](thread_count()) as pool,
-        closing(prefetch(describe, windows, context.settings.keyframe_interval)) as submitted,
-    ):
+    submitted = prefetch(describe, windows, context.settings.keyframe_interval)
+    with pool, closing(submitted):
         for _ in submitted:
             yield next(pool.results())
 

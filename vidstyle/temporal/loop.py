@@ -74,7 +74,7 @@ def stylize_interval(
     with closing(warp_keyframes(interval.changed, start, end, _KEYFRAME_WEIGHT)) as references:
         for frame, keyframes in references:
             previous = stylize_frame(frame, previous, keyframes, optimizer)
-            yield LoopState(previous, end)
+            yield state._replace(previous=previous, keyframe=end)
 
 
 def stylize_frame(
@@ -149,9 +149,10 @@ def approach_keyframe(
     """
     previous = state.previous if state else None
     start = Keyframe.without_history(previous) if previous else None
+    state = state or LoopState(end.stylization, end)
     weight = _GIVEN_KEYFRAME_DOMINANCE * optimizer.settings.temporal_weight
     with closing(warp_keyframes(interval.changed, start, end, weight)) as references:
         for frame, keyframes in islice(references, len(interval.changed) - 1):
             previous = stylize_frame(frame, previous, keyframes, optimizer)
-            yield LoopState(previous, end)
-    yield LoopState(end.stylization, end)
+            yield state._replace(previous=previous, keyframe=end)
+    yield state._replace(previous=end.stylization, keyframe=end)

@@ -1,4 +1,4 @@
-"""Chooses the video method, and lists all in which the two methods differ."""
+"""Chooses the video method, and lists the differences between the two methods."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class VideoMethod(NamedTuple):
     """The steps and needs of a video method: `temporal.loop` or `temporal.ruder`."""
 
     stylize_keyframe: Callable[[Interval, Any, FrameOptimizer], Keyframe | None]
-    """Returns an interval's keyframe, given the keyframe before. Ruder's method returns None."""
+    """Returns an interval's keyframe, given the keyframe before, or None without keyframes."""
     stylize_interval: Callable[[Interval, LoopState, Any, FrameOptimizer], Iterator[LoopState]]
     """Yields the state after each changed frame, given the state before and the keyframe."""
     follows_camera: bool
