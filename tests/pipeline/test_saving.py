@@ -3,6 +3,7 @@
 import threading
 import time
 from fractions import Fraction
+from typing import NamedTuple
 
 import numpy as np
 import pytest
@@ -10,8 +11,14 @@ import pytest
 from vidstyle.errors import WorkspaceError
 from vidstyle.pipeline import saving, workspace
 from vidstyle.pipeline.saving import save_frames
-from vidstyle.temporal.driver import Checkpoint, StylizedFrame
-from vidstyle.types import Frame
+from vidstyle.temporal.driver import StylizedFrame
+from vidstyle.types import Frame, ImageArray
+
+
+class Checkpoint(NamedTuple):
+    """A small stand-in for the driver's checkpoint."""
+
+    image: ImageArray
 
 
 @pytest.fixture
@@ -23,7 +30,7 @@ def store(tmp_path, monkeypatch):
 def stylized(index):
     """Every fourth frame is a keyframe."""
     image = np.full((4, 4, 3), index, np.uint8)
-    checkpoint = None if index % 4 else Checkpoint(image, image, image)
+    checkpoint = None if index % 4 else Checkpoint(image)
     return StylizedFrame(Frame(index, Fraction(0), image), image, checkpoint)
 
 
