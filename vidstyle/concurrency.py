@@ -106,7 +106,7 @@ def parallel_map(
     with TaskQueue[Result](threads) as pool:
         for index, item in enumerate(items):
             pool.submit(function, item)
-            if index >= (count or threads):
+            if index >= (threads if count is None else count):
                 yield next(pool.results())
         yield from pool.results()
 
