@@ -127,6 +127,16 @@ def test_wall_does_not_follow_shoulders_that_span_the_frame(is_rigid, share, fol
     assert stabilized[:, *SKY, 0] == pytest.approx(float(follows), abs=0.01)
 
 
+@pytest.mark.parametrize("wall", [0, 180])
+@pytest.mark.parametrize("is_mirrored", [False, True])
+def test_wall_does_not_follow_a_rigid_subject_that_leaves(wall, is_mirrored):
+    scene = np.full_like(TEXTURE, wall)
+    scene[40:90, 105:150] = TEXTURE[40:90, 105:150]
+    images = [shots.shift(scene, 3 * t) for t in range(9)]
+    _, flows = stabilize([image[:, ::-1] for image in images] if is_mirrored else images)
+    assert np.abs(flows[:, :15]).mean() < 0.05
+
+
 @pytest.mark.parametrize("size", [(16, 16), (16, 160), (96, 16)])
 @pytest.mark.parametrize("contrast", [0, 1])
 def test_tiny_and_blank_frames_get_a_finite_flow(size, contrast):

@@ -164,7 +164,8 @@ def _estimate_camera_motions(flows: Sequence[Flow], textured: BoolMask) -> list[
     total = sum(flows[1:], flows[0])
     is_candidate = _side_mask(size_of(total), _SCENERY_SIDE_FRACTION) & (textured.mean(0) > 0.5)
     at_rest = [np.zeros_like(total)] * len(flows)
-    if not is_candidate.any():
+    # Texture on one side only can be a subject that enters or leaves before a plain wall.
+    if not all(half.any() for half in np.array_split(is_candidate, 2, axis=1)):
         return at_rest
 
     fit = partial(fit_camera_motion, stride=_SAMPLE_STRIDE_PX)
