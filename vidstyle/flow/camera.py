@@ -94,8 +94,8 @@ def is_camera_static(image: FloatArray, earlier: FloatArray, noise: float = 0.0)
     """
     frames = np.stack([image, earlier])
     left, right = _measure_left_border(frames), _measure_left_border(frames[:, :, ::-1])
-    pictures = frames[:, :, left : image.shape[1] - right]
-    details = np.stack([_extract_detail(picture) for picture in pictures])
+    scenes = frames[:, :, left : image.shape[1] - right]
+    details = np.stack([_extract_detail(scene) for scene in scenes])
     textures = np.stack([_local_rms(detail) for detail in details])
     after, before = _DETAIL_RMS_LEVELS * details / (textures + _MIN_TEXTURE)
     # Without a pyramid, a passing object cannot drag the flow of the scenery around it along.
@@ -120,9 +120,9 @@ def _measure_left_border(frames: FloatArray) -> int:
         frames: frames that must all have the border, (N, h, w, 3) in [0, 1].
     """
     half = frames[:, :, : frames.shape[2] // 2 - _BORDER_BLUR_PX]
-    is_picture = np.abs(half - half[:, :1, :1]).max(axis=3) > _BORDER_TOLERANCE
-    width = int(np.argmax(is_picture.mean(axis=(0, 1)) > 0.5))
-    return 0 if is_picture[..., : max(width - _BORDER_BLUR_PX, 0)].any() else width
+    is_scene = np.abs(half - half[:, :1, :1]).max(axis=3) > _BORDER_TOLERANCE
+    width = int(np.argmax(is_scene.mean(axis=(0, 1)) > 0.5))
+    return 0 if is_scene[..., : max(width - _BORDER_BLUR_PX, 0)].any() else width
 
 
 def stabilize_flows(

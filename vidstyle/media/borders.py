@@ -20,23 +20,23 @@ _BORDER_TOLERANCE_LEVELS = 12
 _MAX_NESTED_BORDERS = 2
 """Number of borders around one another that are cropped, such as toolbars around a white page."""
 _MIN_DETAIL_LEVELS = 3
-"""Difference of neighbouring pixels, in 8-bit levels, above which a picture has detail there."""
+"""Difference of neighbouring pixels, in 8-bit levels, above which an artwork has detail there."""
 _MIN_DETAIL_FRACTION = 0.15
-"""Fraction of the pixels with detail below which a picture consists of flat shapes."""
+"""Fraction of the pixels with detail below which an artwork consists of flat shapes."""
 _MIN_BORDER_FRACTION = 0.02
 """Smallest fraction of an image's area that is worth cropping."""
-_MIN_PICTURE_FRACTION = 0.15
-"""Smallest fraction of an image's area that the picture inside a border covers."""
-_MIN_PICTURE_SIDE_PX = 32
-"""Smallest side of the picture inside a border, in pixels."""
+_MIN_ARTWORK_FRACTION = 0.15
+"""Smallest fraction of an image's area that the artwork inside a border covers."""
+_MIN_ARTWORK_SIDE_PX = 32
+"""Smallest side of the artwork inside a border, in pixels."""
 _INSET_FRACTION = 0.015
-"""Fraction of a picture's shorter side that is cropped too, for skew and JPEG ringing."""
+"""Fraction of an artwork's shorter side that is cropped too, for skew and JPEG ringing."""
 _MIN_EDGE_COVERAGE = 0.8
-"""Fraction of each of a picture's four edges that must differ from the border's colour."""
+"""Fraction of each of an artwork's four edges that must differ from the border's colour."""
 _MAX_CAPTION_FRACTION = 0.25
 """Largest fraction of a border that captions and buttons may cover."""
 _MAX_PAPER_FRACTION = 0.5
-"""Largest fraction of a picture that may have the border's colour. With more, the picture is a
+"""Largest fraction of an artwork that may have the border's colour. With more, the artwork is a
 drawing in a drawn frame, and the border is the drawing's paper."""
 
 
@@ -49,25 +49,25 @@ def crop_border(style: ImageArray, name: object) -> ImageArray:
         name: the style's name in the warning, such as the style's path.
     """
     rows, columns = map(range, size_of(style))
-    picture = style
+    artwork = style
     for _ in range(_MAX_NESTED_BORDERS):
-        if region := _find_picture(picture):
-            picture, rows, columns = picture[region], rows[region[0]], columns[region[1]]
+        if region := _find_artwork(artwork):
+            artwork, rows, columns = artwork[region], rows[region[0]], columns[region[1]]
 
     # A plain region on only one side is a sky, and a plain region around flat shapes is painted.
     height, width = size_of(style)
     margins = rows.start, columns.start, height - rows.stop, width - columns.stop
     if np.count_nonzero(margins) < 2:
         return style
-    has_detail = cv2.absdiff(picture[1:, 1:], picture[:-1, :-1]).max(axis=2) > _MIN_DETAIL_LEVELS
+    has_detail = cv2.absdiff(artwork[1:, 1:], artwork[:-1, :-1]).max(axis=2) > _MIN_DETAIL_LEVELS
     if has_detail.mean() < _MIN_DETAIL_FRACTION:
         return style
     logger.warning("%s: cropping a plain border; --no-crop-style keeps it", name)
-    return picture.copy()
+    return artwork.copy()
 
 
-def _find_picture(image: ImageArray) -> Region | None:
-    """Returns the region of a rectangular picture on a ground of one colour, if there is one."""
+def _find_artwork(image: ImageArray) -> Region | None:
+    """Returns the region of a rectangular artwork on a ground of one colour, if there is one."""
     # A border covers at least one side of the image, so the plainest side has the border's colour.
     side = min(_list_edges(image), key=lambda pixels: pixels.std(axis=0).max())
     ground = np.median(side, axis=0).astype(np.int16)
@@ -76,7 +76,7 @@ def _find_picture(image: ImageArray) -> Region | None:
         return None
     _, _, components, _ = cv2.connectedComponentsWithStats(differs.astype(np.uint8))
     left, top, width, height, area = max(components[1:], key=lambda row: row[cv2.CC_STAT_AREA])
-    if area < _MIN_PICTURE_FRACTION * differs.size or min(width, height) < _MIN_PICTURE_SIDE_PX:
+    if area < _MIN_ARTWORK_FRACTION * differs.size or min(width, height) < _MIN_ARTWORK_SIDE_PX:
         return None
 
     border_area = differs.size - width * height
@@ -96,7 +96,7 @@ def _find_picture(image: ImageArray) -> Region | None:
 
 
 def _inset_span(start: int, length: int, inset: int, side: int) -> slice:
-    """Returns a picture's rows or columns, without `inset` pixels at each end that has a border."""
+    """Returns an artwork's rows or columns, less `inset` pixels at each end that has a border."""
     stop = start + length
     return slice(start + inset if start else 0, stop - inset if stop < side else side)
 

@@ -38,7 +38,7 @@ class Pairing(NamedTuple):
     numbers: list[int]
     """The number of the mask, from 0, for each selected frame."""
     rule: Literal["single mask", "in order", "timestamps", "resampled"]
-    """How the masks were paired."""
+    """The rule by which the masks were paired with the frames."""
 
 
 def pair_masks(masks: Source, source: Source) -> Pairing:
