@@ -24,7 +24,7 @@ class PreparedJob(Job):
     """The state of each file that must not change while the job runs."""
 
     def open_sources(self) -> tuple[Source, Source]:
-        """Opens the job's input twice: in the render format, and in the output's format."""
+        """Returns the job's input as two sources: in the render format, and in the output's."""
         source = open_source(self.source, self.settings, self.stamps.check)
         self.stamps.check_all()  # a deleted frame would shift the later frames
         size, output_size, bit_depth = self.render_format
