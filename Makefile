@@ -1,8 +1,10 @@
 # Dependencies are installed into .venv automatically. To choose a Python: make demo PYTHON=python3.12
 
-PYTHON ?= python3
 VENV := .venv
-INSTALL := $(VENV)/bin/python -m pip install --quiet --no-compile --constraint constraints.txt --editable
+PYTHON ?= $(if $(realpath $(VENV)/bin/python),$(VENV)/bin/python,python3)
+IDENTIFY := -c 'import os, sys; print(sys.version, os.path.realpath(sys.base_prefix))'
+INSTALL := $(VENV)/bin/python -m pip install --quiet --no-compile --only-binary :all: \
+	--constraint constraints.txt --editable
 NEWEST := .venv-newest
 UPGRADE := $(NEWEST)/bin/pip install --quiet --no-compile --upgrade --upgrade-strategy eager \
 	--constraint $(NEWEST)/kept.txt --editable
@@ -11,7 +13,7 @@ PYTEST := bin/python -m pytest -n 2 --dist loadfile --no-loadscope-reorder --max
 # Many containers set this, which makes every process spend seconds recompiling torch.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test test-all test-newest coverage lint types docs notebook clean
+.PHONY: demo test test-all test-newest coverage lint types docs notebook clean check-platform
 
 demo: $(VENV)/.installed
 	$(VENV)/bin/vidstyle sample_media/clip.mp4 sample_media/style.jpg -o out.mp4 -y
@@ -51,11 +53,20 @@ notebook: $(VENV)/.installed-docs
 clean:
 	rm -rf $(VENV) $(NEWEST) site out.mp4 out.mp4.vidstyle
 
-$(VENV)/.installed: pyproject.toml constraints.txt
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \
-		echo "vidstyle needs Python 3.11 or newer; try: make PYTHON=/path/to/python3.11 $(MAKECMDGOALS)" >&2; exit 1; }
+check-platform:
+	@$(PYTHON) .ci/check_platform.py
+
+# `venv` never replaces an environment's interpreter, so another Python needs an empty environment.
+$(VENV)/pyvenv.cfg: check-platform
+	@if current=$$($(VENV)/bin/python $(IDENTIFY) 2>/dev/null); then \
+		[ "$$current" != "$$($(PYTHON) $(IDENTIFY))" ] || exit 0; \
+		echo "Replacing $(VENV), which has another Python than $(PYTHON)."; \
+	fi; \
+	$(PYTHON) -m venv --clear --without-pip $(VENV)
+
+$(VENV)/.installed: $(VENV)/pyvenv.cfg pyproject.toml constraints.txt
 	@echo "Installing into $(VENV): a minute or two, longer on a slow connection."
-	$(PYTHON) -m venv $(VENV)
+	@[ -x $(VENV)/bin/pip ] || $(PYTHON) -m venv $(VENV)
 	$(INSTALL) .
 	@touch $@
 
