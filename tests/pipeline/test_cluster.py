@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
@@ -14,6 +15,7 @@ import pytest
 from tests.clips import make_clip, read_frames
 from tests.pipeline.helpers import (
     FAST_KEYWORDS,
+    Interrupted,
     Recorder,
     fast_keywords,
     fast_settings,
@@ -144,6 +146,32 @@ def test_workers_encode_all_chunks(
     ).write_bytes(b"damaged")
     assert stylize(*job, **settings, crf=20, **options).read_bytes() == expected[20]
     assert "0000300.png is damaged" in caplog.text
+
+
+@pytest.mark.usefixtures("cluster")
+@pytest.mark.parametrize("is_resumed", [False, True])
+def test_only_frames_of_an_earlier_run_count_as_resumed(is_resumed: bool, tmp_path: Path) -> None:
+    """The workers finish the batch's second job while the progress still shows the first."""
+    (tmp_path / "in").mkdir()
+    _, second = (make_take(tmp_path / "in" / name, 8) for name in ("a.mkv", "b.mkv"))
+    output = tmp_path / "out"
+    workspace = Workspace(output / "b.mkv.vidstyle")
+    if is_resumed:
+        with pytest.raises(Interrupted):
+            stylize(second, [], output / "b.mkv", style_weight=0, progress=Recorder(stop_after=1))
+    earlier_count = len(workspace.finished_frames())
+    assert bool(earlier_count) == is_resumed
+
+    class SlowRecorder(Recorder):
+        def frame(self, index: int, image: Any) -> None:
+            super().frame(index, image)
+            while len(self.started) == 1 and len(workspace.finished_frames()) < 8:
+                time.sleep(0.1)
+
+    progress = SlowRecorder()
+    stylize_batch(tmp_path / "in", [], output, style_weight=0, progress=progress, workers=2)
+    assert progress.started == [(8, 0), (8, earlier_count)]
+    assert len(progress.frames) == 16 - earlier_count
 
 
 def test_parallel_batch_survives_killed_node_and_corrupt_input(

@@ -83,6 +83,8 @@ class _Submission:
         """The error that prevented the submission of the job, in whole or in part, if any."""
         self.lock = ExitStack()
         """Holds the workspace lock. Closing the stack cancels the tasks, then releases the lock."""
+        self._resumed_frames: set[int] = set()
+        """Indices of the frames that were finished before the first task was submitted."""
         self._ray = ray
         self._resources = resources
         threads = max(int(resources["CPU"]), 1)
@@ -108,6 +110,7 @@ class _Submission:
                 workspace = lock.enter_context(find_workspace(job))
                 lock.callback(self._cancel)
                 self._chunks.prepare()
+                self._resumed_frames = workspace.finished_frames()
                 if self._chunks.open_chunks():
                     track_masks(on_local_device(job), progress)
                 self._submit_ready_chunks()
@@ -154,7 +157,7 @@ class _Submission:
         """
         name = self.job.source.name
         workspace = self._chunks.workspace
-        reported = workspace.finished_frames()
+        reported = self._resumed_frames.copy()
         progress.start(self.job.source, self.frame_count, len(reported))
         while self.tasks:
             if not any(_fits(self._resources, node) for node in _live_nodes(self._ray)):
