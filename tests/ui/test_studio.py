@@ -864,6 +864,23 @@ def test_buttons_and_progress_are_in_view_on_a_small_laptop(browser_tab, tmp_pat
 
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_upright_preview_and_result_fit_a_small_laptop(browser_tab, tmp_path):
+    tab, _ = browser_tab
+
+    def expect_to_fit(selector, is_loaded):
+        tab.wait_for_function(f"document.querySelector('{selector}')?.{is_loaded}")
+        tab.evaluate("scrollTo(0, 0)")
+        box = tab.locator(selector).first.bounding_box()
+        assert box["height"] > 400
+        assert box["y"] + box["height"] <= tab.viewport_size["height"]
+
+    open_video(tab, make_clip(tmp_path / "upright.mp4", 2, size=(72, 128)))
+    expect_to_fit("#preview img", "naturalHeight")
+    tab.click("#start")
+    expect_to_fit("#result video", "videoHeight")
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
 def test_frame_can_be_typed_although_its_first_digit_is_outside_the_range(browser_tab, tmp_path):
     sync_api = pytest.importorskip("playwright.sync_api")
     tab, studio = browser_tab

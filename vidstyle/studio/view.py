@@ -84,7 +84,6 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
         visible=not (is_selecting or is_video_current),
         show_label=False,
         buttons=["fullscreen"],
-        max_height=720,
         slider_position=20,
     )
     declare(
