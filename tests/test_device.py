@@ -19,7 +19,7 @@ from torch.utils.backend_registration import _setup_privateuseone_for_python_bac
 from tests.helpers import make_engine, random_blocks, to_frames
 from tests.pipeline.helpers import stylize_still
 from tests.scenes import Scene, procedural_image
-from vidstyle.blocks import non_occlusion_mask, warp
+from vidstyle.blocks import gram, non_occlusion_mask, warp
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.ops.resize import _MAX_SHRINK_FACTORS, resize
@@ -142,6 +142,8 @@ def fails_on_cuda(operator, args):
 
 
 def fails_on_mps(operator, args):
+    if operator is aten.bmm.default:  # issue 195163, also in PyTorch 2.14
+        return args[0].shape[-1] >= 32767
     if operator is aten.avg_pool2d_backward.default:  # issue 175190
         return any(
             tensor.is_contiguous(memory_format=torch.channels_last) and not tensor.is_contiguous()
@@ -219,6 +221,24 @@ def test_warp_and_occlusion_mask_match_cpu_result(device):
     for function in (warp, non_occlusion_mask):
         result = function(flow.to(device), -flow.to(device))
         torch.testing.assert_close(result.cpu(), function(flow, -flow))
+
+
+def test_gram_matrices_of_large_activations_are_correct(device):
+    matrices = gram(torch.full((2, 16, 192, 192), 2.0).to(device))
+    torch.testing.assert_close(matrices.cpu(), torch.full((2, 16, 16), 4.0), atol=0.01, rtol=0)
+
+
+@pytest.mark.parametrize("temporal_weight", [0, 1])
+@pytest.mark.parametrize(("name", "expected"), [("mps", [0, 50]), ("cpu", [])])
+def test_mps_cache_is_emptied_now_and_then(name, expected, temporal_weight, monkeypatch):
+    """Black frames are passed through, so they need no real device."""
+    engine = make_engine(temporal_weight=temporal_weight)
+    engine.device, engine.load_networks = torch.device(name), lambda: None
+    finished, emptied_at = [], []
+    monkeypatch.setattr(torch.mps, "empty_cache", lambda: emptied_at.append(len(finished)))
+    for result in engine.stylize_shot(to_frames([np.zeros((32, 32, 3), np.uint8)] * 52)):
+        finished.append(result)
+    assert emptied_at == expected
 
 
 def stylize_image(device, preset, content_size, style_size):

@@ -1,5 +1,6 @@
 """Tests on a real GPU. All other tests run on the CPU."""
 
+import numpy as np
 import pytest
 import torch
 
@@ -7,6 +8,7 @@ from benchmarks import report
 from tests.scenes import procedural_image
 from vidstyle import Stylizer
 from vidstyle.device import available_devices
+from vidstyle.nst.losses import STYLE_LOSSES, gram
 from vidstyle.ops.convert import to_tensor
 
 DEVICE = available_devices()[0]
@@ -17,6 +19,26 @@ pytestmark = [pytest.mark.gpu, pytest.mark.skipif(DEVICE == "cpu", reason="needs
 def test_result_is_close_to_golden_file(name):
     result = report.stylize_golden_case(name, DEVICE)
     assert report.golden_difference(name, result) < report.MAX_GPU_DIFFERENCE
+
+
+@pytest.mark.parametrize("statistic", [gram, STYLE_LOSSES["gram"].statistic])
+def test_large_gram_matrix_matches_cpu_result(statistic):
+    """From 32,767 positions on, M1 and M2 can read beyond the factors (pytorch/pytorch#177116)."""
+    activations = torch.rand(1, 64, 217, 385, generator=torch.Generator().manual_seed(0))
+    torch.full((2**25,), 1000.0, device=DEVICE)  # zeros in the free memory would hide the fault
+    result = statistic(activations.to(DEVICE), None)
+    torch.testing.assert_close(result.cpu(), statistic(activations, None), rtol=0.01, atol=0)
+
+
+@pytest.mark.slow
+def test_photo_at_the_working_size_is_close_to_cpu_result():
+    photo, style = report.SAMPLES / "photo.jpg", report.SAMPLES / "style.jpg"
+    keywords = {"size": 384, "style_loss": "gram", "iterations": 6, "bfloat16": False}
+    result, expected = (
+        np.asarray(Stylizer(style, device=device, **keywords)(photo), float)
+        for device in (DEVICE, "cpu")
+    )
+    assert np.abs(result - expected).mean() < report.MAX_GPU_DIFFERENCE
 
 
 def test_half_tensor_is_stylized_under_autocast():

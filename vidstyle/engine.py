@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Generator, Iterable, Mapping, Sequence
+from contextlib import closing
 from copy import copy
 from dataclasses import replace
 from functools import cached_property
@@ -46,6 +47,9 @@ _MAX_FLAT_STYLE_STD = 2
 _MAX_BLANK_STD = 10
 """Largest standard deviation of a blank frame, in 8-bit levels. `--recolor-style` skips blank
 frames, which are too flat to take colours from."""
+_MPS_CACHE_FRAMES = 50
+"""Number of frames after which the cache of an MPS device is emptied. The cache keeps a compiled
+graph for every tensor shape, without a limit (pytorch/pytorch#181485)."""
 
 
 class Engine:
@@ -127,12 +131,22 @@ class Engine:
             self.load_networks()
             if not settings.temporal_weight:
                 for frame in frames:
-                    yield from driver.stylize_shot([frame], scan_uncut([frame], settings), context)
+                    results = driver.stylize_shot([frame], scan_uncut([frame], settings), context)
+                    yield from self._limit_cache(results)
                 return
             if scan is None:
                 frames, shot_frames = [*frames], shot_frames and [*shot_frames]
                 scan = scan_uncut(shot_frames or frames, settings)
-            yield from driver.stylize_shot(frames, scan, context, checkpoint, end, shot_frames)
+            results = driver.stylize_shot(frames, scan, context, checkpoint, end, shot_frames)
+            yield from self._limit_cache(results)
+
+    def _limit_cache(self, results: Generator[StylizedFrame]) -> Generator[StylizedFrame]:
+        """Yields the results, and empties the cache of an MPS device at regular intervals."""
+        with closing(results):
+            for result in results:
+                if self.device.type == "mps" and result.frame.index % _MPS_CACHE_FRAMES == 0:
+                    torch.mps.empty_cache()
+                yield result
 
     def load_networks(self) -> None:
         """Loads the networks on the calling thread, where Ctrl-C stops a download."""

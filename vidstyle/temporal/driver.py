@@ -91,7 +91,7 @@ def stylize_shot(
     checkpoint: Checkpoint | None = None,
     end: EndKeyframe | None = None,
     shot_frames: Iterable[Frame] | None = None,
-) -> Iterator[StylizedFrame]:
+) -> Generator[StylizedFrame]:
     """Lazily stylizes the frames of one shot. Black frames at the start are passed through.
 
     Args:
