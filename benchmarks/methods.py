@@ -1,8 +1,9 @@
-"""Prints the README's comparison of the methods: `python -m benchmarks.methods`.
+"""Prints the comparison of the methods in docs/performance.md: `python -m benchmarks.methods`.
 
 Each stylizes the same 73 frames of the cockatoo at 256×144, with its own step counts. `ruder` takes
 most of the time. `benchmarks.metrics` defines the figures, which are measured before compression.
 The time is for all frames. The fraction of pixels that steps may change leaves out the first frame.
+No pixel of the cockatoo stays still, so the still change is from 12 frames with a static camera.
 """
 
 import argparse
@@ -12,7 +13,7 @@ from unittest.mock import patch
 
 import numpy as np
 
-from benchmarks.metrics import GAPS, measure
+from benchmarks.metrics import GAPS, VideoMetrics, measure
 from benchmarks.report import SAMPLES
 from vidstyle import cli
 from vidstyle.config.settings import SourceSettings
@@ -20,6 +21,8 @@ from vidstyle.media.source import open_source
 from vidstyle.types import Frame
 
 CLIP = Path(__file__).with_name("cockatoo.mp4")
+STATIC_CLIP = SAMPLES / "rabbit.mp4"
+STATIC_PART = SourceSettings(size=256, end="12f")
 METHODS = {
     "default": {},
     "draft": {"preset": "draft"},
@@ -55,11 +58,11 @@ def run_method(frames: list[Frame], keywords: dict) -> tuple[list[np.ndarray], f
     return images, seconds, fraction
 
 
-def print_row(frames: list[Frame], images: list[np.ndarray], *cells: str) -> None:
-    metrics = measure(frames, images)
+def print_row(metrics: VideoMetrics, static_metrics: VideoMetrics, *cells: str) -> None:
     errors = (f"{metrics.rms_errors[gap]:.1f}" for gap in GAPS)
     detail = f"{metrics.sharpness:.1f}", f"{metrics.detail_left:.2f}"
-    print("|", " | ".join([*cells, *errors, *detail]), "|", flush=True)
+    still_change = f"{static_metrics.still_change:.1f}"
+    print("|", " | ".join([*cells, *errors, *detail, still_change]), "|", flush=True)
 
 
 def main() -> None:
@@ -68,12 +71,19 @@ def main() -> None:
     names = parser.parse_args().methods
     cli.configure_runtime()
     frames = [*open_source(CLIP, SourceSettings()).frames()]
-    print("| | time | pixels optimised | error, 1 frame | 10 frames | sharpness | detail left |")
-    print("|---" * 7 + "|")
-    print_row(frames, [frame.rgb for frame in frames], "source", "", "")
+    static_frames = [*open_source(STATIC_CLIP, STATIC_PART).frames()]
+    print(
+        "| | time | pixels optimised | error, 1 frame | 10 frames | sharpness | detail left "
+        "| still change |"
+    )
+    print("|---" * 8 + "|")
+    sources = (measure(clip, [frame.rgb for frame in clip]) for clip in (frames, static_frames))
+    print_row(*sources, "source", "", "")
     for name in names:
         images, seconds, fraction = run_method(frames, METHODS[name])
-        print_row(frames, images, name, f"{seconds:.0f} s", f"{100 * fraction:.1f} %")
+        static_images, _, _ = run_method(static_frames, METHODS[name])
+        metrics = measure(frames, images), measure(static_frames, static_images)
+        print_row(*metrics, name, f"{seconds:.0f} s", f"{100 * fraction:.1f} %")
 
 
 if __name__ == "__main__":

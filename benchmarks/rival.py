@@ -25,8 +25,8 @@ from vidstyle import cli
 from vidstyle.config.settings import SourceSettings
 from vidstyle.media.source import open_source
 
-CLIPS = "clip.mp4", "city.mp4", "cockatoo.mp4"
-"""A nearly still dog, a slow time lapse with a cut, and a fast bird."""
+CLIPS = "clip.mp4", "city.mp4", "cockatoo.mp4", "rabbit.mp4"
+"""A nearly still dog, a slow time lapse with a cut, a fast bird, and a static camera."""
 SIDE_PX = 640
 
 
@@ -75,8 +75,8 @@ def main() -> None:
     for run in METHODS.values():  # keeps imports and downloads out of the times
         run([warm_up.rgb], arguments.style, 1)
 
-    print("| clip | method | time | error, 1 frame | 10 frames | sharpness |")
-    print("|---" * 6 + "|")
+    print("| clip | method | time | error, 1 frame | 10 frames | sharpness | still change |")
+    print("|---" * 7 + "|")
     rows = []
     for clip in CLIPS:
         source = open_source(SAMPLES / clip, SourceSettings(size=SIDE_PX))
@@ -88,7 +88,9 @@ def main() -> None:
             seconds = time.perf_counter() - start
             metrics = measure(frames, images)
             errors = " | ".join(f"{metrics.rms_errors[gap]:.1f}" for gap in GAPS)
-            print(f"| {clip} | {name} | {seconds:.1f} s | {errors} | {metrics.sharpness:.1f} |")
+            still = f"{metrics.still_change:.1f} on {metrics.still_fraction:.0%} of the pixels"
+            figures = f"{seconds:.1f} s | {errors} | {metrics.sharpness:.1f} | {still}"
+            print(f"| {clip} | {name} | {figures} |")
             tiles.append(add_label(images[len(images) // 2], name))
         rows.append(np.hstack(tiles))
     Image.fromarray(np.vstack(rows)).save(arguments.output, quality=75)
