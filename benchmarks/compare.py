@@ -79,7 +79,7 @@ def main(argv: list[str] | None = None) -> None:
     parser.add_argument("--style", type=Path, default=SAMPLES / "style.jpg")
     parser.add_argument("-o", "--output", type=Path, default=Path("compare.html"))
     arguments, flags = parser.parse_known_args(argv)
-    paths = sorted(arguments.directory.glob("*"))
+    paths = sorted(arguments.directory.glob("[!.]*"))
     clips = [path for path in paths if path.suffix.lower() in VIDEO_SUFFIXES]
     if not clips:
         parser.error(f"{arguments.directory} has no videos; put REVISION and DIRECTORY first")

@@ -31,7 +31,7 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     photo = SAMPLES / "photo.jpg"
-    styles = sorted((SAMPLES / "styles").iterdir())
+    styles = sorted((SAMPLES / "styles").glob("[!.]*"))
     parser.add_argument("--images", nargs="+", type=Path, default=[photo])
     parser.add_argument("--styles", nargs="+", type=Path, default=styles)
     parser.add_argument("--size", type=int, default=512, help="longest side in pixels")

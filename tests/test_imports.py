@@ -36,7 +36,7 @@ def import_graph(root):
     """Maps every module of the package in `root` to the modules that it imports."""
     paths = {
         ".".join(path.relative_to(root).with_suffix("").parts).removesuffix(".__init__"): path
-        for path in (root / "vidstyle").rglob("*.py")
+        for path in (root / "vidstyle").rglob("[!.]*.py")
     }
     return {module: set(imported_modules(path, paths)) for module, path in paths.items()}
 
@@ -91,7 +91,7 @@ def test_shots_and_temporal_do_not_import_file_handling(graph):
 
 
 def test_only_the_engine_builds_the_image_stylizer_and_its_context():
-    for path in (ROOT / "vidstyle").rglob("*.py"):
+    for path in (ROOT / "vidstyle").rglob("[!.]*.py"):
         calls = re.findall(
             r"(?<!class )\b(?:ImageStylizer|StyleBank|ShotContext)\(", path.read_text("utf-8")
         )
@@ -99,7 +99,7 @@ def test_only_the_engine_builds_the_image_stylizer_and_its_context():
 
 
 def test_test_modules_do_not_import_each_other():
-    for path in (ROOT / "tests").rglob("*.py"):
+    for path in (ROOT / "tests").rglob("[!.]*.py"):
         modules = imported_modules(path, ())
         assert not [module for module in modules if re.match(r"tests\..*test_", module)], path
 

@@ -170,7 +170,7 @@ def test_options_page_is_up_to_date():
 
 
 def test_links_point_to_existing_files():
-    pages = [*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("integrations/*/*.md")]
-    for page in (*pages, ROOT / "sample_media" / "CREDITS.md", ROOT / "benchmarks" / "README.md"):
+    directories = "", "benchmarks/", "docs/", "integrations/*/", "sample_media/"
+    for page in (page for name in directories for page in ROOT.glob(f"{name}[!.]*.md")):
         for target in re.findall(r"\]\((?!http)([^)#]+)", page.read_text(encoding="utf-8")):
             assert (page.parent / target).exists(), f"{page.name}: {target}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import shutil
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -106,6 +107,14 @@ def delete_spent_file(path: Path) -> None:
     """Deletes a file that is no longer needed, unless another program holds the file open."""
     with suppress(FileNotFoundError, PermissionError):
         path.unlink()
+
+
+def delete_directory(path: Path) -> None:
+    """Deletes a directory and its contents. Raises OSError if anything cannot be deleted."""
+    # On exFAT, macOS deletes `._NAME` together with NAME, which stops `rmtree` before Python 3.13.
+    shutil.rmtree(path, ignore_errors=True)
+    if path.exists():
+        retry_while_open(shutil.rmtree, path)
 
 
 def hash_file(path: Path) -> str:

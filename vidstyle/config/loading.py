@@ -24,7 +24,7 @@ if not _PRESET_DIRECTORY.is_dir():  # a source checkout rather than an installed
 
 def presets() -> dict[str, str]:
     """Returns the names and descriptions of the built-in presets."""
-    paths = sorted(_PRESET_DIRECTORY.glob("*.toml"))
+    paths = sorted(_PRESET_DIRECTORY.glob("[!.]*.toml"))
     return {path.stem: _read_toml(path)["description"] for path in paths}
 
 

@@ -265,10 +265,10 @@ def write_chunk(
         The written files: a file per frame for an image sequence, and otherwise a single file.
     """
     kind = output_kind(output)
-    file = directory / f"{stem}{output.suffix}"
     if kind == "frames":
-        write_sequence_chunk(directory, output, read_frames(), info)
-    elif kind == "image" and info.frames > 1:
+        return write_sequence_chunk(directory, output, read_frames(), info)
+    file = directory / f"{stem}{output.suffix}"
+    if kind == "image" and info.frames > 1:
         write_animation(file, read_frames, times, info)
     elif kind == "image":
         (frame,) = read_frames()
@@ -277,7 +277,7 @@ def write_chunk(
     else:
         with atomic_write(file) as temporary:
             encode_video_chunk(temporary, output, read_frames(), info, settings)
-    return sorted(directory.iterdir())
+    return [file]
 
 
 def join_chunks(

@@ -206,13 +206,20 @@ def frame_name(number: int) -> str:
 
 def write_sequence_chunk(
     directory: Path, output: Path, frames: Iterable[Frame], info: MediaInfo
-) -> None:
+) -> list[Path]:
     """Writes frames into `directory`, under the names that the frames will have in `output`.
 
     If `output` is a numbered sequence, the frames keep their numbers in the source, which `info`
     describes.
+
+    Returns:
+        The written files, sorted by name. The system may add others, such as `._NAME` on macOS.
     """
     first_number = info.file_offset + info.number
+    files = set()
     for frame in frames:
         name = output.name % (first_number + frame.index) if is_sequence(output) else frame.name
-        write_image(_with_writable_suffix(directory / name), stack_alpha(frame))
+        file = _with_writable_suffix(directory / name)
+        write_image(file, stack_alpha(frame))
+        files.add(file)
+    return sorted(files)

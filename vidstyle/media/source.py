@@ -306,7 +306,7 @@ class ImageSequenceReader:
         files = frame_files(path)
         if not files:
             raise MediaError(f"{path} contains no images; to stylize the videos in it, use --batch")
-        if path.is_dir() and any(file.suffix.lower() in VIDEO_SUFFIXES for file in path.iterdir()):
+        if any(file.suffix.lower() in VIDEO_SUFFIXES for file in path.glob("[!.]*")):
             logger.warning("%s also contains videos; to stylize them, use --batch", path)
         self.paths = list(files.values())
         self.first_number = min(files)

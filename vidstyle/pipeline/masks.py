@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import shutil
 from collections.abc import Callable, Collection, Iterator
 from functools import cache, partial
 from itertools import chain, dropwhile, islice
@@ -20,6 +19,7 @@ from vidstyle.media.masks import MaskSequence
 from vidstyle.media.sequences import format_frames, frame_name
 from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import resize, size_of
+from vidstyle.paths import delete_directory
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preparation import PreparedJob
@@ -87,7 +87,7 @@ def track_masks(job: PreparedJob, progress: Progress) -> None:
         try:
             job.stamps.check_all()
         except MediaError:
-            shutil.rmtree(masks.path.parent)  # the masks may stem from both versions of a file
+            delete_directory(masks.path.parent)  # the masks may stem from both versions of a file
             raise
         is_present = (_read_mask(masks.file(index)).any() for index in indices)
         # A class may come and go, so only the object of a pixel or a mask is reported as absent.
@@ -98,7 +98,7 @@ def track_masks(job: PreparedJob, progress: Progress) -> None:
                     "--select: %s; stylizing everything", _describe_miss(source, settings)
                 )
                 continue
-            shutil.rmtree(masks.path.parent)  # or the next run would accept the empty masks
+            delete_directory(masks.path.parent)  # or the next run would accept the empty masks
             if settings.selected_names:
                 miss = _describe_miss(source, settings)
                 raise UsageError(f"--select: {miss}. Choose another name, or a pixel X,Y")

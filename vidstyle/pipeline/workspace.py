@@ -41,7 +41,7 @@ from PIL.PngImagePlugin import PngImageFile
 
 from vidstyle.errors import MediaError, UsageError, WorkspaceError
 from vidstyle.media.images import atomic_write, write_with_opencv
-from vidstyle.paths import delete_spent_file, flush_to_disk, retry_while_open
+from vidstyle.paths import delete_directory, delete_spent_file, flush_to_disk, retry_while_open
 from vidstyle.types import BitDepth, ImageArray
 
 logger = logging.getLogger(__name__)
@@ -153,7 +153,7 @@ class Workspace:
             return
         for subdirectory in self.directory.glob("*/"):  # remains of an interrupted deletion
             if subdirectory.name != MASKS_DIRECTORY or saved != self._fingerprint:
-                retry_while_open(shutil.rmtree, subdirectory)
+                delete_directory(subdirectory)
         _write_json(self.directory / "job.json", self._fingerprint)
 
     def check_windows_limit(self, frame_names: Iterable[str]) -> None:

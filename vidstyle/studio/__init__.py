@@ -103,5 +103,5 @@ def bundled_styles() -> list[Path]:
     """Returns the style images shipped in the installed package or in a source checkout."""
     package = Path(__file__).parents[1]
     checkout = package.parent / "sample_media"
-    styles = [*package.glob("styles/*.jpg"), *checkout.glob("styles/*.jpg")]
+    styles = [*package.glob("styles/[!.]*.jpg"), *checkout.glob("styles/[!.]*.jpg")]
     return sorted(styles, reverse=True)  # The Starry Night first: it won a blind comparison

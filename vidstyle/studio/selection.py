@@ -6,7 +6,6 @@ A *stroke* in this module is the path of one such click or drag, not a brush str
 from __future__ import annotations
 
 import math
-import os
 import tempfile
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -22,7 +21,7 @@ import torch
 
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError
-from vidstyle.media.sequences import frame_name
+from vidstyle.media.sequences import frame_name, list_images
 from vidstyle.media.source import Source
 from vidstyle.ops.resize import size_of
 from vidstyle.pipeline.masks import MAX_MASK_SIDE_PX, MaskDirectory, write_mask
@@ -126,7 +125,7 @@ class Selection:
     @property
     def tracked_count(self) -> int:
         """The number of frames that have a mask, averaged over the objects. Requires an object."""
-        return round(fmean(len(os.listdir(tracked.masks.path)) for tracked in self.objects))
+        return round(fmean(len(list_images(tracked.masks.path)) for tracked in self.objects))
 
     def mask(self, index: int) -> Mask | None:
         """Returns the union of the objects' masks in a frame, (H, W) in [0, 1].
