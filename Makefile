@@ -1,7 +1,12 @@
 # Dependencies are installed into .venv automatically. To choose a Python: make demo PYTHON=python3.12
 
 VENV := .venv
-PYTHON ?= $(if $(realpath $(VENV)/bin/python),$(VENV)/bin/python,python3)
+PYTHON ?= python3
+# An environment keeps its Python unless you name another. Other tools read an exported PYTHON too,
+# so only an argument of make replaces a complete installation.
+IS_NAMED := $(filter command $(if $(wildcard $(VENV)/.installed),,environment),$(origin PYTHON))
+CHOSEN := $(if $(IS_NAMED),$(PYTHON),$(if $(realpath $(VENV)/bin/python),$(VENV)/bin/python,$(PYTHON)))
+WINDOWS_ADVICE := make cannot use a Python for Windows; follow the section Windows of docs/recipes.md
 IDENTIFY := -c 'import os, sys; print(sys.version, os.path.realpath(sys.base_prefix))'
 INSTALL := $(VENV)/bin/python -m pip install --quiet --no-compile --only-binary :all: \
 	--constraint constraints.txt --editable
@@ -54,19 +59,19 @@ clean:
 	rm -rf $(VENV) $(NEWEST) site out.mp4 out.mp4.vidstyle
 
 check-platform:
-	@$(PYTHON) .ci/check_platform.py
+	@[ "$(OS)" != Windows_NT ] && [ ! -d $(VENV)/Scripts ] || { echo "$(WINDOWS_ADVICE)" >&2; exit 1; }
+	@$(CHOSEN) .ci/check_platform.py
 
 # `venv` never replaces an environment's interpreter, so another Python needs an empty environment.
 $(VENV)/pyvenv.cfg: check-platform
-	@if current=$$($(VENV)/bin/python $(IDENTIFY) 2>/dev/null); then \
-		[ "$$current" != "$$($(PYTHON) $(IDENTIFY))" ] || exit 0; \
-		echo "Replacing $(VENV), which has another Python than $(PYTHON)."; \
-	fi; \
-	$(PYTHON) -m venv --clear --without-pip $(VENV)
+	@if [ "$$($(VENV)/bin/python $(IDENTIFY) 2>/dev/null)" != "$$($(CHOSEN) $(IDENTIFY))" ]; then \
+		[ ! -d $(VENV) ] || echo "Replacing $(VENV), which has another Python than $(CHOSEN)."; \
+		$(CHOSEN) -m venv --clear --without-pip $(VENV); \
+	fi
 
 $(VENV)/.installed: $(VENV)/pyvenv.cfg pyproject.toml constraints.txt
 	@echo "Installing into $(VENV): a minute or two, longer on a slow connection."
-	@[ -x $(VENV)/bin/pip ] || $(PYTHON) -m venv $(VENV)
+	@[ -x $(VENV)/bin/pip ] || $(CHOSEN) -m venv $(VENV)
 	$(INSTALL) .
 	@touch $@
 

@@ -3,6 +3,7 @@
 The Makefile runs this script before installing, so the script must also work in an old Python 3.
 """
 
+import importlib.util
 import platform
 import sys
 import sysconfig
@@ -34,17 +35,19 @@ def find_system_problem():
 
 
 def find_python_problem():
-    """Returns why a dependency has no wheel for this Python, or None if all have one."""
+    """Returns why this Python cannot install the dependencies as wheels, or None."""
     name = platform.python_implementation()
     if sysconfig.get_config_var("Py_GIL_DISABLED"):
         name = f"free-threaded {name}"
     version = ".".join(platform.python_version_tuple()[:2])
-    if name == "CPython" and version in PYTHON_VERSIONS:
-        return None
-    return (
-        f"the dependencies have no wheels for {name} {version}; use a standard Python "
-        f"{PYTHON_VERSIONS[0]} to {PYTHON_VERSIONS[-1]}, as in: make demo PYTHON=python3.13"
-    )
+    if name != "CPython" or version not in PYTHON_VERSIONS:
+        return (
+            f"{sys.executable} is {name} {version}; use a standard Python "
+            f"{PYTHON_VERSIONS[0]} to {PYTHON_VERSIONS[-1]}, as in: make demo PYTHON=python3.13"
+        )
+    if importlib.util.find_spec("ensurepip") is None:
+        return f"{sys.executable} lacks ensurepip; install the package python{version}-venv"
+    return None
 
 
 if __name__ == "__main__":

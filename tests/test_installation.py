@@ -12,6 +12,7 @@ import pytest
 
 ROOT = Path(__file__).parent.parent
 LINUX = {
+    "importlib.util.find_spec": object(),
     "platform.system": "Linux",
     "platform.machine": "x86_64",
     "platform.libc_ver": ("glibc", "2.28"),
@@ -44,6 +45,7 @@ def test_supported_platform_is_accepted(system, minor):
         ({"platform.python_version_tuple": ("3", "10", "9")}, "CPython 3.10;.*PYTHON="),
         ({"platform.python_version_tuple": ("3", "16", "0")}, "CPython 3.16;.*PYTHON="),
         ({"platform.python_implementation": "PyPy"}, "PyPy"),
+        ({"importlib.util.find_spec": None}, "python3.11-venv"),
         ({"sysconfig.get_config_var": 1}, "free-threaded"),
         ({"platform.libc_ver": ("glibc", "2.27")}, "glibc 2.28"),
         ({"platform.libc_ver": ("", "")}, "glibc 2.28"),
@@ -76,6 +78,8 @@ def test_environment_is_replaced_only_for_another_python(tmp_path, monkeypatch):
     interpreter.unlink()
     interpreter.write_text("#!/bin/sh\necho another Python\n")
     interpreter.chmod(0o755)
+    assert count_installations() == 0
+    monkeypatch.setenv("PYTHON", sys.executable)
     assert count_installations() == 0
     assert count_installations(choice) == 1
     assert interpreter.samefile(sys.executable)

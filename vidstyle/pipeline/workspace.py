@@ -41,7 +41,7 @@ from PIL.PngImagePlugin import PngImageFile
 
 from vidstyle.errors import MediaError, UsageError, WorkspaceError
 from vidstyle.media.images import atomic_write, write_with_opencv
-from vidstyle.paths import delete_directory, delete_spent_file, flush_to_disk, retry_while_open
+from vidstyle.paths import delete_directory, delete_spent_file, flush_to_disk
 from vidstyle.types import BitDepth, ImageArray
 
 logger = logging.getLogger(__name__)
