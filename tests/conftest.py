@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import logging
 import os
 import platform
@@ -40,6 +41,11 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Starts the longest files first, so that neither core waits for the other at the end."""
     longest = "test_ablation.py", "test_readme.py", "test_studio.py", "test_cluster.py"
     items.sort(key=lambda item: item.path.name not in longest)
+
+
+def pytest_collection_finish() -> None:
+    """Spares every garbage collection the many objects of torch and the other imports."""
+    gc.freeze()
 
 
 def configure_hub(patch: pytest.MonkeyPatch, cache: str, offline: bool) -> None:

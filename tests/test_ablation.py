@@ -55,6 +55,7 @@ def style_error(network, image):
     return sum(float(gram_loss(gram(features[name]), gram(targets[name]))) for name in layers)
 
 
+@pytest.mark.slow
 def test_content_loss_keeps_the_content(network):
     content = to_tensor(CLIPS["still"][0])
     whole, ablated = (
@@ -73,14 +74,14 @@ def test_strong_content_loss_keeps_the_content_in_the_published_method(network):
     assert whole < 0.6 * ablated
 
 
-@pytest.mark.parametrize("clip", ["still", "flicker"])
-@pytest.mark.parametrize("preset", PRESETS)
+@pytest.mark.parametrize("clip", [pytest.param("still", marks=pytest.mark.slow), "flicker"])
+@pytest.mark.parametrize("preset", ["balanced", pytest.param("ruder", marks=pytest.mark.slow)])
 def test_style_loss_approaches_the_style(network, preset, clip):
     whole, ablated = (stylize(preset, clip, without)[-1] for without in (None, "style"))
     assert style_error(network, whole) < 0.9 * style_error(network, ablated)
 
 
-@pytest.mark.parametrize("preset", PRESETS)
+@pytest.mark.parametrize("preset", ["balanced", pytest.param("ruder", marks=pytest.mark.slow)])
 def test_temporal_loss_keeps_the_strokes_beside_new_pixels(preset):
     videos = (stylize(preset, "pan", without) for without in (None, "temporal"))
     whole, ablated = ((last[..., 46:52] - first[..., 54:60]).abs().mean() for first, last in videos)

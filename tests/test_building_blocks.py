@@ -87,6 +87,7 @@ def test_unknown_model_and_layer_are_rejected(network):
         network(torch.zeros(1, 3, 16, 16), ["conv1_1"])
 
 
+@pytest.mark.slow
 def test_documented_loop_moves_the_strokes_with_the_scene(tmp_path, monkeypatch):
     page = Path(__file__).parent.parent / "docs" / "building-blocks.md"
     (code,) = re.findall(r"```python\n(.*?)```", page.read_text(encoding="utf-8"), re.DOTALL)

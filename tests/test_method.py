@@ -68,6 +68,7 @@ def test_temporal_weight_lowers_warping_error(pans):
     assert errors[2] < 0.5 * errors[0]
 
 
+@pytest.mark.slow
 def test_keyframe_interval_of_one_optimizes_whole_frame(pans):
     """Every block changes, although the previous frame could be copied."""
     _, (loose, _, tight) = pans
@@ -166,6 +167,7 @@ def textbook_losses(network, image):
     return np.array([float(content_loss), float(style_loss)])
 
 
+@pytest.mark.slow
 def test_gatys_losses_are_proportional_to_textbook_losses(network):
     settings = Settings.load("gatys", **ONE_STEP)
     noise = np.random.default_rng(0).integers(0, 256, (*SIZE, 3), np.uint8)

@@ -29,6 +29,7 @@ def test_rate_is_variable_if_a_frame_is_off_by_more_than_jitter(rate, offset_ms,
     assert has_variable_rate(times, Fraction(rate)) == expected
 
 
+@pytest.mark.slow
 def test_recording_that_states_its_mean_rate_keeps_its_duration(tmp_path, caplog):
     ticks = [*np.random.default_rng(1).integers(1000, 7000, 40).tolist(), 80_001, 95_003, 70_007]
     clock, path = Fraction(1, 90_000), tmp_path / "screen.mp4"

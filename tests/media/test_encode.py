@@ -244,6 +244,7 @@ def film_motion(kind: str) -> list[np.ndarray]:
     return paint_still_scene()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["fade", "pan", "still"])
 @pytest.mark.parametrize("suffix", [".gif", ".webp", ".apng"])
 def test_every_frame_of_an_animation_is_right(tmp_path: Path, suffix: str, kind: str) -> None:

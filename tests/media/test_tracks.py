@@ -274,6 +274,7 @@ def make_audio_clip(path: Path, layout: str, codec: str = "ac3", rate: int = 480
     return path
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("run", [{}, {"start": "0.5"}, {"start": "1.2", "end": "1.9"}], ids=str)
 @pytest.mark.parametrize(
     ("codec", "layout", "rate", "suffix"),

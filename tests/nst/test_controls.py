@@ -70,6 +70,7 @@ def test_large_scaled_style_keeps_its_stroke_size_within_a_million_pixels(side, 
     assert slopes == pytest.approx([slopes[0]] * 4, rel=0.15)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("width", ["auto", "pruned"])
 def test_seed_changes_the_strokes_of_every_frame(width):
     engines = (make_engine(seed=s, network_width=width) for s in (0, 1, 1))

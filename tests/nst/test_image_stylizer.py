@@ -71,6 +71,7 @@ def test_every_style_loss_reduces_gram_error(results_by_loss, network):
         assert style_error(network, stylized, STYLE) < 0.95 * before, loss
 
 
+@pytest.mark.slow
 def test_nearest_neighbor_loss_matches_local_features_better_than_gram(results_by_loss, network):
     style_features = network(STYLE, ["relu3_1"])["relu3_1"]
     errors = {}
@@ -99,6 +100,7 @@ def test_high_content_weight_preserves_content(network):
     assert error < content_error(network, loose, CONTENT, "relu4_2")
 
 
+@pytest.mark.slow
 def test_weights_and_masks_select_styles(network):
     stylizer = make_stylizer(STYLE, OTHER_STYLE)
     first = stylizer.stylize(CONTENT, StyleBlend((0.9, 0.1)))
@@ -111,6 +113,7 @@ def test_weights_and_masks_select_styles(network):
     assert errors[0] < errors[1]
 
 
+@pytest.mark.slow
 def test_style_order_does_not_matter():
     blend = StyleBlend((0.5, 0.5))
     forward = make_stylizer(STYLE, OTHER_STYLE).stylize(CONTENT, blend)

@@ -237,6 +237,7 @@ def test_unpreserved_skin_takes_the_colours_of_the_style_in_every_frame(tone):
     assert (own - painted).min() > 20
 
 
+@pytest.mark.slow
 def test_unpreserved_skin_does_not_get_its_tone_back_after_optimisation(monkeypatch):
     portrait, style = make_portrait(MONK_TONES[5]), read_sample_style("starry-night")
 

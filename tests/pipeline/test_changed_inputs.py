@@ -2,6 +2,8 @@
 
 import os
 import shutil
+from contextlib import chdir
+from functools import cache
 from pathlib import Path
 
 import cv2
@@ -14,6 +16,8 @@ from tests.tracking.helpers import draw, replace_models, write_video
 from vidstyle import BatchError, MediaError, Progress, stylize, stylize_batch
 from vidstyle.media import encode
 
+MASKED_KEYWORDS = {**FAST_KEYWORDS, "strength": 0.5, "mask": "masks"}
+
 
 class Changer(Progress):
     """Calls a function once, when a stage begins."""
@@ -25,9 +29,7 @@ class Changer(Progress):
         self._changes.pop(name, bool)()
 
 
-@pytest.fixture(autouse=True)
-def files(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
+def write_inputs():
     make_style(Path("style.png"))
     make_clip(Path("clip.mp4"), 3, audio="aac")
     make_clip(Path("other.mp4"), [255 - moving(index) for index in range(3)], audio="aac")
@@ -38,24 +40,47 @@ def files(tmp_path, monkeypatch):
             write_png(directory / f"{index}.png", moving(index))
 
 
+@pytest.fixture(scope="module")
+def inputs(tmp_path_factory):
+    with chdir(tmp_path_factory.mktemp("inputs")):
+        write_inputs()
+        return Path.cwd()
+
+
+@pytest.fixture(autouse=True)
+def files(inputs, tmp_path, monkeypatch):
+    monkeypatch.chdir(shutil.copytree(inputs, tmp_path, dirs_exist_ok=True))
+
+
+@cache
+def stylize_undisturbed(source):
+    """Returns the bytes of the output of a job whose inputs do not change."""
+    return stylize(source, "style.png", "a.mp4", **MASKED_KEYWORDS).read_bytes()
+
+
 @pytest.mark.parametrize(
-    "stage", ["scanning frame 0", "analysing the shot", "encoding", "joining the chunks"]
+    "stage",
+    [
+        pytest.param("scanning frame 0", marks=pytest.mark.slow),
+        pytest.param("analysing the shot", marks=pytest.mark.slow),
+        "encoding",
+        pytest.param("joining the chunks", marks=pytest.mark.slow),
+    ],
 )
 @pytest.mark.parametrize(
     ("source", "changed"),
     [("clip.mp4", "clip.mp4"), ("frames", "frames/2.png"), ("clip.mp4", "masks/2.png")],
 )
 def test_job_stops_and_resumes_with_the_earlier_file(source, changed, stage):
-    keywords = {**FAST_KEYWORDS, "strength": 0.5, "mask": "masks"}
     file = Path(changed)
     earlier = file.read_bytes()
     progress = Changer(stage, lambda: shutil.copy(f"other{file.suffix}", file))
     with pytest.raises(MediaError, match=f"{file.name} has changed during the job"):
-        stylize(source, "style.png", "out.mp4", progress=progress, **keywords)
+        stylize(source, "style.png", "out.mp4", progress=progress, **MASKED_KEYWORDS)
     assert not Path("out.mp4").exists()
     file.write_bytes(earlier)
-    resumed = stylize(source, "style.png", "out.mp4", **keywords)
-    assert resumed.read_bytes() == stylize(source, "style.png", "a.mp4", **keywords).read_bytes()
+    resumed = stylize(source, "style.png", "out.mp4", **MASKED_KEYWORDS)
+    assert resumed.read_bytes() == stylize_undisturbed(source)
 
 
 def test_half_written_input_is_named_as_changed():
@@ -64,11 +89,13 @@ def test_half_written_input_is_named_as_changed():
         stylize("clip.mp4", "style.png", "out.mp4", progress=progress, **FAST_KEYWORDS)
 
 
+@pytest.mark.slow
 def test_style_is_read_only_once_and_may_change():
     progress = Changer("analysing the shot", Path("style.png").unlink)
     assert stylize("clip.mp4", "style.png", "out.mp4", progress=progress, **FAST_KEYWORDS).exists()
 
 
+@pytest.mark.slow
 def test_change_while_the_audio_is_copied_leaves_the_earlier_output(monkeypatch):
     join = encode.join_video_chunks
 
@@ -124,6 +151,7 @@ def test_file_of_a_directory_stops_the_job_before_its_frame_is_saved(changed):
     assert not Path("out.mp4.vidstyle/frames/0000035.png").exists()
 
 
+@pytest.mark.slow
 def test_more_intervals_do_not_visit_a_frame_more_often(monkeypatch):
     for index in range(8):
         write_png(Path(f"frames/{index}.png"), moving(index))

@@ -61,6 +61,7 @@ def test_brightness_stays_in_range_between_black_and_white(size):
         assert 0 <= result.min() <= result.max() <= 1 + 1e-6
 
 
+@pytest.mark.slow
 def test_night_stays_dark_with_a_mask_transparency_and_16_bits():
     alpha = np.tile(np.linspace(0, 65535, 48, dtype=np.uint16), (40, 1))
     night = np.dstack([procedural_image(40, 48).astype(np.uint16) * 50, alpha])

@@ -149,6 +149,7 @@ def test_frames_of_a_long_shot_do_not_stay_in_memory(follow_light, monkeypatch):
     assert measure_peak(300) - measure_peak(100) < 10 * image.nbytes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("recolor_style", [False, True])
 def test_large_originals_wait_on_disk(recolor_style, monkeypatch):
     monkeypatch.setattr("vidstyle.stylizer._MAX_UNSPOOLED_BYTES", 1)

@@ -126,6 +126,7 @@ def test_one_mask_per_stylized_frame_is_refused(fps, tmp_path):
         assert_paired(video, masks, **run)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("ffmpeg"), reason="needs the ffmpeg command")
 @pytest.mark.parametrize("run", SELECTIONS, ids=str)
 @pytest.mark.parametrize("timing", TIMINGS)

@@ -101,6 +101,7 @@ def test_settings_that_render_keyframes_differently_are_not_equal():
     assert len({Settings.load("copy.toml"), Settings.load("draft", render_size=960)}) == 1
 
 
+@pytest.mark.slow
 def test_painted_keyframe_keeps_its_detail_in_a_job_and_in_memory(monkeypatch):
     monkeypatch.setattr("vidstyle.config.settings.preset_values", lambda _: KEYWORDS)
     painting = 255 - FRAMES[0]
@@ -117,6 +118,7 @@ def test_thin_line_counts_as_an_edit_at_any_render_size():
     assert first[30].mean() < 0.8 * FRAMES[0, 30].mean()
 
 
+@pytest.mark.slow
 def test_render_sizes_above_the_video_share_their_frames():
     run(render_size=96)
     run(render_size=4096, overwrite=True, progress=(recorder := Recorder()))
@@ -163,6 +165,7 @@ def test_pixels_outside_a_mask_are_the_inputs(keywords):
     assert np.abs(result - FRAMES)[:, :, 46].mean() > 5
 
 
+@pytest.mark.slow
 def test_strength_mixes_with_the_input_at_its_full_size():
     opaque = read_stack(run())
     half = read_stack(run(strength=0.5, overwrite=True))
@@ -194,12 +197,14 @@ def test_weak_style_adds_no_detail_to_a_painted_keyframe():
     np.testing.assert_array_equal(next(stylizer.video(FRAMES, keyframes={0: painting})), painting)
 
 
+@pytest.mark.slow
 def test_feather_counts_in_pixels_of_the_output():
     small = run("small", size=48, mask="left.png", mask_feather=8)
     run(mask="left.png", mask_feather=16)
     np.testing.assert_array_equal(read_saved_frame(), read_saved_frame(small))
 
 
+@pytest.mark.slow
 def test_alpha_keeps_its_detail():
     alpha = 6 * GRAIN[:, :96]
     frames = [np.dstack([frame, alpha]) for frame in FRAMES]
@@ -231,6 +236,7 @@ def test_odd_and_rotated_video_keeps_its_shape(rotation):
     assert read_saved_frame("out.mkv").shape[:2] == ((48, 32) if rotation else (32, 48))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "keywords",
     [
@@ -247,6 +253,7 @@ def test_frames_in_memory_match_the_job(keywords):
     np.testing.assert_array_equal([*results], read_stack(run(**keywords)))
 
 
+@pytest.mark.slow
 def test_callbacks_get_images_of_the_output_size():
     shapes = set()
 
@@ -318,6 +325,7 @@ def test_frames_have_the_bit_depth_of_the_output(output, keywords, dtype):
     assert read_saved_frame(output).dtype == dtype
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("frames", "first", "second", "warns"),
     [
@@ -336,6 +344,7 @@ def test_kept_frames_are_encoded_in_another_depth(frames, first, second, warns, 
     assert ("stylized in 8 bits" in caplog.text) == warns
 
 
+@pytest.mark.slow
 def test_resumed_job_keeps_its_depth_until_it_starts_over():
     write_frames(DEEP_FRAMES)
     with pytest.raises(Interrupted):

@@ -75,6 +75,7 @@ stylize(*sys.argv[1:], **fast_keywords(keyframe_interval=4))
 """
 
 
+@pytest.mark.slow
 def test_killed_job_resumes_from_checkpoint_with_identical_frames(
     style: Path, tmp_path: Path
 ) -> None:

@@ -128,6 +128,7 @@ def extents(segments):
     return [(segment.scan.frames, segment.frames) for segment in segments]
 
 
+@pytest.mark.slow
 def test_split_survives_resuming_with_other_workers_or_none(split_output, take, style, tmp_path):
     """The first segment runs first, as after a failed worker, so it computes its end keyframe."""
     job = Job.create(take, style, tmp_path / "out", make_settings())
@@ -141,6 +142,7 @@ def test_split_survives_resuming_with_other_workers_or_none(split_output, take, 
     assert read_files(job.output) == read_files(split_output)
 
 
+@pytest.mark.slow
 def test_scans_are_saved_and_a_damaged_scan_is_repeated(style, tmp_path, caplog):
     job = Job.create(make_video(tmp_path / "video.mkv"), style, tmp_path / "out", make_settings())
     whole = stylize(job.source, style, tmp_path / "whole", **make_keywords())
@@ -194,6 +196,7 @@ def test_loop_closes_only_last_shot_and_not_across_cut(ends_with_cut, style, tmp
         np.testing.assert_array_equal(read_stack(job.output), looped)
 
 
+@pytest.mark.slow
 def test_loop_does_not_blend_into_black_first_frame(style, tmp_path):
     scene = Scene(size=(32, 48))
     images = [0 * scene.frame(0)] + [scene.frame(t / 4) for t in range(4)]

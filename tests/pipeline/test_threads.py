@@ -29,7 +29,8 @@ def job(tmp_path):
     return clip, write_png(tmp_path / "style.png", STYLE), tmp_path / "out"
 
 
-@pytest.mark.parametrize("repeats", [1, pytest.param(20, marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("repeats", [1, 20])
 def test_job_has_the_pictures_and_steps_of_a_single_thread(job, repeats, monkeypatch):
     threads = set()
 
@@ -55,6 +56,7 @@ def test_job_has_the_pictures_and_steps_of_a_single_thread(job, repeats, monkeyp
     assert calling_thread not in threads
 
 
+@pytest.mark.slow
 def test_interrupt_abandons_the_running_keyframe_and_leaves_no_thread(job, network, monkeypatch):
     is_running, has_finished = threading.Event(), []
 

@@ -38,6 +38,7 @@ def test_colors_follow_a_walk_into_daylight_and_resume():
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[index + 1 :]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("length", [50, 100, 240])
 def test_fade_leaves_the_reference_unchanged(length):
     frames = dissolve(PHOTO, 0 * PHOTO, np.linspace(0, 1, length))

@@ -174,6 +174,7 @@ def test_shots_partition_the_frames_and_are_read_lazily() -> None:
     assert next(unread).index <= 7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("margins", [range(20, 0, -1), range(20), range(0, 21, 4)])
 @pytest.mark.parametrize("times", [1, 5])
 def test_zoom_on_black_is_one_uncropped_shot(margins: range, times: int) -> None:

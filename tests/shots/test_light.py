@@ -114,9 +114,9 @@ def follow_scenes(frames):
 @pytest.mark.parametrize(
     ("name", "fps", "seconds"),
     [
-        ("clip.mp4", 12, 10),
+        pytest.param("clip.mp4", 12, 10, marks=pytest.mark.slow),
         ("clip.mp4", 24, 2 / 24),
-        ("clip.mp4", 60, 1),
+        pytest.param("clip.mp4", 60, 1, marks=pytest.mark.slow),
         ("generated pan", 24, 1),
         pytest.param("generated pan", 60, 10, marks=pytest.mark.slow),
     ],
@@ -142,14 +142,14 @@ def test_only_a_deep_dip_counts(gain, expected):
     assert scan_light(frames).min() == pytest.approx(expected, abs=0.03)
 
 
-@pytest.mark.parametrize("fps", [12, 60])
+@pytest.mark.parametrize("fps", [12, pytest.param(60, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("seconds", [0.5, 4])
 def test_title_on_black_fades_out_at_any_pace(fps, seconds):
     frames, gains = film("title on black", fps, *plan_change("fade-out", seconds))
     assert_follows(scan_light(frames), gains)
 
 
-@pytest.mark.parametrize("fps", [12, 60])
+@pytest.mark.parametrize("fps", [12, pytest.param(60, marks=pytest.mark.slow)])
 @pytest.mark.parametrize(("seconds", "full_gain"), [(0.9, 0.4), (1.15, 1)])
 def test_flash_exceeds_full_light_and_a_lamp_is_full_light(fps, seconds, full_gain):
     """The shot is so long that the bright frames are fewer than a tenth."""
@@ -231,6 +231,7 @@ def test_bars_and_their_subtitles_are_no_part_of_the_light(change):
     assert_follows(scan.light, gains)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["fade-out", "lamp", "blue"])
 def test_light_alone_causes_no_search_for_faces_and_no_fit(change):
     frames, _ = film("clip.mp4", 60, *plan_change(change, 2))
@@ -246,7 +247,8 @@ def test_light_of_one_color_leaves_the_scene_its_brightness():
     assert last.restore(last.image) == pytest.approx(frames[-1].image, abs=1)
 
 
-@pytest.mark.parametrize("fps", [12, 60])
+@pytest.mark.slow
+@pytest.mark.parametrize("fps", [12, pytest.param(60, marks=pytest.mark.slow)])
 @pytest.mark.parametrize(
     ("start", "seconds", "gain", "is_tied"),
     [(3, 0.1, 1, True), (0, 0.8, 1, True), (6, 2, 0.05, True), (0, 1.2, 1, False)],

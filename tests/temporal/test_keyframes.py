@@ -44,6 +44,7 @@ def test_keyframes_of_a_calm_shot_are_as_far_apart_as_allowed() -> None:
     assert keyframe_indices(frames, limit=10) == [0, 10, 20, 22]
 
 
+@pytest.mark.slow
 def test_first_keyframe_is_the_first_clear_frame() -> None:
     """The shot fades in from white, where a keyframe would get no strokes to hand on."""
     weights = 0.1, 0.3, 0.6, 1, 1, 1
@@ -63,6 +64,7 @@ def test_weight_of_the_previous_frame_lowers_the_warping_error() -> None:
     assert errors[2] < errors[1]
 
 
+@pytest.mark.slow
 def test_keyframe_after_an_interval_of_one_frame_leaves_a_fast_subject_out() -> None:
     images = [PANORAMA[:, :96].copy() for _ in range(2)]
     images[1][16:48, 32:64] = RED
@@ -108,6 +110,7 @@ def test_last_frames_blend_into_the_end_keyframe(length: int, interval: int) -> 
     assert_no_jump(stylize_towards_end(swaying(length + 1), interval))
 
 
+@pytest.mark.slow
 def test_repeated_frames_blend_into_the_end_keyframe() -> None:
     assert_no_jump(stylize_towards_end(swaying(1) * 9))
 
@@ -191,6 +194,7 @@ def test_frames_do_not_depend_on_the_number_of_threads(monkeypatch: pytest.Monke
     np.testing.assert_array_equal(*videos)
 
 
+@pytest.mark.slow
 def test_no_thread_outlives_an_abandoned_video(monkeypatch: pytest.MonkeyPatch) -> None:
     set_thread_count(monkeypatch, 3)
     before = set(threading.enumerate())
@@ -200,6 +204,7 @@ def test_no_thread_outlives_an_abandoned_video(monkeypatch: pytest.MonkeyPatch) 
     assert set(threading.enumerate()) <= before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failing", ["decoder", "optimizer"])
 def test_error_reaches_the_caller_and_ends_all_threads(
     failing: str, monkeypatch: pytest.MonkeyPatch

@@ -89,6 +89,7 @@ def test_static_background_is_constant_while_an_object_passes() -> None:
     assert (stylized[:, 56:] == stylized[0, 56:]).all()
 
 
+@pytest.mark.slow
 def test_16_bit_video_keeps_its_precision_between_keyframes() -> None:
     frames = to_frames([PANORAMA[:, t : t + 96].astype(np.uint16) * 257 for t in range(4)])
     for result in make_engine().stylize_shot(frames):
@@ -96,6 +97,7 @@ def test_16_bit_video_keeps_its_precision_between_keyframes() -> None:
         assert len(np.unique(result.image)) > 2**12
 
 
+@pytest.mark.slow
 def test_text_is_legible_in_the_frame_in_which_it_changes_at_five_times_the_working_size() -> None:
     wall = cv2.GaussianBlur(random_blocks(0, (160, 320), 32), (0, 0), 8) // 3 + 40
     images = [wall.copy() for _ in range(6)]

@@ -37,6 +37,7 @@ def test_isolated_specks_are_not_optimized():
     assert not renewed[1].any()
 
 
+@pytest.mark.slow
 def test_object_without_edges_gets_its_own_strokes():
     """Only the disocclusion mask finds it: the fine detail does not change."""
     images = [np.hstack([np.full((64, 64, 3), 128, np.uint8), PANORAMA[:, :32]]) for _ in range(3)]

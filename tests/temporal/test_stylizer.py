@@ -168,6 +168,7 @@ def test_bars_are_cropped_for_the_whole_shot() -> None:
     np.testing.assert_array_equal(stylized[:, 52:], np.stack(boxed)[:, 52:])
 
 
+@pytest.mark.slow
 def test_star_field_and_black_image_are_stylized() -> None:
     black = np.zeros((128, 192, 3), np.uint8)
     stars = black.copy()
@@ -191,6 +192,7 @@ def test_moving_object_stays_opaque_during_fade() -> None:
     assert coarse_error.mean() < 18
 
 
+@pytest.mark.slow
 def test_flat_title_card_is_not_the_reference_frame() -> None:
     card = np.full((*SIZE, 3), (0, 0, 255), np.uint8)
     image = PANORAMA[:, :96] // 2 + 64
@@ -228,6 +230,7 @@ def test_abrupt_content_change_is_stylized_again() -> None:
     assert np.abs(last - new).mean() < 0.7 * np.abs(last - old).mean()
 
 
+@pytest.mark.slow
 def test_static_video_follows_style_schedule() -> None:
     class StepSchedule:
         def at(self, frame: Frame) -> StyleBlend:
@@ -240,6 +243,7 @@ def test_static_video_follows_style_schedule() -> None:
     assert last.mean() < first.mean() - 10
 
 
+@pytest.mark.slow
 def test_loop_ends_like_its_first_frame() -> None:
     """The keyframe interval would otherwise make the last frame a keyframe."""
     frames = to_frames([PANORAMA[:, left : left + 96] for left in (0, 24, 0)])
@@ -292,6 +296,7 @@ def test_frames_between_user_keyframes_are_blended() -> None:
     assert 60 < brightness[2] < 180
 
 
+@pytest.mark.slow
 def test_image_keeps_16_bits_and_reports_every_step() -> None:
     steps: list[Step] = []
     settings = Settings.load(iterations=3)
@@ -317,6 +322,7 @@ def test_style_layer_that_is_too_deep_for_the_image_raises() -> None:
         stylize_still(make_engine(style_layers=["relu5_1"]), PANORAMA[:12, :64])
 
 
+@pytest.mark.slow
 def test_keyframe_preserves_strokes_next_to_disocclusion() -> None:
     first, keyframe = stack_images(make_engine().stylize_shot(panning(2, speed=8)))
     assert np.abs(keyframe[8:-8, 78:82] - first[8:-8, 86:90]).mean() < 4

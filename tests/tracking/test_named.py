@@ -131,6 +131,7 @@ def test_pixel_and_name_select_together(searches, tmp_path, monkeypatch):
     np.testing.assert_array_equal(masks[18:], [find(image, "bob") for image in images[18:]])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("select", ["person", "10,26"])
 @pytest.mark.parametrize("saved_count", [1, 5, 7, 19])
 def test_killed_job_resumes_with_the_same_masks(
