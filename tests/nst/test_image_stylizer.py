@@ -251,6 +251,7 @@ def test_content_is_reconstructed_from_noise_without_style(network):
     assert content_error(network, result, CONTENT, "relu3_1") < 0.5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", OPTIMIZERS)
 def test_optimizer_minimizes_quadratic(name):
     curvature = torch.tensor([1.0, 5.0, 20.0]).view(1, 3, 1, 1)

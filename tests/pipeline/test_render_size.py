@@ -132,6 +132,7 @@ def test_photo_and_style_weight_0_keep_the_full_size(caplog):
     assert "enlarging" not in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keywords", [{}, {"loop": True}, {"flow": "flow"}, {"keyframes": "1.png"}])
 def test_output_is_the_enlarged_result_of_a_small_job(keywords, caplog):
     write_png(Path("1.png"), 255 - FRAMES[1])

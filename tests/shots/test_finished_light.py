@@ -209,9 +209,8 @@ def test_noise_in_a_dim_shot_is_not_amplified():
     assert after < 0.1 * before
 
 
-@pytest.mark.parametrize(
-    "fps", [12, pytest.param(24, marks=pytest.mark.slow), pytest.param(60, marks=pytest.mark.slow)]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("fps", [12, 24, 60])
 @pytest.mark.parametrize("source", ["still", "rising contrast", "letterbox", "black"])
 def test_endless_source_streams_without_the_light(source, fps, monkeypatch):
     def film():
