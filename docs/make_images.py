@@ -101,12 +101,18 @@ def write_animation(commands: list[str], path: Path) -> None:
 
 
 def write_sheet(commands: list[str], path: Path) -> None:
-    """Shows a photo and its results in a grid, or a few frames and their results in rows."""
-    rows = {}
+    """Shows a photo and its results in a grid, or a few frames and their results in rows.
+
+    Two results of one photo and one style are shown below the photo and the style.
+    """
+    rows, styles = {}, set()
     for command in commands:
-        rows[label_of(command)], source, _, _ = run(command)
+        rows[label_of(command)], source, style, _ = run(command)
+        styles.add(style)
     contents = read_frames(source)
     columns = min(math.ceil(math.sqrt(len(commands) + 1)), 4) if len(commands) > 2 else 3
+    if len(commands) == 2 and len(styles) == len(contents) == 1:
+        rows, columns = {"style": read_frames(style), **rows}, 2
     columns = max(columns, len(contents))
     width = SHEET_WIDTH_PX // columns
     size = width, round(width * contents[0].height / contents[0].width)
