@@ -97,9 +97,10 @@ def gram(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.T
     # In float16, the number of positions overflows from 256×256 on.
     activations = activations.to(torch.promote_types(activations.dtype, torch.float32))
     flat = activations.flatten(2)
-    factors = torch.broadcast_tensors(flat * _position_weights(activations, mask), flat)
+    weighted = flat * _position_weights(activations, mask)
+    factors = zip(weighted, flat.expand_as(weighted), strict=True)
     # On M1 and M2, a batched product is wrong from 32,767 positions on (pytorch/pytorch#195163).
-    return torch.stack([left @ right.T for left, right in zip(*factors, strict=True)])
+    return torch.stack([left @ right.T for left, right in factors])
 
 
 def _gram_for_steps(activations: torch.Tensor, mask: torch.Tensor | None) -> torch.Tensor:
