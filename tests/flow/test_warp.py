@@ -8,7 +8,15 @@ import pytest
 
 from tests.scenes import Scene, procedural_image
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.warp import compose_flows, out_of_view_mask, sample, warp, warp_array
+from vidstyle.ops.warp import (
+    compose_flows,
+    out_of_view_mask,
+    oversample,
+    sample,
+    warp,
+    warp_array,
+    warp_oversampled,
+)
 from vidstyle.types import Flow
 
 
@@ -48,6 +56,27 @@ def test_pixels_with_zero_flow_are_bit_identical() -> None:
     np.testing.assert_allclose(warped[20:30, 50:60], image[17:27, 54:64], atol=1e-6)
     is_static = ~flow.any(axis=2)
     np.testing.assert_array_equal(warped[is_static], image[is_static])
+
+
+@pytest.mark.parametrize("dtype", [np.uint8, np.float32])
+def test_oversampled_image_is_exact_at_whole_pixels(dtype) -> None:
+    image = (255 * noise(60, 80, 4)).astype(dtype)
+    flow = np.zeros((30, 40, 2), np.float32)
+    flow[10:20, 10:20] = 2, -1.5
+    warped = warp_oversampled(oversample(image), flow)
+    np.testing.assert_array_equal(warped[22:38, 22:38], image[19:35, 26:42])
+    np.testing.assert_array_equal(warped[42:], image[42:])
+
+
+@pytest.mark.parametrize("shift", [-0.25, 0.1, 0.5, 0.75])
+@pytest.mark.parametrize("direction", [(1, 0), (0, 1)])
+def test_oversampled_image_keeps_fine_stripes_between_pixels(shift, direction) -> None:
+    """Plain bilinear interpolation would lose up to 29 % of these stripes, four pixels apart."""
+    positions = np.dstack([np.indices((24, 24), np.float32)[direction[0]]] * 4)
+    flow = shift * constant_flow(*direction, (24, 24))
+    warped = warp_oversampled(oversample(np.sin(np.pi / 2 * positions)), flow)
+    errors = warped - np.sin(np.pi / 2 * (positions + shift))
+    assert np.abs(errors[4:-4, 4:-4]).max() < 0.08
 
 
 def test_repeated_lanczos_warping_preserves_detail() -> None:

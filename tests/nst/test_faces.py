@@ -5,7 +5,6 @@ from pathlib import Path
 import cv2
 import numpy as np
 import pytest
-import torch
 
 from benchmarks.styles import SAMPLES
 from vidstyle import Stylizer
@@ -48,7 +47,7 @@ def face_mask(image, network):
     settings = Settings.load(working_size=512)
     estimator = SaliencyEstimator(network, image, settings)
     skin = SkinDetector(image, FaceTone())
-    return estimator.estimate(image, torch.ones_like(image[:, :1]), skin).faces[0, 0]
+    return estimator.estimate(image, skin).faces[0, 0]
 
 
 @pytest.mark.slow

@@ -139,13 +139,13 @@ def test_grey_footage_keeps_its_tone_without_counting_as_skin():
 
 
 @cache
-def stylize_leaving_face():
+def stylize_leaving_face(seed):
     """Returns the engine, the frames, the results, and a dark corner's levels without the face."""
     portrait = make_portrait(MONK_TONES[7])
     scenery = resize(read_style(SAMPLES / "photo.jpg"), (SIDE, SIDE))
     portrait[:20, :20] = scenery[:20, :20] = 25
     frames = to_frames([portrait] * 2 + [scenery] * 34)
-    settings = fast_settings(keyframe_interval=16)
+    settings = fast_settings(keyframe_interval=16, seed=seed)
     engine = Engine([read_sample_style("composition")], settings)
     results = [*engine.stylize_shot(frames)]
     corner = stack_images(results[2:])[:, :12, :12].mean(axis=(1, 2, 3))
@@ -153,15 +153,15 @@ def stylize_leaving_face():
 
 
 @pytest.mark.slow
-@pytest.mark.xfail(reason="one step is 8 to 18 levels, depending on the strokes", strict=False)
-def test_shadows_do_not_jump_when_a_face_leaves():
-    *_, corner = stylize_leaving_face()
+@pytest.mark.parametrize("seed", [0, 1, 7])
+def test_shadows_do_not_jump_when_a_face_leaves(seed):
+    *_, corner = stylize_leaving_face(seed)
     assert np.abs(np.diff(corner)).max() <= 8
 
 
 @pytest.mark.slow
 def test_shadows_brighten_in_steps_when_a_face_leaves_and_the_job_resumes_exactly():
-    engine, frames, results, corner = stylize_leaving_face()
+    engine, frames, results, corner = stylize_leaving_face(0)
     assert corner[-1] > corner[0] + 30
     assert np.abs(np.diff(corner)).max() < np.ptp(corner) / 2
     arrays = {key: np.array(value) for key, value in to_arrays(results[16].checkpoint).items()}

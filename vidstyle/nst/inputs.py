@@ -103,6 +103,8 @@ class StylizationInputs(NamedTuple):
     """Mask of faces, and of skin on salient objects, in [0, 1]."""
     skin: torch.Tensor
     """Mask of all pixels that have the colour of skin, in [0, 1]."""
+    portraits: torch.Tensor
+    """Mask of the connected regions of `people` that include a face, in [0, 1]."""
 
     def resize(self, size: Size) -> StylizationInputs:
         """Returns the inputs at `size`. Images are resized bicubically, and masks bilinearly."""

@@ -9,15 +9,17 @@ from __future__ import annotations
 from functools import cached_property
 from typing import NamedTuple
 
+import cv2
+import numpy as np
 import torch
 
 from vidstyle.config.settings import Settings
 from vidstyle.nst.faces import FACE_LAYER, detect_faces, normalize_exposure
 from vidstyle.nst.skin import SkinDetector
 from vidstyle.nst.vgg import VGG, Features
+from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.filters import dilate
 from vidstyle.ops.resize import fit_size, resize, size_of
-from vidstyle.ops.tiling import crop, split_into_tiles
 
 _MIN_SALIENCY = 0.2
 """Lowest saliency, which featureless regions such as a sky get."""
@@ -32,8 +34,6 @@ exponent separates objects more sharply from the background."""
 _DRAFT_SIDE_PX = 256
 """Largest longer side, in pixels, at which saliency is estimated with `--network-width pruned`.
 Saliency needs the full network, so a draft saves time on the image size instead."""
-_CONTEXT_PX = 24
-"""Margin around the update mask that is analysed too, in pixels. Cropped faces are not detected."""
 _FACE_DILATION_PX = 8
 """Radius by which the face mask is dilated, in pixels at the resolution of the saliency."""
 _SKIN_DILATION_PX = 2
@@ -60,6 +60,9 @@ class Saliency(NamedTuple):
     """Mask of faces, and of skin on salient objects."""
     skin: torch.Tensor
     """Mask of all pixels that have the colour of skin, from `SkinDetector`."""
+    portraits: torch.Tensor
+    """Mask of the connected regions of `people` that include a face. Unlike `people`, the mask
+    leaves out wood and fur, and people whose face is not detected."""
 
 
 class SaliencyEstimator:
@@ -79,26 +82,26 @@ class SaliencyEstimator:
         if settings.network_width == "pruned":
             self._size = fit_size(self._size, _DRAFT_SIDE_PX)
         self._layers = FACE_LAYER, max(network.convolutions)
+        self._latest: tuple[torch.Tensor, tuple[torch.Tensor, torch.Tensor]] | None = None
 
-    def estimate(
-        self, frame: torch.Tensor, mask: torch.Tensor, detect_skin: SkinDetector
-    ) -> Saliency:
+    def estimate(self, frame: torch.Tensor, detect_skin: SkinDetector) -> Saliency:
         """Returns the content weight map and the subject masks of a frame.
 
         If saliency is disabled or the content weight is 0, the weight map is uniform and the
-        subject masks are 0.
+        subject masks are 0. A repeated call for the same frame does not run the network again.
 
         Args:
             frame: the frame before colour transfer, (1, 3, H, W) in [0, 1].
-            mask: the region of interest, (1, 1, h, w) of any size. Faces and objects are searched
-                only in the tiles that cover its nonzero pixels.
         """
         content_weight = self._settings.content_weight
-        if not (self._settings.saliency and content_weight):
-            zeros = torch.zeros_like(mask)
-            return Saliency(zeros + content_weight, zeros, zeros, zeros, zeros)
         frame = resize(frame, self._size)
-        objects, faces = self._detect(frame, resize(mask, self._size, "bilinear"))
+        if not (self._settings.saliency and content_weight):
+            zeros = torch.zeros_like(frame[:, :1])
+            return Saliency(zeros + content_weight, zeros, zeros, zeros, zeros, zeros)
+        latest = self._latest  # read once, since another thread may replace the attribute
+        if latest is None or not torch.equal(latest[0], frame):
+            latest = self._latest = frame, self._detect(frame)
+        objects, faces = latest[1]
         skin = detect_skin(frame)
         salient_skin = dilate(skin, _SKIN_DILATION_PX) * objects.clamp(max=1)
         people = _MAX_SALIENCY * torch.maximum(faces, _SKIN_WEIGHT * salient_skin)
@@ -106,31 +109,37 @@ class SaliencyEstimator:
         abstraction = self._settings.balance.abstraction
         subjects = torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), people) / abstraction
         weight = content_weight * torch.maximum(subjects, _MAX_SALIENCY * faces)
-        faces = self._settings.balance.faces * faces
         protection = 1 - 1 / (1 + (weight / _MAX_OBJECT_SALIENCY) ** 2)
         people = (people / _MAX_OBJECT_SALIENCY - 1).clamp(0, 1)  # drops weak detections
-        return Saliency(abstraction * weight, protection * (1 + faces) / 2, faces, people, skin)
+        portraits = _select_regions(people, seeds=faces)
+        faces = self._settings.balance.faces * faces
+        foreground = protection * (1 + faces) / 2
+        return Saliency(abstraction * weight, foreground, faces, people, skin, portraits)
 
-    def _detect(self, frame: torch.Tensor, mask: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+    def _detect(self, frame: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
         """Returns the saliency of objects, and the mask of faces."""
         image = normalize_exposure(frame, self._reference_frame)
-        objects = torch.zeros_like(mask)
-        faces = torch.zeros_like(mask)
-        for tile in split_into_tiles(dilate(mask, _CONTEXT_PX), is_rounded=True):
-            tile_image = crop(image, tile)
-            size = size_of(tile_image)
-            features = self._network(tile_image.to(self._network.device), self._layers)
-            maps = [saliency(features[name], self._energies[name]).cpu() for name in self._layers]
-            crop(objects, tile).copy_(resize(torch.stack(maps).mean(dim=0), size, "bilinear"))
-            tile_faces = detect_faces(features[FACE_LAYER], self._network).cpu()
-            crop(faces, tile).copy_(resize(tile_faces, size, "bilinear"))
-        return objects, dilate(faces, _FACE_DILATION_PX)
+        features = self._network(image.to(self._network.device), self._layers)
+        maps = [saliency(features[name], self._energies[name]).cpu() for name in self._layers]
+        objects = resize(torch.stack(maps).mean(dim=0), self._size, "bilinear")
+        faces = detect_faces(features[FACE_LAYER], self._network).cpu()
+        return objects, dilate(resize(faces, self._size, "bilinear"), _FACE_DILATION_PX)
 
     @cached_property
     def _energies(self) -> Features:
         """The reference frame's mean squared activation per layer, which normalises saliency."""
         image = normalize_exposure(resize(self._reference_frame, self._size), self._reference_frame)
         return self._network.measure_energies(image, self._layers)
+
+
+def _select_regions(mask: torch.Tensor, seeds: torch.Tensor) -> torch.Tensor:
+    """Returns 1 in the connected regions of a mask that include a seed, and 0 elsewhere.
+
+    Both arguments are (1, 1, h, w) in [0, 1], and are thresholded at one half.
+    """
+    _, labels = cv2.connectedComponents((mask[0, 0] > 0.5).byte().numpy())
+    seeded = labels[seeds[0, 0].numpy() > 0.5]
+    return to_tensor(np.isin(labels, seeded[seeded > 0]).astype(np.float32))
 
 
 def saliency(activations: torch.Tensor, energy: torch.Tensor) -> torch.Tensor:

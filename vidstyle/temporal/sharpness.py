@@ -1,8 +1,11 @@
 """Restores the contrast of the strokes, which warping and blending average away.
 
-This is variance-preserving blending (Heitz & Neyret 2018) of the finest frequency band of the luma.
-The band's local variance is measured when the strokes are made, and is warped and blended along
-with the image. For the output, the band is amplified to reach the recorded variance again.
+This is variance-preserving blending (Heitz & Neyret 2018) of two frequency bands of the luma. A
+band's local variance is measured when the strokes are made, and is warped and blended along with
+the image. For the output, the band is amplified to reach the recorded variance again.
+
+Warping weakens only the fine band. People get new strokes in every keyframe, and a blend of two
+sets of strokes weakens the coarse band too.
 """
 
 from __future__ import annotations
@@ -10,50 +13,59 @@ from __future__ import annotations
 import cv2
 import numpy as np
 
-from vidstyle.ops.filters import add_saturated
+from vidstyle.ops.filters import add_saturated, high_pass
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.types import AnyArray, FloatArray, Size
+from vidstyle.types import AnyArray, FloatArray, Mask
 
 _BAND_PX = 3, 3
-"""Size of the binomial filter that separates the finest frequency band, in output pixels."""
+"""Size of the binomial filter that separates the fine band, in output pixels."""
+_COARSE_SIGMA_PX = 2.5
+"""Sigma of the Gaussian that separates the coarse band from shading, in output pixels."""
 _WINDOW_PX = 9, 9
 """Size of the window over which the recorded and the current variance are averaged before they are
 compared, in working-resolution pixels."""
 _MAX_GAIN = 2.0
-"""Largest factor by which the amplitude of the finest band is raised. More would give halos."""
-_FLAT_VARIANCE = 1.0
-"""Variance added to both the recorded and the current variance, in squared 8-bit levels. The offset
-keeps rounding errors in flat regions from being amplified."""
+"""Largest factor by which the amplitude of a band is raised. More would give halos."""
+_FLAT_VARIANCES = 1.0, 0.1
+"""Variance added to both the recorded and the current variance of the fine and the coarse band, in
+squared 8-bit levels. The offset keeps rounding errors in flat regions from being amplified."""
 
 
-def measure_variance(image: AnyArray, size: Size) -> FloatArray:
-    """Returns the local variance of an image's finest luma band, (h, w) in squared 8-bit levels.
+def measure_variance(image: AnyArray, portraits: Mask) -> FloatArray:
+    """Returns the local variance of the fine and coarse bands, (h, w, 2) in squared 8-bit levels.
 
     Args:
         image: an RGB image, (H, W, 3) in [0, 255].
-        size: the size of the result, (h, w), usually the working resolution.
+        portraits: a mask, (h, w) in [0, 1], outside of which the coarse band's variance is 0.
     """
-    return resize(np.square(_extract_band(image)), size, "area")
+    variance = np.zeros((*size_of(portraits), 2), np.float32)
+    for index, band in enumerate(_extract_bands(image, bool(portraits.any()))):
+        variance[..., index] = resize(np.square(band), size_of(portraits), "area")
+    variance[..., 1] *= portraits
+    return variance
 
 
 def restore_variance(image: AnyArray, target: FloatArray) -> AnyArray:
-    """Amplifies an image's finest luma band where the band's local variance is below a target.
+    """Amplifies each luma band of an image where the band's local variance is below a target.
 
     The amplitude is never reduced, and is raised by at most `_MAX_GAIN`.
 
     Args:
         image: an RGB image, (H, W, 3) in [0, 255]. The result has this shape and dtype.
-        target: the variance to reach, (h, w), from `measure_variance`.
+        target: the variances to reach, (h, w, 2), from `measure_variance`.
     """
-    band = _extract_band(image)
-    variance = resize(np.square(band), size_of(target), "area")
-    before, after = (cv2.blur(energy, _WINDOW_PX) + _FLAT_VARIANCE for energy in (target, variance))
-    gain = np.sqrt(before / after).clip(1, _MAX_GAIN)
-    band *= resize(gain - 1, size_of(image), "bilinear")
-    return add_saturated(image, cv2.merge([band] * 3), image.dtype)
+    bands = _extract_bands(image, bool(target[..., 1].any()))
+    for band, recorded, flat in zip(bands, cv2.split(target), _FLAT_VARIANCES, strict=False):
+        current = resize(np.square(band), size_of(target), "area")
+        before, after = (cv2.blur(variance, _WINDOW_PX) + flat for variance in (recorded, current))
+        gain = np.sqrt(before / after).clip(1, _MAX_GAIN)
+        band *= resize(gain - 1, size_of(image), "bilinear")
+    return add_saturated(image, cv2.merge([sum(bands[1:], bands[0])] * 3), image.dtype)
 
 
-def _extract_band(image: AnyArray) -> FloatArray:
-    """Returns the finest frequency band of an RGB image's luma, (H, W), centred on 0."""
+def _extract_bands(image: AnyArray, needs_coarse: bool) -> list[FloatArray]:
+    """Returns the fine band of an RGB image's luma, and the coarse band if needed, each (H, W)."""
     luma = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY).astype(np.float32)
-    return luma - cv2.GaussianBlur(luma, _BAND_PX, 0)
+    blurred: AnyArray = cv2.GaussianBlur(luma, _BAND_PX, 0)
+    fine = luma - blurred
+    return [fine, high_pass(blurred, _COARSE_SIGMA_PX)] if needs_coarse else [fine]

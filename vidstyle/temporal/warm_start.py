@@ -14,11 +14,11 @@ import numpy as np
 
 from vidstyle.flow.occlusion import disocclusion_mask, select_flow, warp_confidence
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.ops.warp import sample, warp_array
+from vidstyle.ops.warp import sample, warp_array, warp_oversampled
 from vidstyle.progress import timed
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.state import Stylization
-from vidstyle.types import Flow, Mask
+from vidstyle.types import AnyArray, Flow, Mask
 
 _CONFIDENCE_EXPONENT = 4
 """Power to which the warp confidence is raised to weight a reference in the blend. A lower exponent
@@ -46,6 +46,7 @@ def warp_reference(
     flow: Flow,
     validity: Mask | None = None,
     is_lasting: bool = False,
+    oversampled: AnyArray | None = None,
 ) -> Reference:
     """Warps a stylized frame to the current frame, and measures the warp confidence.
 
@@ -59,6 +60,7 @@ def warp_reference(
             mask multiplies the confidence.
         is_lasting: whether the result will be warped many more times. If so, even a large image
             gets Lanczos interpolation, which is sharper but slower than bicubic interpolation.
+        oversampled: the result of `oversample` for `stylization.channels`, which is faster to warp.
     """
     descriptors = frame.content.descriptor, stylization.descriptor
     noise = frame.content.noise.margin
@@ -67,10 +69,13 @@ def warp_reference(
     else:  # over a single frame, the flow drags the background's strokes only slightly
         confidence = warp_confidence(*descriptors, flow, noise)
     descriptor = sample(stylization.descriptor, flow, cv2.INTER_CUBIC)
-    # One warp of four channels is faster than two warps.
-    channels = warp_array(cv2.merge([stylization.image, stylization.detail]), flow, is_lasting)
+    if oversampled is None:
+        channels = warp_array(stylization.channels, flow, is_lasting)
+    else:
+        channels = warp_oversampled(oversampled, flow)
     image, detail = cv2.cvtColor(channels, cv2.COLOR_RGBA2RGB), cv2.extractChannel(channels, 3)
-    warped = Stylization(image, detail, descriptor, sample(stylization.variance, flow))
+    variance, portraits = sample(stylization.variance, flow), sample(stylization.portraits, flow)
+    warped = Stylization(image, detail, descriptor, variance, portraits)
     if validity is not None:
         confidence *= sample(validity, flow)
     return Reference(warped, confidence, flow)
