@@ -81,11 +81,12 @@ def test_style_loss_approaches_the_style(network, preset, clip):
     assert style_error(network, whole) < 0.9 * style_error(network, ablated)
 
 
-@pytest.mark.parametrize("preset", ["balanced", pytest.param("ruder", marks=pytest.mark.slow)])
-def test_temporal_loss_keeps_the_strokes_beside_new_pixels(preset):
-    videos = (stylize(preset, "pan", without) for without in (None, "temporal"))
+@pytest.mark.slow
+def test_temporal_loss_keeps_the_strokes_beside_new_pixels():
+    """The default does not optimise these strokes; `test_long_takes.py` tests its temporal loss."""
+    videos = (stylize("ruder", "pan", without) for without in (None, "temporal"))
     whole, ablated = ((last[..., 46:52] - first[..., 54:60]).abs().mean() for first, last in videos)
-    assert whole < {"ruder": 0.85, "balanced": 0.92}[preset] * ablated
+    assert whole < 0.85 * ablated
 
 
 @pytest.mark.slow

@@ -61,6 +61,7 @@ def warp_reference(
         is_lasting: whether the result will be warped many more times. If so, even a large image
             gets Lanczos interpolation, which is sharper but slower than bicubic interpolation.
         oversampled: the result of `oversample` for `stylization.channels`, which is faster to warp.
+            If given, `is_lasting` has no effect.
     """
     descriptors = frame.content.descriptor, stylization.descriptor
     noise = frame.content.noise.margin

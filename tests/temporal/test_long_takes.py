@@ -1,0 +1,175 @@
+"""A late frame of a long take must be as good as the first frame.
+
+Short keyframe intervals make a few frames age like a long take.
+"""
+
+import cv2
+import numpy as np
+import pytest
+
+from benchmarks.ageing import compare_look
+from benchmarks.styles import SAMPLES
+from tests.costs import find_renewed_pixels
+from tests.helpers import PANORAMA, make_engine, random_blocks, stack_images, to_frames
+from vidstyle.config.settings import Settings
+from vidstyle.engine import Engine
+from vidstyle.media.images import read_style
+from vidstyle.nst.terms import TERMS
+from vidstyle.ops.filters import band_pass
+from vidstyle.ops.resize import resize
+from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.temporal.driver import Checkpoint
+
+pytestmark = pytest.mark.slow
+
+PORTRAIT = resize(read_style(SAMPLES / "face.jpg"), (512, 512))[20:230, 120:330]
+STYLE = read_style(SAMPLES / "styles" / "auvers.jpg")
+FACE = np.s_[30:84, 46:82]
+"""The face in a frame of `film_speaker`, at a scale of 1."""
+
+
+def film_speaker(shift, is_mouth_open=False, scale=1, width=128):
+    """Returns a head, moved `shift` pixels to the right, before a grey wall of 128 × `width`."""
+    head = resize(PORTRAIT, (128 * scale, 128 * scale)).copy()
+    if is_mouth_open:
+        mouth = scale * np.array([(63, 77), (7, 4)])
+        cv2.ellipse(head, *mouth.tolist(), 0, 0, 360, (50, 10, 10), -1, cv2.LINE_AA)
+    y, x = np.indices(head.shape[:2]) / scale
+    outline = (20 * (1 - np.hypot((x - 65) / 33, (y - 52) / 44))).clip(0, 1)
+    matrix = np.float32([[1, 0, scale * shift], [0, 1, 0]])
+    layer = cv2.warpAffine(np.dstack([head, outline]), matrix, (width * scale, 128 * scale))
+    wall = np.full_like(layer[..., :3], (150, 165, 180))
+    wall[108 * scale :] = 20, 30, 50  # without a dark floor, the face would get all the contrast
+    return np.uint8(wall + layer[..., 3:] * (layer[..., :3] - wall))
+
+
+def stylize(images, preset="balanced", user_keyframes=None, **settings):
+    engine = Engine([STYLE], Settings.load(preset, **{"keyframe_interval": 4} | settings))
+    return engine.stylize_shot(to_frames(images), user_keyframes=user_keyframes)
+
+
+def measure_strokes(image, region):
+    return np.median(np.abs(band_pass(image.mean(axis=2), 0.6, 2)[region]))
+
+
+@pytest.mark.parametrize("weight", [0.1, 1, 100])
+def test_talking_face_gets_no_scars(weight):
+    images = [film_speaker(abs((t + 4) % 8 - 4), (t + 3) % 8 > 3) for t in range(33)]
+    video = stack_images(stylize(images, "draft", temporal_weight=weight))
+    is_face = np.zeros((128, 128), bool)
+    is_face[FACE] = True
+    look = compare_look(images[0], video[-1], video[0], is_face)
+    assert look.likeness > 0.97
+    assert 0.75 < look.lines < 1.2
+
+
+@pytest.mark.parametrize("weight", [1, 10])
+def test_many_steps_do_not_sharpen_a_face_from_keyframe_to_keyframe(weight):
+    """With many steps, a strong temporal loss would restore the previous keyframe's sharpening."""
+    images = [film_speaker(abs((t + 2) % 4 - 2)) for t in range(17)]
+    settings = {"keyframe_interval": 2, "keyframe_iterations": 8, "temporal_weight": weight}
+    results = [*stylize(images, "draft", **settings)]
+    early, late = (results[t].checkpoint.state.keyframe.stylization.image for t in (4, 16))
+    assert measure_strokes(late, FACE) < 1.1 * measure_strokes(early, FACE)
+
+
+@pytest.mark.parametrize("weight", [0.1, 1, 100])
+def test_keyframes_change_only_pixels_that_restart(weight):
+    """A screen shows another image in each interval, so its surroundings could add up steps."""
+    images = [PANORAMA[:, :96].copy() for _ in range(9)]
+    for t, image in enumerate(images):
+        image[24:40, 40:56] = random_blocks((t + 3) // 4, (16, 16))
+    engine = make_engine(keyframe_interval=4, temporal_weight=weight, flow="none")
+    results, renewed = find_renewed_pixels(engine.stylize_shot(to_frames(images)))
+    before, after = (results[t].checkpoint.state.keyframe.stylization.image for t in (4, 8))
+    has_changed = (before != after).any(axis=2)
+    assert has_changed[24:40, 40:56].mean() > 0.9
+    assert (renewed[5][has_changed] == 1).all()
+
+
+@pytest.mark.parametrize("settings", [{}, {"preserve_skin": 0}, {"content_weight": 0.3}], ids=str)
+def test_person_who_moves_restarts_as_a_whole_and_the_wall_stays(settings):
+    images = [film_speaker(t - 4, width=176) for t in range(5)]
+    results, renewed = find_renewed_pixels(stylize(images, "draft", **settings))
+    assert renewed[4][FACE].min() == 1
+    assert not np.ptp(stack_images(results)[:, :, 120:], axis=0).any()
+
+
+def test_person_who_rests_stays_while_something_else_moves():
+    images = [film_speaker(0, width=176) for _ in range(9)]
+    for t, image in enumerate(images):
+        image[10 * t : 10 * t + 12, 145:157] = 20, 60, 220
+    video = stack_images(stylize(images, "draft"))
+    assert not np.ptp(video[:, :, :110], axis=0).any()
+
+
+def test_scenery_in_the_color_of_skin_keeps_its_strokes_in_a_pan():
+    photo = resize(read_style(SAMPLES / "photo.jpg"), (128, 192))
+    _, renewed = find_renewed_pixels(stylize([photo[:, t : t + 176] for t in range(5)], "draft"))
+    assert not renewed[4][:, :150].any()
+
+
+def test_temporal_loss_keeps_a_restarted_face_near_the_previous_keyframe(monkeypatch):
+    errors = []
+    for build_term in TERMS["temporal"], lambda tile: None:
+        monkeypatch.setitem(TERMS, "temporal", build_term)
+        first, *_, last = stack_images(stylize([film_speaker(t) for t in range(5)]))
+        errors.append(np.abs(np.roll(last, -4, axis=1) - first)[FACE].mean())
+    whole, ablated = errors
+    assert whole < 0.92 * ablated
+
+
+@pytest.mark.parametrize("preset", ["balanced", "draft"])
+def test_large_face_keeps_its_strokes_on_and_between_keyframes(preset):
+    """The frames have five times the working size, as 1080p has by default."""
+    images = [film_speaker(t, scale=5) for t in range(13)]
+    video = stack_images(stylize(images, preset, working_size=128, keyframe_interval=6))
+    foreheads = [np.s_[160:205, 260 + 5 * t : 380 + 5 * t] for t in range(13)]
+    strokes = np.array([*map(measure_strokes, video, foreheads)])
+    assert strokes.min() > 0.7 * strokes[0]
+    assert strokes[9] > 0.9 * strokes[[6, 12]].mean()
+
+
+def test_highlight_between_keyframes_leaves_no_streaks_on_a_cheek():
+    images = [film_speaker(0, scale=3) for _ in range(3)]
+    cv2.circle(images[1], (150, 190), 24, (150, 160, 200), -1)
+    first, lit, _ = stack_images(stylize(images, working_size=128))
+    cheek = np.s_[178:202, 138:162]
+    assert measure_strokes(lit, cheek) < 1.2 * measure_strokes(first, cheek)
+
+
+def test_wall_gets_full_strokes_once_the_person_has_left():
+    images = [film_speaker(3 * t, width=224) for t in range(29)]
+    video = stack_images(stylize(images))
+    (still,) = stack_images(stylize(images[-1:]))
+    trail = np.s_[78:94, 45:100]
+    assert measure_strokes(video[-1], trail) > 0.5 * measure_strokes(still, trail)
+    assert not np.ptp(video[24:, :, :40], axis=0).any()  # the wall restarts only once
+
+
+def test_grey_face_that_the_detector_misses_does_not_restart_as_background(monkeypatch):
+    images = [film_speaker(t)[..., [1, 1, 1]] for t in range(5)]
+    results = stylize(images, "draft")
+    next(results)
+    monkeypatch.setattr("vidstyle.nst.saliency.detect_faces", lambda maps, _: 0 * maps[:, :1])
+    _, renewed = find_renewed_pixels(results)
+    assert not renewed[4][FACE].any()
+
+
+@pytest.mark.parametrize("index", [0, 4])
+def test_painted_face_keeps_its_paint(index):
+    images = [film_speaker(t) for t in range(17)]
+    painting = cv2.circle(images[index].copy(), (56 + index, 60), 5, (0, 60, 255), -1)
+    last = stack_images(stylize(images, "draft", {index: painting}))[-1]
+    red, _, blue = last[58:63, 70:75].mean(axis=(0, 1))
+    assert blue > red + 200
+
+
+def test_walking_person_resumes_exactly():
+    frames = to_frames([film_speaker(4 * t, width=176) for t in range(13)])
+    engine = Engine([STYLE], Settings.load("draft", keyframe_interval=4))
+    results = [*engine.stylize_shot(frames, runs_ahead=True)]
+    arrays = {name: np.array(value) for name, value in to_arrays(results[4].checkpoint).items()}
+    checkpoint = from_arrays(Checkpoint, arrays)
+    resumed = engine.stylize_shot(frames[5:], checkpoint=checkpoint, shot_frames=frames)
+    np.testing.assert_array_equal(stack_images(resumed), stack_images(results[5:]))
