@@ -112,3 +112,13 @@ def test_keyframes_repeat_their_convolution_shapes(monkeypatch):
     early, late = set(shapes[: counts[4]]), set(shapes[counts[4] :])
     assert late
     assert late <= early
+
+
+@pytest.mark.parametrize("rows", [40, 70, 100, 200])
+def test_thin_strip_across_a_4k_frame_is_covered_by_tiles(rows):
+    """A tilt uncovers such a strip. Splitting off only its margin would not make a tile smaller."""
+    mask = torch.zeros(1, 1, 2160, 3840)
+    mask[..., :rows, :] = 1
+    for tile in split_into_tiles(mask, 300_000):
+        assert crop(mask, tile).zero_().numel() <= 300_000
+    assert not mask.any()

@@ -60,7 +60,13 @@ def split_into_tiles(
         tile = _bounding_tile(region, binary)
         if not _area(tile):
             return []
-        halves = min(_candidate_splits(tile), key=cost)
+        # A split within the margin leaves the tile as it is, and would be repeated without end.
+        splits = [
+            split
+            for split in _candidate_splits(tile)
+            if all(_bounding_tile(half, binary) != tile for half in split)
+        ]
+        halves = min(splits, key=cost, default=[region])
         if _area(tile) <= max_pixels and cost([region]) <= cost(halves) + _TILE_OVERHEAD_PIXELS:
             return [enlarge(tile)]
         return [tile for half in halves for tile in cover(half)]
