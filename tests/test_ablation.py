@@ -120,7 +120,7 @@ def test_occlusion_mask_frees_pixels_from_the_temporal_loss():
     steps = {"iterations": 3, "keyframe_iterations": 10}
     overrides = {**steps, "temporal_weight": 300, "model": "vgg16"}
     engine = Engine([STYLE], Settings.load("ruder", **overrides))
-    engine.estimate_flow = estimate_flow
+    engine.flow_estimator = engine.flow_estimator._replace(estimate=estimate_flow)
     first, last = stack_images(engine.stylize_shot(to_frames(CLIPS["pan"])))
     change = np.abs(last[:, :48] - first[:, 8:56])
     assert change[:20].mean() > 3 * change[28:].mean()

@@ -76,7 +76,7 @@ class Engine:
                     "choose an image with strokes or texture",
                     number,
                 )
-        _ = self.estimate_flow  # fail now if the flow estimator or the device is not available
+        _ = self.flow_estimator  # fail now if the flow estimator or the device is not available
         path = settings.init_image
         self.init_image = None if path is None else read_style(path, MAX_INIT_PIXELS)
 
@@ -121,7 +121,7 @@ class Engine:
             self._measure_faces,
             self._fit_colors,
             self._create_image_stylizer,
-            self.estimate_flow,
+            self.flow_estimator,
             (schedule or StyleSchedule(settings, len(self.styles))).at,
             user_keyframes or {},
             on_step,
@@ -180,7 +180,7 @@ class Engine:
         return resolve_device(self.settings.device)
 
     @cached_property
-    def estimate_flow(self) -> FlowEstimator:
+    def flow_estimator(self) -> FlowEstimator:
         """The optical flow estimator that the setting `flow` names."""
         return create_flow_estimator(self.settings.flow, str(self.device), self.check_file)
 

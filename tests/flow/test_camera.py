@@ -8,9 +8,11 @@ import pytest
 
 from tests.flow import shots
 from tests.flow.shots import SKY, TEXTURE, add_noise, film_head, film_landscape, film_pan
-from vidstyle.flow.camera import is_camera_static, stabilize_flows
+from vidstyle.flow.camera import fill_outlines, is_camera_static, stabilize_flows
 from vidstyle.flow.estimators import farneback
+from vidstyle.shots.noise import measure_noise
 
+Y, X = np.mgrid[-48:48, -80:80]
 SHAKE = np.array([(4 * np.sin(t / 4), 2.5 * np.cos(t / 3)) for t in range(9)])
 
 
@@ -64,6 +66,68 @@ def test_low_skyline_under_moving_clouds_shows_a_static_camera():
     images = film_pan(1, horizon=0)
     for image in images:
         image[56:] = TEXTURE[:40, 160:]
+    assert judge(images)
+
+
+@pytest.mark.parametrize("has_bank", [False, True])
+def test_narrow_still_subject_is_followed_by_a_pan_unless_a_side_stands_still(has_bank):
+    images = film_pan(1, horizon=30)
+    for image in images:
+        image[15:, 62:98] = TEXTURE[15:, 200:236]
+        if has_bank:
+            image[24:40, :40] = TEXTURE[24:40, 260:300]
+    assert judge(images) == has_bank
+
+
+@pytest.mark.parametrize("sigma", [4, 5])
+@pytest.mark.parametrize(
+    ("images", "is_static"),
+    [(film_head(), True), (film_pan(0, horizon=0), True), (film_pan(1), False)],
+)
+def test_camera_is_judged_in_heavy_grain(images, is_static, sigma):
+    images = add_noise(images, sigma)
+    assert judge(images, measure_noise(images[:3], (96, 160)).margin) == is_static
+
+
+def test_pan_is_found_in_dense_fog():
+    assert not judge([120 + image / 20 for image in film_pan(1, horizon=70)])
+
+
+def test_faint_skyline_in_grain_shows_a_static_camera():
+    """Grain changes the skyline and makes its flow tremble, but neither is motion."""
+    images = film_pan(1, horizon=0)
+    for image in images:
+        image[56:] = 60 + TEXTURE[:40, 160:] / 2
+    first, *_, last = np.float32(add_noise(images, sigma=8)) / 255
+    assert is_camera_static(last, first, noise=0.105)
+
+
+def test_scenery_between_lanes_of_traffic_shows_a_static_camera():
+    images = film_pan(2, horizon=0)
+    is_scenery = np.arange(96) % 48 < 24
+    for image in images:
+        image[is_scenery] = TEXTURE[is_scenery, 160:]
+    assert judge(images)
+
+
+def test_pan_is_found_inside_a_border_with_a_soft_edge():
+    opacity = np.pad(np.ones(118), 1, constant_values=0.07)
+    opacity = np.pad(opacity, 20)[:, None]
+    assert not judge([255 + opacity * (image - 255) for image in film_pan(1)])
+
+
+def test_pan_along_a_level_fence_is_no_static_camera():
+    images = film_pan(1, horizon=70)
+    for image in images:
+        image[:60][np.arange(60) % 12 < 6] = 40
+    assert not judge(images)
+
+
+def test_straight_door_beside_a_head_is_no_border():
+    """Without the scenery left of the door, the head would reach the frame's edge."""
+    images = film_head()
+    for image in images:
+        image[:10, :10], image[80:, 10:20] = 180, 60
     assert judge(images)
 
 
@@ -125,6 +189,102 @@ def test_wall_does_not_follow_shoulders_that_span_the_frame(is_rigid, share, fol
     flow[46:, :, 1] = 0 if is_rigid else 0.5 * np.sin(np.arange(160) / 4)
     _, stabilized = stabilize(film_pan(1), [flow] * 8)
     assert stabilized[:, *SKY, 0] == pytest.approx(float(follows), abs=0.01)
+
+
+def stabilize_sky(ground, share=0.0):
+    """Returns the sky's flows, given the ground's eight flows, of which the sky shows a share."""
+    flows = np.broadcast_to(ground, (8, 96, 160, 2)).astype(np.float32)
+    flows[:, :44] *= share
+    return stabilize(film_pan(0), [*flows])[1][:, *SKY]
+
+
+@pytest.mark.parametrize(("zoom", "roll"), [(0.01, 0), (0, 0.01)])
+def test_sky_follows_a_zoom_and_a_roll(zoom, roll):
+    flow = np.dstack([zoom * X - roll * Y, zoom * Y + roll * X])
+    assert np.abs(stabilize_sky(flow) - flow[SKY]).max() < 0.01
+
+
+def test_wall_rests_behind_a_turntable():
+    """Seen from the side, a turning plate has an affine flow that no camera causes."""
+    assert not stabilize_sky(np.dstack([-0.12 * (Y - 20), 0.01 * X])).any()
+
+
+def test_sky_does_not_zoom_with_a_road_that_drags_its_flow_along():
+    nearness = np.abs(Y[..., None]) / 1000
+    sky = stabilize_sky(nearness * np.dstack([X, Y]), share=0.5)
+    assert np.abs(sky[..., 0]).max() < 0.2
+
+
+@pytest.mark.parametrize(("rows", "speed"), [(10, 1), (22, 0)])
+def test_sky_ignores_a_small_foreground_and_rests_behind_a_large_one(rows, speed):
+    flow = np.full((96, 160, 2), (1, 0))
+    flow[-rows:] = -3, 0
+    assert np.abs(stabilize_sky(flow) - (speed, 0)).max() < 0.01
+
+
+def test_sky_does_not_follow_the_head_in_a_selfie():
+    flow = np.full((96, 160, 2), (1, 0))
+    flow[:, 24:136] = -1, 1
+    assert np.abs(stabilize_sky(flow) - (1, 0)).max() < 0.01
+
+
+def test_sky_follows_a_slow_pan_whose_flow_trembles():
+    tremble = np.random.default_rng(0).normal(0, 0.1, (9, 96, 160, 2))
+    sky = stabilize_sky(np.diff(tremble, axis=0) + np.array([0.4, 0]))
+    assert np.abs(sky - (0.4, 0)).mean() < 0.05
+
+
+def test_wall_does_not_follow_a_large_subject_if_the_other_side_stands_still():
+    image = np.full((96, 160, 3), 180.0)
+    image[40:, 110:], image[84:, :12] = TEXTURE[40:, :50], TEXTURE[:12, :12]
+    flow = np.zeros((96, 160, 2), np.float32)
+    flow[32:, 100:] = 0, 2
+    _, flows = stabilize([image] * 9, [flow] * 8)
+    assert np.abs(flows[:, :20]).max() < 0.01
+
+
+def test_flat_cheeks_do_not_confirm_a_motion_for_the_wall():
+    flow = np.dstack([np.ones_like(X), np.sin(X / 4)]).astype(np.float32)
+    flow[:46, :30] = flow[:46, 130:] = 0
+    _, flows = stabilize(film_pan(0), [flow] * 8)
+    assert not flows[:, :30, :20].any()
+
+
+def test_sky_with_unmeasured_noise_follows_the_camera():
+    flow = np.float32(np.dstack([Y > -4, 0 * Y]))
+    _, flows = stabilize(add_noise(film_pan(1), sigma=2), [flow] * 8)
+    assert flows[:, *SKY, 0].mean() > 0.9
+
+
+def test_frozen_codec_noise_is_no_subject():
+    """The sky has the same faint noise in each frame, so the sky's flow is zero."""
+    images = np.float32(film_pan(2)) / 4
+    images[:, :40] += np.random.default_rng(0).normal(0, 1, (40, 160, 1))
+    flow = np.full((96, 160, 2), (2, 0), np.float32)
+    flow[:44] = 0
+    flows = np.stack([*stabilize_flows(images / 255, [flow] * 8, [0] * 8)])
+    assert np.abs(flows[:, *SKY] - (2, 0)).max() < 0.01
+
+
+def test_grainy_sky_follows_the_camera():
+    frames = add_noise(film_landscape(SHAKE), sigma=6)
+    estimated = [farneback(after, before) for before, after in pairwise(frames)]
+    flows = np.stack([*stabilize_flows(np.float32(frames) / 255, estimated, [0.08] * 8)])
+    assert measure_sky_errors(flows, SHAKE).max() < 0.2
+
+
+def test_flow_does_not_tear_between_texture_and_a_resting_wall():
+    image = np.full((96, 160, 3), 180.0)
+    image[30:70, 60:100] = TEXTURE[:40, :40]
+    _, (flow,) = stabilize([image] * 2, [np.ones((96, 160, 2), np.float32)])
+    assert flow[50, [10, 80], 0] == pytest.approx((0, 1))
+    assert np.abs(np.diff(flow, axis=1)).max() < 0.2
+
+
+def test_outlines_are_filled_but_not_up_to_the_frame_edge():
+    mask = np.zeros((96, 160), bool)
+    mask[20:80, [20, 70]] = True
+    assert fill_outlines(mask)[50, [5, 45, 100]].tolist() == [0, 1, 0]
 
 
 @pytest.mark.parametrize("wall", [0, 180])

@@ -14,7 +14,7 @@ import torch
 
 from tests.scenes import Scene
 from vidstyle.errors import MediaError
-from vidstyle.flow.estimators import ESTIMATORS, create_flow_estimator
+from vidstyle.flow.estimators import create_flow_estimator, farneback
 from vidstyle.ops.warp import out_of_view_mask
 from vidstyle.types import Frame
 
@@ -33,7 +33,7 @@ def test_flow_points_from_current_frame_into_reference(name: str, tmp_path: Path
         cv2.writeOpticalFlow(str(tmp_path / "forward_1_2.flo"), SCENE.flow(0, 1))
         estimator = str(tmp_path)
     for current, reference in ((1, 0), (0, 1)):
-        flow = create_flow_estimator(estimator)(frame(current), frame(reference))
+        flow = create_flow_estimator(estimator).estimate(frame(current), frame(reference))
         assert flow.shape == (96, 128, 2)
         assert flow.dtype == np.float32
         error = (flow - SCENE.flow(current, reference))[16:-16, 16:-16]
@@ -43,14 +43,14 @@ def test_flow_points_from_current_frame_into_reference(name: str, tmp_path: Path
 def test_farneback_is_refined() -> None:
     """Without the refinement, a quarter of the vectors are off by more than a pixel."""
     scene = Scene()
-    error = ESTIMATORS["farneback"](scene.frame(1), scene.frame(0)) - scene.flow(1, 0)
+    error = farneback(scene.frame(1), scene.frame(0)) - scene.flow(1, 0)
     assert (np.hypot(error[..., 0], error[..., 1]) > 1)[scene.visible(1, 0)].mean() < 0.03
 
 
 def test_farneback_handles_tiny_images() -> None:
     for size in ((1, 1), (12, 40), (40, 12), (65, 33)):
         image = np.random.default_rng(0).integers(0, 255, (*size, 3), dtype=np.uint8)
-        flow = ESTIMATORS["farneback"](image, image)
+        flow = farneback(image, image)
         assert flow.shape == (*size, 2)
         assert np.abs(flow).max() < 0.5
 
@@ -74,7 +74,7 @@ def test_raft_input_is_padded_and_normalized(monkeypatch: pytest.MonkeyPatch) ->
     for name in ("torchvision", "torchvision.models", "torchvision.models.optical_flow"):
         monkeypatch.setitem(sys.modules, name, module)
     white = Frame(0, Fraction(0), np.full((96, 130, 3), 255, np.uint8))
-    flow = create_flow_estimator("raft")(white, white)
+    flow = create_flow_estimator("raft").estimate(white, white)
     assert flow.shape == (96, 130, 2)
     assert (flow == (2, -1)).all()
 
@@ -87,7 +87,7 @@ def test_flo_file_is_resized_to_frame(tmp_path: Path) -> None:
     values[5:10] = 1e10
     header = np.array(202021.25, "<f4").tobytes() + np.array([32, 48], "<i4").tobytes()
     path.write_bytes(header + values.tobytes())
-    flow = create_flow_estimator(str(tmp_path))(frame(1), frame(0))
+    flow = create_flow_estimator(str(tmp_path)).estimate(frame(1), frame(0))
     np.testing.assert_allclose(flow[20:], np.broadcast_to((4, -4), (76, 128, 2)))
     assert out_of_view_mask(flow, tolerance=1)[:20].all()
 
@@ -95,4 +95,4 @@ def test_flo_file_is_resized_to_frame(tmp_path: Path) -> None:
 def test_damaged_flo_file_raises(tmp_path: Path) -> None:
     (tmp_path / "backward_2_1.flo").write_bytes(b"PIEH")
     with pytest.raises(MediaError, match=r"cannot read .*backward_2_1\.flo: missing, damaged"):
-        create_flow_estimator(str(tmp_path))(frame(1), frame(0))
+        create_flow_estimator(str(tmp_path)).estimate(frame(1), frame(0))

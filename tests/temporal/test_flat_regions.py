@@ -8,6 +8,7 @@ import pytest
 
 from tests.flow.shots import SKY, add_caption, add_noise, film_head, film_pan
 from tests.helpers import make_engine, stack_images, to_frames
+from vidstyle.flow.estimators import ESTIMATORS, FlowEstimator
 from vidstyle.temporal.warm_start import warp_reference
 
 
@@ -49,3 +50,14 @@ def test_flow_files_are_not_stabilized(tmp_path):
     with patch("vidstyle.temporal.loop.warp_reference", wraps=warp_reference) as warp:
         stylize(film_pan(2, 2), flow=str(tmp_path))
     np.testing.assert_array_equal(warp.call_args.args[2], flow)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("is_noisy", "sky_flow"), [(True, (2, 0)), (False, (0, 1))])
+def test_estimator_decides_whether_its_flow_is_stabilized(is_noisy, sky_flow, monkeypatch):
+    flow = np.full((96, 160, 2), (2, 0), np.float32)
+    flow[:40] = 0, 1
+    monkeypatch.setitem(ESTIMATORS, "none", FlowEstimator(lambda *_: flow, is_noisy))
+    with patch("vidstyle.temporal.loop.warp_reference", wraps=warp_reference) as warp:
+        stylize(film_pan(2, 2), flow="none")
+    assert np.abs(warp.call_args.args[2][SKY] - sky_flow).max() < 0.01

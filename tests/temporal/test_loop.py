@@ -52,7 +52,8 @@ def test_strokes_do_not_jitter_under_image_noise() -> None:
     jitters = []
     for estimator in (None, lambda current, reference: scene.flow(current.index, reference.index)):
         engine = make_engine()
-        engine.estimate_flow = estimator or engine.estimate_flow
+        if estimator:
+            engine.flow_estimator = engine.flow_estimator._replace(estimate=estimator)
         images = stack_images(engine.stylize_shot(frames))
         jitters.append(np.abs(images[1:, 8:-8, 8:-18] - images[:-1, 8:-8, 10:-16]).mean())
     estimated, exact = jitters

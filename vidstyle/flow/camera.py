@@ -10,15 +10,14 @@ sides are at least 16 pixels long.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from functools import partial
 
 import cv2
 import numpy as np
 
 from vidstyle.ops.filters import band_pass
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.ops.warp import CAMERA_TOLERANCE_PX, fit_camera_motion, out_of_view_mask, sample
-from vidstyle.types import AnyArray, BoolMask, FloatArray, Flow, Mask, Size
+from vidstyle.ops.warp import sample
+from vidstyle.types import AnyArray, BoolMask, FloatArray, Flow, Mask
 
 _MIN_CONTRAST = 30 / 255
 """Lower limit of the standard deviation, in [0, 1], by which a frame's luma is divided. In a
@@ -59,25 +58,26 @@ _STILL_WEIGHT = 3
 with a static camera, but hardly anything stands still with a moving camera."""
 _MIN_STILL_FRACTION = 0.1
 """Fraction of the pixels of most rows that proves a static camera by standing still."""
-_MIN_BACKGROUND_FRACTION = 0.3
-"""Smallest fraction of the textured pixels to which the camera's motion is fitted."""
-_SCENERY_SIDE_FRACTION = 1 / 3
+_MAX_FOLLOWED_FRACTION = 0.25
+"""Fraction of the pixels of most rows that can stand still as a subject that the camera follows."""
+_CHANCE_FRACTION = 0.02
+"""Fraction of the pixels of a frame's side that can seem to stand still in a pan."""
+_SIDE_FRACTION = 1 / 6
 """Width of the left and right sides of a frame, relative to the frame, to which the camera's motion
-is fitted. The subject is usually in the middle."""
-_WALL_SIDE_FRACTION = 1 / 5
-"""Width of the left and right sides of a frame, relative to the frame, in which flat regions count
-as a wall or a sky. Wider sides would include the cheeks of a close-up."""
-_SAMPLE_STRIDE_PX = 6
-"""Distance, in pixels, between the flow vectors from which the camera's motion is measured."""
+is fitted. Wider sides would include the head in a selfie."""
 _MAX_RIGID_ERROR = 0.15
-"""Median error of a fitted motion, relative to the median flow, up to which a scene is rigid."""
-_ERROR_PER_FLAT_SHARE = 2.5
-"""Growth of `_MAX_RIGID_ERROR`, which allows for parallax, with the share of the fitted motion that
-flat regions show. Compressed skies show about 0.3, and the wall behind a person about 0.05."""
+"""Error of a fitted path, relative to that path, up to which texture moves with the camera."""
+_MIN_RIGID_FRACTION = 2 / 3
+"""Fraction of the sides' texture that follows the fit in a rigid scene. A road has about half."""
+_MIN_FLAT_SHARE = 0.2
+"""Share of a fitted motion that the flow of flat regions must show to confirm that motion.
+Compressed skies show about 0.3, and the wall behind a person or a turntable up to 0.15."""
+_ROUNDING_ERROR = 0.7 / 255
+"""Local RMS difference of two frames' detail, in [0, 1], that rounding and compression cause."""
 _MAX_SUBJECT_FRACTION = 0.5
 """Width of the largest flat subject that keeps its own motion, relative to the longer side."""
 _CELL_PX = 4
-"""Side, in pixels, of the cells on which the outlines of subjects are filled."""
+"""Side, in pixels, of the cells on which the camera is fitted and outlines are filled."""
 
 
 def is_camera_static(image: FloatArray, earlier: FloatArray, noise: float = 0.0) -> bool:
@@ -85,7 +85,8 @@ def is_camera_static(image: FloatArray, earlier: FloatArray, noise: float = 0.0)
 
     A moving camera moves the texture around the first and the last column inside any plain border.
     Subjects, captions and logos rarely reach these edges. Whatever moves there, the camera is
-    static if most rows have texture that stands still. A caption covers too few rows for that.
+    static if most rows have texture that stands still. A caption covers too few rows for that, and
+    a subject that the camera follows is narrow, and leaves nothing still at the sides.
 
     Args:
         image, earlier: the two frames, (h, w, 3) in [0, 1]. They need not be consecutive.
@@ -104,13 +105,15 @@ def is_camera_static(image: FloatArray, earlier: FloatArray, noise: float = 0.0)
     has_changed = _local_rms(details[0] - details[1]) > _MIN_CHANGE + _DETAIL_PER_NOISE * noise
 
     # A flat region cannot show that it stands still, and neither can a straight line.
-    is_textured = textures.min(axis=0) > _MIN_TEXTURE + _DETAIL_PER_NOISE * noise
+    is_textured = textures.min(axis=0) > _MIN_TEXTURE
     is_corner = cv2.cornerHarris(details[0], _WINDOW_PX, ksize=3, k=_HARRIS_SENSITIVITY) > 0
     is_still = is_textured & is_corner & is_slow
     is_moving = has_changed & ~is_still
     edge_motion = (is_moving - _STILL_WEIGHT * is_still)[:, [0, -1]].mean()
     still_fraction = np.median(is_still.mean(axis=1))
-    return bool(edge_motion < _MAX_MOVING_FRACTION or still_fraction > _MIN_STILL_FRACTION)
+    has_still_side = any(is_still[side].mean() > _CHANCE_FRACTION for side in _find_sides(is_still))
+    min_fraction = _MIN_STILL_FRACTION if has_still_side else _MAX_FOLLOWED_FRACTION
+    return bool(edge_motion < _MAX_MOVING_FRACTION or still_fraction > min_fraction)
 
 
 def _measure_left_border(frames: FloatArray) -> int:
@@ -138,7 +141,7 @@ def stabilize_flows(
         noises: for each flow, the colour difference, in [0, 1], that sensor noise can cause.
     """
     textured = np.stack([*map(_find_clear_texture, images[1:], noises)])
-    cameras = _estimate_camera_motions(flows, textured)
+    cameras = _estimate_camera_motions(flows, textured.mean(axis=0) > 0.5)
     return map(_stabilize_flow, images[1:], images, flows, cameras, textured)
 
 
@@ -147,74 +150,65 @@ def _find_clear_texture(image: FloatArray, noise: float) -> BoolMask:
     return _local_rms(_extract_detail(image)) > 2 * (_MIN_TEXTURE + _DETAIL_PER_NOISE * noise)
 
 
-def _estimate_camera_motions(flows: Sequence[Flow], textured: BoolMask) -> list[Flow]:
-    """Fits the camera's motion to the textured background of consecutive flows.
+def _estimate_camera_motions(flows: Sequence[Flow], is_textured: BoolMask) -> FloatArray:
+    """Returns the motion that flat regions get, (N, h, w, 2), given N flows and a mask, (h, w).
 
-    The background is chosen once for all flows. A choice per flow would alternate between the
-    subject and the layers of the scenery, and the strokes would jerk.
-
-    Args:
-        flows: N flows, each (h, w, 2) in pixels.
-        textured: the textured pixels of each flow, (N, h, w).
-
-    Returns:
-        N affine flows, which are zero if the texture does not tell the camera's motion. A frame
-        that has too little texture for a fit keeps its estimated flow.
+    If the texture at both sides moves rigidly, flat regions follow that texture. Otherwise they
+    take only the texture's shift, or rest if their own flow does not show that shift.
     """
-    total = sum(flows[1:], flows[0])
-    is_candidate = _side_mask(size_of(total), _SCENERY_SIDE_FRACTION) & (textured.mean(0) > 0.5)
-    at_rest = [np.zeros_like(total)] * len(flows)
+    lattice = np.s_[::_CELL_PX, ::_CELL_PX]
+    tracks = np.stack([flow[lattice] for flow in flows], axis=3)
+    sides = _find_sides(is_textured[lattice])
+    sceneries = sides & is_textured[lattice]
+    at_rest = np.zeros_like(flows)
     # Texture on one side only can be a subject that enters or leaves before a plain wall.
-    if not all(half.any() for half in np.array_split(is_candidate, 2, axis=1)):
+    if not all(scenery.any() for scenery in sceneries):
         return at_rest
 
-    fit = partial(fit_camera_motion, stride=_SAMPLE_STRIDE_PX)
-    residual = np.linalg.norm(total - fit(total, is_candidate), axis=2)
-    tolerance = np.quantile(residual[is_candidate], _MIN_BACKGROUND_FRACTION)
-    is_background = is_candidate & (residual <= max(tolerance, CAMERA_TOLERANCE_PX))
-    # Content that enters the view has no match, and disturbs the flow in a strip twice as wide.
-    is_entering = np.stack([out_of_view_mask(2 * flow) for flow in flows])
-    motions = [*map(fit, flows, is_background & textured & ~is_entering)]
+    y, x = np.indices(is_textured.shape, np.float32)
+    one, zero = np.ones_like(x), np.zeros_like(x)
+    pan, tilt, roll, zoom = map(np.dstack, [(one, zero), (zero, one), (-y, x), (x, y)])
+    basis = np.stack([pan, tilt, roll, zoom], axis=3)
+    motion, is_inlier = _fit_motion(basis[lattice], tracks, sceneries)
+    if is_inlier[sceneries.any(axis=0)].mean() > _MIN_RIGID_FRACTION:
+        return np.tensordot(motion, basis, axes=(0, 3))
 
-    lattice = np.s_[::_SAMPLE_STRIDE_PX, ::_SAMPLE_STRIDE_PX]
-    is_side = _side_mask(size_of(total), _WALL_SIDE_FRACTION)[lattice]
-    samples: Iterator[AnyArray] = (
-        np.concatenate([field[lattice][is_side] for field in fields])
-        for fields in (motions, flows, textured)
-    )
-    return motions if _is_camera_motion(*samples) else at_rest
+    shift, _ = _fit_motion(basis[lattice][..., :2], tracks, sceneries)
+    flat_tracks = tracks[sides.any(axis=0) & ~is_textured[lattice]]
+    shows_shift = np.tensordot(flat_tracks, shift) > _MIN_FLAT_SHARE * np.square(shift).sum()
+    return at_rest if 2 * shows_shift.sum() < len(flat_tracks) else at_rest + shift.T[:, None, None]
 
 
-def _is_camera_motion(fitted: FloatArray, estimated: FloatArray, is_textured: BoolMask) -> bool:
-    """Returns whether a fitted motion belongs to the camera, not to a person before a plain wall.
+def _fit_motion(basis: AnyArray, tracks: AnyArray, regions: BoolMask) -> tuple[AnyArray, BoolMask]:
+    """Fits K basis flows, (h, w, 2, K), to N flows, (h, w, 2, N), by least trimmed squares.
 
-    A person does not move rigidly, and the flow of the wall has no trace of the person's motion.
+    All flows are fitted to the same half of each region, (R, h, w). A choice per flow would
+    alternate between a subject and the layers of the scenery, and the strokes would jerk.
 
-    Args:
-        fitted, estimated: vectors of the fitted motion and of the flow, each (N, 2) in pixels.
-        is_textured: whether each vector lies on texture, (N,).
+    Returns:
+        The coefficients, (K, N), and the positions that follow the fitted motion, (h, w).
     """
-    if is_textured.all() or not is_textured.any():
-        return True
-    error = np.median(np.linalg.norm(estimated - fitted, axis=1)[is_textured])
-    speed = np.median(np.linalg.norm(estimated, axis=1)[is_textured])
-    shares = (estimated * fitted).sum(axis=1) / (np.square(fitted).sum(axis=1) + 1e-9)
-    flat_share = max(np.median(shares[~is_textured]), 0)
-    return bool(error < (_MAX_RIGID_ERROR + _ERROR_PER_FLAT_SHARE * flat_share) * speed)
+    chosen = regions.any(axis=0)
+    for _ in range(6):
+        motion, *_ = np.linalg.lstsq(np.vstack(basis[chosen]), np.vstack(tracks[chosen]), None)
+        fitted = basis @ motion
+        # Along the summed path, noise cancels, whereas parallax adds up.
+        error, length = np.linalg.norm(np.cumsum([tracks - fitted, fitted], axis=4), axis=(3, 4))
+        chosen = np.any([region & (error <= np.median(error[region])) for region in regions], 0)
+    return motion, error < _MAX_RIGID_ERROR * length
 
 
 def _stabilize_flow(
     image: FloatArray, previous: FloatArray, flow: Flow, camera: Flow, is_textured: BoolMask
 ) -> Flow:
     """Replaces a flow by the camera's motion in the flat regions outside of moving subjects."""
-    current, reference = (
-        band_pass(_normalize_luma(frame), *_DETAIL_SIGMAS_PX) for frame in (image, previous)
-    )
+    lumas = (cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY) for frame in (image, previous))
+    current, reference = (band_pass(luma, *_DETAIL_SIGMAS_PX) for luma in lumas)
     flow_error, camera_error = (
         _local_rms(current - sample(reference, motion)) for motion in (flow, camera)
     )
     # A flow that follows noise matches slightly better than the true motion, but not twice as well.
-    is_subject = camera_error > 2 * flow_error + _MIN_TEXTURE
+    is_subject = camera_error > 2 * flow_error + _ROUNDING_ERROR
     keeps_flow = np.maximum(fill_outlines(is_subject), is_textured)
     weight = cv2.blur(keeps_flow, (_WINDOW_PX, _WINDOW_PX))
     return camera + weight[..., None] * (flow - camera)
@@ -234,24 +228,18 @@ def fill_outlines(mask: BoolMask) -> Mask:
     return resize(closed[radius:-radius, radius:-radius], (height, width), "bilinear")
 
 
-def _side_mask(size: Size, fraction: float) -> BoolMask:
-    """Returns a mask, (h, w), of a frame's left and right sides, each a `fraction` of the width."""
-    side_px = round(fraction * size[1])
-    mask = np.ones(size, bool)
-    mask[:, side_px:-side_px] = False
-    return mask
+def _find_sides(mask: BoolMask) -> BoolMask:
+    """Returns the left side and the right side, (2, h, w), of the frame of a mask, (h, w)."""
+    is_left = np.indices(mask.shape)[1] < _SIDE_FRACTION * mask.shape[1]
+    return np.stack([is_left, is_left[:, ::-1]])
 
 
 def _extract_detail(image: FloatArray) -> FloatArray:
     """Returns a frame's luma without specks, grain and lighting, (h, w) in standard deviations."""
-    despeckled: AnyArray = cv2.medianBlur(_normalize_luma(image), _SPECK_PX)
-    return band_pass(despeckled, *_DETAIL_SIGMAS_PX)
-
-
-def _normalize_luma(image: FloatArray) -> FloatArray:
-    """Returns a frame's luma, (h, w), in standard deviations, which fog does not change."""
     luma: AnyArray = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
-    return np.divide(luma, max(luma.std(), _MIN_CONTRAST), dtype=np.float32)
+    luma /= max(luma.std(), _MIN_CONTRAST)  # fog must not hide texture
+    despeckled: AnyArray = cv2.medianBlur(luma, _SPECK_PX)
+    return band_pass(despeckled, *_DETAIL_SIGMAS_PX)
 
 
 def _local_rms(values: FloatArray) -> FloatArray:

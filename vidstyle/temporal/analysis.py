@@ -174,7 +174,7 @@ def _describe(
 
 @timed("optical flow")
 def add_flow(
-    estimate_flow: FlowEstimator,
+    estimator: FlowEstimator,
     exact_forward: bool,
     pair: tuple[FrameAnalysis, FrameContent | None],
 ) -> FrameAnalysis:
@@ -198,7 +198,7 @@ def add_flow(
         current, reference = reversed(frames) if is_forward else frames
         if index == 0:  # the end of a loop, which a directory of .flo files does not cover
             return farneback(current.rgb, reference.rgb)
-        return estimate_flow(current, reference)
+        return estimator.estimate(current, reference)
 
     images = [analysis.content.image, previous.image]
     backward = estimate(images)

@@ -27,7 +27,7 @@ class ShotContext:
     """Fits the colour transfer to a reference frame, (h, w, 3) in [0, 1]."""
     create_stylizer: Callable[[ShotColors], ImageStylizer]
     """Creates the image optimiser that works with a fitted colour transfer."""
-    estimate_flow: FlowEstimator
+    flow_estimator: FlowEstimator
     """Estimates the optical flow from a frame into another frame."""
     blend_at: Callable[[Frame], StyleBlend]
     """Returns the style weights and the style masks of a frame."""

@@ -135,7 +135,11 @@ def stylize_shot(
         # its intermediate images, and so is always stylized on this thread.
         get_stylizer = lru_cache(_CACHED_STYLIZERS)(context.create_stylizer)
         optimizer = FrameOptimizer(
-            context.settings, get_stylizer, method.keeps_floats, context.on_step
+            context.settings,
+            get_stylizer,
+            context.flow_estimator,
+            method.keeps_floats,
+            context.on_step,
         )
         here = islice(intervals, 1 if context.runs_ahead else None)
         planned = _add_keyframes(here, checkpoint, method, optimizer)
@@ -201,7 +205,7 @@ def _analyze_frames(
         """Describes the frames in order, and has the pool estimate each frame's flow at once."""
         previous = checkpoint.content if checkpoint else None
         for pair in describe_frames(items, shot, previous, context):
-            yield pool.submit(add_flow, context.estimate_flow, method.estimates_forward_flow, pair)
+            yield pool.submit(add_flow, context.flow_estimator, method.estimates_forward_flow, pair)
 
     windows = ((window, context.blend_at(window[0].original)) for window in _look_ahead(scenes))
     submitted = prefetch(describe, windows, context.settings.keyframe_interval)
@@ -232,7 +236,7 @@ def _add_keyframes(
     content, keyframe = (start.content, start.state.keyframe) if start else (None, None)
     for interval in intervals:
         if method.follows_camera and (content or len(interval.frames) > 1):
-            is_flow_noisy = optimizer.settings.flow == "farneback"
+            is_flow_noisy = optimizer.flow_estimator.is_noisy
             interval = interval.follow_camera(content or interval.frames[0].content, is_flow_noisy)
         last = interval.frames[-1]
         if content is None or last.given_keyframe is not None:
