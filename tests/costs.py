@@ -16,10 +16,10 @@ def find_renewed_pixels(results):
     optimize = FrameOptimizer.optimize
     renewed = defaultdict(float)
 
-    def optimize_and_record(self, frame, warped, masks, plan):
+    def optimize_and_record(self, frame, warped, masks, targets, plan):
         mask = masks.update if plan is plan_new_pixels else masks.reinitialize
         renewed[frame.source.index] = np.maximum(renewed[frame.source.index], mask)
-        return optimize(self, frame, warped, masks, plan)
+        return optimize(self, frame, warped, masks, targets, plan)
 
     with patch.object(FrameOptimizer, "optimize", optimize_and_record):
         return [*results], dict(renewed)

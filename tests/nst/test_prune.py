@@ -83,8 +83,8 @@ def test_default_prunes_the_working_size_of_later_keyframes_only(network):
         engine = make_engine(network, STYLE, settings)
         first, first_cost = measure_cost(engine.stylize, PHOTO, BLEND)
         schedule = plan_keyframe(settings, (48, 72))
-        masks = UpdateMasks(ones, ones, 0 * ones)
-        _, cost = measure_cost(engine.stylize_warm_start, schedule, first, PHOTO, masks, BLEND)
+        masks = UpdateMasks(ones, ones)
+        _, cost = measure_cost(engine.stylize_warm_start, schedule, first, PHOTO, masks, [], BLEND)
         costs.append((first_cost, cost))
     first_ratio, later_ratio = np.divide(costs[1], costs[0])
     assert first_ratio == 1

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 from typing import Generic, NamedTuple, TypeVar
 
 import torch
@@ -16,8 +16,8 @@ from vidstyle.types import Region, Size
 MIN_STYLE_COVERAGE = 1e-3
 """Mean weight of a style over a tile, in [0, 1], up to which the style is skipped in that tile."""
 
-MaskT = TypeVar("MaskT")
-"""The type of a mask: an array, (h, w), or a tensor, (1, 1, h, w)."""
+ArrayT = TypeVar("ArrayT")
+"""The type of a mask or an image: an array or a tensor."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,18 +58,26 @@ class StyleBlend:
         return StyleBlend(self.weights, function(self.masks))
 
 
-class UpdateMasks(NamedTuple, Generic[MaskT]):
+class UpdateMasks(NamedTuple, Generic[ArrayT]):
     """The masks that say how to update a frame that starts from the warped previous frame.
 
     The masks are in [0, 1], and are either arrays, (h, w), or tensors, (1, 1, h, w).
     """
 
-    update: MaskT
+    update: ArrayT
     """Mask of the pixels to optimise. All other pixels keep their warm start."""
-    reinitialize: MaskT
+    reinitialize: ArrayT
     """Mask of the pixels that start from the content image instead of the warped previous frame."""
-    temporal: MaskT
-    """The occlusion mask that weights the temporal loss: 0 where the warp is not valid."""
+
+
+class TemporalTarget(NamedTuple, Generic[ArrayT]):
+    """An image towards which the temporal loss pulls a frame (Ruder et al. 2016, eq. 7)."""
+
+    image: ArrayT
+    """Another stylized frame, warped to the frame: an array, (H, W, 3) in [0, 255], or a tensor,
+    (1, 3, H, W) in [0, 1]."""
+    weights: ArrayT
+    """Weight of each pixel, (h, w) or (1, 1, h, w) in [0, 1]: 0 where the warp is not valid."""
 
 
 class StylizationInputs(NamedTuple):
@@ -80,18 +88,18 @@ class StylizationInputs(NamedTuple):
 
     blend: StyleBlend
     """The weight of each style."""
+    targets: Sequence[TemporalTarget[torch.Tensor]]
+    """The targets of the temporal loss. A first frame has none."""
     content: torch.Tensor
     """The content image after colour transfer, (1, 3, H, W) in [0, 1]."""
     warped: torch.Tensor
-    """The warped previous stylized frame, (1, 3, H, W) in [0, 1]. Without a previous frame, the
-    content image takes its place."""
+    """The warm start, (1, 3, H, W) in [0, 1], such as the warped previous stylized frame. In a
+    first frame, the content image takes its place."""
     # The fields of `UpdateMasks`:
     update_mask: torch.Tensor
     """Mask of the pixels to optimise, in [0, 1]."""
     reinitialize_mask: torch.Tensor
     """Mask of the pixels that start from `content` instead of `warped`, in [0, 1]."""
-    temporal_mask: torch.Tensor
-    """Per-pixel weight of the temporal loss, in [0, 1]: 0 where the warp is not valid."""
     # The fields of `Saliency`:
     content_weight: torch.Tensor
     """Per-pixel weight of the content loss, including the `content_weight` setting."""
@@ -118,5 +126,7 @@ class StylizationInputs(NamedTuple):
 
     def transform(self, function: Callable[[torch.Tensor], torch.Tensor]) -> StylizationInputs:
         """Returns the inputs with a function applied to every image and mask, style masks too."""
-        blend, *tensors = self
-        return StylizationInputs(blend.transform(function), *map(function, tensors))
+        function = cache(function)  # several fields can be the same tensor
+        blend, targets, *tensors = self
+        targets = [TemporalTarget(*map(function, target)) for target in targets]
+        return StylizationInputs(blend.transform(function), targets, *map(function, tensors))

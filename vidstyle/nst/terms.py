@@ -132,15 +132,16 @@ def build_nearest_term(tile: Tile) -> Loss | None:
 
 
 def build_temporal_term(tile: Tile) -> Loss | None:
-    """Builds the temporal loss, which compares the pixels with the warped previous frame.
+    """Builds the temporal loss, summed over its targets (Ruder et al. 2016, eq. 9).
 
-    Pixels are weighted by the occlusion mask. Returns None if the mask is 0 in the whole tile.
+    Returns None if no target has any weight in the tile.
     """
-    mask = tile.inputs.temporal_mask
-    if not mask.any():
-        return None
-    warped, mask = tile.upload(tile.inputs.warped), tile.upload(mask)
-    return lambda features: temporal_loss(features["input"], warped, mask)
+    targets = [[*map(tile.upload, one)] for one in tile.inputs.targets if one.weights.any()]
+
+    def loss(features: Features) -> torch.Tensor:
+        return sum_losses(temporal_loss(features["input"], *target) for target in targets)
+
+    return loss if targets else None
 
 
 def build_total_variation_term(tile: Tile) -> Loss:

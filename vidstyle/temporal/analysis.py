@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from fractions import Fraction
 from functools import partial
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -172,7 +172,6 @@ def _describe(
     return FrameContent(image, descriptor, detail, noise.amplify(gain))
 
 
-@timed("optical flow")
 def add_flow(
     estimator: FlowEstimator,
     exact_forward: bool,
@@ -180,8 +179,7 @@ def add_flow(
 ) -> FrameAnalysis:
     """Returns a frame's analysis with the optical flow filled in.
 
-    The first frame of a shot, a repeated frame and a black frame keep their zero flow. After a
-    flash, the flow is estimated on high-pass filtered frames.
+    The first frame of a shot, a repeated frame and a black frame keep their zero flow.
 
     Args:
         exact_forward: whether to estimate the forward flow too. Otherwise the backward flow is
@@ -191,23 +189,44 @@ def add_flow(
     analysis, previous = pair
     if previous is None or not analysis.has_changed:
         return analysis
-    index = analysis.source.index
+    index = analysis.source.index - 1
+    backward, forward = estimate_flows(estimator, analysis, index, previous.image, exact_forward)
+    return analysis._replace(backward_flow=backward, estimated_forward_flow=forward)
+
+
+@timed("optical flow")
+def estimate_flows(
+    estimator: FlowEstimator,
+    frame: FrameAnalysis,
+    other_index: int,
+    other_image: FloatArray,
+    exact_forward: bool = True,
+) -> tuple[Flow, Any]:
+    """Returns the flow from a frame into any other frame, and back, each (h, w, 2) in pixels.
+
+    If the light differs, as after a flash, the flows are estimated on high-pass filtered frames.
+
+    Args:
+        other_index, other_image: the `Frame.index` and the `FrameContent.image` of the other frame.
+        exact_forward: whether to estimate the second flow, which is otherwise None.
+    """
+    index = frame.source.index
 
     def estimate(images: list[FloatArray], is_forward: bool = False) -> Flow:
-        frames = [_to_frame(index, images[0]), _to_frame(index - 1, images[1])]
+        frames = [_to_frame(index, images[0]), _to_frame(other_index, images[1])]
         current, reference = reversed(frames) if is_forward else frames
         if index == 0:  # the end of a loop, which a directory of .flo files does not cover
             return farneback(current.rgb, reference.rgb)
         return estimator.estimate(current, reference)
 
-    images = [analysis.content.image, previous.image]
+    images = [frame.content.image, other_image]
     backward = estimate(images)
     illumination = gaussian_blur(images[0] - sample(images[1], backward), _FLASH_SIGMA_PX)
     if np.abs(illumination).mean() > _FLASH_THRESHOLD:
         images = [high_pass(image, _FLASH_SIGMA_PX, offset=0.5) for image in images]
         backward = estimate(images)
     forward = estimate(images, is_forward=True) if exact_forward else None
-    return analysis._replace(backward_flow=backward, estimated_forward_flow=forward)
+    return backward, forward
 
 
 def _differ(content: FrameContent, other: FrameContent) -> bool:

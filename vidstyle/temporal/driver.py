@@ -7,6 +7,7 @@ and fills in the black and repeated frames.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass, replace
@@ -29,7 +30,7 @@ from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval, split_into_intervals
 from vidstyle.temporal.method import VideoMethod, choose_method
-from vidstyle.temporal.state import Keyframe, LoopState
+from vidstyle.temporal.state import Keyframe, LoopState, PastFrame
 from vidstyle.types import FloatArray, Frame, ImageArray
 
 _CACHED_STYLIZERS = 4
@@ -308,11 +309,15 @@ def _stylize_interval(
         states = method.stylize_interval(interval, state, keyframe, optimizer)
 
     changed = interval.changed
+    history = deque(state.history if state else (), method.history_frames)
     for frame in interval.shown:
         if any(frame is other for other in changed):
             state = next(states)
         assert state is not None  # the first frame of a shot always counts as changed
-        yield frame, state, frame is last
+        if frame.given_keyframe is not None:  # earlier strokes must not replace the user's paint
+            history.clear()
+        history.append(PastFrame(frame.content.image, state.previous))
+        yield frame, state._replace(history=tuple(history)), frame is last
 
 
 def _render(unrendered: _Unrendered) -> StylizedFrame:

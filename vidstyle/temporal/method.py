@@ -27,6 +27,8 @@ class VideoMethod(NamedTuple):
     """Whether stylized images stay float32. Without keyframes, rounding errors would accumulate."""
     can_split_shots: bool
     """Whether a segment of a shot can blend into the next segment, for parallel stylization."""
+    history_frames: int = 0
+    """Number of earlier frames that the method finds in `LoopState.history`."""
 
 
 def choose_method(settings: TemporalSettings) -> VideoMethod:

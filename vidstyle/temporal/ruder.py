@@ -24,7 +24,7 @@ from collections.abc import Iterator
 import numpy as np
 
 from vidstyle.flow.occlusion import disocclusion_mask, non_occlusion_mask
-from vidstyle.nst.inputs import UpdateMasks
+from vidstyle.nst.inputs import TemporalTarget, UpdateMasks
 from vidstyle.nst.schedule import plan_all_pixels
 from vidstyle.ops.convert import to_tensor
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
@@ -59,10 +59,9 @@ def stylize_interval(
         # Our flow is cruder than the paper's, so c is also 0 where the warped content does not
         # match the frame. Such pixels start from the content image instead of the warped result ω.
         new = disocclusion_mask(reference.confidence)
-        masks = UpdateMasks(
-            update=np.ones_like(new), reinitialize=new, temporal=consistent * (1 - new)
-        )
+        masks = UpdateMasks(update=np.ones_like(new), reinitialize=new)
+        target = TemporalTarget(reference.warped.image, consistent * (1 - new))
 
         # Minimise the content, style and temporal losses (eq. 7 and 8).
-        previous = optimizer.optimize(frame, reference.warped, masks, plan_all_pixels)
+        previous = optimizer.optimize(frame, reference.warped, masks, [target], plan_all_pixels)
         yield state._replace(previous=previous, keyframe=None)
