@@ -58,7 +58,7 @@ def format_default(default: Any) -> str:
     if isinstance(default, bool):
         return "on" if default else "off"
     if isinstance(default, tuple):
-        return f"`{' '.join(default)}`"
+        return f"`{' '.join(map(str, default))}`"
     return f"`{default}`"
 
 

@@ -35,7 +35,7 @@ def random_batches(shapes):
     return [torch.cat([0.05 * batch[:1], batch[1:]]) for batch in batches]
 
 
-@pytest.mark.parametrize("name", [*FUNCTIONS, "VGG", "pretrained_vgg"])
+@pytest.mark.parametrize("name", blocks.__all__)
 def test_docstring_example(name):
     names = {"torch": torch, "blocks": blocks}
     test = doctest.DocTestParser().get_doctest(getattr(blocks, name).__doc__, names, name, "", 0)

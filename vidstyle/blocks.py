@@ -3,7 +3,7 @@
 Unlike the top-level names of `vidstyle`, these names may change in a minor release.
 """
 
-from vidstyle.flow.occlusion import non_occlusion_mask
+from vidstyle.flow.occlusion import long_term_weights, non_occlusion_mask
 from vidstyle.nst.losses import content_loss, gram, gram_loss, temporal_loss, total_variation
 from vidstyle.nst.vgg import VGG
 from vidstyle.nst.weights import pretrained_vgg
@@ -14,6 +14,7 @@ __all__ = [
     "content_loss",
     "gram",
     "gram_loss",
+    "long_term_weights",
     "non_occlusion_mask",
     "pretrained_vgg",
     "temporal_loss",

@@ -219,6 +219,7 @@ class Stylizer:
             )
         if not (isinstance(fps, Real) and 0 < fps < math.inf):
             raise UsageError(f"fps: expected a positive number of frames per second, got {fps!r}")
+        self._settings.check_long_term_flows(self._settings.count_flow_frames())
         return _isolate(self._stylize(frames, mask, keyframes, on_step, fps=fps))
 
     def _stylize(

@@ -232,6 +232,7 @@ APPLIED = {
     "mask_blend": "poisson",
     "temporal_weight": 0,
     "keyframe_interval": 1,
+    "long_term_frames": (1, 2),
     "flow": "none",
     "optimizer": "adam",
     "keyframe_iterations": 3,
@@ -275,6 +276,7 @@ PREREQUISITES = {
     "content_layers": {"iterations": 8},
     "seed": {"init": "noise"},
     "keyframe_iterations": {"keyframe_interval": 1},
+    "long_term_frames": {"keyframe_interval": 1},
     "coarse_to_fine": {"size": 128, "working_size": 128},
 }
 """Settings without which another has no effect."""
@@ -289,7 +291,7 @@ def write_inputs(info):
     video_sections = TemporalSettings, FlowSettings, OptimizeSettings
     needs_video = info.section in video_sections or name in ("cuts", "contours")
     frames = FRAMES[:2] if needs_video else FRAMES[:1]
-    if name == "frame_iterations":  # needs a change that no keyframe shows
+    if name in ("frame_iterations", "long_term_frames"):  # need a change that passes
         frames = [FRAMES[0], FRAMES[3], FRAMES[0]]
     if name == "keep_bars":
         frames = [np.pad(FRAMES[0], ((8, 8), (0, 0), (0, 0)))]

@@ -81,13 +81,14 @@ def check_inputs(job: Job) -> MediaInfo:
     for mask in map(Path, job.settings.mask):
         check_mask(mask, source.info.size, job.settings.mask_invert)
         report_pairing(open_source(mask), source, job.settings.mask_track)
-    flow_count = 1 + sum(file.name.startswith("backward") for file in job.settings.flow_files)
+    flow_count = job.settings.count_flow_frames()
     count = source.info.frames
     if flow_count not in (1, count) and source.numbers != [*range(count)]:
         raise UsageError(
             f"--flow: {job.settings.flow} has the flow of {flow_count} frames, but "
             f"{count} are stylized; compute the flow of just those, numbered from 1"
         )
+    job.settings.check_long_term_flows(count)
     height, width = source.input_size
     for point in job.settings.selected_points:
         if point.x >= width or point.y >= height:

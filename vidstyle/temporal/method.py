@@ -41,6 +41,7 @@ def choose_method(settings: TemporalSettings) -> VideoMethod:
             estimates_forward_flow=True,
             keeps_floats=True,
             can_split_shots=False,
+            history_frames=max(settings.long_term_distances, default=0),
         )
     return VideoMethod(
         loop.stylize_keyframe,

@@ -1,14 +1,14 @@
 """The published method: Ruder, Dosovitskiy & Brox 2016, "Artistic Style Transfer for Videos".
 
-The first frame is stylized like an image (Gatys et al. 2016). Each later frame x starts from ω, the
-previous result warped along the optical flow, and all its pixels minimise eq. 8 of the paper
+The first frame is stylized like an image (Gatys et al. 2016). Each later frame x starts from the
+previous result, warped along the optical flow, and all its pixels minimise eq. 9 of the paper
 (arXiv 1604.08610):
 
-    α · content_loss(x, frame) + β · gram_loss(x, style) + γ · temporal_loss(x, ω, c)
+    α · content_loss(x, frame) + β · gram_loss(x, style) + γ · Σⱼ temporal_loss(x, ωⱼ, cⱼ)
 
-where c is the occlusion mask, and `temporal_loss` is mean(c · (x − ω)²). The losses are in
-`nst.losses`, and α, β and γ in `nst.schedule`. There are no keyframes, and neither the paper's
-long-term loss nor its multi-pass algorithm.
+where ωⱼ is the warped result of j frames before, cⱼ weights each pixel, and `temporal_loss` is
+mean(c · (x − ω)²). The sum is over j = 1, which alone gives eq. 8, and `--long-term-frames`. The
+losses are in `nst.losses`, and α, β and γ in `nst.schedule`. There is no multi-pass algorithm.
 
 `--keyframe-interval 1` selects this module. `--preset ruder` also turns off vidstyle's additions,
 such as colour transfer and patch replacement. That leaves `--keyframe-iterations` steps of L-BFGS
@@ -22,46 +22,67 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import numpy as np
+import torch
 
-from vidstyle.flow.occlusion import disocclusion_mask, non_occlusion_mask
+from vidstyle.flow.occlusion import disocclusion_mask, long_term_weights, non_occlusion_mask
 from vidstyle.nst.inputs import TemporalTarget, UpdateMasks
 from vidstyle.nst.schedule import plan_all_pixels
 from vidstyle.ops.convert import to_tensor
+from vidstyle.temporal.analysis import FrameAnalysis, estimate_flows
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
-from vidstyle.temporal.state import LoopState
+from vidstyle.temporal.state import LoopState, Stylization
 from vidstyle.temporal.warm_start import warp_reference
+from vidstyle.types import Flow, Mask
 
 
 def stylize_interval(
     interval: Interval, state: LoopState, _keyframe: None, optimizer: FrameOptimizer
 ) -> Iterator[LoopState]:
-    """Stylizes each frame from the warped previous frame alone, as in Ruder et al. 2016.
-
-    All pixels are optimised, under the content, style and temporal losses.
+    """Stylizes an interval, which has only one frame, i, as in Ruder et al. 2016.
 
     Args:
-        state: the state after the frame before `interval`.
+        state: the state after frame i − 1.
 
     Yields:
-        The state after each frame of `interval.changed`.
+        The state after frame i.
     """
-    previous = state.previous
-    for frame in interval.changed:
-        # Warp the previous result (section 4.1).
-        reference = warp_reference(frame, previous, frame.backward_flow, is_lasting=True)
+    (frame,) = interval.changed
 
-        # The occlusion mask c is 0 where the backward and forward flows disagree, and on motion
-        # boundaries (eq. 5 and 6).
-        flows = to_tensor(frame.backward_flow), to_tensor(frame.forward_flow)
-        consistent = non_occlusion_mask(*flows)[0, 0].numpy()
+    # Start from the warped previous result (section 4.1), or where that is wrong, from the content.
+    start, new, mask = _warp_result(frame, state.previous, frame.backward_flow, frame.forward_flow)
+    update = UpdateMasks(update=np.ones_like(new), reinitialize=new)
 
-        # Our flow is cruder than the paper's, so c is also 0 where the warped content does not
-        # match the frame. Such pixels start from the content image instead of the warped result ω.
-        new = disocclusion_mask(reference.confidence)
-        masks = UpdateMasks(update=np.ones_like(new), reinitialize=new)
-        target = TemporalTarget(reference.warped.image, consistent * (1 - new))
+    # Warp each result i − j that exists, by the flow between frames i and i − j (eq. 9).
+    images, masks = [start.image], [mask]
+    for distance in optimizer.settings.long_term_distances:
+        if distance <= len(state.history):
+            content, result = state.history[-distance]
+            index = frame.source.index - distance
+            flows = estimate_flows(optimizer.flow_estimator, frame, index, content)
+            warped, _, mask = _warp_result(frame, result, *flows)
+            images.append(warped.image)
+            masks.append(mask)
 
-        # Minimise the content, style and temporal losses (eq. 7 and 8).
-        previous = optimizer.optimize(frame, reference.warped, masks, [target], plan_all_pixels)
-        yield state._replace(previous=previous, keyframe=None)
+    # Tie each pixel only to the nearest result that shows the pixel (eq. 10).
+    weights = long_term_weights(torch.stack(masks)).numpy()
+    targets = [*map(TemporalTarget, images, weights)]
+
+    # Minimise the content, style and temporal losses (eq. 7 and 9).
+    stylized = optimizer.optimize(frame, start, update, targets, plan_all_pixels)
+    yield state._replace(previous=stylized, keyframe=None)
+
+
+def _warp_result(
+    frame: FrameAnalysis, result: Stylization, backward: Flow, forward: Flow
+) -> tuple[Stylization, Mask, torch.Tensor]:
+    """Returns a warped result ω, the pixels where ω shows other content, and the occlusion mask c.
+
+    Both masks are (h, w) in [0, 1]. The flow `backward` leads from `frame` into `result`.
+    """
+    reference = warp_reference(frame, result, backward, is_lasting=True)
+    # c is 0 where the two flows disagree, and on motion boundaries (eq. 5 and 6).
+    consistent = non_occlusion_mask(to_tensor(backward), to_tensor(forward))[0, 0]
+    # Our flow is cruder than the paper's, so c is also 0 where the content does not match.
+    new = disocclusion_mask(reference.confidence)
+    return reference.warped, new, consistent * torch.from_numpy(1 - new)
