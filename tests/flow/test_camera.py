@@ -222,6 +222,17 @@ def test_sky_ignores_a_small_foreground_and_rests_behind_a_large_one(rows, speed
     assert np.abs(stabilize_sky(flow) - (speed, 0)).max() < 0.01
 
 
+def test_sky_does_not_follow_one_side_of_a_road():
+    flow = np.dstack([np.where(X < -60, -2, 2), np.sin(Y) / 2])
+    assert np.abs(stabilize_sky(flow, share=0.3)[..., 0]).max() < 1
+
+
+def test_sky_follows_a_pan_past_a_subject_on_one_side():
+    flow = np.full((96, 160, 2), (1, 0))
+    flow[66:, :40] = -2, 0
+    assert np.abs(stabilize_sky(flow) - (1, 0)).max() < 0.01
+
+
 def test_sky_does_not_follow_the_head_in_a_selfie():
     flow = np.full((96, 160, 2), (1, 0))
     flow[:, 24:136] = -1, 1
@@ -236,11 +247,11 @@ def test_sky_follows_a_slow_pan_whose_flow_trembles():
 
 def test_wall_does_not_follow_a_large_subject_if_the_other_side_stands_still():
     image = np.full((96, 160, 3), 180.0)
-    image[40:, 110:], image[84:, :12] = TEXTURE[40:, :50], TEXTURE[:12, :12]
+    image[:, 110:], image[42:54, :12] = TEXTURE[:, :50], TEXTURE[:12, :12]
     flow = np.zeros((96, 160, 2), np.float32)
-    flow[32:, 100:] = 0, 2
+    flow[:, 100:] = np.dstack([-Y, X + 40])[:, 100:] / 60
     _, flows = stabilize([image] * 9, [flow] * 8)
-    assert np.abs(flows[:, :20]).max() < 0.01
+    assert np.abs(flows[:, :20, :80]).max() < 0.01
 
 
 def test_flat_cheeks_do_not_confirm_a_motion_for_the_wall():

@@ -167,34 +167,38 @@ def _estimate_camera_motions(flows: Sequence[Flow], is_textured: BoolMask) -> Fl
 
     y, x = np.indices(is_textured.shape, np.float32)
     one, zero = np.ones_like(x), np.zeros_like(x)
-    pan, tilt, roll, zoom = map(np.dstack, [(one, zero), (zero, one), (-y, x), (x, y)])
-    basis = np.stack([pan, tilt, roll, zoom], axis=3)
-    motion, is_inlier = _fit_motion(basis[lattice], tracks, sceneries)
-    if is_inlier[sceneries.any(axis=0)].mean() > _MIN_RIGID_FRACTION:
+    pan, tilt, roll, zoom = (one, zero), (zero, one), (-y, x), (x, y)
+    basis = np.array([pan, tilt, roll, zoom]).transpose(2, 3, 1, 0)
+    motion, is_inlier = _fit_motion(basis[lattice], tracks, sceneries[0] | sceneries[1])
+    # The sides count equally, or a person who fills one side would pass for the scenery.
+    if np.mean([is_inlier[scenery].mean() for scenery in sceneries]) > _MIN_RIGID_FRACTION:
         return np.tensordot(motion, basis, axes=(0, 3))
 
-    shift, _ = _fit_motion(basis[lattice][..., :2], tracks, sceneries)
+    # Beside a road, the sides move apart, and must cancel out.
+    shift, _ = _fit_motion(basis[lattice][..., :2], tracks, *sceneries)
     flat_tracks = tracks[sides.any(axis=0) & ~is_textured[lattice]]
     shows_shift = np.tensordot(flat_tracks, shift) > _MIN_FLAT_SHARE * np.square(shift).sum()
-    return at_rest if 2 * shows_shift.sum() < len(flat_tracks) else at_rest + shift.T[:, None, None]
+    is_contradicted = 2 * shows_shift.sum() < len(flat_tracks)
+    return at_rest if is_contradicted else at_rest + shift.T[:, None, None]
 
 
-def _fit_motion(basis: AnyArray, tracks: AnyArray, regions: BoolMask) -> tuple[AnyArray, BoolMask]:
+def _fit_motion(basis: AnyArray, tracks: AnyArray, *masks: BoolMask) -> tuple[AnyArray, BoolMask]:
     """Fits K basis flows, (h, w, 2, K), to N flows, (h, w, 2, N), by least trimmed squares.
 
-    All flows are fitted to the same half of each region, (R, h, w). A choice per flow would
-    alternate between a subject and the layers of the scenery, and the strokes would jerk.
+    All flows are fitted to the same half of each mask, (h, w). A choice per flow would alternate
+    between a subject and the layers of the scenery, and the strokes would jerk.
 
     Returns:
         The coefficients, (K, N), and the positions that follow the fitted motion, (h, w).
     """
-    chosen = regions.any(axis=0)
+    chosen = np.any(masks, axis=0)
     for _ in range(6):
-        motion, *_ = np.linalg.lstsq(np.vstack(basis[chosen]), np.vstack(tracks[chosen]), None)
+        matrix, values = (field[chosen].reshape(-1, field.shape[3]) for field in (basis, tracks))
+        motion, *_ = np.linalg.lstsq(matrix, values, rcond=None)
         fitted = basis @ motion
         # Along the summed path, noise cancels, whereas parallax adds up.
         error, length = np.linalg.norm(np.cumsum([tracks - fitted, fitted], axis=4), axis=(3, 4))
-        chosen = np.any([region & (error <= np.median(error[region])) for region in regions], 0)
+        chosen = np.any([mask & (error <= np.median(error[mask])) for mask in masks], axis=0)
     return motion, error < _MAX_RIGID_ERROR * length
 
 
@@ -202,7 +206,7 @@ def _stabilize_flow(
     image: FloatArray, previous: FloatArray, flow: Flow, camera: Flow, is_textured: BoolMask
 ) -> Flow:
     """Replaces a flow by the camera's motion in the flat regions outside of moving subjects."""
-    lumas = (cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY) for frame in (image, previous))
+    lumas: list[AnyArray] = [cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY) for frame in (image, previous)]
     current, reference = (band_pass(luma, *_DETAIL_SIGMAS_PX) for luma in lumas)
     flow_error, camera_error = (
         _local_rms(current - sample(reference, motion)) for motion in (flow, camera)
