@@ -204,6 +204,12 @@ def test_sky_follows_a_zoom_and_a_roll(zoom, roll):
     assert np.abs(stabilize_sky(flow) - flow[SKY]).max() < 0.01
 
 
+def test_sky_does_not_outrun_the_ground_when_a_wide_lens_turns():
+    focal_px = 100
+    flow = np.dstack([1 + (X / focal_px) ** 2, X * Y / focal_px**2])
+    assert np.abs(stabilize_sky(flow) - flow[SKY]).max() < 0.02
+
+
 def test_wall_rests_behind_a_turntable():
     """Seen from the side, a turning plate has an affine flow that no camera causes."""
     assert not stabilize_sky(np.dstack([-0.12 * (Y - 20), 0.01 * X])).any()
@@ -223,7 +229,7 @@ def test_sky_ignores_a_small_foreground_and_rests_behind_a_large_one(rows, speed
 
 
 def test_sky_does_not_follow_one_side_of_a_road():
-    flow = np.dstack([np.where(X < -60, -2, 2), np.sin(Y) / 2])
+    flow = np.dstack([np.where(X < 0, -2 - np.abs(Y) / 16, 2), 0 * Y])
     assert np.abs(stabilize_sky(flow, share=0.3)[..., 0]).max() < 1
 
 

@@ -17,6 +17,7 @@ from vidstyle.media.images import read_style
 from vidstyle.nst.terms import TERMS
 from vidstyle.ops.filters import band_pass
 from vidstyle.ops.resize import resize
+from vidstyle.ops.tiling import split_into_tiles
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.temporal.driver import Checkpoint
 
@@ -67,7 +68,7 @@ def test_talking_face_gets_no_scars(weight):
 def test_many_steps_do_not_sharpen_a_face_from_keyframe_to_keyframe(weight):
     """With many steps, a strong temporal loss would restore the previous keyframe's sharpening."""
     images = [film_speaker(abs((t + 2) % 4 - 2)) for t in range(17)]
-    settings = {"keyframe_interval": 2, "keyframe_iterations": 8, "temporal_weight": weight}
+    settings = {"keyframe_interval": 2, "iterations": 20, "temporal_weight": weight}
     results = [*stylize(images, "draft", **settings)]
     early, late = (results[t].checkpoint.state.keyframe.stylization.image for t in (4, 16))
     assert measure_strokes(late, FACE) < 1.1 * measure_strokes(early, FACE)
@@ -128,6 +129,22 @@ def test_large_face_keeps_its_strokes_on_and_between_keyframes(preset):
     strokes = np.array([*map(measure_strokes, video, foreheads)])
     assert strokes.min() > 0.7 * strokes[0]
     assert strokes[9] > 0.9 * strokes[[6, 12]].mean()
+
+
+def test_overlapping_tiles_do_not_double_the_steps_on_a_face(monkeypatch):
+    strokes = []
+    for copies in 1, 3:
+        results = stylize([film_speaker(t) for t in range(5)], "draft")
+        next(results)
+        tiles = copies * [np.s_[0:128, 0:128]]
+
+        def split(mask, *options, tiles=tiles):
+            return tiles if mask.shape[2:] == (128, 128) else split_into_tiles(mask, *options)
+
+        with monkeypatch.context() as patch:
+            patch.setattr("vidstyle.ops.tiling.split_into_tiles", split)
+            strokes.append(measure_strokes(stack_images(results)[-1], FACE))
+    assert strokes[1] == pytest.approx(strokes[0], rel=0.02)
 
 
 def test_highlight_between_keyframes_leaves_no_streaks_on_a_cheek():

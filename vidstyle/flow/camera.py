@@ -60,8 +60,6 @@ _MIN_STILL_FRACTION = 0.1
 """Fraction of the pixels of most rows that proves a static camera by standing still."""
 _MAX_FOLLOWED_FRACTION = 0.25
 """Fraction of the pixels of most rows that can stand still as a subject that the camera follows."""
-_CHANCE_FRACTION = 0.02
-"""Fraction of the pixels of a frame's side that can seem to stand still in a pan."""
 _SIDE_FRACTION = 1 / 6
 """Width of the left and right sides of a frame, relative to the frame, to which the camera's motion
 is fitted. Wider sides would include the head in a selfie."""
@@ -111,7 +109,8 @@ def is_camera_static(image: FloatArray, earlier: FloatArray, noise: float = 0.0)
     is_moving = has_changed & ~is_still
     edge_motion = (is_moving - _STILL_WEIGHT * is_still)[:, [0, -1]].mean()
     still_fraction = np.median(is_still.mean(axis=1))
-    has_still_side = any(is_still[side].mean() > _CHANCE_FRACTION for side in _find_sides(is_still))
+    side_stillness = max(is_still[side].mean() for side in _find_sides(is_still))
+    has_still_side = _STILL_WEIGHT * side_stillness > _MAX_MOVING_FRACTION
     min_fraction = _MIN_STILL_FRACTION if has_still_side else _MAX_FOLLOWED_FRACTION
     return bool(edge_motion < _MAX_MOVING_FRACTION or still_fraction > min_fraction)
 
@@ -165,10 +164,12 @@ def _estimate_camera_motions(flows: Sequence[Flow], is_textured: BoolMask) -> Fl
     if not all(scenery.any() for scenery in sceneries):
         return at_rest
 
-    y, x = np.indices(is_textured.shape, np.float32)
+    positions = np.indices(is_textured.shape, np.float32) / max(is_textured.shape)
+    y, x = positions - positions.mean(axis=(1, 2), keepdims=True)
     one, zero = np.ones_like(x), np.zeros_like(x)
     pan, tilt, roll, zoom = (one, zero), (zero, one), (-y, x), (x, y)
-    basis = np.array([pan, tilt, roll, zoom]).transpose(2, 3, 1, 0)
+    perspective = x * x, x * y  # as a camera turns, the sides move faster than the centre
+    basis = np.array([pan, tilt, roll, zoom, perspective]).transpose(2, 3, 1, 0)
     motion, is_inlier = _fit_motion(basis[lattice], tracks, sceneries[0] | sceneries[1])
     # The sides count equally, or a person who fills one side would pass for the scenery.
     if np.mean([is_inlier[scenery].mean() for scenery in sceneries]) > _MIN_RIGID_FRACTION:
@@ -192,12 +193,13 @@ def _fit_motion(basis: AnyArray, tracks: AnyArray, *masks: BoolMask) -> tuple[An
         The coefficients, (K, N), and the positions that follow the fitted motion, (h, w).
     """
     chosen = np.any(masks, axis=0)
-    for _ in range(6):
+    for _ in range(6):  # each pass refits the half that the last pass matched best
         matrix, values = (field[chosen].reshape(-1, field.shape[3]) for field in (basis, tracks))
         motion, *_ = np.linalg.lstsq(matrix, values, rcond=None)
         fitted = basis @ motion
         # Along the summed path, noise cancels, whereas parallax adds up.
-        error, length = np.linalg.norm(np.cumsum([tracks - fitted, fitted], axis=4), axis=(3, 4))
+        paths = (tracks - fitted).cumsum(axis=3), fitted.cumsum(axis=3)
+        error, length = (np.linalg.norm(path, axis=(2, 3)) for path in paths)
         chosen = np.any([mask & (error <= np.median(error[mask])) for mask in masks], axis=0)
     return motion, error < _MAX_RIGID_ERROR * length
 

@@ -202,7 +202,7 @@ def estimate_flows(
     other_image: FloatArray,
     exact_forward: bool = True,
 ) -> tuple[Flow, Any]:
-    """Returns the flow from a frame into any other frame, and back, each (h, w, 2) in pixels.
+    """Returns the flow from a frame into an earlier frame, and back, each (h, w, 2) in pixels.
 
     If the light differs, as after a flash, the flows are estimated on high-pass filtered frames.
 
