@@ -17,7 +17,6 @@ from vidstyle.media.images import read_style
 from vidstyle.nst.terms import TERMS
 from vidstyle.ops.filters import band_pass
 from vidstyle.ops.resize import resize
-from vidstyle.ops.tiling import split_into_tiles
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.temporal.driver import Checkpoint
 
@@ -132,19 +131,18 @@ def test_large_face_keeps_its_strokes_on_and_between_keyframes(preset):
 
 
 def test_overlapping_tiles_do_not_double_the_steps_on_a_face(monkeypatch):
-    strokes = []
-    for copies in 1, 3:
-        results = stylize([film_speaker(t) for t in range(5)], "draft")
-        next(results)
-        tiles = copies * [np.s_[0:128, 0:128]]
+    def repeat_fine_tiles(mask, max_pixels, _):
+        is_partial = max_pixels < np.inf and not mask.all()
+        whole = np.s_[0 : mask.shape[2], 0 : mask.shape[3]]
+        return [whole] * (copies if is_partial else 1)
 
-        def split(mask, *options, tiles=tiles):
-            return tiles if mask.shape[2:] == (128, 128) else split_into_tiles(mask, *options)
-
-        with monkeypatch.context() as patch:
-            patch.setattr("vidstyle.ops.tiling.split_into_tiles", split)
-            strokes.append(measure_strokes(stack_images(results)[-1], FACE))
-    assert strokes[1] == pytest.approx(strokes[0], rel=0.02)
+    monkeypatch.setattr("vidstyle.ops.tiling.split_into_tiles", repeat_fine_tiles)
+    images = [film_speaker(t) for t in range(5)]
+    copies = 1
+    once = stack_images(stylize(images, "draft"))
+    copies = 2
+    twice = stack_images(stylize(images, "draft"))
+    assert np.abs(twice - once)[-1, *FACE].mean() < 0.1
 
 
 def test_highlight_between_keyframes_leaves_no_streaks_on_a_cheek():
