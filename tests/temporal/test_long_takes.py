@@ -153,6 +153,14 @@ def test_highlight_between_keyframes_leaves_no_streaks_on_a_cheek():
     assert measure_strokes(lit, cheek) < 1.2 * measure_strokes(first, cheek)
 
 
+def test_object_that_passes_before_a_face_gets_strokes():
+    images = [film_speaker(0, width=208) for _ in range(3)]
+    images[1][10:100, 25:200] = 60, 90, 200
+    _, covered, _ = stack_images(stylize(images, "draft"))
+    _, without_faces, _ = stack_images(stylize(images, "draft", saliency=False))
+    assert measure_strokes(covered, FACE) > 0.7 * measure_strokes(without_faces, FACE)
+
+
 def test_wall_gets_full_strokes_once_the_person_has_left():
     images = [film_speaker(3 * t, width=224) for t in range(29)]
     video = stack_images(stylize(images))
