@@ -158,10 +158,11 @@ def _estimate_camera_motions(flows: Sequence[Flow], is_textured: BoolMask) -> Fl
     lattice = np.s_[::_CELL_PX, ::_CELL_PX]
     tracks = np.stack([flow[lattice] for flow in flows], axis=3)
     sides = _find_sides(is_textured[lattice])
-    sceneries = sides & is_textured[lattice]
+    sceneries = [scenery for scenery in sides & is_textured[lattice] if scenery.any()]
     at_rest = np.zeros_like(flows)
     # Texture on one side only can be a subject that enters or leaves before a plain wall.
-    if not all(scenery.any() for scenery in sceneries):
+    left, _, right = np.array_split(is_textured, 3, axis=1)
+    if not (sceneries and left.any() and right.any()):
         return at_rest
 
     positions = np.indices(is_textured.shape, np.float32) / max(is_textured.shape)
@@ -170,7 +171,7 @@ def _estimate_camera_motions(flows: Sequence[Flow], is_textured: BoolMask) -> Fl
     pan, tilt, roll, zoom = (one, zero), (zero, one), (-y, x), (x, y)
     perspective = x * x, x * y  # as a camera turns, the sides move faster than the centre
     basis = np.array([pan, tilt, roll, zoom, perspective]).transpose(2, 3, 1, 0)
-    motion, is_inlier = _fit_motion(basis[lattice], tracks, sceneries[0] | sceneries[1])
+    motion, is_inlier = _fit_motion(basis[lattice], tracks, np.any(sceneries, axis=0))
     # The sides count equally, or a person who fills one side would pass for the scenery.
     if np.mean([is_inlier[scenery].mean() for scenery in sceneries]) > _MIN_RIGID_FRACTION:
         return np.tensordot(motion, basis, axes=(0, 3))
