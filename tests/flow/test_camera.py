@@ -228,6 +228,15 @@ def test_sky_ignores_a_small_foreground_and_rests_behind_a_large_one(rows, speed
     assert np.abs(stabilize_sky(flow) - (speed, 0)).max() < 0.01
 
 
+@pytest.mark.parametrize("is_rigid", [False, True])
+def test_sky_follows_a_ground_that_misses_one_side_only_if_rigid(is_rigid):
+    image = film_pan(0)[0]
+    image[:, :44] = image[0, 0]
+    flow = np.float32(np.dstack([np.ones_like(X), 0 * Y if is_rigid else np.sin(Y)]))
+    _, flows = stabilize([image] * 2, [flow])
+    assert flows[:, *SKY, 0] == pytest.approx(float(is_rigid), abs=0.01)
+
+
 def test_sky_does_not_follow_one_side_of_a_road():
     flow = np.dstack([np.where(X < 0, -2 - np.abs(Y) / 16, 2), 0 * Y])
     assert np.abs(stabilize_sky(flow, share=0.3)[..., 0]).max() < 1

@@ -175,6 +175,8 @@ def _estimate_camera_motions(flows: Sequence[Flow], is_textured: BoolMask) -> Fl
     # The sides count equally, or a person who fills one side would pass for the scenery.
     if np.mean([is_inlier[scenery].mean() for scenery in sceneries]) > _MIN_RIGID_FRACTION:
         return np.tensordot(motion, basis, axes=(0, 3))
+    if len(sceneries) == 1:
+        return at_rest
 
     # Beside a road, the sides move apart, and must cancel out.
     shift, _ = _fit_motion(basis[lattice][..., :2], tracks, *sceneries)
