@@ -1,5 +1,8 @@
 """Tests of `integrations/comfyui` that do not need ComfyUI."""
 
+import importlib
+import sys
+from io import BytesIO
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -12,7 +15,7 @@ from tests.clips import make_clip, moving
 from tests.pipeline.helpers import fast_toml
 from vidstyle import __version__
 from vidstyle.config.settings import Settings
-from vidstyle.errors import OutOfMemoryError, UsageError
+from vidstyle.errors import MediaError, OutOfMemoryError, UsageError
 from vidstyle.progress import ignore_progress
 
 
@@ -152,3 +155,43 @@ def test_render_size_applies_to_video_frames_only(options, as_video, caplog):
     output = stylize_images(images, ignore_progress, as_video, render_size=32, **options)
     assert output.shape == images.shape
     assert ("stylizing at 32×24" in caplog.text) == as_video
+
+
+@pytest.mark.parametrize("select", ["320,180", "unicorn"])
+def test_unknown_name_gets_advice_that_the_nodes_can_follow(tmp_path, options, select):
+    advice = r"^select: unknown object .* such as person or dog, or connect a mask$"
+    with pytest.raises(UsageError, match=advice):
+        stylize(Path("video.mp4"), "out.mp4", tmp_path, ignore_progress, select=select, **options)
+    with pytest.raises(UsageError, match=advice):
+        stylize_images(torch.zeros(1, 48, 64, 3), ignore_progress, select=select, **options)
+
+
+def test_absent_object_gets_advice_that_the_nodes_can_follow(tmp_path, options, sam, monkeypatch):
+    for module in "tracking.named", "pipeline.masks":
+        monkeypatch.setattr(f"vidstyle.{module}.detect", lambda *_: [])
+    video = make_clip(tmp_path / "video.mp4", 1)
+    with pytest.raises(UsageError, match=r"Choose another name, or connect a mask$"):
+        stylize(video, "out.mp4", tmp_path, ignore_progress, select="zebra", **options)
+
+
+class VideoFromFile:
+    """Stands in for ComfyUI's class, which opens the file with PyAV whenever it is asked."""
+
+    def __init__(self, file):
+        self.get_stream_source = lambda: file
+        self.get_duration = self.save_to = lambda *_: av.open(file).close()
+
+
+@pytest.mark.parametrize("is_in_memory", [False, True])
+@pytest.mark.parametrize("suffix", ["mp4", "mkv"])
+def test_corrupt_video_gets_our_own_message(tmp_path, monkeypatch, suffix, is_in_memory):
+    comfy = Mock(ComfyExtension=object, get_temp_directory=lambda: tmp_path)
+    comfy.io.ComfyNode, comfy.InputImpl.VideoFromFile = object, VideoFromFile
+    for name in "folder_paths", "comfy", "comfy_api.latest":
+        monkeypatch.setitem(sys.modules, name, comfy)
+    nodes = importlib.reload(importlib.import_module("integrations.comfyui"))
+    file = make_clip(tmp_path / f"video.{suffix}", 2)
+    file.write_bytes(file.read_bytes()[:100])
+    video = VideoFromFile(BytesIO(file.read_bytes()) if is_in_memory else str(file))
+    with pytest.raises(MediaError, match=r"^video: cannot read .*; if it plays, export it again$"):
+        nodes.StylizeVideo.execute(video)

@@ -6,6 +6,7 @@ import shutil
 from pathlib import Path
 from typing import Any
 
+import av
 import folder_paths
 import torch
 from comfy import model_management, utils
@@ -13,6 +14,7 @@ from comfy_api.latest import ComfyExtension, InputImpl, io
 from PIL import Image
 
 from vidstyle.device import available_devices
+from vidstyle.errors import MediaError
 from vidstyle.ops.convert import to_array
 from vidstyle.progress import ProgressCallback
 
@@ -227,7 +229,12 @@ class StylizeVideo(io.ComfyNode):
     @classmethod
     def execute(cls, video: Any, **inputs: Any) -> io.NodeOutput:
         """Stylizes the video."""
-        source = to_video_file(video)
+        try:
+            source = to_video_file(video)
+        except (av.FFmpegError, ValueError) as error:  # ComfyUI reads the file before vidstyle
+            raise MediaError(
+                f"video: cannot read the input: {error}; if it plays, export it again"
+            ) from None
         output = stylize(source, "stylized.mp4", temp_directory(), start_node(), **inputs)
         return io.NodeOutput(InputImpl.VideoFromFile(str(output)))
 

@@ -101,6 +101,7 @@ def _use_input_labels() -> Iterator[None]:
         message = re.sub(r"^--mask: .*[/\\]mask\b", "--mask: the mask", str(error))
         message = message.replace(", or up to --end", "")  # the nodes have no range
         message = message.partition("; extract the frames with ffmpeg")[0]  # nor mask files
+        message = re.sub(r", or (a pixel )?X,Y.*", ", or connect a mask", message)  # nor points
         message = re.sub(r"--[a-z-]+", lambda flag: INPUT_LABELS.get(flag[0], flag[0]), message)
         raise type(error)(message) from None
 
