@@ -306,6 +306,15 @@ def test_close_up_keeps_the_mask_of_its_box_unless_that_takes_the_wall(boxed, mo
     assert mask is (person if boxed == "person" else guided)
 
 
+@pytest.mark.parametrize("width", [192, 256])
+def test_small_frame_has_the_whole_dog_selected(width, sam, detector):
+    dog = Image.fromarray(read_frames(SAMPLES / "clip.mp4")[0]).resize((width, width * 9 // 16))
+    ((_, mask),) = named.track_selection(to_frames([np.asarray(dog)], 24), ["dog"], CPU)
+    percent_grid = np.asarray(Image.fromarray(mask).resize((100, 100)))
+    assert percent_grid[17:55, 35:55].mean() > 0.95  # from the top of the head to the nose
+    assert not percent_grid[:, 70:].any()
+
+
 def test_close_up_of_a_dog_has_no_holes(sam, detector):
     dog = read_frames(SAMPLES / "clip.mp4")[0][50:290, 147:413].copy()
     ((_, mask),) = named.track_selection(to_frames([dog], 24), ["dog"], CPU)

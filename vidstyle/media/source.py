@@ -43,7 +43,7 @@ from vidstyle.media.timeline import (
     has_variable_rate,
     resample_timeline,
 )
-from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.ops.resize import fit_size, resize, scale_size, size_of
 from vidstyle.paths import FileCheck, accept_file, advise_directory
 from vidstyle.types import (
     AnyArray,
@@ -361,13 +361,6 @@ class AnimationReader:
             for number in numbers:
                 image.seek(number)
                 yield drop_opaque_alpha(to_srgb_array(image))
-
-
-def scale_size(size: Size, max_side: int | None) -> Size:
-    """Scales (height, width) up or down to a longer side of `max_side`. None keeps the size."""
-    height, width = size
-    scale = Fraction(max_side, max(size)) if max_side else 1
-    return round(height * scale), round(width * scale)
 
 
 class RenderFormat(NamedTuple):

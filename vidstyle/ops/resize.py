@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from fractions import Fraction
 from typing import TYPE_CHECKING, Any, Literal, overload
 
 import cv2
@@ -39,6 +40,13 @@ def size_of(image: AnyArray | torch.Tensor) -> Size:
     """Returns the (height, width) of an array, (H, W, ...), or a tensor, (..., H, W)."""
     height, width = image.shape[:2] if isinstance(image, np.ndarray) else image.shape[-2:]
     return height, width
+
+
+def scale_size(size: Size, max_side: int | None) -> Size:
+    """Scales (height, width) up or down to a longer side of `max_side`. None keeps the size."""
+    height, width = size
+    scale = Fraction(max_side, max(size)) if max_side else 1
+    return round(height * scale), round(width * scale)
 
 
 def fit_size(size: Size, max_side: int, min_side: int = 16) -> Size:
