@@ -162,12 +162,16 @@ class Engine:
         for frame in frames:
             if frame.rgb.std() > _MAX_BLANK_STD:
                 reference = to_tensor(frame.rgb)
-                recolored = copy(self)  # without the features of the old styles
-                recolored.styles = [
+                return self.with_styles(
                     to_array(match_colors(to_tensor(style), reference)) for style in self.styles
-                ]
-                return recolored
+                )
         return self
+
+    def with_styles(self, styles: Iterable[ImageArray]) -> Self:
+        """Returns a copy with other style images, each (H, W, 3)."""
+        engine = copy(self)  # without the features of the old styles
+        engine.styles = [*styles]
+        return engine
 
     def __getstate__(self) -> dict[str, object]:
         """Returns the state to pickle or copy, without the device, networks and style features."""

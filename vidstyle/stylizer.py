@@ -35,7 +35,7 @@ from vidstyle.media.arrays import (
     mask_reader,
     to_pixels,
 )
-from vidstyle.media.borders import crop_border
+from vidstyle.media.borders import crop_border, is_keyframe
 from vidstyle.media.images import (
     check_aspect_ratio,
     overlay_keyframe,
@@ -139,7 +139,7 @@ class Stylizer:
         self._settings = settings
         self._unchecked_keywords: set[str] | None = set(keywords)
         with translate_memory_errors(), default_torch_state():
-            images = [load_style(image) for image in styles]
+            images = self._uncropped_styles = [load_style(image) for image in styles]
             if settings.crop_style:
                 images = [crop_border(image, f"style {n}") for n, image in enumerate(images, 1)]
             self._engine = Engine(images, settings)
@@ -200,7 +200,7 @@ class Stylizer:
                 frames, or (T, H, W) for each frame. A list has one mask per style, or one fewer,
                 in which case the last style fills the rest. Overrides the settings' masks.
             keyframes: frame index → hand-painted image, which is propagated through its shot.
-                Transparent parts show the frame.
+                Transparent parts show the frame. A style that equals a keyframe keeps its border.
             on_step: a callback that receives a `Step` after every optimiser
                 step. An exception in the callback ends the stylization.
 
@@ -251,8 +251,14 @@ class Stylizer:
 
         converted = chain([first], converted)
         frames = self._to_frames(converted, is_still, fps, finisher, user_keyframes)
+        engine = self._engine
+        if keyframes:
+            engine = engine.with_styles(
+                whole if is_keyframe(whole, map(load_style, keyframes.values())) else cropped
+                for whole, cropped in zip(self._uncropped_styles, engine.styles, strict=True)
+            )
         seen: list[Frame] = []  # `tee` would hold dozens of frames, with their large originals
-        engine = self._engine.recolor_styles(_record(frames, seen))
+        engine = engine.recolor_styles(_record(frames, seen))
         frames = chain(iter(seen), frames)
         del seen  # so that the list is freed once it has been used
         if selects_by_name:

@@ -568,3 +568,17 @@ def test_every_path_argument_is_read_alike(path, tmp_path, monkeypatch):
     assert outputs == [tmp_path / "batch/a.png"]
     with pytest.raises(UsageError, match="expected an iterable of frames"):
         stylizer.video(photo)
+
+
+@pytest.mark.parametrize("style", ["1.png", "copy.png", "flipped.png"])
+def test_letterboxed_keyframe_as_the_style_matches_the_command(style):
+    painting = np.random.default_rng(0).integers(60, 255, PHOTO.shape, np.uint8)
+    painting[:4] = painting[-4:] = 0
+    for name, image in {"1": painting, "copy": painting, "flipped": painting[::-1]}.items():
+        write_png(Path(f"{name}.png"), image)
+    output = stylize("frames", style, "out/", keyframes="1.png", **FAST)
+    stylizer = Stylizer(style, **FAST)
+    still = stylizer(PHOTO)
+    results = stylizer.video(FRAMES, keyframes={1: painting})
+    np.testing.assert_array_equal([*results], read_stack(output))
+    np.testing.assert_array_equal(stylizer(PHOTO), still)

@@ -6,10 +6,12 @@ The stylization would reproduce such a border as blank regions.
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterable
 
 import cv2
 import numpy as np
 
+from vidstyle.ops.filters import gaussian_blur
 from vidstyle.ops.resize import size_of
 from vidstyle.types import AnyArray, ImageArray, Region
 
@@ -23,6 +25,8 @@ _MIN_DETAIL_LEVELS = 3
 """Difference of neighbouring pixels, in 8-bit levels, above which an artwork has detail there."""
 _MIN_DETAIL_FRACTION = 0.15
 """Fraction of the pixels with detail below which an artwork consists of flat shapes."""
+_GRAIN_SIGMA_PX = 1.5
+"""Standard deviation, in pixels, of the blur that removes the grain of a colour field."""
 _MIN_BORDER_FRACTION = 0.02
 """Smallest fraction of an image's area that is worth cropping."""
 _MIN_ARTWORK_FRACTION = 0.15
@@ -60,10 +64,17 @@ def crop_border(style: ImageArray, name: object) -> ImageArray:
     if np.count_nonzero(margins) < 2:
         return style
     has_detail = cv2.absdiff(artwork[1:, 1:], artwork[:-1, :-1]).max(axis=2) > _MIN_DETAIL_LEVELS
-    if has_detail.mean() < _MIN_DETAIL_FRACTION:
+    _, deviations = cv2.meanStdDev(gaussian_blur(artwork, _GRAIN_SIGMA_PX))
+    is_one_color = 2 * deviations.max() < _BORDER_TOLERANCE_LEVELS
+    if is_one_color or has_detail.mean() < _MIN_DETAIL_FRACTION:
         return style
     logger.warning("%s: cropping a plain border; --no-crop-style keeps it", name)
     return artwork.copy()
+
+
+def is_keyframe(style: ImageArray, keyframes: Iterable[ImageArray]) -> bool:
+    """Returns whether a style image is one of the painted keyframes, whose bars are no border."""
+    return any(np.array_equal(style, keyframe) for keyframe in keyframes)
 
 
 def _find_artwork(image: ImageArray) -> Region | None:

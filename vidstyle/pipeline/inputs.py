@@ -13,13 +13,13 @@ from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine, resize_step_images
 from vidstyle.errors import UsageError
 from vidstyle.finisher import FrameFinisher
-from vidstyle.media.borders import crop_border
+from vidstyle.media.borders import crop_border, is_keyframe
 from vidstyle.media.images import read_style
 from vidstyle.media.source import Source
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.pipeline.masks import open_masks
 from vidstyle.pipeline.preparation import PreparedJob
-from vidstyle.pipeline.user_keyframes import read_keyframes
+from vidstyle.pipeline.user_keyframes import find_keyframe_files, read_keyframes
 from vidstyle.progress import StepCallback
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
@@ -57,7 +57,7 @@ class JobInputs:
             index: resize(keyframe.image, self.source.info.size)
             for index, keyframe in keyframes.items()
         }
-        styles = [_read_cropped_style(path, settings) for path in job.styles]
+        styles = [self._read_style(path) for path in job.styles]
         engine = Engine(styles or [*self._keyframes.values()], settings, job.stamps.check)
         self._engine = engine.recolor_styles(self.source.frames())
         self._on_step = resize_step_images(on_step, self.output_source.info.size)
@@ -114,10 +114,10 @@ class JobInputs:
         finisher = FrameFinisher(settings, self.job.render_format, self.schedule)
         return finisher.finish(resize(stylized, size_of(frame.image)), frame, frame).image
 
-
-def _read_cropped_style(path: Path, settings: Settings) -> ImageArray:
-    """Reads a style image, (H, W, 3), and applies `crop_style` unless the image is a keyframe."""
-    style = read_style(path)
-    keyframes = {Path(name).resolve() for name in settings.keyframes}
-    is_keyframe = path.resolve() in keyframes or path.resolve().parent in keyframes
-    return crop_border(style, path.name) if settings.crop_style and not is_keyframe else style
+    def _read_style(self, path: Path) -> ImageArray:
+        """Reads a style image, (H, W, 3), and applies `crop_style` unless it is a keyframe."""
+        style, settings = read_style(path), self.job.settings
+        files = find_keyframe_files(settings.keyframes, self.source)
+        if not settings.crop_style or is_keyframe(style, (read_style(file) for _, file in files)):
+            return style
+        return crop_border(style, path.name)
