@@ -106,10 +106,10 @@ def test_job_with_another_end_or_style_scale_is_refused_and_loses_nothing(
     with pytest.raises(Interrupted):
         stylize(video, style, output, progress=stopped, **FAST_KEYWORDS)
     assert stopped.is_closed  # otherwise a notebook keeps a stale progress bar
-    with pytest.raises(UsageError, match=r"stylized with a different --style-scale"):
+    with pytest.raises(UsageError, match=r"stylized with a different --style-scale.* output$"):
         stylize(video, style, output, **fast_keywords(style_scale=2.0))
     for end in ("2f", "5f"):
-        with pytest.raises(UsageError, match=r"stylized with a different --end"):
+        with pytest.raises(UsageError, match=r"stylized with a different --end.*Splitting a shot"):
             stylize(video, style, output, **fast_keywords(end=end))
     progress = Recorder()
     stylize(video, style, output, progress=progress, **fast_keywords(device="cpu"))

@@ -145,10 +145,12 @@ class Workspace:
                     "finish it with that version, or use --fresh to delete the frames"
                 )
             if changed:
+                recipe = '; to stylize in parts, see "Splitting a shot" in docs/recipes.md'
                 raise UsageError(
                     f"{self.directory}: contains frames stylized with a different "
                     f"{' and '.join(changed)}; repeat the earlier command to finish that job, "
                     "use --fresh to delete the frames, or choose another output"
+                    + (recipe if "--end" in changed else "")
                 )
             return
         for subdirectory in self.directory.glob("*/"):  # remains of an interrupted deletion
