@@ -23,6 +23,7 @@ from vidstyle.blocks import gram, non_occlusion_mask, warp
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.ops.resize import _MAX_SHRINK_FACTORS, resize
+from vidstyle.ops.sinkhorn import SinkhornTransport
 from vidstyle.types import Frame
 
 aten = torch.ops.aten
@@ -106,6 +107,8 @@ class FakeDevice(TorchDispatchMode):
             self.counts["uploads"] += is_fake and not is_from_device
         elif wrappers and operator in (aten._local_scalar_dense.default, aten.nonzero.default):
             self.counts["reads"] += 1
+        elif wrappers and operator is aten.mm.default:
+            self.counts["products"] += 1
         elif wrappers and operator is aten.convolution.default:
             self.convolution_shapes.add((args[0].shape, args[1].shape))
         args, kwargs = tree_map(unwrap, (args, kwargs))
@@ -278,3 +281,13 @@ def test_frame_between_keyframes_has_few_transfers_and_no_new_shapes(simulator, 
         assert 0 < simulator.counts["reads"] <= 4
         assert 0 < simulator.counts["uploads"] <= 10
     assert simulator.convolution_shapes == shapes
+
+
+def test_patch_search_of_1080p_takes_few_calls():
+    points = torch.rand(640 * 360, 2, generator=torch.Generator().manual_seed(0))
+    targets = torch.tensor([[0.0, 0.5], [1.0, 0.5]])
+    with FakeDevice("cuda") as device:
+        transport = SinkhornTransport(targets.to(FAKE), targets.to(FAKE), sigma=0.1)
+        best = transport.hard_assignment(points.to(FAKE)).cpu()
+    assert 10 < device.counts["products"] < 100
+    assert (best == (points[:, 0] > 0.5)).float().mean() > 0.999

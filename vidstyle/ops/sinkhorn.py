@@ -10,9 +10,11 @@ _ITERATIONS = 30
 _HARD_ASSIGNMENT_POTENTIAL_WEIGHT = 0.8
 """Factor on the dual potential in `SinkhornTransport.hard_assignment`. At 0, each point gets its
 nearest target. At 1, the potential puts speckles into flat regions."""
-_BATCH_SIZE = 128
+_CPU_BATCH_SIZE = 128
 """Points per batch of `SinkhornTransport.hard_assignment`. The scores of a batch of this size stay
 in the CPU's cache."""
+_GPU_BATCH_SIZE = 4096
+"""Points per batch on a GPU, where each call has a fixed cost. The scores take up to 67 MB."""
 
 
 class SinkhornTransport:
@@ -56,7 +58,8 @@ class SinkhornTransport:
         offsets = self._offsets + _HARD_ASSIGNMENT_POTENTIAL_WEIGHT * self._potential
         # Homogeneous coordinates spare `addmm`'s copy of the offsets into every row.
         targets = torch.cat([self._targets.T, offsets[None]])
-        return find_best_matches(functional.pad(points, (0, 1), value=1.0), targets, _BATCH_SIZE)
+        batch_size = _CPU_BATCH_SIZE if points.is_cpu else _GPU_BATCH_SIZE
+        return find_best_matches(functional.pad(points, (0, 1), value=1.0), targets, batch_size)
 
 
 def _softmax(scores: torch.Tensor) -> torch.Tensor:
