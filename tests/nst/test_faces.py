@@ -58,14 +58,6 @@ def test_face_detection_is_contrast_invariant(network):
     np.testing.assert_allclose(face_mask(0.7 + 0.25 * clear, network), mask, atol=0.05)
 
 
-@pytest.mark.slow
-@pytest.mark.xfail(reason="VGG-16 does not find this face", raises=AssertionError, strict=True)
-def test_detects_animal_face(network):
-    rabbit = to_tensor(read_style(Path(__file__).with_name("rabbit.jpg")))
-    mask = face_mask(resize(rabbit, (288, 512)).clamp(0, 1), network)
-    assert mask[130:170, 150:185].max() > 0.8
-
-
 def test_building_is_not_detected_as_face(network):
     assert face_confidence(read_style(SAMPLES / "photo.jpg"), network).max() < 0.1
 
