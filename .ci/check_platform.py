@@ -25,7 +25,8 @@ def find_system_problem():
     elif system == "Linux" and machine in ("x86_64", "aarch64"):
         library, release = platform.libc_ver()
         if library != "glibc" or tuple(map(int, release.split(".")[:2])) < MIN_GLIBC_VERSION:
-            return "torch has no wheels for this Linux; use one with glibc 2.28 or newer"
+            minimum = ".".join(map(str, MIN_GLIBC_VERSION))
+            return f"torch has no wheels for this Linux; use one with glibc {minimum} or newer"
     elif sysconfig.get_platform() != "win-amd64":
         return (
             f"torch has no wheels for {sysconfig.get_platform()}; "

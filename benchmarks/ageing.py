@@ -28,10 +28,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from benchmarks.compare import extract_revision
-from benchmarks.cost import measure_python
+from benchmarks.cost import measure_python, prepare_checkouts
 from benchmarks.metrics import measure
-from benchmarks.report import ROOT
 from benchmarks.styles import add_caption, stack_rows
 from benchmarks.video import read_clip
 from vidstyle import Stylizer
@@ -120,10 +118,7 @@ def main() -> None:
     rows = [add_caption(np.hstack(stills), f"still images of the frames {indices}")]
 
     with TemporaryDirectory() as directory:
-        checkouts = {"working tree": ROOT}
-        if arguments.against:
-            extract_revision(arguments.against, Path(directory))
-            checkouts = {arguments.against: Path(directory), **checkouts}
+        checkouts = prepare_checkouts(arguments.against, Path(directory))
         video = Path(directory, "take.mkv")
         job = [str(arguments.clip), str(arguments.style), "-o", str(video)]
         flags = f"--preset {arguments.preset} --end {last + 1}f --codec ffv1 --overwrite --quiet"

@@ -38,6 +38,14 @@ def measure_python(arguments: list[str], checkout: Path = ROOT) -> Cost:
     return Cost(time.monotonic() - start, cpu_seconds, usage.ru_maxrss * 1024 / 1e9)
 
 
+def prepare_checkouts(revision: str | None, directory: Path) -> dict[str, Path]:
+    """Extracts a revision, if given, into a directory. Returns the checkouts to compare by name."""
+    if not revision:
+        return {"working tree": ROOT}
+    extract_revision(revision, directory)
+    return {revision: directory, "working tree": ROOT}
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__,
@@ -49,10 +57,7 @@ def main() -> None:
     arguments, job = parser.parse_known_args()
     command = ["-m", "vidstyle", *job, "--overwrite", "--fresh", "--quiet"]
     with TemporaryDirectory() as directory:
-        checkouts = {"working tree": ROOT}
-        if arguments.against:
-            extract_revision(arguments.against, Path(directory))
-            checkouts = {arguments.against: Path(directory), **checkouts}
+        checkouts = prepare_checkouts(arguments.against, Path(directory))
         costs: dict[str, list[Cost]] = {name: [] for name in checkouts}
         for name in [*checkouts] * arguments.runs:
             costs[name].append(measure_python(command, checkouts[name]))

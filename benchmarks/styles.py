@@ -19,6 +19,7 @@ import numpy as np
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style, write_image
+from vidstyle.media.sequences import list_images
 from vidstyle.ops.resize import fit_size, resize
 from vidstyle.types import Frame
 
@@ -31,7 +32,7 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     photo = SAMPLES / "photo.jpg"
-    styles = sorted((SAMPLES / "styles").glob("[!.]*"))
+    styles = list_images(SAMPLES / "styles")
     parser.add_argument("--images", nargs="+", type=Path, default=[photo])
     parser.add_argument("--styles", nargs="+", type=Path, default=styles)
     parser.add_argument("--size", type=int, default=512, help="longest side in pixels")
