@@ -31,7 +31,7 @@ from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.paths import FileCheck, accept_file
-from vidstyle.progress import Step, StepCallback
+from vidstyle.progress import Step, StepCallback, ignore_progress
 from vidstyle.shots.light import measure_contrast
 from vidstyle.shots.scan import ShotScan, scan_uncut
 from vidstyle.temporal import driver
@@ -87,7 +87,7 @@ class Engine:
         *,
         schedule: StyleSchedule | None = None,
         user_keyframes: Mapping[int, ImageArray] | None = None,
-        on_step: StepCallback | None = None,
+        on_step: StepCallback = ignore_progress,
         checkpoint: Checkpoint | None = None,
         end: EndKeyframe | None = None,
         shot_frames: Iterable[Frame] | None = None,
@@ -212,10 +212,10 @@ class Engine:
         return ImageStylizer(self._style_bank, self.settings, colors, init_image)
 
 
-def resize_step_images(on_step: StepCallback | None, size: Size) -> StepCallback | None:
+def resize_step_images(on_step: StepCallback | None, size: Size) -> StepCallback:
     """Wraps a step callback, which then gets images of the output's `size`, not the render size."""
     if on_step is None:
-        return None
+        return ignore_progress
 
     def report(step: Step) -> None:
         render = step.image

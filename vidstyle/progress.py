@@ -5,12 +5,12 @@ from __future__ import annotations
 import logging
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     import torch
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from vidstyle.types import ImageArray
 
 logger = logging.getLogger(__name__)
-Item = TypeVar("Item")
 
 
 ProgressCallback = Callable[[float, "torch.Tensor | None", Mapping[str, float]], None]
@@ -126,15 +125,3 @@ def timed(stage: str) -> Iterator[None]:
     seconds = _stage_seconds.get(None)
     if seconds is not None:
         seconds[stage] += time.perf_counter() - start
-
-
-def timed_iterator(stage: str, items: Iterable[Item]) -> Iterator[Item]:
-    """Yields the items, and adds the time to produce each to a stage of `record_stage_times`."""
-    iterator = iter(items)
-    while True:
-        with timed(stage):
-            try:
-                item = next(iterator)
-            except StopIteration:
-                return
-        yield item

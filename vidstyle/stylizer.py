@@ -16,7 +16,6 @@ from pathlib import Path
 from tempfile import SpooledTemporaryFile, gettempdir
 from typing import IO, Any, TypeVar, cast, overload
 
-import numpy as np
 import torch
 from PIL import Image
 
@@ -39,6 +38,7 @@ from vidstyle.media.borders import crop_border, is_keyframe
 from vidstyle.media.images import (
     check_aspect_ratio,
     overlay_keyframe,
+    split_alpha,
     stack_alpha,
 )
 from vidstyle.media.masks import check_mask, read_masks
@@ -91,7 +91,7 @@ class _CallerFrame(Frame):
 
     def load_original(self) -> Frame:
         """Returns the frame at the output size if finishing needs that size, or else this frame."""
-        return replace(self, **_split_alpha(self.read_original())) if self.read_original else self
+        return replace(self, **split_alpha(self.read_original())) if self.read_original else self
 
 
 class Stylizer:
@@ -321,7 +321,7 @@ class Stylizer:
             yield _CallerFrame(
                 index,
                 index / exact_rate(float(fps)),
-                **_split_alpha(small),
+                **split_alpha(small),
                 is_still=is_still,
                 section=sum(index >= (cut or 0) for cut in _cut_indices(self._settings)),
                 detect_cuts="none" not in self._settings.cuts,
@@ -375,12 +375,6 @@ def _record(frames: Iterator[Frame], seen: list[Frame]) -> Iterator[Frame]:
     for frame in frames:
         seen.append(frame)
         yield frame
-
-
-def _split_alpha(pixels: ImageArray) -> dict[str, Any]:
-    """Returns the fields `image` and `alpha` of a `Frame` with these pixels, (H, W, 3 or 4)."""
-    alpha = pixels[..., 3] if pixels.shape[2] == 4 else None
-    return {"image": np.ascontiguousarray(pixels[..., :3]), "alpha": alpha}
 
 
 def _read_matte(frame: Any) -> Mask:

@@ -44,29 +44,34 @@ ImageArray = ImageUint8 | ImageUint16
 FloatArray = npt.NDArray[np.float32]
 """Array of float32, of any shape and range."""
 
-Mask = npt.NDArray[np.float32]
+Mask = FloatArray
 """Soft mask or per-pixel weight, (H, W) in [0, 1]."""
 
 BoolMask = npt.NDArray[np.bool_]
 """Binary mask, (H, W)."""
 
-Flow = npt.NDArray[np.float32]
+Flow = FloatArray
 """Optical flow from the current frame into a reference frame, (H, W, 2) as (dx, dy) in pixels:
 current(x, y) ≈ reference(x + dx, y + dy)."""
 
 
-def to_uint8(image: ImageArray) -> ImageUint8:
+def to_uint8(image: AnyArray) -> ImageUint8:
     """Converts a uint8 or uint16 image to uint8, scaling 65535 to 255 with rounding."""
     if image.dtype == np.uint8:
-        return np.asarray(image, np.uint8)
+        return image
     return np.asarray(cv2.convertScaleAbs(image, alpha=1 / 257), np.uint8).reshape(image.shape)
 
 
-def to_uint16(image: ImageArray) -> ImageUint16:
+def to_uint16(image: AnyArray) -> ImageUint16:
     """Converts a uint8 or uint16 image to uint16, scaling 255 to 65535."""
     if image.dtype == np.uint16:
-        return np.asarray(image, np.uint16)
+        return image
     return image.astype(np.uint16) * np.uint16(257)
+
+
+def to_float(image: AnyArray) -> FloatArray:
+    """Converts a uint8 or uint16 image to float32 in [0, 1]."""
+    return np.divide(image, np.iinfo(image.dtype).max, dtype=np.float32)
 
 
 @dataclass(frozen=True)
@@ -81,7 +86,7 @@ class Frame:
     """RGB pixels, (H, W, 3) uint8 or uint16."""
     name: str = ""
     """File name without the directory. Video frames get numbered names."""
-    alpha: npt.NDArray[np.uint8] | npt.NDArray[np.uint16] | None = field(default=None, repr=False)
+    alpha: ImageArray | None = field(default=None, repr=False)
     """Opacity, (H, W). None if the frame is opaque."""
     is_still: bool = False
     """Whether the frame is a single image rather than a frame of a video."""

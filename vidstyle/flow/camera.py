@@ -15,7 +15,7 @@ import cv2
 import numpy as np
 
 from vidstyle.ops.filters import band_pass
-from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.resize import divide_size, resize, size_of
 from vidstyle.ops.warp import sample
 from vidstyle.types import AnyArray, BoolMask, FloatArray, Flow, Mask
 
@@ -67,8 +67,8 @@ _MAX_RIGID_ERROR = 0.15
 """Error of a fitted path, relative to that path, up to which texture moves with the camera."""
 _MIN_RIGID_FRACTION = 2 / 3
 """Fraction of the sides' texture that follows the fit in a rigid scene. A road has about half."""
-_MIN_FLAT_SHARE = 0.2
-"""Share of a fitted motion that the flow of flat regions must show to confirm that motion.
+_MIN_SHOWN_FRACTION = 0.2
+"""Fraction of a fitted motion that the flow of flat regions must show to confirm that motion.
 Compressed skies show about 0.3, and the wall behind a person or a turntable up to 0.15."""
 _ROUNDING_ERROR = 0.7 / 255
 """Local RMS difference of two frames' detail, in [0, 1], that rounding and compression cause."""
@@ -167,8 +167,8 @@ def _estimate_camera_motions(flows: Sequence[Flow], is_textured: BoolMask) -> Fl
 
     positions = np.indices(is_textured.shape, np.float32) / max(is_textured.shape)
     y, x = positions - positions.mean(axis=(1, 2), keepdims=True)
-    one, zero = np.ones_like(x), np.zeros_like(x)
-    pan, tilt, roll, zoom = (one, zero), (zero, one), (-y, x), (x, y)
+    ones, zeros = np.ones_like(x), np.zeros_like(x)
+    pan, tilt, roll, zoom = (ones, zeros), (zeros, ones), (-y, x), (x, y)
     perspective = x * x, x * y  # as a camera turns, the sides move faster than the centre
     basis = np.array([pan, tilt, roll, zoom, perspective]).transpose(2, 3, 1, 0)
     motion, is_inlier = _fit_motion(basis[lattice], tracks, np.any(sceneries, axis=0))
@@ -181,7 +181,7 @@ def _estimate_camera_motions(flows: Sequence[Flow], is_textured: BoolMask) -> Fl
     # Beside a road, the sides move apart, and must cancel out.
     shift, _ = _fit_motion(basis[lattice][..., :2], tracks, *sceneries)
     flat_tracks = tracks[sides.any(axis=0) & ~is_textured[lattice]]
-    shows_shift = np.tensordot(flat_tracks, shift) > _MIN_FLAT_SHARE * np.square(shift).sum()
+    shows_shift = np.tensordot(flat_tracks, shift) > _MIN_SHOWN_FRACTION * np.square(shift).sum()
     is_contradicted = 2 * shows_shift.sum() < len(flat_tracks)
     return at_rest if is_contradicted else at_rest + shift.T[:, None, None]
 
@@ -228,13 +228,13 @@ def fill_outlines(mask: BoolMask) -> Mask:
 
     The outline of a shirt gets filled, whereas a ball does not grow into the sky around the ball.
     """
-    height, width = size_of(mask)
-    cells = resize(mask.astype(np.float32), (height // _CELL_PX, width // _CELL_PX), "area")
+    size = size_of(mask)
+    cells = resize(mask.astype(np.float32), divide_size(size, _CELL_PX), "area")
     radius = round(_MAX_SUBJECT_FRACTION * max(cells.shape) / 2)
     # Without padding, the space between a subject and the frame's edge would be filled too.
     padded = np.pad(cells > 0, radius).astype(np.float32)
     closed = cv2.morphologyEx(padded, cv2.MORPH_CLOSE, np.ones((2 * radius + 1,) * 2))
-    return resize(closed[radius:-radius, radius:-radius], (height, width), "bilinear")
+    return resize(closed[radius:-radius, radius:-radius], size, "bilinear")
 
 
 def _find_sides(mask: BoolMask) -> BoolMask:

@@ -11,9 +11,9 @@ from collections.abc import Iterable
 import cv2
 import numpy as np
 
-from vidstyle.ops.filters import gaussian_blur
+from vidstyle.ops.filters import gaussian_blur, list_edges
 from vidstyle.ops.resize import size_of
-from vidstyle.types import AnyArray, ImageArray, Region
+from vidstyle.types import ImageArray, Region
 
 logger = logging.getLogger(__name__)
 
@@ -80,7 +80,7 @@ def is_keyframe(style: ImageArray, keyframes: Iterable[ImageArray]) -> bool:
 def _find_artwork(image: ImageArray) -> Region | None:
     """Returns the region of a rectangular artwork on a ground of one colour, if there is one."""
     # A border covers at least one side of the image, so the plainest side has the border's colour.
-    side = min(_list_edges(image), key=lambda pixels: pixels.std(axis=0).max())
+    side = min(list_edges(image), key=lambda pixels: pixels.std(axis=0).max())
     ground = np.median(side, axis=0).astype(np.int16)
     differs = np.abs(image - ground).max(axis=2) > _BORDER_TOLERANCE_LEVELS
     if not differs.any():
@@ -101,7 +101,7 @@ def _find_artwork(image: ImageArray) -> Region | None:
         _inset_span(left, width, inset, image.shape[1]),
     )
     inside = differs[region]
-    is_rectangle = min(edge.mean() for edge in _list_edges(inside)) > _MIN_EDGE_COVERAGE
+    is_rectangle = min(edge.mean() for edge in list_edges(inside)) > _MIN_EDGE_COVERAGE
     is_drawing = 1 - inside.mean() > _MAX_PAPER_FRACTION
     return region if has_border and is_plain and is_rectangle and not is_drawing else None
 
@@ -110,8 +110,3 @@ def _inset_span(start: int, length: int, inset: int, side: int) -> slice:
     """Returns an artwork's rows or columns, less `inset` pixels at each end that has a border."""
     stop = start + length
     return slice(start + inset if start else 0, stop - inset if stop < side else side)
-
-
-def _list_edges(image: AnyArray) -> list[AnyArray]:
-    """Returns the first and last row and column of an image."""
-    return [image[0], image[-1], image[:, 0], image[:, -1]]

@@ -12,7 +12,15 @@ from av.video.frame import VideoFrame
 from av.video.reformatter import ColorPrimaries, ColorRange, ColorTrc, Interpolation
 
 from vidstyle.ops.filters import max_channel
-from vidstyle.types import AnyArray, FloatArray, ImageArray, ImageUint16, to_uint8, to_uint16
+from vidstyle.types import (
+    AnyArray,
+    FloatArray,
+    ImageArray,
+    ImageUint16,
+    to_float,
+    to_uint8,
+    to_uint16,
+)
 
 PQ = ColorTrc.SMPTE2084
 """FFmpeg's code for the perceptual quantizer (SMPTE ST 2084), an HDR transfer function."""
@@ -249,6 +257,6 @@ def quantize(values: AnyArray) -> ImageUint16:
 
 def srgb_to_linear(image: ImageUint16) -> FloatArray:
     """Decodes 16-bit sRGB to linear light in [0, 1] (IEC 61966-2-1)."""
-    encoded = image / np.float32(65535)
+    encoded = to_float(image)
     power_segment = ((encoded + 0.055) / 1.055) ** np.float32(2.4)
     return np.where(encoded <= 0.04045, encoded / 12.92, power_segment)

@@ -33,7 +33,7 @@ from vidstyle.media.color import (
 )
 from vidstyle.media.diagnostics import capture_ffmpeg_log
 from vidstyle.media.timeline import exact_rate, snap_to_frame_rate
-from vidstyle.ops.resize import resize
+from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import ImageArray
 
 logger = logging.getLogger(__name__)
@@ -140,10 +140,10 @@ class VideoDecoder:
         has_warned = False
         for number in numbers:
             time = self._timestamps[number]
-            while _frame_time(current[0]) < time and (following := next(frames, None)):
+            while _presentation_time(current[0]) < time and (following := next(frames, None)):
                 current = following
             # An offset of half a frame is not damage: a frame's two fields can be separate packets.
-            if abs(_frame_time(current[0]) - time) * self.rate > 0.75 and not has_warned:
+            if abs(_presentation_time(current[0]) - time) * self.rate > 0.75 and not has_warned:
                 has_warned = True
                 logger.warning(
                     "%s has damaged frames, the first at %.2f s; intact ones are repeated instead",
@@ -160,7 +160,7 @@ class VideoDecoder:
         if left + right < frame.width and top + bottom < frame.height:  # as FFmpeg does
             image = image[top : frame.height - bottom, left : frame.width - right]
         if abs(sample_aspect_ratio - 1) > 0.01:  # ignore rounding, such as 1281:1280
-            height, width = image.shape[:2]
+            height, width = size_of(image)
             image = resize(image, (height, max(round(width * sample_aspect_ratio), 1)))
         return _apply_display_matrix(image, frame)
 
@@ -203,7 +203,7 @@ class VideoDecoder:
         untimed = 0
         end = latest = Fraction(0)
         for packet in demux_packets(container, list(container.streams)):
-            start = (packet.pts or 0) * packet.time_base
+            start = _presentation_time(packet)
             duration = max(packet.duration or 0, 0) * packet.time_base or default_duration
             end = max(end, start + duration)
             time = decode_time(packet)
@@ -287,9 +287,9 @@ def _parse_crop(description: str) -> tuple[int, ...]:
     return tuple(map(int, match.groups())) if match else (0, 0, 0, 0)
 
 
-def _frame_time(frame: VideoFrame) -> Fraction:
-    """Returns the presentation timestamp (PTS) of a frame in seconds, or 0 if there is no PTS."""
-    return (frame.pts or 0) * (frame.time_base or Fraction(0))
+def _presentation_time(item: VideoFrame | Packet) -> Fraction:
+    """Returns the time, in seconds, at which a frame or a packet is shown, or 0 if unknown."""
+    return (item.pts or 0) * (item.time_base or Fraction(0))
 
 
 def _apply_display_matrix(image: ImageArray, frame: VideoFrame) -> ImageArray:
@@ -435,7 +435,7 @@ def _join_recordings(packets: Iterator[Packet]) -> Iterator[Packet]:
             _shift(packet, offsets.get(stream, latest_offset))
             yield packet
             continue
-        start = (packet.pts or 0) * packet.time_base
+        start = _presentation_time(packet)
         time = decode_time(packet) + offsets.setdefault(stream, latest_offset)
         if stream in ends and not (
             decode_times[stream] <= time <= max(ends.values()) + _MAX_GAP_SECONDS

@@ -11,7 +11,7 @@ import numpy as np
 
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.color import linear_to_srgb, quantize, srgb_to_linear
-from vidstyle.types import ImageArray, ImageUint16, Size, to_uint16
+from vidstyle.types import ImageArray, ImageUint16, Size, to_float, to_uint16
 
 
 def is_exr(path: Path) -> bool:
@@ -86,7 +86,7 @@ def write_exr(path: Path, image: ImageArray) -> None:
     pixels = to_uint16(image)
     linear = srgb_to_linear(pixels[..., :3])
     if pixels.shape[2] == 4:
-        alpha = pixels[..., 3:] / np.float32(65535)
+        alpha = to_float(pixels[..., 3:])
         linear = np.dstack([linear * alpha, alpha])
     openexr = import_openexr()
     file = openexr.File({}, {"RGBA"[: linear.shape[2]]: linear.astype(np.float16)})

@@ -15,7 +15,7 @@ from vidstyle.media.images import check_aspect_ratio
 from vidstyle.media.pairing import pair_masks
 from vidstyle.media.source import Source, input_kind, open_source
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.types import Frame, Mask, Size
+from vidstyle.types import Frame, Mask, Size, to_float
 
 logger = logging.getLogger(__name__)
 
@@ -58,7 +58,7 @@ def _to_mask(frame: Frame, has_labels: bool) -> Mask:
     non-black pixel of a label map (`has_labels`), or the brightness of any other image.
     """
     if frame.alpha is not None:
-        alpha = np.asarray(frame.alpha / np.iinfo(frame.alpha.dtype).max, np.float32)
+        alpha = to_float(frame.alpha)
         if alpha.min() < 1:
             return alpha
     if has_labels:

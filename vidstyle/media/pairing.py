@@ -24,12 +24,9 @@ _MAX_RESAMPLING_LEAD_FRAMES = 2
 """Most images by which FFmpeg's resampling runs ahead of a video's clock before dropping one."""
 
 
-class _Resampling(NamedTuple):
-    """An estimate of the images that FFmpeg extracts when it resamples a video."""
-
-    images: list[int]
-    """The number of the image, from 0, that shows each frame of the whole video."""
-    image_count: int
+_Resampling = list[int]
+"""An estimate of the images that FFmpeg extracts when it resamples a video: the number of the
+image, from 0, that shows each frame of the whole video, followed by the count of the images."""
 
 
 class Pairing(NamedTuple):
@@ -151,22 +148,23 @@ def _pair_by_timestamps(masks: Source, source: Source) -> list[int]:
 def _resample_from_first_frame(source: Source) -> _Resampling:
     """Estimates FFmpeg's resampling of a file with one stream, which starts at the first frame."""
     start = source.input_times[0]
-    *images, count = (round((time - start) * source.input_rate) for time in source.input_times)
-    return _Resampling(images, count)
+    return [round((time - start) * source.input_rate) for time in source.input_times]
 
 
 def _resample_from_file_start(source: Source) -> _Resampling:
     """Estimates FFmpeg's resampling that repeats the first frame until a late video begins."""
     half = Fraction(1, 2)  # `round` would send ties to even numbers, and so alternate
-    *images, count = (math.floor(time * source.input_rate + half) for time in source.input_times)
-    return _Resampling(images, count)
+    return [math.floor(time * source.input_rate + half) for time in source.input_times]
 
 
 def _pair_resampled(count: int, source: Source) -> list[int] | None:
     """Returns each selected frame's image number, or None unless FFmpeg extracts `count` images."""
-    for resampling in _resample_from_first_frame(source), _resample_from_file_start(source):
-        if count == resampling.image_count:
-            return [resampling.images[number] for number in source.numbers]
+    for *images, image_count in (
+        _resample_from_first_frame(source),
+        _resample_from_file_start(source),
+    ):
+        if count == image_count:
+            return [images[number] for number in source.numbers]
     return None
 
 
@@ -185,7 +183,7 @@ def _measure_possible_shift(masks: Source, source: Source) -> int:
 
     The result is 0 if FFmpeg's resampling cannot have given this number of masks.
     """
-    images, image_count = _resample_from_first_frame(source)
+    *images, image_count = _resample_from_first_frame(source)
     # Whether a long last frame is repeated depends on the version of FFmpeg.
     if not images[-1] < masks.info.frames <= image_count + _MAX_RESAMPLING_LEAD_FRAMES:
         return 0

@@ -28,6 +28,7 @@ from vidstyle.media.images import (
     open_image,
     read_image,
     read_image_size,
+    split_alpha,
     to_srgb_array,
 )
 from vidstyle.media.sequences import (
@@ -213,12 +214,11 @@ class Source:
             yield Frame(
                 index,
                 self.times[index],
-                image=np.ascontiguousarray(scaled[..., :3]),
+                **split_alpha(scaled),
                 is_still=self.info.kind == "image",
                 name=self.names[index],
                 section=bisect_right(self._cuts, self.numbers[index]),
                 detect_cuts=self._detect_cuts,
-                alpha=scaled[..., 3] if scaled.shape[2] == 4 else None,
             )
 
     def read(self, numbers: list[int]) -> Iterator[AnyArray]:

@@ -98,7 +98,7 @@ def has_container(info: MediaInfo) -> bool:
 
 def estimate_video_bytes(output: Path, settings: EncodeSettings, info: MediaInfo) -> float:
     """Returns the rough size of the stylized video of a source, judged by the kind of codec."""
-    codec = av.Codec(settings.codec or CONTAINERS[output.suffix.lower()][1], "w")
+    codec = av.Codec(choose_encoder(output, settings)[0], "w")
     lossless, intra_frame, inter_frame = _BYTES_PER_PIXEL
     lossy = intra_frame if codec.intra_only else inter_frame
     return (lossy if codec.lossy else lossless) * info.width * info.height * info.frames

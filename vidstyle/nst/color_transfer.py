@@ -20,7 +20,7 @@ from vidstyle.nst.inputs import StyleBlend
 from vidstyle.nst.skin import FaceTone, SkinDetector, SkinLimits
 from vidstyle.ops.color import Gamut, apply_color_map, fit_color_map
 from vidstyle.ops.filters import gaussian_blur, guided_filter
-from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.ops.resize import fit_size, resize, shrink, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
 
 _WHITE_PAGE_LUMINANCES = (0.8, 0.97)
@@ -263,9 +263,9 @@ def inpaint_colors(
         stylized: the stylized image, (1, 3, H, W) in [0, 1].
         mask: the region to fill, (1, 1, H, W) in [0, 1].
     """
-    height, width = size_of(content)
-    rows, columns = torch.meshgrid(torch.arange(height), torch.arange(width), indexing="ij")
-    position_scale = _POSITION_WEIGHT / max(height, width)
+    size = size_of(content)
+    rows, columns = torch.meshgrid(*map(torch.arange, size), indexing="ij")
+    position_scale = _POSITION_WEIGHT / max(size)
     positions = torch.stack([rows, columns])[None].to(content) * position_scale
     descriptors = torch.cat([content, positions], dim=1)
     known = 1 - mask
@@ -276,8 +276,8 @@ def inpaint_colors(
     residual = similarity @ _thumbnail_pixels((stylized - content) * known, _INPAINT_SOURCE_SIDE_PX)
     support = similarity @ _thumbnail_pixels(known, _INPAINT_SOURCE_SIDE_PX)
     residual = residual / (support + _INPAINT_PRIOR_PIXELS)
-    query_size = fit_size((height, width), _INPAINT_QUERY_SIDE_PX, min_side=1)
-    residual = resize(residual.T.reshape(1, 3, *query_size), (height, width), "bilinear")
+    query_size = fit_size(size, _INPAINT_QUERY_SIDE_PX, min_side=1)
+    residual = resize(residual.T.reshape(1, 3, *query_size), size, "bilinear")
     return torch.lerp(stylized, (content + residual).clamp(0, 1), mask)
 
 
@@ -315,16 +315,14 @@ def _boost_detail(image: torch.Tensor) -> torch.Tensor:
 
 
 def _to_analysis_size(image: torch.Tensor) -> torch.Tensor:
-    return resize(image, fit_size(size_of(image), _ANALYSIS_SIDE_PX, min_side=1))
+    return shrink(image, _ANALYSIS_SIDE_PX, min_side=1)
 
 
 def _sample_colors(image: torch.Tensor) -> torch.Tensor:
     """Returns the colours, (N, 3), of a sparse grid of an image's pixels, without averaging."""
-    size = fit_size(size_of(image), _THUMBNAIL_SIDE_PX, min_side=1)
-    return resize(image, size, "nearest").flatten(2)[0].T
+    return shrink(image, _THUMBNAIL_SIDE_PX, "nearest", min_side=1).flatten(2)[0].T
 
 
 def _thumbnail_pixels(image: torch.Tensor, max_side: int = _THUMBNAIL_SIDE_PX) -> torch.Tensor:
     """Downscales an image, (1, C, H, W), and returns the thumbnail's pixels as rows, (N, C)."""
-    size = fit_size(size_of(image), max_side, min_side=1)
-    return resize(image, size, "bilinear").flatten(2)[0].T
+    return shrink(image, max_side, "bilinear", min_side=1).flatten(2)[0].T

@@ -114,6 +114,11 @@ class StylizationInputs(NamedTuple):
     portraits: torch.Tensor
     """Mask of the connected regions of `people` that include a face, in [0, 1]."""
 
+    @property
+    def restarted(self) -> torch.Tensor:
+        """`warped`, with `content` in the reinitialised pixels. All fields must have one size."""
+        return torch.lerp(self.warped, self.content, self.reinitialize_mask)
+
     def resize(self, size: Size) -> StylizationInputs:
         """Returns the inputs at `size`. Images are resized bicubically, and masks bilinearly."""
         return self.transform(

@@ -74,8 +74,7 @@ def lbfgs(
     image = start
     best = start
     best_loss = math.inf
-    best_gradient = torch.zeros_like(start)
-    step = torch.zeros_like(start)
+    best_gradient = step = torch.zeros_like(start)
     for index in range(steps):
         loss, gradient = objective(image)
         change = gradient - best_gradient

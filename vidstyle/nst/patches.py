@@ -19,7 +19,7 @@ from vidstyle.concurrency import stop_if_abandoned
 from vidstyle.nst.schedule import PatchSearch
 from vidstyle.nst.style_bank import ScaledStyle
 from vidstyle.ops.patches import PatchGrid, Poses
-from vidstyle.ops.resize import blur, fit_size, resize, size_of
+from vidstyle.ops.resize import blur, shrink, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
 from vidstyle.types import FloatArray
 
@@ -79,8 +79,8 @@ def match_patches(
 
     def cut_keys(poses: Poses, pixels: torch.Tensor) -> torch.Tensor:
         """Cuts patches at `patch_size` samples a side, so that large patches cost no more."""
-        size = fit_size(size_of(pixels), round(max(size_of(pixels)) * patch_size / side), 1)
-        return poses.cut(resize(pixels, size, "bilinear"), patch_size, side / patch_size)
+        small = shrink(pixels, round(max(size_of(pixels)) * patch_size / side), "bilinear", 1)
+        return poses.cut(small, patch_size, side / patch_size)
 
     candidates = cut_keys(sources, style.enlarged)
     axes = principal_axes(candidates[:_SAMPLE_COUNT])

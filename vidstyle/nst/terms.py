@@ -136,7 +136,7 @@ def build_temporal_term(tile: Tile) -> Loss | None:
 
     Returns None if no target has any weight in the tile.
     """
-    targets = [[*map(tile.upload, one)] for one in tile.inputs.targets if one.weights.any()]
+    targets = [[*map(tile.upload, pair)] for pair in tile.inputs.targets if pair.weights.any()]
 
     def loss(features: Features) -> torch.Tensor:
         return sum_losses(temporal_loss(features["input"], *target) for target in targets)

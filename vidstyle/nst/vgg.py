@@ -12,6 +12,7 @@ from torch.nn import functional
 from vidstyle.concurrency import stop_if_abandoned
 from vidstyle.errors import UsageError
 from vidstyle.ops.convolution import FrozenConvolution
+from vidstyle.ops.resize import divide_size
 from vidstyle.types import Size
 
 Features = dict[str, torch.Tensor]
@@ -124,4 +125,4 @@ def block_of(layer: str) -> int:
 def layer_size(size: Size, layer: str) -> Size:
     """Returns the size of a layer's activations for an image of `size`."""
     stride = 2 ** (block_of(layer) - 1)
-    return size[0] // stride, size[1] // stride
+    return divide_size(size, stride)

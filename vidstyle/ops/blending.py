@@ -8,7 +8,7 @@ import torch
 from torch.nn import functional
 
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.filters import blend_images, guided_filter
+from vidstyle.ops.filters import blend_images, grow_mask, guided_filter
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.types import AnyArray, FloatArray, ImageArray
 
@@ -126,7 +126,7 @@ def blend_poisson(image: torch.Tensor, content: torch.Tensor, mask: torch.Tensor
     background = to_array(functional.pad(content, padding, "replicate"))
     inside = functional.pad(mask, padding, "replicate")[0, 0] > mask.max() / 2
     binary = 255 * inside.byte().numpy()
-    binary = cv2.dilate(binary, np.ones((3, 3), np.uint8))  # OpenCV fails on thin regions
+    binary = grow_mask(binary, 1)  # OpenCV fails on thin regions
     binary[[0, -1]] = 0  # OpenCV also fails on regions that touch the border
     binary[:, [0, -1]] = 0
     left, top, width, height = cv2.boundingRect(binary)

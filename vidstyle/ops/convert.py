@@ -7,7 +7,7 @@ import numpy as np
 import numpy.typing as npt
 import torch
 
-from vidstyle.types import AnyArray
+from vidstyle.types import AnyArray, to_float
 
 
 def to_tensor(array: AnyArray, device: torch.device | str = "cpu") -> torch.Tensor:
@@ -17,7 +17,7 @@ def to_tensor(array: AnyArray, device: torch.device | str = "cpu") -> torch.Tens
     """
     channels_first = np.ascontiguousarray(np.atleast_3d(array).transpose(2, 0, 1))
     if array.dtype.kind == "u":
-        channels_first = channels_first / np.float32(np.iinfo(array.dtype).max)
+        channels_first = to_float(channels_first)
     return torch.from_numpy(channels_first)[None].to(device)
 
 

@@ -49,12 +49,8 @@ def luminance_detail(image: torch.Tensor, kernel_size: int) -> torch.Tensor:
 
 
 def dilate(mask: torch.Tensor, radius: int) -> torch.Tensor:
-    """Dilates a mask tensor, (N, C, H, W), with a square of `2 * radius + 1` pixels per side."""
-    from torch.nn import functional
-
-    side = 2 * radius + 1
-    horizontal = functional.max_pool2d(mask, (1, side), stride=1, padding=(0, radius))
-    return functional.max_pool2d(horizontal, (side, 1), stride=1, padding=(radius, 0))
+    """Applies `grow_mask` to a mask tensor, (1, 1, H, W) on the CPU."""
+    return mask.new_tensor(grow_mask(mask[0, 0].numpy(), radius))[None, None]
 
 
 def soft_threshold(array: FloatArray, threshold: float) -> FloatArray:
@@ -99,9 +95,9 @@ def guided_filter(
     return result
 
 
-def grow_mask(mask: Mask, radius: int) -> Mask:
+def grow_mask(mask: AnyArray, radius: int) -> AnyArray:
     """Dilates a mask array, (H, W), with a square of `2 * radius + 1` pixels per side."""
-    return np.asarray(cv2.dilate(mask, np.ones((2 * radius + 1,) * 2)), np.float32)
+    return cv2.dilate(mask, np.ones((2 * radius + 1,) * 2))
 
 
 def add_saturated(first: AnyArray, second: AnyArray, dtype: npt.DTypeLike) -> AnyArray:
@@ -126,3 +122,8 @@ def blend_images(start: AnyArray, end: AnyArray, alpha: Mask) -> AnyArray:
 def max_channel(image: np.ndarray) -> np.ndarray:
     """Returns each pixel's largest channel, (H, W), much faster than `image.max(axis=2)`."""
     return reduce(np.maximum, cv2.split(image))
+
+
+def list_edges(image: AnyArray) -> list[AnyArray]:
+    """Returns the first and last row and column of an image."""
+    return [image[0], image[-1], image[:, 0], image[:, -1]]

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import math
 from fractions import Fraction
-from typing import TYPE_CHECKING, Any, Literal, overload
+from typing import TYPE_CHECKING, Literal, TypeVar
 
 import cv2
 import numpy as np
-import numpy.typing as npt
 
 from vidstyle.types import AnyArray, Size
 
 if TYPE_CHECKING:
     import torch
 
+ImageT = TypeVar("ImageT", AnyArray, "torch.Tensor")
 Interpolation = Literal["nearest", "bilinear", "bicubic", "area"]
 """The interpolation modes of `resize`."""
 
@@ -49,6 +49,12 @@ def scale_size(size: Size, max_side: int | None) -> Size:
     return round(height * scale), round(width * scale)
 
 
+def divide_size(size: Size, cell_px: int) -> Size:
+    """Returns the rows and columns of whole square cells that fit into (height, width)."""
+    height, width = size
+    return height // cell_px, width // cell_px
+
+
 def fit_size(size: Size, max_side: int, min_side: int = 16) -> Size:
     """Scales a (height, width) down, keeping the aspect ratio, until no side exceeds `max_side`.
 
@@ -59,11 +65,7 @@ def fit_size(size: Size, max_side: int, min_side: int = 16) -> Size:
     return max(min_side, round(height * scale)), max(min_side, round(width * scale))
 
 
-@overload
-def resize(image: AnyArray, size: Size, mode: Interpolation = ...) -> npt.NDArray[Any]: ...
-@overload
-def resize(image: torch.Tensor, size: Size, mode: Interpolation = ...) -> torch.Tensor: ...
-def resize(image: Any, size: Size, mode: Interpolation = "bicubic") -> Any:
+def resize(image: ImageT, size: Size, mode: Interpolation = "bicubic") -> ImageT:
     """Resizes an array, (H, W) or (H, W, C), or a tensor, (N, C, H, W).
 
     A tensor can be on any device, and its resizing is differentiable.
@@ -74,15 +76,20 @@ def resize(image: Any, size: Size, mode: Interpolation = "bicubic") -> Any:
         mode: "bicubic" is sharp and antialiased, but can overshoot the value range. "bilinear"
             stays within the range, which suits masks.
     """
-    height, width = size
-    old_height, old_width = size_of(image)
-    if (old_height, old_width) == (height, width):
+    if size_of(image) == size:
         return image
     if not isinstance(image, np.ndarray):
         return _resize_tensor(image, size, mode)
-    if mode == "bicubic" and height * width < old_height * old_width:
+    if mode == "bicubic" and math.prod(size) < math.prod(size_of(image)):
         mode = "area"  # OpenCV's bicubic filter does not antialias
-    return cv2.resize(image, (width, height), interpolation=_OPENCV_INTERPOLATIONS[mode])
+    return cv2.resize(image, size[::-1], interpolation=_OPENCV_INTERPOLATIONS[mode])
+
+
+def shrink(
+    image: ImageT, max_side: int, mode: Interpolation = "bicubic", min_side: int = 16
+) -> ImageT:
+    """Resizes an array or a tensor to the size that `fit_size` gives, with sides in pixels."""
+    return resize(image, fit_size(size_of(image), max_side, min_side), mode)
 
 
 def enlarge(image: AnyArray, size: Size) -> AnyArray:

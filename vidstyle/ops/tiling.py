@@ -6,13 +6,11 @@ import math
 from collections.abc import Callable, Iterable, Iterator
 
 import cv2
-import numpy as np
-import numpy.typing as npt
 import torch
 
 from vidstyle.ops.resize import size_of
 from vidstyle.progress import ProgressCallback, ignore_progress, sub_progress
-from vidstyle.types import Region, Size
+from vidstyle.types import AnyArray, Region, Size
 
 MAX_TILE_PIXELS = 300_000
 """Largest area of a tile, in pixels and before rounding, for refinement and patch replacement. The
@@ -136,7 +134,7 @@ def _candidate_splits(region: Region) -> Iterator[tuple[Region, Region]]:
         yield (rows, slice(columns.start, column)), (rows, slice(column, columns.stop))
 
 
-def _bounding_tile(region: Region, mask: npt.NDArray[np.uint8]) -> Region:
+def _bounding_tile(region: Region, mask: AnyArray) -> Region:
     """Returns the bounding box of the mask within a region, plus the margin."""
     left, top, width, height = cv2.boundingRect(mask[region])
     if not width:

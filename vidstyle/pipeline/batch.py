@@ -75,11 +75,11 @@ def stylize_batch(
                 job.output,
                 job.source,
             )
-    if len(pending) < len(jobs):
+    if skipped_count := len(jobs) - len(pending):
         logger.warning(
             "%s: skipping %d of %d outputs, which already exist; use --overwrite to replace them",
             output_directory,
-            len(jobs) - len(pending),
+            skipped_count,
             len(jobs),
         )
     if fresh:

@@ -39,7 +39,7 @@ from vidstyle.tracking.segment import (
     refine_mask,
     segment,
 )
-from vidstyle.types import BoolMask, Frame, Mask, MaskReader, ObjectSelector
+from vidstyle.types import BoolMask, Frame, Mask, MaskReader, ObjectSelector, to_float
 
 logger = logging.getLogger(__name__)
 
@@ -280,7 +280,7 @@ class MaskDirectory:
 
 
 def _read_mask(path: Path) -> Mask:
-    return np.asarray(read_image(path)[..., 0] / np.float32(255), np.float32)
+    return to_float(read_image(path)[..., 0])
 
 
 def write_mask(path: Path, mask: Mask) -> None:

@@ -22,8 +22,8 @@ from vidstyle.pipeline.encoder import ChunkEncoder
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.saving import FrameCallback, save_frames
-from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
-from vidstyle.progress import Progress, timed_iterator
+from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace, read_arrays, write_arrays
+from vidstyle.progress import Progress, timed
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import ShotScan, scan_shot
 from vidstyle.temporal.driver import Checkpoint, EndKeyframe, StylizedFrame
@@ -62,14 +62,15 @@ def scan_shots(
     shots = split_shots(report(source.frames()))
     start = 0
     while start < info.frames:
-        scan = from_arrays(ShotScan, workspace.load_scan(start))
+        file = workspace.scan_file(start)
+        scan = from_arrays(ShotScan, read_arrays(file, "scanning the shot again"))
         if scan is None:
             shot = next(shot for shot in shots if shot.first == start)
             number = info.number + start
             logger.info("%s: shot %d starts at frame %d", info.path.name, shot.index + 1, number)
             scan = scan_shot(shot.frames, job.settings)
             job.check_single_files()
-            workspace.save_scan(start, to_arrays(scan))
+            write_arrays(file, to_arrays(scan))
             progress.stage("analysing the shot")
         yield scan
         start = scan.frames.stop
@@ -184,7 +185,12 @@ def _stylize(
 
 def _decode(inputs: JobInputs, indices: range) -> Iterator[Frame]:
     frames = islice(inputs.source.frames(indices.start), len(indices))
-    return timed_iterator("decoding", frames)
+    while True:
+        with timed("decoding"):
+            frame = next(frames, None)
+        if frame is None:
+            return
+        yield frame
 
 
 def _end_keyframe(inputs: JobInputs, segment: Segment, workspace: Workspace) -> EndKeyframe | None:

@@ -282,15 +282,8 @@ class Workspace:
 
     # Shots and segments -----------------------------------------------------------------------
 
-    def load_scan(self, shot_start: int) -> dict[str, Any]:
-        """Returns the arrays of a shot's scan, or no arrays if the scan is missing or damaged."""
-        return read_arrays(self._scan_file(shot_start), "scanning the shot again")
-
-    def save_scan(self, shot_start: int, arrays: Mapping[str, Any]) -> None:
-        """Saves the arrays of the scan of the shot that starts at this frame index."""
-        write_arrays(self._scan_file(shot_start), arrays)
-
-    def _scan_file(self, shot_start: int) -> Path:
+    def scan_file(self, shot_start: int) -> Path:
+        """Returns the path of the scan of the shot that starts at this frame index."""
         return self.directory / "scans" / f"{shot_start:07}.npz"
 
     def load_split(self, shot_start: int) -> list[int]:

@@ -13,7 +13,7 @@ import numpy as np
 
 from vidstyle.ops.color import apply_color_map, fit_color_map
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.ops.resize import resize, shrink, size_of
 from vidstyle.shots.light import measure_contrast
 from vidstyle.types import FloatArray
 
@@ -52,7 +52,7 @@ class ColorReference(NamedTuple):
     @classmethod
     def start(cls, frame: FloatArray) -> ColorReference:
         """Returns a reference whose image and background model are a frame, (h, w, 3) in [0, 1]."""
-        thumbnail = resize(frame, fit_size(size_of(frame), _BACKGROUND_SIDE_PX), "area")
+        thumbnail = shrink(frame, _BACKGROUND_SIDE_PX, "area")
         return cls(frame, thumbnail, np.zeros(size_of(thumbnail), np.float32))
 
     @property

@@ -23,11 +23,11 @@ from numpy.lib.stride_tricks import sliding_window_view
 
 from vidstyle.flow.estimators import DIS_MIN_SIDE_PX
 from vidstyle.ops.filters import gaussian_blur, max_channel
-from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.ops.resize import resize, shrink
 from vidstyle.ops.warp import out_of_view_mask, sample
 from vidstyle.shots.black import is_black_highlight, measure_highlight
 from vidstyle.shots.cuts import MAX_BLANK_STD
-from vidstyle.types import FloatArray, Frame, ImageUint8
+from vidstyle.types import AnyArray, FloatArray, Frame, ImageUint8
 
 _CELLS = 3, 3
 """Rows and columns of the grid of cells in which a change of the light is measured separately."""
@@ -190,9 +190,9 @@ def _measure_each_frame(frames: Iterable[Frame]) -> Iterator[tuple[Any, ...]]:
 
 def _make_thumbnail(image: ImageUint8) -> FloatArray:
     """Returns a small, blurred and positive copy of an image, (h, w, 3) in 8-bit levels."""
-    size = fit_size(size_of(image), _THUMBNAIL_SIDE_PX, DIS_MIN_SIDE_PX)
     # In 8 bits, the thumbnail of a starry sky would be black.
-    thumbnail = gaussian_blur(resize(image.astype(np.float32), size, "area"), 1)
+    small = shrink(image.astype(np.float32), _THUMBNAIL_SIDE_PX, "area", DIS_MIN_SIDE_PX)
+    thumbnail = gaussian_blur(small, 1)
     thumbnail += _LOG_OFFSET_FRACTION * thumbnail.mean() + 1e-6
     return thumbnail
 
@@ -334,7 +334,7 @@ def _tie_channels(statistics: FrameStatistics, flash_frames: int) -> tuple[Float
     return steps + weight * (grey_steps - steps), log_means
 
 
-def _find_runs(flags: npt.NDArray[np.bool_]) -> list[slice]:
+def _find_runs(flags: AnyArray) -> list[slice]:
     """Returns a slice for each run of true values in `flags`, (T,)."""
     edges = np.flatnonzero(np.diff(flags, prepend=False, append=False))
     return [slice(start, stop) for start, stop in edges.reshape(-1, 2)]

@@ -8,11 +8,19 @@ from typing import Any
 
 import cv2
 import numpy as np
-import numpy.typing as npt
 
 from vidstyle.shots.light import expose_light
 from vidstyle.shots.scan import ShotScan
-from vidstyle.types import FloatArray, Frame, ImageArray, ImageUint8, to_uint8, to_uint16
+from vidstyle.types import (
+    AnyArray,
+    FloatArray,
+    Frame,
+    ImageArray,
+    ImageUint8,
+    to_float,
+    to_uint8,
+    to_uint16,
+)
 
 _MIN_CHANNEL_LIGHT = 0.15
 """Light on a colour channel, as a fraction of the light on the brightest channel, below which the
@@ -46,7 +54,7 @@ class SceneFrame(Frame):
         """Whether the frame shows no scene, and is copied instead of stylized."""
         return not self.opacity
 
-    def restore(self, stylized: npt.NDArray[Any]) -> ImageArray:
+    def restore(self, stylized: AnyArray) -> ImageArray:
         """Returns the output frame: a stylized scene with the input's light, bars and bit depth.
 
         No surface reflects more light than falls on it, so a pixel that is brighter than `gain`
@@ -72,10 +80,8 @@ class SceneFrame(Frame):
 
         The result is in [0, 1], except for highlights that are too bright for the frame's light.
         """
-        painting, levels = (
-            image[self.active_area] / np.float32(np.iinfo(image.dtype).max)
-            for image in (finished, self.original.image)
-        )
+        painting = to_float(finished[self.active_area])
+        levels = to_float(self.original.image[self.active_area])
         dimming = np.minimum(self.gain, 1)
         scene = _divide_light(painting, dimming) * (dimming / np.maximum(levels, dimming))
         return _brighten(scene, 1 / np.maximum(self.gain, 1), white=1)
@@ -104,7 +110,7 @@ def extract_scenes(
         opacities = np.minimum(opacities / opacities[position], 1)
         is_painted_dim |= gains[position].min() < 1
         # A bright painting weakens the shot's dimming, or full light would overexpose the painting.
-        painting = to_uint8(user_keyframes[index][area]) / np.float32(255)
+        painting = to_float(to_uint8(user_keyframes[index][area]))
         peak = np.quantile(painting, _PAINTED_PEAK_QUANTILE, axis=(0, 1))
         gains = np.maximum(gains, peak * np.minimum(lights / lights[position], 1))
     for frame in frames:
@@ -123,7 +129,7 @@ def extract_scenes(
         )
 
 
-def _divide_light(image: npt.NDArray[Any], light: FloatArray) -> npt.NDArray[Any]:
+def _divide_light(image: AnyArray, light: FloatArray) -> AnyArray:
     """Divides an image, (H, W, 3), by a light, (3,). Integers are clipped to their range."""
     if not light.any() or all(light == 1):
         return image
@@ -132,7 +138,7 @@ def _divide_light(image: npt.NDArray[Any], light: FloatArray) -> npt.NDArray[Any
     return cv2.transform(image, np.diag(1 / divisors) + grey_weights[:, None])
 
 
-def _brighten(image: npt.NDArray[Any], gain: npt.NDArray[Any], white: float) -> npt.NDArray[Any]:
+def _brighten(image: AnyArray, gain: AnyArray, white: float) -> AnyArray:
     """Multiplies the shadows of an image, (H, W, 3), by a gain, (3,), and keeps the level `white`.
 
     The curve is g·x / (1 + (g − 1)·x) for x in [0, 1], so the gain 1 / g undoes the gain g.

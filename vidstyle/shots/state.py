@@ -9,14 +9,14 @@ from typing import NamedTuple
 import numpy as np
 
 from vidstyle.config.settings import Settings
-from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.ops.resize import resize, shrink, size_of
 from vidstyle.shots.black import is_black
 from vidstyle.shots.color_reference import ColorReference
 from vidstyle.shots.faces import FaceMeasurer, ShotFaces
 from vidstyle.shots.noise import Noise, measure_noise
 from vidstyle.shots.scan import MAX_HELD_FRAMES
 from vidstyle.shots.scene import SceneFrame
-from vidstyle.types import FloatArray
+from vidstyle.types import FloatArray, to_float
 
 _NOISE_FRAMES = 27
 """Number of frames, from the reference frame on, in which a shot's noise is first measured."""
@@ -51,7 +51,7 @@ class ShotState(NamedTuple):
         time = float(frame.time)
         seconds = float(np.clip(time - self.time, 0, _MAX_FRAME_SECONDS))
         small = resize(frame.rgb, size_of(self.image))
-        image = small / np.float32(255)
+        image = to_float(small)
         reference, faces = self.reference, self.faces
         if settings.color_transfer and not (frame.is_black or is_black(small)):
             reference = reference.follow(image, seconds)
@@ -80,7 +80,7 @@ def analyze_shot(
     position = min(max(reference - first.index, 0), MAX_HELD_FRAMES)
     start = [first, *islice(frames, position + _NOISE_FRAMES - 1)]
     image = start[position].rgb
-    small = resize(image, fit_size(size_of(image), settings.working_size)) / np.float32(255)
+    small = to_float(shrink(image, settings.working_size))
     face = measure_faces(small)
     state = ShotState(
         ColorReference.start(small),

@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import os
 import secrets
-import shutil
 import signal
 import socket
 import threading
@@ -32,6 +31,7 @@ from gradio.processing_utils import save_file_to_cache
 
 from vidstyle.console import print_message
 from vidstyle.errors import UsageError
+from vidstyle.paths import delete_directory
 from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
 from vidstyle.studio.state import Studio
 
@@ -96,7 +96,7 @@ def delete_expired_uploads(cache: Path) -> None:
     for upload in cache.glob("*/"):
         # Each new job updates the modification time of its upload's directory.
         if upload.stat().st_mtime < time.time() - _RETENTION_SECONDS:
-            shutil.rmtree(upload)
+            delete_directory(upload)
 
 
 def bundled_styles() -> list[Path]:

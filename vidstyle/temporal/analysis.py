@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from fractions import Fraction
 from functools import partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
@@ -190,43 +190,39 @@ def add_flow(
     if previous is None or not analysis.has_changed:
         return analysis
     index = analysis.source.index - 1
-    backward, forward = estimate_flows(estimator, analysis, index, previous.image, exact_forward)
+    flows = estimate_flows(estimator, analysis, index, previous.image)
+    backward, forward = next(flows), next(flows) if exact_forward else None
     return analysis._replace(backward_flow=backward, estimated_forward_flow=forward)
 
 
-@timed("optical flow")
 def estimate_flows(
-    estimator: FlowEstimator,
-    frame: FrameAnalysis,
-    other_index: int,
-    other_image: FloatArray,
-    exact_forward: bool = True,
-) -> tuple[Flow, Any]:
-    """Returns the flow from a frame into an earlier frame, and back, each (h, w, 2) in pixels.
+    estimator: FlowEstimator, frame: FrameAnalysis, other_index: int, other_image: FloatArray
+) -> Iterator[Flow]:
+    """Yields the flow from a frame into an earlier frame, and then back, each (h, w, 2) in pixels.
 
     If the light differs, as after a flash, the flows are estimated on high-pass filtered frames.
 
     Args:
         other_index, other_image: the `Frame.index` and the `FrameContent.image` of the other frame.
-        exact_forward: whether to estimate the second flow, which is otherwise None.
     """
-    index = frame.source.index
+    indices = frame.source.index, other_index
 
-    def estimate(images: list[FloatArray], is_forward: bool = False) -> Flow:
-        frames = [_to_frame(index, images[0]), _to_frame(other_index, images[1])]
-        current, reference = reversed(frames) if is_forward else frames
-        if index == 0:  # the end of a loop, which a directory of .flo files does not cover
+    @timed("optical flow")
+    def estimate(current: Frame, reference: Frame) -> Flow:
+        if frame.source.index == 0:  # the end of a loop, which .flo files do not cover
             return farneback(current.rgb, reference.rgb)
         return estimator.estimate(current, reference)
 
-    images = [frame.content.image, other_image]
-    backward = estimate(images)
-    illumination = gaussian_blur(images[0] - sample(images[1], backward), _FLASH_SIGMA_PX)
+    images = frame.content.image, other_image
+    later, earlier = map(_to_frame, indices, images)
+    backward = estimate(later, earlier)
+    illumination = gaussian_blur(images[0] - sample(other_image, backward), _FLASH_SIGMA_PX)
     if np.abs(illumination).mean() > _FLASH_THRESHOLD:
-        images = [high_pass(image, _FLASH_SIGMA_PX, offset=0.5) for image in images]
-        backward = estimate(images)
-    forward = estimate(images, is_forward=True) if exact_forward else None
-    return backward, forward
+        textures = (high_pass(image, _FLASH_SIGMA_PX, offset=0.5) for image in images)
+        later, earlier = map(_to_frame, indices, textures)
+        backward = estimate(later, earlier)
+    yield backward
+    yield estimate(earlier, later)
 
 
 def _differ(content: FrameContent, other: FrameContent) -> bool:

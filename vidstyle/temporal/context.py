@@ -33,7 +33,7 @@ class ShotContext:
     """Returns the style weights and the style masks of a frame."""
     user_keyframes: Mapping[int, ImageArray]
     """The user's hand-painted keyframes by `Frame.index`, each (H, W, 3) at the frame's size."""
-    on_step: StepCallback | None
-    """Callback that receives the progress of the optimisation, or None."""
+    on_step: StepCallback
+    """Callback that receives the progress of the optimisation."""
     runs_ahead: bool
     """Whether a thread may stylize later keyframes, one interval ahead of the other frames."""

@@ -13,13 +13,12 @@ import math
 
 import cv2
 import numpy as np
-import numpy.typing as npt
 
 from vidstyle.ops.filters import add_saturated
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import AnyArray, ImageUint8, Size
 
-Detail = npt.NDArray[np.uint8]
+Detail = ImageUint8
 """High-pass filtered luma at the render size, (H, W), stored as `128 + high_pass / 2`."""
 
 _CUTOFF_PX = 4
@@ -87,7 +86,7 @@ def restore_thin_edges(image: AnyArray, detail: Detail, working_size: Size) -> A
     mask = detail_change_mask(detail, visible, working_size, _THIN_EDGE_LEVELS)
     side = 2 * math.ceil(len(detail) / working_size[0]) + 1
     density = cv2.blur(mask, (side, side))
-    mask = np.asarray(cv2.LUT(density, _THIN_EDGE_RAMP), np.uint8)
+    mask = _THIN_EDGE_RAMP[density]
     return replace_detail(image, np.full_like(detail, 128), detail, mask, working_size)
 
 

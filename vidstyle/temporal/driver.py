@@ -19,7 +19,7 @@ from vidstyle.concurrency import TaskQueue, parallel_map, prefetch, thread_count
 from vidstyle.errors import UsageError
 from vidstyle.nst.schedule import MIN_SIDE_PX
 from vidstyle.ops.resize import size_of
-from vidstyle.progress import Step, ignore_progress
+from vidstyle.progress import Step
 from vidstyle.shots.noise import NOISE_GAP_FRAMES
 from vidstyle.shots.scan import ShotScan
 from vidstyle.shots.scene import SceneFrame, extract_scenes
@@ -266,7 +266,7 @@ def _add_keyframes_ahead(
 
     for pair, keyframe_steps in prefetch(add_with_steps, intervals, count=1):
         for step in keyframe_steps:
-            (optimizer.on_step or ignore_progress)(step)
+            optimizer.on_step(step)
         yield pair
 
 

@@ -18,7 +18,7 @@ from vidstyle.ops.warp import sample, warp_array, warp_oversampled
 from vidstyle.progress import timed
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.state import Stylization
-from vidstyle.types import AnyArray, Flow, Mask
+from vidstyle.types import AnyArray, Flow, Mask, to_float
 
 _CONFIDENCE_EXPONENT = 4
 """Power to which the warp confidence is raised to weight a reference in the blend. A lower exponent
@@ -112,4 +112,4 @@ def find_new_pixels(frame: FrameAnalysis, warped: Stylization, confidence: Mask)
         confidence: the warp confidence of `warped`, (h, w) in [0, 1].
     """
     changed = resize(warped.changed_detail(frame.content), size_of(confidence), "area")
-    return np.maximum(disocclusion_mask(confidence), changed / np.float32(255))
+    return np.maximum(disocclusion_mask(confidence), to_float(changed))

@@ -12,10 +12,10 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import groupby
 from typing import NamedTuple
 
-import cv2
 import numpy as np
 import torch
 
+from vidstyle.ops.filters import grow_mask
 from vidstyle.ops.resize import size_of
 from vidstyle.progress import IndexCallback, ignore_progress
 from vidstyle.shots.cuts import split_shots
@@ -131,8 +131,7 @@ def _add_new_objects(pending: list[_Tracked], names: Collection[str], device: to
 
 def _count_uncovered(found: BoolMask, mask: BoolMask) -> int:
     """Returns how many pixels of an object lie clearly outside a mask of the same size."""
-    side = 2 * round(_OUTLINE_TOLERANCE * max(mask.shape)) + 1
-    is_near = cv2.dilate(mask.astype(np.uint8), np.ones((side, side)))
+    is_near = grow_mask(mask.astype(np.uint8), round(_OUTLINE_TOLERANCE * max(mask.shape)))
     return int(np.count_nonzero(found > is_near))
 
 

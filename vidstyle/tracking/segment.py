@@ -15,7 +15,7 @@ import numpy as np
 import torch
 
 from vidstyle.ops.convert import to_tensor
-from vidstyle.ops.filters import guided_filter
+from vidstyle.ops.filters import guided_filter, list_edges
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.tracking.model import load_model, preprocess
 from vidstyle.types import BoolMask, FloatArray, ImageUint8, Mask, Size
@@ -163,7 +163,7 @@ def fill_speckles(logits: FloatArray) -> FloatArray:
 
 def is_background(mask: BoolMask) -> bool:
     """Returns whether a mask covers most of the image's border, and so marks the background."""
-    border = np.concatenate([mask[0], mask[-1], mask[:, 0], mask[:, -1]])
+    border = np.concatenate(list_edges(mask))
     return bool(border.mean() > _MIN_BACKGROUND_BORDER_FRACTION)
 
 

@@ -9,7 +9,7 @@ import torch
 
 from vidstyle.flow.estimators import farneback
 from vidstyle.ops.convert import to_tensor
-from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.ops.resize import resize, shrink, size_of
 from vidstyle.ops.warp import sample
 from vidstyle.tracking.model import load_model, preprocess
 from vidstyle.tracking.segment import coarse_size, fill_speckles, is_background, to_coarse_mask
@@ -96,7 +96,6 @@ class Tracker:
 
 def _warp_logits(reference: Frame, logits: FloatArray, frame: Frame) -> FloatArray:
     """Warps the mask logits of `reference` to `frame` with optical flow, at a reduced size."""
-    size = fit_size(size_of(frame.rgb), _FLOW_SIDE_PX)
-    flow = farneback(resize(frame.rgb, size, "area"), resize(reference.rgb, size, "area"))
+    flow = farneback(shrink(frame.rgb, _FLOW_SIDE_PX), shrink(reference.rgb, _FLOW_SIDE_PX))
     resized = resize(logits, size_of(flow), "bilinear")
     return sample(resized.clip(-_MAX_LOGIT, _MAX_LOGIT), flow)
