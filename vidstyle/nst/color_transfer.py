@@ -13,6 +13,7 @@ from copy import copy
 
 import numpy as np
 import torch
+from torch import Tensor
 from torch.nn import functional
 
 from vidstyle.config.settings import Settings
@@ -80,8 +81,8 @@ class ColorTransfer:
 
     def __init__(
         self,
-        style: torch.Tensor,
-        reference_frame: torch.Tensor,
+        style: Tensor,
+        reference_frame: Tensor,
         skin: SkinDetector,
         preserve_skin: float,
     ) -> None:
@@ -107,9 +108,7 @@ class ColorTransfer:
         after, before = (image.std() + _FLAT_STD for image in (transferred, reference_frame))
         self.contrast_gain = float(after / before)
 
-    def apply(
-        self, image: torch.Tensor, detect_skin: SkinDetector, use_palette: bool = True
-    ) -> torch.Tensor:
+    def apply(self, image: Tensor, detect_skin: SkinDetector, use_palette: bool = True) -> Tensor:
         """Returns an image in the colours of the style, (1, 3, H, W) in [0, 1].
 
         A linear map matches the mean and covariance of the colours. Weak detail is then amplified,
@@ -136,7 +135,7 @@ class ColorTransfer:
         result = torch.lerp(self._gamut.clamp(result), self.full_gamut.clamp(result), skin)
         return (result + self._offset).clamp(0, 1)
 
-    def style_weights(self, content: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
+    def style_weights(self, content: Tensor, mask: Tensor) -> Tensor:
         """Returns how much each part of the style image contributes to a region of the content.
 
         Content pixels are assigned to style pixels of similar colour, so a strip of sky gets the
@@ -154,7 +153,7 @@ class ColorTransfer:
         size = fit_size(size_of(self._style), _THUMBNAIL_SIDE_PX, min_side=1)
         return weights.view(1, 1, *size)
 
-    def _map_preserving_shadows(self, image: torch.Tensor) -> torch.Tensor:
+    def _map_preserving_shadows(self, image: Tensor) -> Tensor:
         """Applies the linear colour map, and compresses shadows to stay above the style's black.
 
         In a bright scene, matching the variance would otherwise clip mid-tones such as faces.
@@ -183,9 +182,9 @@ class ShotColors:
 
     def __init__(
         self,
-        styles: Sequence[torch.Tensor],
+        styles: Sequence[Tensor],
         settings: Settings,
-        reference_frame: torch.Tensor,
+        reference_frame: Tensor,
         face: FaceTone,
     ) -> None:
         self.reference_frame = reference_frame
@@ -206,9 +205,7 @@ class ShotColors:
         colors.detect_skin.face = face
         return colors
 
-    def apply(
-        self, image: torch.Tensor, blend: StyleBlend, use_palette: bool = True
-    ) -> torch.Tensor:
+    def apply(self, image: Tensor, blend: StyleBlend, use_palette: bool = True) -> Tensor:
         """Returns an image, (1, 3, H, W) in [0, 1], in the blended colours of the styles.
 
         The image is unchanged if colour transfer is disabled. For `use_palette`, see
@@ -219,7 +216,7 @@ class ShotColors:
         ]
         return self._blend(image, versions, blend)
 
-    def clamp_chroma(self, image: torch.Tensor, blend: StyleBlend) -> torch.Tensor:
+    def clamp_chroma(self, image: Tensor, blend: StyleBlend) -> Tensor:
         """Removes the hues that the styles do not have from a stylized image, (1, 3, H, W).
 
         A grey style thus gives a grey image. This last step of colour transfer follows the
@@ -230,7 +227,7 @@ class ShotColors:
         ]
         return self._blend(image, clamped, blend)
 
-    def style_weights(self, index: int, content: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
+    def style_weights(self, index: int, content: Tensor, mask: Tensor) -> Tensor:
         """Returns how much each part of style number `index` contributes to a region of `content`.
 
         Without colour transfer, the weight is uniform, (1, 1, 1, 1). For the other shapes, see
@@ -240,9 +237,7 @@ class ShotColors:
             return mask.new_ones(1, 1, 1, 1)
         return self.transfers[index].style_weights(content, mask)
 
-    def _blend(
-        self, image: torch.Tensor, versions: Sequence[torch.Tensor], blend: StyleBlend
-    ) -> torch.Tensor:
+    def _blend(self, image: Tensor, versions: Sequence[Tensor], blend: StyleBlend) -> Tensor:
         """Moves an image towards its recoloured `versions`, one per style, by the style weights."""
         result = image
         for version, weight in zip(versions, blend.weight_maps(image), strict=False):
@@ -250,9 +245,7 @@ class ShotColors:
         return result
 
 
-def inpaint_colors(
-    content: torch.Tensor, stylized: torch.Tensor, mask: torch.Tensor
-) -> torch.Tensor:
+def inpaint_colors(content: Tensor, stylized: Tensor, mask: Tensor) -> Tensor:
     """Fills a region of a stylized image with the content image, corrected in colour.
 
     The correction is the mean residual, stylized − content, of nearby pixels that lie outside the
@@ -281,12 +274,12 @@ def inpaint_colors(
     return torch.lerp(stylized, (content + residual).clamp(0, 1), mask)
 
 
-def _black_point(image: torch.Tensor) -> float:
+def _black_point(image: Tensor) -> float:
     """Returns an image's lowest luminance, on a sparse grid that skips most isolated pixels."""
     return float(_sample_colors(image).mean(dim=1).min())
 
 
-def _fit_palette(colors: torch.Tensor, targets: torch.Tensor) -> torch.Tensor:
+def _fit_palette(colors: Tensor, targets: Tensor) -> Tensor:
     """Returns a lookup table, (1, 3, R, G, B), that transports `colors` to `targets`, (N, 3)."""
     levels = torch.linspace(0, 1, _LUT_SIZE, dtype=colors.dtype)
     grid = torch.cartesian_prod(levels, levels, levels)
@@ -295,14 +288,14 @@ def _fit_palette(colors: torch.Tensor, targets: torch.Tensor) -> torch.Tensor:
     return mapped.T.reshape(1, 3, _LUT_SIZE, _LUT_SIZE, _LUT_SIZE)
 
 
-def _apply_lut(table: torch.Tensor, image: torch.Tensor) -> torch.Tensor:
+def _apply_lut(table: Tensor, image: Tensor) -> Tensor:
     """Maps the colours of an image through a lookup table from `_fit_palette`, trilinearly."""
     bgr = image.flip(1).permute(0, 2, 3, 1)  # `grid_sample` indexes the last axis first
     coordinates = 2 * bgr[:, None] - 1
     return functional.grid_sample(table, coordinates, align_corners=True)[:, :, 0]
 
 
-def _boost_detail(image: torch.Tensor) -> torch.Tensor:
+def _boost_detail(image: Tensor) -> Tensor:
     """Doubles weak detail, so that low-contrast objects stay visible among strokes.
 
     A guided filter avoids halos at strong edges. Grain is not amplified.
@@ -314,15 +307,15 @@ def _boost_detail(image: torch.Tensor) -> torch.Tensor:
     return (image + torch.from_numpy(denoised)).clamp(0, 1)
 
 
-def _to_analysis_size(image: torch.Tensor) -> torch.Tensor:
+def _to_analysis_size(image: Tensor) -> Tensor:
     return shrink(image, _ANALYSIS_SIDE_PX, min_side=1)
 
 
-def _sample_colors(image: torch.Tensor) -> torch.Tensor:
+def _sample_colors(image: Tensor) -> Tensor:
     """Returns the colours, (N, 3), of a sparse grid of an image's pixels, without averaging."""
     return shrink(image, _THUMBNAIL_SIDE_PX, "nearest", min_side=1).flatten(2)[0].T
 
 
-def _thumbnail_pixels(image: torch.Tensor, max_side: int = _THUMBNAIL_SIDE_PX) -> torch.Tensor:
+def _thumbnail_pixels(image: Tensor, max_side: int = _THUMBNAIL_SIDE_PX) -> Tensor:
     """Downscales an image, (1, C, H, W), and returns the thumbnail's pixels as rows, (N, C)."""
     return shrink(image, max_side, "bilinear", min_side=1).flatten(2)[0].T

@@ -12,6 +12,7 @@ from pathlib import Path
 import numpy as np
 import torch
 from PIL import Image
+from torch import Tensor
 from torch.nn import functional
 
 from vidstyle.nst.vgg import VGG
@@ -42,7 +43,7 @@ _MIN_STD = 0.04
 bound limits the gain on a frame of one flat colour."""
 
 
-def detect_faces(activations: torch.Tensor, network: VGG) -> torch.Tensor:
+def detect_faces(activations: Tensor, network: VGG) -> Tensor:
     """Returns the confidence that each position shows a face, (1, 1, h, w) in [0, 1].
 
     Args:
@@ -57,7 +58,7 @@ def detect_faces(activations: torch.Tensor, network: VGG) -> torch.Tensor:
     return ((similarity - _MIN_SIMILARITY) / (_FULL_SIMILARITY - _MIN_SIMILARITY)).clamp(0, 1)
 
 
-def locate_faces(frame: torch.Tensor, network: VGG) -> torch.Tensor:
+def locate_faces(frame: Tensor, network: VGG) -> Tensor:
     """Returns the confidence that each position of a frame shows a face, (1, 1, h, w) in [0, 1].
 
     The frame, (1, 3, H, W) in [0, 1], is searched at a reduced size. If no face is certain there, a
@@ -78,20 +79,20 @@ def locate_faces(frame: torch.Tensor, network: VGG) -> torch.Tensor:
     return max(confidences, key=lambda confidence: float(confidence.max()))
 
 
-def normalize_exposure(frame: torch.Tensor, reference_frame: torch.Tensor) -> torch.Tensor:
+def normalize_exposure(frame: Tensor, reference_frame: Tensor) -> Tensor:
     """Maps a frame so that `reference_frame` would get the mean and contrast of a typical photo."""
     standardized = (frame - reference_frame.mean()) / reference_frame.std().clamp_min(_MIN_STD)
     return (_PHOTO_MEAN + _PHOTO_STD * standardized).clamp(0, 1)
 
 
-def read_template() -> torch.Tensor:
+def read_template() -> Tensor:
     """Reads the face template, a photo that comes with the package, as (1, 3, H, W) in [0, 1]."""
     with Image.open(Path(__file__).with_name("face.jpg"), formats=["JPEG"]) as file:
         return to_tensor(np.asarray(file.convert("RGB")))
 
 
 @cache
-def _template(network: VGG) -> tuple[torch.Tensor, torch.Tensor, torch.Tensor]:
+def _template(network: VGG) -> tuple[Tensor, Tensor, Tensor]:
     """Returns the statistics of the face template in `FACE_LAYER`.
 
     Returns:

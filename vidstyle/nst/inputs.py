@@ -8,6 +8,7 @@ from functools import cache, partial
 from typing import Generic, NamedTuple, TypeVar
 
 import torch
+from torch import Tensor
 
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.tiling import crop
@@ -26,18 +27,18 @@ class StyleBlend:
 
     weights: tuple[float, ...]
     """The uniform weight of each style. The weights sum to 1."""
-    masks: torch.Tensor | None = None
+    masks: Tensor | None = None
     """Per-pixel weight of each style, (styles, 1, H, W) in [0, 1], which overrides `weights`. Where
     the masks sum to less than 1, the content image shows through."""
 
-    def weight_maps(self, image: torch.Tensor) -> torch.Tensor:
+    def weight_maps(self, image: Tensor) -> Tensor:
         """Returns the style weights, (styles, 1, H, W), with the size and device of `image`."""
         if self.masks is not None:
             return resize(self.masks, size_of(image), "bilinear").to(image.device)
         weights = image.new_tensor(self.weights)
         return weights.view(-1, 1, 1, 1).expand(-1, 1, *size_of(image))
 
-    def split(self, mask: torch.Tensor) -> list[tuple[Sequence[float], torch.Tensor]]:
+    def split(self, mask: Tensor) -> list[tuple[Sequence[float], Tensor]]:
         """Splits a mask, (1, 1, H, W), into regions that each have uniform style weights.
 
         Returns:
@@ -51,7 +52,7 @@ class StyleBlend:
         pairs = zip(one_hot, masks[:, None], strict=True)
         return [(weights, part) for weights, part in pairs if part.mean() > MIN_STYLE_COVERAGE]
 
-    def transform(self, function: Callable[[torch.Tensor], torch.Tensor]) -> StyleBlend:
+    def transform(self, function: Callable[[Tensor], Tensor]) -> StyleBlend:
         """Returns the blend with a function, such as a resize or crop, applied to its masks."""
         if self.masks is None:
             return self
@@ -88,34 +89,34 @@ class StylizationInputs(NamedTuple):
 
     blend: StyleBlend
     """The weight of each style."""
-    targets: Sequence[TemporalTarget[torch.Tensor]]
+    targets: Sequence[TemporalTarget[Tensor]]
     """The targets of the temporal loss. A first frame has none."""
-    content: torch.Tensor
+    content: Tensor
     """The content image after colour transfer, (1, 3, H, W) in [0, 1]."""
-    warped: torch.Tensor
+    warped: Tensor
     """The warm start, (1, 3, H, W) in [0, 1], such as the warped previous stylized frame. In a
     first frame, the content image takes its place."""
     # The fields of `UpdateMasks`:
-    update_mask: torch.Tensor
+    update_mask: Tensor
     """Mask of the pixels to optimise, in [0, 1]."""
-    reinitialize_mask: torch.Tensor
+    reinitialize_mask: Tensor
     """Mask of the pixels that start from `content` instead of `warped`, in [0, 1]."""
     # The fields of `Saliency`:
-    content_weight: torch.Tensor
+    content_weight: Tensor
     """Per-pixel weight of the content loss, including the `content_weight` setting."""
-    foreground: torch.Tensor
+    foreground: Tensor
     """Protection of each pixel from large strokes and patches, in [0, 1]."""
-    faces: torch.Tensor
+    faces: Tensor
     """Mask of faces, in [0, 1]."""
-    people: torch.Tensor
+    people: Tensor
     """Mask of faces, and of skin on salient objects, in [0, 1]."""
-    skin: torch.Tensor
+    skin: Tensor
     """Mask of all pixels that have the colour of skin, in [0, 1]."""
-    portraits: torch.Tensor
+    portraits: Tensor
     """Mask of the connected regions of `people` that include a face, in [0, 1]."""
 
     @property
-    def restarted(self) -> torch.Tensor:
+    def restarted(self) -> Tensor:
         """`warped`, with `content` in the reinitialised pixels. All fields must have one size."""
         return torch.lerp(self.warped, self.content, self.reinitialize_mask)
 
@@ -129,7 +130,7 @@ class StylizationInputs(NamedTuple):
         """Returns the inputs cropped to a tile. All images and masks must have the same size."""
         return self.transform(partial(crop, tile=tile))
 
-    def transform(self, function: Callable[[torch.Tensor], torch.Tensor]) -> StylizationInputs:
+    def transform(self, function: Callable[[Tensor], Tensor]) -> StylizationInputs:
         """Returns the inputs with a function applied to every image and mask, style masks too."""
         function = cache(function)  # several fields can be the same tensor
         blend, targets, *tensors = self

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 import torch
+from torch import Tensor
 from torch.nn import functional
 
 from vidstyle.nst.vgg import Features
@@ -36,17 +37,17 @@ _EPSILON = 1e-12
 """Lower bound that keeps divisors above 0."""
 
 
-def sum_losses(losses: Iterable[torch.Tensor]) -> torch.Tensor:
+def sum_losses(losses: Iterable[Tensor]) -> Tensor:
     """Sums scalar tensors."""
     return torch.stack([*losses]).sum()
 
 
 def relative_error(
-    value: torch.Tensor,
-    target: torch.Tensor,
-    weight: torch.Tensor | float = 1.0,
-    energy: torch.Tensor | None = None,
-) -> torch.Tensor:
+    value: Tensor,
+    target: Tensor,
+    weight: Tensor | float = 1.0,
+    energy: Tensor | None = None,
+) -> Tensor:
     """Returns the weighted mean squared error relative to the target's energy, as a scalar.
 
     `value` and `target` are (N, ...). Each sample's error is divided by `energy`, or else by the
@@ -58,11 +59,11 @@ def relative_error(
 
 
 def content_loss(
-    activations: torch.Tensor,
-    target: torch.Tensor,
-    weight: torch.Tensor | float = 1.0,
-    energy: torch.Tensor | None = None,
-) -> torch.Tensor:
+    activations: Tensor,
+    target: Tensor,
+    weight: Tensor | float = 1.0,
+    energy: Tensor | None = None,
+) -> Tensor:
     """Content loss of one layer, `mean(weight · (F − P)²) / mean(P²)`, averaged over the batch.
 
     The loss is eq. 1 of Gatys et al. 2015 (arXiv 1508.06576), divided by the target's energy.
@@ -81,7 +82,7 @@ def content_loss(
     return relative_error(activations, target, weight, energy)
 
 
-def gram(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.Tensor:
+def gram(activations: Tensor, mask: Tensor | None = None) -> Tensor:
     """Gram matrices, (N, C, C): `F Fᵀ / (H W)` (Gatys et al. 2015, arXiv 1508.06576, eq. 3).
 
     Args:
@@ -103,7 +104,7 @@ def gram(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.T
     return torch.stack([left @ right.T for left, right in factors])
 
 
-def _gram_for_steps(activations: torch.Tensor, mask: torch.Tensor | None) -> torch.Tensor:
+def _gram_for_steps(activations: Tensor, mask: Tensor | None) -> Tensor:
     """Returns `gram` of one image as float32, with one matrix product in the backward pass.
 
     The product is computed in the activations' dtype, which may be bfloat16. Only the first
@@ -116,7 +117,7 @@ def _gram_for_steps(activations: torch.Tensor, mask: torch.Tensor | None) -> tor
     return (product + product.T - product.detach())[None]
 
 
-def gram_loss(matrices: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
+def gram_loss(matrices: Tensor, target: Tensor) -> Tensor:
     """Style loss of one layer, `mean((G − A)²) / mean(A²)`, averaged over the batch.
 
     The loss is eq. 4 of Gatys et al. 2015 (arXiv 1508.06576), divided by the target's energy.
@@ -133,7 +134,7 @@ def gram_loss(matrices: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
     return relative_error(matrices, target)
 
 
-def sorted_activations(activations: torch.Tensor, mask: torch.Tensor | None = None) -> torch.Tensor:
+def sorted_activations(activations: Tensor, mask: Tensor | None = None) -> Tensor:
     """Returns the quantiles of each channel, (1, C, 1024), which define the channel's histogram.
 
     Args:
@@ -147,7 +148,7 @@ def sorted_activations(activations: torch.Tensor, mask: torch.Tensor | None = No
     return functional.interpolate(ordered[None], _QUANTILE_COUNT, mode="linear", align_corners=True)
 
 
-def nearest_neighbors(activations: torch.Tensor, style: torch.Tensor) -> torch.Tensor:
+def nearest_neighbors(activations: Tensor, style: Tensor) -> Tensor:
     """Replaces each position by its nearest neighbour in the `style`, by cosine similarity.
 
     After "Neural Neighbor Style Transfer" (Kolkin et al. 2022, arXiv 2203.13215).
@@ -163,7 +164,7 @@ def nearest_neighbors(activations: torch.Tensor, style: torch.Tensor) -> torch.T
     return candidates[:, indices].view_as(activations)
 
 
-def edge_loss(image: torch.Tensor, content: torch.Tensor) -> torch.Tensor:
+def edge_loss(image: Tensor, content: Tensor) -> Tensor:
     """Squared error of the luminance detail, weighted by the square of the content's detail.
 
     The loss keeps text legible. Weak detail has little weight, so strokes can replace it. `image`
@@ -174,7 +175,7 @@ def edge_loss(image: torch.Tensor, content: torch.Tensor) -> torch.Tensor:
     return (target * (detail - target)).square().mean()
 
 
-def temporal_loss(image: torch.Tensor, warped: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
+def temporal_loss(image: Tensor, warped: Tensor, mask: Tensor) -> Tensor:
     """Temporal loss, `mean(c · (x − ω)²)` (Ruder et al. 2016, arXiv 1604.08610, eq. 7).
 
     The mean is over the batch and all pixels, including disoccluded ones.
@@ -192,7 +193,7 @@ def temporal_loss(image: torch.Tensor, warped: torch.Tensor, mask: torch.Tensor)
     return (mask * (image - warped).square()).mean()
 
 
-def total_variation(image: torch.Tensor) -> torch.Tensor:
+def total_variation(image: Tensor) -> Tensor:
     """Total variation, `mean(√(|∂x|² + ε²)) + mean(√(|∂y|² + ε²))`, averaged over the batch.
 
     ∂x and ∂y are the colour differences of neighbouring pixels, and ε = 0.02 makes the root
@@ -216,16 +217,16 @@ def total_variation(image: torch.Tensor) -> torch.Tensor:
 class StyleLoss:
     """A style loss: how a layer's activations are compared with the style's activations."""
 
-    statistic: Callable[[torch.Tensor, torch.Tensor | None], torch.Tensor]
+    statistic: Callable[[Tensor, Tensor | None], Tensor]
     """Function that reduces activations and an optional mask to a statistic, such as `gram`."""
-    distance: Callable[[torch.Tensor, torch.Tensor], torch.Tensor]
+    distance: Callable[[Tensor, Tensor], Tensor]
     """Function that returns a scalar distance between the image's statistic and the style's."""
     weights_by_energy: bool = False
     """Whether layers are weighted by their energy, as in Gatys' paper, instead of equally."""
     matches_neighbors: bool = False
     """Whether to match each position to its nearest neighbour in the style too."""
 
-    def compare(self, features: Features, masks: Features, targets: Features) -> torch.Tensor:
+    def compare(self, features: Features, masks: Features, targets: Features) -> Tensor:
         """Returns the distance between the image's and the style's statistics, summed over layers.
 
         Args:
@@ -250,7 +251,7 @@ STYLE_LOSSES = {
 """The style loss for each value of `--style-loss`."""
 
 
-def _position_weights(activations: torch.Tensor, mask: torch.Tensor | None) -> torch.Tensor:
+def _position_weights(activations: Tensor, mask: Tensor | None) -> Tensor:
     """Returns the weight of each position of a layer by a mask, (N, 1, H·W). Their sum is 1."""
     if mask is None:
         mask = torch.ones_like(activations[:, :1])

@@ -6,11 +6,12 @@ import math
 from collections.abc import Callable, Collection, Mapping
 
 import torch
+from torch import Tensor
 
 from vidstyle.errors import VidstyleError
 from vidstyle.nst.vgg import VGG, Features
 
-Loss = Callable[[Features], torch.Tensor]
+Loss = Callable[[Features], Tensor]
 """A loss term: maps the activations of each layer to a scalar. The key "input" holds the image."""
 
 _OUT_OF_RANGE_WEIGHT = 1000.0
@@ -45,7 +46,7 @@ class Objective:
         self.losses: dict[str, float] = {}
 
     @torch.enable_grad()  # type: ignore[no-untyped-call, misc, unused-ignore]
-    def __call__(self, image: torch.Tensor) -> tuple[float, torch.Tensor]:
+    def __call__(self, image: Tensor) -> tuple[float, Tensor]:
         """Returns the total loss of an image, (1, 3, H, W), and the gradient for its pixels.
 
         Raises:
@@ -74,7 +75,7 @@ class Objective:
         return loss, gradient
 
 
-def _damp_chroma_gradient(image: torch.Tensor) -> torch.Tensor:
+def _damp_chroma_gradient(image: Tensor) -> Tensor:
     """Returns the image unchanged, but scales its chroma's gradient by `_PRUNED_CHROMA_WEIGHT`."""
     chroma = image - image.mean(dim=1, keepdim=True)
     return image - (1 - _PRUNED_CHROMA_WEIGHT) * (chroma - chroma.detach())

@@ -13,15 +13,16 @@ from collections import deque
 from collections.abc import Callable, Sequence
 
 import torch
+from torch import Tensor
 from torch.nn import functional
 
 from vidstyle.nst.objective import Objective
 
-OnStep = Callable[[torch.Tensor], object]
+OnStep = Callable[[Tensor], object]
 """A callback that gets the current image after every optimiser step."""
-Preconditioner = Callable[[torch.Tensor], torch.Tensor]
+Preconditioner = Callable[[Tensor], Tensor]
 """A function that smooths an optimiser step, (1, 3, H, W)."""
-CurvaturePair = tuple[torch.Tensor, torch.Tensor]
+CurvaturePair = tuple[Tensor, Tensor]
 """An L-BFGS step and the resulting change of the gradient: (s, y) in Nocedal & Wright."""
 
 _LBFGS_HISTORY_SIZE = 10
@@ -45,12 +46,12 @@ gradient nearly unchanged."""
 
 def lbfgs(
     objective: Objective,
-    start: torch.Tensor,
+    start: Tensor,
     steps: int,
     on_step: OnStep,
     blur_sigma: float,
     max_pixel_step: float = math.inf,
-) -> torch.Tensor:
+) -> Tensor:
     """Minimises an objective by L-BFGS without a line search.
 
     The method is algorithm 7.5 of Nocedal & Wright, Numerical Optimization. A step that raises the
@@ -100,8 +101,8 @@ def lbfgs(
 
 
 def adam(
-    objective: Objective, start: torch.Tensor, steps: int, on_step: OnStep, *_lbfgs_options: float
-) -> torch.Tensor:
+    objective: Objective, start: Tensor, steps: int, on_step: OnStep, *_lbfgs_options: float
+) -> Tensor:
     """Minimises an objective by Adam (Kingma & Ba, arXiv 1412.6980), and returns the image.
 
     The learning rate falls exponentially to a tenth over the steps. The image, (1, 3, H, W), is
@@ -118,13 +119,13 @@ def adam(
     return image
 
 
-OPTIMIZERS: dict[str, Callable[..., torch.Tensor]] = {"lbfgs": lbfgs, "adam": adam}
+OPTIMIZERS: dict[str, Callable[..., Tensor]] = {"lbfgs": lbfgs, "adam": adam}
 """The optimiser function for each value of `--optimizer`."""
 
 
 def _quasi_newton_step(
-    gradient: torch.Tensor, history: Sequence[CurvaturePair], precondition: Preconditioner
-) -> torch.Tensor:
+    gradient: Tensor, history: Sequence[CurvaturePair], precondition: Preconditioner
+) -> Tensor:
     """Returns the step to the estimated minimum, by the two-loop recursion (algorithm 7.4).
 
     The initial inverse Hessian is a blur, scaled to fit the last step.
@@ -145,12 +146,12 @@ def _quasi_newton_step(
     return direction
 
 
-def _mean_change(step: torch.Tensor) -> torch.Tensor:
+def _mean_change(step: Tensor) -> Tensor:
     """Returns the mean absolute value of a step, kept above 0 so that it can be a divisor."""
     return step.abs().mean().clamp_min(1e-12)
 
 
-def _build_preconditioner(image: torch.Tensor, blur_sigma: float) -> Preconditioner:
+def _build_preconditioner(image: Tensor, blur_sigma: float) -> Preconditioner:
     """Returns a symmetric operator for steps shaped like `image`: mostly a Gaussian blur.
 
     `blur_sigma` is the standard deviation of the blur, in pixels.
@@ -159,7 +160,7 @@ def _build_preconditioner(image: torch.Tensor, blur_sigma: float) -> Preconditio
     distances = torch.arange(-radius, radius + 1, device=image.device) / blur_sigma
     taps = (-distances.square() / 2).softmax(dim=0).repeat(3, 1, 1, 1)
 
-    def blur(values: torch.Tensor) -> torch.Tensor:
+    def blur(values: Tensor) -> Tensor:
         # On a CPU, a depthwise convolution is three times as fast in the channels-last layout.
         if values.is_cpu:  # on MPS, that layout breaks some kernels
             values = values.contiguous(memory_format=torch.channels_last)

@@ -14,6 +14,7 @@ import math
 
 import numpy as np
 import torch
+from torch import Tensor
 
 from vidstyle.concurrency import stop_if_abandoned
 from vidstyle.nst.schedule import PatchSearch
@@ -40,16 +41,16 @@ _LOW_FREQUENCY_WEIGHT = 0.8
 
 
 def match_patches(
-    image: torch.Tensor,
+    image: Tensor,
     angles: FloatArray | None,
-    mask: torch.Tensor,
+    mask: Tensor,
     style: ScaledStyle,
-    style_weights: torch.Tensor,
+    style_weights: Tensor,
     patch_size: int,
     search: PatchSearch,
     seed: int = 0,
     device: torch.device | str = "cpu",
-) -> torch.Tensor:
+) -> Tensor:
     """Rebuilds an image from similar style patches, rotated along the given contours.
 
     Args:
@@ -77,7 +78,7 @@ def match_patches(
         sources.angles[::2] += math.pi  # an orientation has no sign
     side = max(2 * round(style.scale * patch_size / 2), _MIN_PATCH_PX)
 
-    def cut_keys(poses: Poses, pixels: torch.Tensor) -> torch.Tensor:
+    def cut_keys(poses: Poses, pixels: Tensor) -> Tensor:
         """Cuts patches at `patch_size` samples a side, so that large patches cost no more."""
         small = shrink(pixels, round(max(size_of(pixels)) * patch_size / side), "bilinear", 1)
         return poses.cut(small, patch_size, side / patch_size)
@@ -103,7 +104,7 @@ def match_patches(
     return matched - _LOW_FREQUENCY_WEIGHT * blur(matched - image, _LOW_PASS_PX)
 
 
-def principal_axes(patches: torch.Tensor) -> torch.Tensor:
+def principal_axes(patches: Tensor) -> Tensor:
     """Returns the leading principal axes, (D, components), of patches, (N, D)."""
     covariance = torch.cov(patches.T).double()
     _, axes = torch.linalg.eigh(covariance)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 import torch
+from torch import Tensor
 
 from vidstyle.nst.vgg import VGG, Convolutions, pool_before
 from vidstyle.ops.convolution import FrozenConvolution
@@ -23,7 +24,7 @@ _MAX_SAMPLES = 8192
 """Approximate number of positions per image and layer from which covariances are estimated."""
 
 
-def prune(network: VGG, images: Sequence[torch.Tensor], last_layer: str) -> VGG:
+def prune(network: VGG, images: Sequence[Tensor], last_layer: str) -> VGG:
     """Returns a smaller network that ends at `last_layer` and has a quarter of the channels.
 
     Args:
@@ -52,7 +53,7 @@ def prune(network: VGG, images: Sequence[torch.Tensor], last_layer: str) -> VGG:
     return VGG(convolutions, network.device, is_pruned=True)
 
 
-def _sample(activations: Sequence[torch.Tensor]) -> torch.Tensor:
+def _sample(activations: Sequence[Tensor]) -> Tensor:
     """Returns the activations at evenly spaced positions of all images, (C, N), on the CPU."""
     columns = [values[0].flatten(1) for values in activations]
     return torch.cat(
@@ -60,12 +61,12 @@ def _sample(activations: Sequence[torch.Tensor]) -> torch.Tensor:
     ).cpu()
 
 
-def _ridge(covariance: torch.Tensor) -> torch.Tensor:
+def _ridge(covariance: Tensor) -> Tensor:
     """Returns the regularisation term for the diagonal of a covariance matrix."""
     return _RIDGE * covariance.diagonal().mean() + 1e-6  # a flat style has no variance
 
 
-def _regress(inputs: torch.Tensor, targets: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+def _regress(inputs: Tensor, targets: Tensor) -> tuple[Tensor, Tensor]:
     """Returns the matrix and offset that best predict `targets`, (C, N), from `inputs`, (K, N)."""
     centered = inputs - inputs.mean(dim=1, keepdim=True)
     covariance = torch.cov(inputs, correction=0)
@@ -74,7 +75,7 @@ def _regress(inputs: torch.Tensor, targets: torch.Tensor) -> tuple[torch.Tensor,
     return matrix, targets.mean(dim=1) - matrix @ inputs.mean(dim=1)
 
 
-def _select_channels(covariance: torch.Tensor) -> torch.Tensor:
+def _select_channels(covariance: Tensor) -> Tensor:
     """Returns the indices of the channels to keep, given their covariance, (C, C).
 
     The selection is greedy: each round picks the channel that explains most of the variance that is

@@ -12,6 +12,7 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 import torch
+from torch import Tensor
 
 from vidstyle.config.settings import Settings
 from vidstyle.nst.faces import FACE_LAYER, detect_faces, normalize_exposure
@@ -49,18 +50,18 @@ class Saliency(NamedTuple):
     All maps are (1, 1, h, w), and all but `content_weight` are in [0, 1].
     """
 
-    content_weight: torch.Tensor
+    content_weight: Tensor
     """Weight of the content loss: from 0.2 on a sky to 10 on a face, times `content_weight`."""
-    foreground: torch.Tensor
+    foreground: Tensor
     """Protection from large strokes and patches. With the default content weight, the protection is
     near 1 on faces, up to a quarter on salient objects, and near 0 elsewhere."""
-    faces: torch.Tensor
+    faces: Tensor
     """Confidence that a pixel belongs to a face, lowered if `content_weight` is below 1."""
-    people: torch.Tensor
+    people: Tensor
     """Mask of faces, and of skin on salient objects."""
-    skin: torch.Tensor
+    skin: Tensor
     """Mask of all pixels that have the colour of skin, from `SkinDetector`."""
-    portraits: torch.Tensor
+    portraits: Tensor
     """Mask of the connected regions of `people` that include a face. Unlike `people`, the mask
     leaves out wood and fur, and people whose face is not detected."""
 
@@ -74,7 +75,7 @@ class SaliencyEstimator:
             for the shot, (1, 3, h, w) in [0, 1] at the working resolution.
     """
 
-    def __init__(self, network: VGG, reference_frame: torch.Tensor, settings: Settings) -> None:
+    def __init__(self, network: VGG, reference_frame: Tensor, settings: Settings) -> None:
         self._network = network
         self._reference_frame = reference_frame
         self._settings = settings
@@ -82,9 +83,9 @@ class SaliencyEstimator:
         if settings.network_width == "pruned":
             self._size = fit_size(self._size, _DRAFT_SIDE_PX)
         self._layers = FACE_LAYER, max(network.convolutions)
-        self._latest: tuple[torch.Tensor, tuple[torch.Tensor, torch.Tensor]] | None = None
+        self._latest: tuple[Tensor, tuple[Tensor, Tensor]] | None = None
 
-    def estimate(self, frame: torch.Tensor, detect_skin: SkinDetector) -> Saliency:
+    def estimate(self, frame: Tensor, detect_skin: SkinDetector) -> Saliency:
         """Returns the content weight map and the subject masks of a frame.
 
         If saliency is disabled or the content weight is 0, the weight map is uniform and the
@@ -116,7 +117,7 @@ class SaliencyEstimator:
         foreground = protection * (1 + faces) / 2
         return Saliency(abstraction * weight, foreground, faces, people, skin, portraits)
 
-    def _detect(self, frame: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+    def _detect(self, frame: Tensor) -> tuple[Tensor, Tensor]:
         """Returns the saliency of objects, and the mask of faces."""
         image = normalize_exposure(frame, self._reference_frame)
         features = self._network(image.to(self._network.device), self._layers)
@@ -132,7 +133,7 @@ class SaliencyEstimator:
         return self._network.measure_energies(image, self._layers)
 
 
-def _select_regions(mask: torch.Tensor, seeds: torch.Tensor) -> torch.Tensor:
+def _select_regions(mask: Tensor, seeds: Tensor) -> Tensor:
     """Returns 1 in the connected regions of a mask that include a seed, and 0 elsewhere.
 
     Both arguments are (1, 1, h, w) in [0, 1], and are thresholded at one half.
@@ -142,7 +143,7 @@ def _select_regions(mask: torch.Tensor, seeds: torch.Tensor) -> torch.Tensor:
     return to_tensor(np.isin(labels, seeded[seeded > 0]).astype(np.float32))
 
 
-def saliency(activations: torch.Tensor, energy: torch.Tensor) -> torch.Tensor:
+def saliency(activations: Tensor, energy: Tensor) -> Tensor:
     """Returns the saliency of each position, (1, 1, H, W) in [0.2, 10].
 
     Saliency grows with the mean square of the activations at a position, relative to `energy`.

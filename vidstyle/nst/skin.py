@@ -12,6 +12,7 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 import torch
+from torch import Tensor
 
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import gaussian_blur
@@ -77,7 +78,7 @@ class FaceTone(NamedTuple):
     """Median RGB colour of the faces, (3,) in [0, 1]."""
 
     @classmethod
-    def measure(cls, frame: FloatArray, faces: torch.Tensor) -> FaceTone:
+    def measure(cls, frame: FloatArray, faces: Tensor) -> FaceTone:
         """Measures the faces in a frame, (h, w, 3) in [0, 1], given the map of `locate_faces`."""
         if not faces.max() > 0:
             return cls()
@@ -115,14 +116,14 @@ class SkinDetector:
             replaced as the faces change.
     """
 
-    def __init__(self, reference_frame: torch.Tensor, face: FaceTone) -> None:
+    def __init__(self, reference_frame: Tensor, face: FaceTone) -> None:
         rgb = to_array(reference_frame, np.float32).clip(0, 1)
         self.face = face
         self._fitted_color = face.color
         scenery_fraction = np.mean(_match_skin_range(rgb) * (1 - self._match_face(rgb)))
         self._generic_weight = float(np.interp(scenery_fraction, _SCENERY_FRACTIONS, (1, 0)))
 
-    def __call__(self, image: torch.Tensor) -> torch.Tensor:
+    def __call__(self, image: Tensor) -> Tensor:
         """Returns the likelihood of skin, (1, 1, H, W) in [0, 1], for (1, 3, H, W) in [0, 1]."""
         rgb = to_array(image, np.float32).clip(0, 1)
         likelihood = np.maximum(
@@ -149,15 +150,13 @@ class SkinLimits:
     All images are (1, 3, H, W) in [0, 1].
     """
 
-    def __init__(self, reference_frame: torch.Tensor, style: torch.Tensor) -> None:
+    def __init__(self, reference_frame: Tensor, style: Tensor) -> None:
         darkening = float(reference_frame.mean() - style.mean())
         self._max_fall = max(_MAX_BRIGHTNESS_FALL, _DARK_STYLE_FRACTION * darkening)
         white_level = float(reference_frame.amax(dim=1).quantile(0.99))
         self._max_gain = _MAX_BRIGHTNESS_GAIN * max(_MIN_WHITE_LEVEL / max(white_level, 1e-3), 1)
 
-    def limit_shadows(
-        self, mapped: torch.Tensor, original: torch.Tensor, face: FaceTone
-    ) -> torch.Tensor:
+    def limit_shadows(self, mapped: Tensor, original: Tensor, face: FaceTone) -> Tensor:
         """Darkens a colour-transferred frame, so that pixels darker than the faces stay darker.
 
         Otherwise a bright style would make black hair paler than dark skin, and the face would look
@@ -172,7 +171,7 @@ class SkinLimits:
         gain = (torch.from_numpy(ceiling).to(mapped) / brightness).clamp(max=1)
         return torch.lerp(mapped, gain * mapped, face.confidence)
 
-    def limit_skin(self, mapped: torch.Tensor, original: torch.Tensor) -> torch.Tensor:
+    def limit_skin(self, mapped: Tensor, original: Tensor) -> Tensor:
         """Pulls the colours of a colour-transferred frame back towards the input's hue and tone.
 
         All pixels are treated as skin, so the caller blends the result by a skin mask.
@@ -191,9 +190,7 @@ class SkinLimits:
         return torch.lerp(nearest, mapped, _COLOR_TOLERANCE / distance.clamp_min(_COLOR_TOLERANCE))
 
 
-def restore_skin_tone(
-    stylized: torch.Tensor, content: torch.Tensor, skin: torch.Tensor
-) -> torch.Tensor:
+def restore_skin_tone(stylized: Tensor, content: Tensor, skin: Tensor) -> Tensor:
     """Gives stylized skin the local mean colour of the content image, and keeps the strokes.
 
     The style loss and the patches pull skin towards the style's colours. They do so more in a first

@@ -11,6 +11,7 @@ from functools import partial
 from typing import NamedTuple
 
 import torch
+from torch import Tensor
 from torch.nn import functional
 
 from vidstyle.nst.color_transfer import ShotColors
@@ -49,9 +50,9 @@ class Tile(NamedTuple):
     """The network that the level uses, either full or pruned."""
     inputs: StylizationInputs
     """The content image, the warped previous frame and the masks, cropped to the tile."""
-    initial: torch.Tensor
+    initial: Tensor
     """The tile's pixels before the first optimiser step, (1, 3, h, w) in [0, 1]."""
-    style_mask: torch.Tensor
+    style_mask: Tensor
     """Weight of each pixel in the statistics that the style loss compares, (1, 1, h, w)."""
     styles: Sequence[StyleFeatures]
     """The features of each style, scaled for the level."""
@@ -61,11 +62,11 @@ class Tile(NamedTuple):
     """The reference frame's mean squared activation per content layer, which normalises the content
     loss. Normalising by the tile's own activations would suppress all strokes in a flat tile."""
 
-    def upload(self, tensor: torch.Tensor) -> torch.Tensor:
+    def upload(self, tensor: Tensor) -> Tensor:
         """Copies a tensor to the network's device. Upload targets once, not in every step."""
         return tensor.to(self.network.device)
 
-    def upload_mask(self, mask: torch.Tensor, layers: Iterable[str]) -> Features:
+    def upload_mask(self, mask: Tensor, layers: Iterable[str]) -> Features:
         """Returns a mask, (1, 1, h, w), resized for each layer and on the network's device."""
         sizes = {name: layer_size(size_of(mask), name) for name in layers}
         return {name: self.upload(resize(mask, size, "bilinear")) for name, size in sizes.items()}
@@ -79,7 +80,7 @@ def build_content_term(tile: Tile) -> Loss | None:
     targets = tile.network(tile.upload(tile.inputs.content), tile.level.content_layers)
     weights = tile.upload_mask(tile.inputs.content_weight, targets)
 
-    def loss(features: Features) -> torch.Tensor:
+    def loss(features: Features) -> Tensor:
         return sum_losses(
             content_loss(features[name], target, weights[name], tile.content_energies[name])
             for name, target in targets.items()
@@ -100,7 +101,7 @@ def build_style_term(tile: Tile) -> Loss | None:
         regions.append((float(mask.mean()), tile.upload_mask(mask, targets), targets))
     total_area = sum(area for area, _, _ in regions)
 
-    def loss(features: Features) -> torch.Tensor:
+    def loss(features: Features) -> Tensor:
         return sum_losses(
             area / total_area * tile.style_loss.compare(features, masks, targets)
             for area, masks, targets in regions
@@ -117,9 +118,9 @@ def build_nearest_term(tile: Tile) -> Loss | None:
     """
     layers = tile.level.style_layers
     matched_layers = [name for name in layers if block_of(name) in _NEAREST_NEIGHBOR_BLOCKS]
-    targets: dict[str, tuple[torch.Tensor, torch.Tensor]] = {}
+    targets: dict[str, tuple[Tensor, Tensor]] = {}
 
-    def loss(features: Features) -> torch.Tensor:
+    def loss(features: Features) -> Tensor:
         errors = []
         for name in matched_layers or [max(layers)]:
             if name not in targets:
@@ -138,7 +139,7 @@ def build_temporal_term(tile: Tile) -> Loss | None:
     """
     targets = [[*map(tile.upload, pair)] for pair in tile.inputs.targets if pair.weights.any()]
 
-    def loss(features: Features) -> torch.Tensor:
+    def loss(features: Features) -> Tensor:
         return sum_losses(temporal_loss(features["input"], *target) for target in targets)
 
     return loss if targets else None
@@ -178,7 +179,7 @@ TERMS: dict[str, Callable[[Tile], Loss | None]] = {
 if its term does not apply to the tile."""
 
 
-def _blend_statistics(tile: Tile, weights: Sequence[float], mask: torch.Tensor) -> Features:
+def _blend_statistics(tile: Tile, weights: Sequence[float], mask: Tensor) -> Features:
     """Returns the style loss's target for a region: the styles' weighted mean statistic per layer.
 
     With colour transfer, each style's statistic favours the parts that have the region's colours.
@@ -195,9 +196,7 @@ def _blend_statistics(tile: Tile, weights: Sequence[float], mask: torch.Tensor) 
     return mean
 
 
-def _blend_neighbors(
-    tile: Tile, layer: str, activations: torch.Tensor
-) -> tuple[torch.Tensor, torch.Tensor]:
+def _blend_neighbors(tile: Tile, layer: str, activations: Tensor) -> tuple[Tensor, Tensor]:
     """Returns each position's total style weight, and the position's target activation.
 
     The target is the weighted sum, over the styles, of the style's activation vector that is most

@@ -7,6 +7,7 @@ from copy import deepcopy
 from functools import lru_cache
 
 import torch
+from torch import Tensor
 from torch.nn import functional
 
 from vidstyle.concurrency import stop_if_abandoned
@@ -15,9 +16,9 @@ from vidstyle.ops.convolution import FrozenConvolution
 from vidstyle.ops.resize import divide_size
 from vidstyle.types import Size
 
-Features = dict[str, torch.Tensor]
+Features = dict[str, Tensor]
 """A tensor for each layer name: usually the layer's activations, (N, C, H, W)."""
-Convolutions = dict[str, tuple[torch.Tensor, torch.Tensor]]
+Convolutions = dict[str, tuple[Tensor, Tensor]]
 """The weight, (out, in, 3, 3), and bias, (out,), for each layer name, from shallow to deep."""
 
 _AVERAGE_POOLING_GAIN = 2.0
@@ -60,7 +61,7 @@ class VGG(torch.nn.Module):
         """The device of the weights."""
         return self.convolutions["relu1_1"].weight.device
 
-    def forward(self, image: torch.Tensor, layers: Collection[str]) -> Features:
+    def forward(self, image: Tensor, layers: Collection[str]) -> Features:
         """Returns the activations, (N, C, h, w), of each of the `layers`.
 
         Args:
@@ -90,7 +91,7 @@ class VGG(torch.nn.Module):
                 features[name] = x if x.requires_grad else x.to(image.dtype)
         return features
 
-    def measure_energies(self, image: torch.Tensor, layers: Collection[str]) -> Features:
+    def measure_energies(self, image: Tensor, layers: Collection[str]) -> Features:
         """Returns each layer's energy: the mean of its squared activations, a scalar.
 
         The image, (N, 3, H, W) in [0, 1], may be on any device.
@@ -105,7 +106,7 @@ def copy_to_bfloat16(network: VGG) -> VGG:
     return deepcopy(network).to(torch.bfloat16, memory_format=torch.channels_last)  # type: ignore[call-overload, no-any-return, unused-ignore]
 
 
-def pool_before(layer: str, values: torch.Tensor) -> torch.Tensor:
+def pool_before(layer: str, values: Tensor) -> Tensor:
     """Applies the 2×2 pooling that precedes a layer to the layer's input, (N, C, H, W).
 
     Only the first layers of blocks 2 to 5 follow a pooling. Other inputs are returned unchanged.

@@ -13,6 +13,7 @@ from zlib import crc32
 
 import torch
 from safetensors import safe_open
+from torch import Tensor
 
 from vidstyle.config.settings import MODELS, VGG_LAYERS
 from vidstyle.device import default_torch_state
@@ -214,7 +215,7 @@ def check_resources(path: Path, error: Exception) -> None:
         raise WeightsError(f"cannot read {path}: {cause.strerror}; check its permissions") from None
 
 
-def _read_state(path: Path) -> dict[str, torch.Tensor]:
+def _read_state(path: Path) -> dict[str, Tensor]:
     """Reads a state dict. In a safetensors file, skips the classifier: 0.5 GB."""
     if path.suffix != ".safetensors":
         return torch.load(path, map_location="cpu", weights_only=True)
@@ -223,9 +224,7 @@ def _read_state(path: Path) -> dict[str, torch.Tensor]:
         return {key: file.get_tensor(key) for key in keys if key.startswith("features.")}
 
 
-def _fold_normalization(
-    weight: torch.Tensor, bias: torch.Tensor, model: str
-) -> tuple[torch.Tensor, torch.Tensor]:
+def _fold_normalization(weight: Tensor, bias: Tensor, model: str) -> tuple[Tensor, Tensor]:
     """Folds the input normalisation into the first convolution, which then takes RGB in [0, 1].
 
     The result is exact at the image border too, since the convolution uses replicate padding.
