@@ -159,10 +159,8 @@ def _resample_from_file_start(source: Source) -> _Resampling:
 
 def _pair_resampled(count: int, source: Source) -> list[int] | None:
     """Returns each selected frame's image number, or None unless FFmpeg extracts `count` images."""
-    for *images, image_count in (
-        _resample_from_first_frame(source),
-        _resample_from_file_start(source),
-    ):
+    for resample in _resample_from_first_frame, _resample_from_file_start:
+        *images, image_count = resample(source)
         if count == image_count:
             return [images[number] for number in source.numbers]
     return None

@@ -86,7 +86,7 @@ def restore_thin_edges(image: AnyArray, detail: Detail, working_size: Size) -> A
     mask = detail_change_mask(detail, visible, working_size, _THIN_EDGE_LEVELS)
     side = 2 * math.ceil(len(detail) / working_size[0]) + 1
     density = cv2.blur(mask, (side, side))
-    mask = _THIN_EDGE_RAMP[density]
+    mask = np.asarray(cv2.LUT(density, _THIN_EDGE_RAMP), np.uint8)
     return replace_detail(image, np.full_like(detail, 128), detail, mask, working_size)
 
 
