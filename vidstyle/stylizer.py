@@ -251,14 +251,8 @@ class Stylizer:
 
         converted = chain([first], converted)
         frames = self._to_frames(converted, is_still, fps, finisher, user_keyframes)
-        engine = self._engine
-        if keyframes:
-            engine = engine.with_styles(
-                whole if is_keyframe(whole, map(load_style, keyframes.values())) else cropped
-                for whole, cropped in zip(self._uncropped_styles, engine.styles, strict=True)
-            )
         seen: list[Frame] = []  # `tee` would hold dozens of frames, with their large originals
-        engine = engine.recolor_styles(_record(frames, seen))
+        engine = self._uncrop_keyframes(keyframes or {}).recolor_styles(_record(frames, seen))
         frames = chain(iter(seen), frames)
         del seen  # so that the list is freed once it has been used
         if selects_by_name:
@@ -283,6 +277,16 @@ class Stylizer:
                     yield frame.restore(stack_alpha(finished))
         if unused := [index for index in user_keyframes if not 0 <= index <= frame.index]:
             logger.warning("keyframes %s are outside the video, and were not used", unused)
+
+    def _uncrop_keyframes(self, keyframes: Mapping[int, ImageLike]) -> Engine:
+        """Returns an engine in which each style that equals a keyframe has its border again."""
+        engine, styles = self._engine, [*self._engine.styles]
+        for index, whole in enumerate(self._uncropped_styles):
+            is_cropped = whole is not styles[index]
+            if is_cropped and is_keyframe(whole, map(load_style, keyframes.values())):
+                styles[index] = whole
+                engine = engine.with_styles(styles)
+        return engine
 
     def _warn_about_ignored(self, has_masks: bool, is_still: bool) -> None:
         """Warns about keywords that cannot act: once, not for each image of a data set."""

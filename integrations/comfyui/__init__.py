@@ -233,7 +233,7 @@ class StylizeVideo(io.ComfyNode):
             source = to_video_file(video)
         except (av.FFmpegError, ValueError) as error:  # ComfyUI reads the file before vidstyle
             raise MediaError(
-                f"video: cannot read the input: {error}; if it plays, export it again"
+                f"video: cannot read or convert the input: {error}; if it plays, export it again"
             ) from None
         output = stylize(source, "stylized.mp4", temp_directory(), start_node(), **inputs)
         return io.NodeOutput(InputImpl.VideoFromFile(str(output)))

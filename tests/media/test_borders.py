@@ -110,3 +110,10 @@ def test_grainy_field_is_cropped_only_if_it_shows_a_picture(grain_levels, contra
     image[40:280, 50:350] = (170, 70, 40) + grain + contrast * np.asarray(PAINTING)
     height = len(crop_border(image.clip(0, 255).astype(np.uint8), "field.png"))
     assert height <= 240 if contrast else height == 320
+
+
+@pytest.mark.parametrize("period_px", [4, 5, 8])
+def test_fine_hatching_is_no_colour_field(period_px):
+    is_line = np.indices((240, 300)).sum(axis=0) % period_px < period_px / 2
+    hatching = Image.fromarray(np.where(is_line, 20, 190).astype(np.uint8)).convert("RGB")
+    assert len(crop_border(np.asarray(ImageOps.expand(hatching, 40, "white")), "a.png")) <= 240

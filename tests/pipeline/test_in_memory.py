@@ -582,3 +582,11 @@ def test_letterboxed_keyframe_as_the_style_matches_the_command(style):
     results = stylizer.video(FRAMES, keyframes={1: painting})
     np.testing.assert_array_equal([*results], read_stack(output))
     np.testing.assert_array_equal(stylizer(PHOTO), still)
+
+
+def test_keyframes_do_not_discard_the_prepared_styles(loaded_models):
+    stylizer = Stylizer(STYLE, **FAST)
+    stylizer(PHOTO)
+    loaded_models.clear()
+    list(stylizer.video([PHOTO], keyframes={0: 255 - PHOTO}))
+    assert not loaded_models

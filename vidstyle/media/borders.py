@@ -27,6 +27,8 @@ _MIN_DETAIL_FRACTION = 0.15
 """Fraction of the pixels with detail below which an artwork consists of flat shapes."""
 _GRAIN_SIGMA_PX = 1.5
 """Standard deviation, in pixels, of the blur that removes the grain of a colour field."""
+_MAX_GRAIN_LEVELS = 30
+"""Largest standard deviation of grain, in 8-bit levels. Fine hatching has more contrast."""
 _MIN_BORDER_FRACTION = 0.02
 """Smallest fraction of an image's area that is worth cropping."""
 _MIN_ARTWORK_FRACTION = 0.15
@@ -44,13 +46,16 @@ _MAX_PAPER_FRACTION = 0.5
 drawing in a drawn frame, and the border is the drawing's paper."""
 
 
-def crop_border(style: ImageArray, name: object) -> ImageArray:
+def crop_border(
+    style: ImageArray, name: object, keyframes: Iterable[ImageArray] = ()
+) -> ImageArray:
     """Returns a style image, (H, W, 3) uint8, without its plain border, and logs any crop.
 
     A drawing keeps its paper, since a drawing does not end at four straight edges.
 
     Args:
         name: the style's name in the warning, such as the style's path.
+        keyframes: the painted keyframes, read like styles. A keyframe is never cropped.
     """
     rows, columns = map(range, size_of(style))
     artwork = style
@@ -64,9 +69,8 @@ def crop_border(style: ImageArray, name: object) -> ImageArray:
     if np.count_nonzero(margins) < 2:
         return style
     has_detail = cv2.absdiff(artwork[1:, 1:], artwork[:-1, :-1]).max(axis=2) > _MIN_DETAIL_LEVELS
-    _, deviations = cv2.meanStdDev(gaussian_blur(artwork, _GRAIN_SIGMA_PX))
-    is_one_color = 2 * deviations.max() < _BORDER_TOLERANCE_LEVELS
-    if is_one_color or has_detail.mean() < _MIN_DETAIL_FRACTION:
+    is_flat = has_detail.mean() < _MIN_DETAIL_FRACTION or _is_color_field(artwork)
+    if is_flat or is_keyframe(style, keyframes):
         return style
     logger.warning("%s: cropping a plain border; --no-crop-style keeps it", name)
     return artwork.copy()
@@ -75,6 +79,13 @@ def crop_border(style: ImageArray, name: object) -> ImageArray:
 def is_keyframe(style: ImageArray, keyframes: Iterable[ImageArray]) -> bool:
     """Returns whether a style image is one of the painted keyframes, whose bars are no border."""
     return any(np.array_equal(style, keyframe) for keyframe in keyframes)
+
+
+def _is_color_field(artwork: ImageArray) -> bool:
+    """Returns whether an artwork is one flat colour, apart from grain."""
+    _, grain = cv2.meanStdDev(artwork)
+    _, shading = cv2.meanStdDev(gaussian_blur(artwork, _GRAIN_SIGMA_PX))
+    return grain.max() < _MAX_GRAIN_LEVELS and shading.max() < _BORDER_TOLERANCE_LEVELS / 2
 
 
 def _find_artwork(image: ImageArray) -> Region | None:

@@ -13,7 +13,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine, resize_step_images
 from vidstyle.errors import UsageError
 from vidstyle.finisher import FrameFinisher
-from vidstyle.media.borders import crop_border, is_keyframe
+from vidstyle.media.borders import crop_border
 from vidstyle.media.images import read_style
 from vidstyle.media.source import Source
 from vidstyle.ops.resize import resize, size_of
@@ -118,6 +118,5 @@ class JobInputs:
         """Reads a style image, (H, W, 3), and applies `crop_style` unless it is a keyframe."""
         style, settings = read_style(path), self.job.settings
         files = find_keyframe_files(settings.keyframes, self.source)
-        if not settings.crop_style or is_keyframe(style, (read_style(file) for _, file in files)):
-            return style
-        return crop_border(style, path.name)
+        keyframes = (read_style(file) for _, file in files)
+        return crop_border(style, path.name, keyframes) if settings.crop_style else style
