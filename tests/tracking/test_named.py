@@ -306,7 +306,7 @@ def test_close_up_keeps_the_mask_of_its_box_unless_that_takes_the_wall(boxed, mo
     assert mask is (person if boxed == "person" else guided)
 
 
-@pytest.mark.parametrize("width", [192, 256])
+@pytest.mark.parametrize("width", [128, 192])
 def test_small_frame_has_the_whole_dog_selected(width, sam, detector):
     dog = Image.fromarray(read_frames(SAMPLES / "clip.mp4")[0]).resize((width, width * 9 // 16))
     ((_, mask),) = named.track_selection(to_frames([np.asarray(dog)], 24), ["dog"], CPU)

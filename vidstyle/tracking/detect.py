@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import torch
 
 from vidstyle.config.classes import CLASS_NAMES
-from vidstyle.ops.resize import scale_size, size_of
+from vidstyle.ops.resize import fit_size, scale_size, size_of
 from vidstyle.tracking.model import open_pretrained, preprocess
 from vidstyle.types import ImageUint8
 
@@ -22,9 +22,11 @@ REPOSITORY = "facebook/detr-resnet-50"
 """Hugging Face repository of the detector's weights."""
 REVISION = "1d5f47bd3bdd2c4bbfa585418ffe6da5028b4c0b"
 """Commit of `REPOSITORY` to download, pinned so that the weights never change."""
-_INPUT_SIDE_PX = 640
-"""Longer side, in pixels, to which images are scaled. In a smaller image, the detector's boxes
-miss parts of an object."""
+_MIN_INPUT_SIDE_PX = 480
+"""Longer side, in pixels, to which smaller images are enlarged. With less, the detector's boxes
+miss parts of an object. With more, the detector can fail to recognise a blurred close-up."""
+_MAX_INPUT_SIDE_PX = 640
+"""Longer side, in pixels, to which larger images are reduced for the detector."""
 _MIN_SCORE = 0.8
 """Probability from which a detection counts. A false detection would be tracked through the rest of
 its shot, whereas a missed object gets another chance a second later."""
@@ -48,8 +50,9 @@ def detect(image: ImageUint8, device: torch.device) -> list[tuple[str, list[floa
     A box is [left, top, right, bottom], as fractions of the image's width and height.
     """
     model = _load_detector(device)
-    height, width = scale_size(size_of(image), _INPUT_SIDE_PX)
-    output = model(preprocess(image, (height or 1, width or 1), device))
+    size = size_of(image)
+    enlarged = scale_size(size, max(*size, _MIN_INPUT_SIDE_PX))
+    output = model(preprocess(image, fit_size(enlarged, _MAX_INPUT_SIDE_PX), device))
     scores, labels = output.logits[0].softmax(dim=1).max(dim=1)
     centers, sides = output.pred_boxes[0].chunk(2, dim=1)
     boxes = torch.cat([centers - sides / 2, centers + sides / 2], dim=1)
