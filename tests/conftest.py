@@ -39,8 +39,8 @@ def pytest_itemcollected(item: pytest.Function) -> None:
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Starts the longest files first, so that neither core waits for the other at the end."""
-    longest = "test_ablation.py", "test_readme.py", "test_studio.py", "test_cluster.py"
-    items.sort(key=lambda item: item.path.name not in longest)
+    longest = {"ablation", "cluster", "in_memory", "long_takes", "properties", "readme", "studio"}
+    items.sort(key=lambda item: item.path.stem.removeprefix("test_") not in longest)
 
 
 def pytest_collection_finish() -> None:
