@@ -55,7 +55,7 @@ def crop_border(
 
     Args:
         name: the style's name in the warning, such as the style's path.
-        keyframes: the painted keyframes, read like styles. A keyframe is never cropped.
+        keyframes: the user keyframes, read like styles. A keyframe is never cropped.
     """
     rows, columns = map(range, size_of(style))
     artwork = style
@@ -77,7 +77,7 @@ def crop_border(
 
 
 def is_keyframe(style: ImageArray, keyframes: Iterable[ImageArray]) -> bool:
-    """Returns whether a style image is one of the painted keyframes, whose bars are no border."""
+    """Returns whether a style image is one of the user keyframes, whose bars are no border."""
     return any(np.array_equal(style, keyframe) for keyframe in keyframes)
 
 

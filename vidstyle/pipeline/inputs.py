@@ -115,7 +115,7 @@ class JobInputs:
         return finisher.finish(resize(stylized, size_of(frame.image)), frame, frame).image
 
     def _read_style(self, path: Path) -> ImageArray:
-        """Reads a style image, (H, W, 3), and applies `crop_style` unless it is a keyframe."""
+        """Reads a style image, (H, W, 3), and applies `crop_style`, except to a user keyframe."""
         style, settings = read_style(path), self.job.settings
         files = find_keyframe_files(settings.keyframes, self.source)
         keyframes = (read_style(file) for _, file in files)

@@ -191,7 +191,8 @@ def add_flow(
         return analysis
     index = analysis.source.index - 1
     flows = estimate_flows(estimator, analysis, index, previous.image)
-    backward, forward = next(flows), next(flows) if exact_forward else None
+    backward = next(flows)
+    forward = next(flows) if exact_forward else None
     return analysis._replace(backward_flow=backward, estimated_forward_flow=forward)
 
 
