@@ -224,3 +224,12 @@ def test_error_reaches_the_caller_and_ends_all_threads(
         list(make_engine(keyframe_interval=8).stylize_shot(decode(), scan))
     assert caught.tb is not None  # it keeps the generators alive, as a notebook does
     assert set(threading.enumerate()) <= before
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("width", [16383, 16384])
+def test_keyframes_are_warped_on_both_sides_of_half_of_opencvs_size_limit(width):
+    strip = np.tile(PANORAMA[:16, :96], (1, 172, 1))
+    images = [strip[:, 8 * t : 8 * t + width] for t in range(3)]
+    engine = make_engine(keyframe_interval=3, patches=False, iterations=1)
+    assert stack_images(engine.stylize_shot(to_frames(images))).shape == (3, 16, width, 3)

@@ -14,6 +14,7 @@ from tests.helpers import PANORAMA, make_engine, random_blocks, stack_images, to
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
+from vidstyle.nst.levels import OPTIMIZERS
 from vidstyle.nst.terms import TERMS
 from vidstyle.ops.filters import band_pass
 from vidstyle.ops.resize import resize
@@ -93,6 +94,19 @@ def test_person_who_moves_restarts_as_a_whole_and_the_wall_stays(settings):
     results, renewed = find_renewed_pixels(stylize(images, "draft", **settings))
     assert renewed[4][FACE].min() == 1
     assert not np.ptp(stack_images(results)[:, :, 120:], axis=0).any()
+
+
+def test_steps_on_a_restarted_face_are_reported(monkeypatch):
+    taken, reported = [], []
+
+    def count_steps(objective, image, steps, on_step, *options, optimize=OPTIMIZERS["lbfgs"]):
+        return optimize(objective, image, steps, lambda x: taken.append(on_step(x)), *options)
+
+    monkeypatch.setitem(OPTIMIZERS, "lbfgs", count_steps)
+    engine = Engine([STYLE], Settings.load("draft", keyframe_interval=4, working_size=128))
+    frames = to_frames([film_speaker(t - 4, scale=2) for t in range(5)])
+    stack_images(engine.stylize_shot(frames, on_step=reported.append))
+    assert len(reported) == len(taken) > 0
 
 
 def test_person_who_rests_stays_while_something_else_moves():
