@@ -15,6 +15,7 @@ from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.nst.strokes import StrokeSampler
 from vidstyle.nst.vgg import VGG
+from vidstyle.ops import contours
 from vidstyle.ops.atlas import Atlas
 from vidstyle.ops.tiling import crop, split_into_tiles
 
@@ -122,3 +123,59 @@ def test_thin_strip_across_a_4k_frame_is_covered_by_tiles(rows):
     for tile in split_into_tiles(mask, 300_000):
         assert crop(mask, tile).zero_().numel() <= 300_000
     assert not mask.any()
+
+
+def assert_tiles_cover(mask, is_rounded):
+    """Rounding adds at most 256 pixels to each side of a tile."""
+    uncovered = mask.clone()
+    tiles = split_into_tiles(mask, 300_000, is_rounded)
+    for tile in tiles:
+        height, width = crop(uncovered, tile).zero_().shape[2:]
+        assert (height - 256 * is_rounded) * (width - 256 * is_rounded) <= 300_000
+    assert not uncovered.any()
+    assert len(tiles) < 1000
+
+
+def test_strip_whose_parts_would_outgrow_its_tile_is_covered():
+    mask = torch.zeros(1, 1, 2880, 5120, dtype=torch.bool)
+    mask[..., :102, :] = True
+    assert_tiles_cover(mask, is_rounded=False)
+
+
+def test_splitting_ends_even_if_no_tile_can_be_small_enough():
+    mask = torch.zeros(1, 1, 99, 99)
+    mask[..., 50, 50] = 1
+    assert split_into_tiles(mask, max_pixels=1) == [(slice(34, 67), slice(34, 67))]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("size", [(1080, 1920), (3840, 2160), (2880, 5120), (4320, 7680)])
+def test_tiles_cover_random_masks_up_to_8k(size):
+    """The masks have specks, blocks, and strips across the frame, also at its border."""
+    random = np.random.default_rng(0)
+    for trial in range(24):
+        mask = torch.zeros(1, 1, *size, dtype=torch.bool)
+        for _ in range(random.integers(1, 5)):
+            top, left = random.integers(size) * random.integers(2, size=2)
+            height, width = random.integers(1, random.choice([4, 150, 150, 20_000], 2))
+            mask[..., top : top + height, left : left + width] = True
+        assert_tiles_cover(mask, is_rounded=trial % 2 == 1)
+
+
+def test_smoothing_does_not_depend_on_where_its_buffers_lie():
+    """`cv2.magnitude` rounds the values near a zero by the alignment of its output."""
+    random = np.random.default_rng(0)
+    image, content = random.random((2, 96, 71, 3), np.float32)
+    content[:, :30] = 0
+    results, padding = set(), []
+    for _ in range(50):
+        padding.append(np.empty(96 * 71 + random.integers(999), np.float32))  # shifts the buffers
+        results.add(contours.smooth_along_contours(image, content).tobytes())
+    assert len(results) == 1
+
+
+@pytest.mark.slow
+def test_equal_calls_give_equal_pixels():
+    frames = [PANORAMA[:42, left : left + 70] / np.float32(255) for left in (0, 2, 5)]
+    stylizer = Stylizer(PANORAMA, preset="draft", keyframe_interval=1)
+    assert len({np.stack([*stylizer.video(frames)]).tobytes() for _ in range(8)}) == 1

@@ -105,7 +105,9 @@ def smooth_along_contours(
         blurred += weight * (sample(strokes, offset) + sample(strokes, -offset))
     smoothed = blurred + _SHARPENING * high_pass(blurred, _SHARPENING_SIGMA_PX)
     cosine, sine, trace = _structure_tensor(cv2.cvtColor(content, cv2.COLOR_RGB2GRAY))
-    corner_strength = (trace - cv2.magnitude(cosine, sine)) / _CORNER_SLOPE**2
+    # `cv2.magnitude` rounds by the alignment of its buffers, so equal calls could differ.
+    anisotropy = np.sqrt(cosine * cosine + sine * sine)
+    corner_strength = (trace - anisotropy) / _CORNER_SLOPE**2
     return blend_images(image, smoothed, 1 / (1 + np.square(corner_strength)))
 
 

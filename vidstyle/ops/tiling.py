@@ -35,7 +35,8 @@ def split_into_tiles(
     """Returns tiles that cover the positive pixels of a mask, (1, 1, H, W), with a margin.
 
     Args:
-        max_pixels: the largest area of a tile, including the margin, before rounding.
+        max_pixels: the largest area of a tile, including the margin, before rounding. Only a tile
+            that is too thin for any split to shrink it can be larger.
         is_rounded: whether to round the sides of the tiles up to quarters of the image's sides,
             plus margins. Images up to 1024 pixels then have at most 16 tile shapes. GPU backends
             compile and keep a convolution for each shape.
@@ -58,13 +59,16 @@ def split_into_tiles(
         tile = _bounding_tile(region, binary)
         if not _area(tile):
             return []
-        # A split within the margin leaves the tile as it is, and would be repeated without end.
+        # Each part gets a margin of its own, and so can outgrow the tile. Only splits that shrink
+        # the area count, which guarantees that the recursion ends.
         splits = [
             split
             for split in _candidate_splits(tile)
-            if all(_bounding_tile(half, binary) != tile for half in split)
+            if all(_area(_bounding_tile(half, binary)) < _area(tile) for half in split)
         ]
-        halves = min(splits, key=cost, default=[region])
+        if not splits:
+            return [enlarge(tile)]
+        halves = min(splits, key=cost)
         if _area(tile) <= max_pixels and cost([region]) <= cost(halves) + _TILE_OVERHEAD_PIXELS:
             return [enlarge(tile)]
         return [tile for half in halves for tile in cover(half)]
