@@ -27,6 +27,11 @@ Viewers begin to notice when sound and picture are about this far apart."""
 _MAX_NOMINAL_FPS = Fraction(24)
 """Highest frame rate by which a held frame is told from an ordinary frame. The nominal rate of a
 video with a variable rate can be several times the real rate."""
+_MAX_COPIES_PER_FRAME = 10
+"""Mean number of frames that resampling may make of each input frame, not counting pauses."""
+_MAX_PAUSE_FRAMES = 216_000
+"""Number of further frames that resampling may add: an hour of pauses at 60 fps. A timeline is held
+in memory, so one wrong timestamp must not add frames without limit."""
 
 
 class TimelineEntry(NamedTuple):
@@ -102,11 +107,23 @@ def resample_timeline(entries: list[TimelineEntry], rate: Fraction) -> list[Time
     """Resamples a timeline to `rate` frames per second, by dropping or repeating frames.
 
     Samples are taken a quarter of a step late, to tolerate the timestamp jitter of phones and GIFs.
+
+    Raises:
+        UsageError: the result would be out of all proportion to the input, as after a wrong
+            timestamp.
     """
     step = 1 / rate
     starts = [entry.start for entry in entries]
     duration = entries[-1].end - starts[0]
-    times = [starts[0] + index * step for index in range(math.ceil(duration / step - 0.25) or 1)]
+    count = math.ceil(duration / step - 0.25) or 1
+    if count > _MAX_COPIES_PER_FRAME * len(entries) + _MAX_PAUSE_FRAMES:
+        longest = max(entries, key=lambda entry: entry.end - entry.start)
+        raise UsageError(
+            f"--fps: {len(entries)} frames would become {count}, since frame {longest.number} "
+            f"lasts {float(longest.end - longest.start):g} s; omit --fps, "
+            "or choose a shorter range with --start and --end"
+        )
+    times = [starts[0] + index * step for index in range(count)]
     return [
         TimelineEntry(time, time + step, entries[bisect_right(starts, time + step / 4) - 1].number)
         for time in times
