@@ -9,8 +9,10 @@ import time
 import urllib.error
 import urllib.request
 from concurrent.futures import Future
-from contextlib import contextmanager, nullcontext
+from contextlib import closing, contextmanager, nullcontext
 from dataclasses import replace
+from http.client import HTTPConnection
+from urllib.parse import urlsplit
 
 import cv2
 import numpy as np
@@ -30,7 +32,7 @@ from vidstyle.errors import VidstyleError
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.studio import bundled_styles, delete_expired_uploads, launch
 from vidstyle.studio.estimate import relative_cost
-from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
+from vidstyle.studio.page import build_page
 from vidstyle.studio.state import Studio
 from vidstyle.studio.tasks import FramePreview, VideoJob
 from vidstyle.studio.view import draw_selection, render
@@ -678,13 +680,15 @@ def test_unreadable_input_leaves_parameters_unchanged(studio, tmp_path):
 
 
 @pytest.fixture
-def server(tmp_path, monkeypatch):
-    """The address at which a new studio is served, and that studio."""
+def server(request, tmp_path, monkeypatch):
+    """The address at which a new studio is served, and that studio. The parameter is `--host`."""
+    monkeypatch.setattr("secrets.token_urlsafe", lambda _=None: "password")
     monkeypatch.setenv("GRADIO_TEMP_DIR", str(tmp_path / ".cache" / "uploads"))
     studio = Studio(bundled_styles())
     page = build_page(studio)
-    _, address, _ = page.launch(**LAUNCH_OPTIONS)
-    yield address, studio
+    monkeypatch.setattr("webbrowser.open", bool)
+    launch(page, getattr(request, "param", None))
+    yield page.local_url, studio
     shut_down(studio)
     page.close()
     gc.collect()  # keeps Gradio's unclosed-file warnings out of other tests
@@ -959,3 +963,59 @@ def test_keyframe_outside_the_range_can_be_shown_and_removed(studio, tmp_path):
     studio.seek_to_keyframe(0)
     studio.remove_keyframe()
     assert (studio.parameters.user_keyframes, studio.parameters.frame) == ({}, 2)
+
+
+def request_status(address, method, path, **headers):
+    with closing(HTTPConnection(urlsplit(address).netloc)) as connection:
+        connection.request(method, path, headers=headers)
+        return connection.getresponse().status
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_local_studio_refuses_a_foreign_host_or_origin(server):
+    address, _ = server
+    for route in ("GET", "/config"), ("GET", "/gradio_api/file=a"), ("POST", "/gradio_api/upload"):
+        for host in "evil.example", "localhost.evil.example:7860", "127.0.0.1.evil.example":
+            assert request_status(address, *route, Host=host, Origin=f"http://{host}") == 400
+        for origin in "http://evil.example", "null", "http://127.0.0.1:1":
+            assert request_status(address, *route, Origin=origin) == 403
+    for host in "localhost", "localhost:9000", "127.0.0.1:9000", "[::1]:9000":
+        assert request_status(address, "GET", "/config", Host=host, Origin=f"http://{host}") == 200
+
+
+@pytest.fixture
+def redirected_tab(chromium, server):
+    """A tab of Chromium in which every host and port leads to the studio, as through a tunnel."""
+    sync_api = pytest.importorskip("playwright.sync_api")
+    flags = ["--no-proxy-server", f"--host-resolver-rules=MAP * {urlsplit(server[0]).netloc}"]
+    with sync_api.sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=chromium, args=flags)
+        tab = browser.new_page()
+        tab.set_default_timeout(60_000)
+        yield tab
+        browser.close()
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_chromium_reaches_a_forwarded_port_but_other_sites_do_not(redirected_tab, tmp_path):
+    tab = redirected_tab
+    assert tab.goto("http://evil.example:9000/config").status == 400
+    url = "http://localhost:9000/gradio_api/upload"
+    tab.set_content(f"<form method=post action={url}><button>Send</button></form>")
+    with tab.expect_navigation() as navigation:
+        tab.click("button")
+    assert navigation.value.status == 403
+    tab.goto("http://localhost:9000")
+    open_video(tab, make_clip(tmp_path / "clip.mp4", 2))
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+@pytest.mark.parametrize("server", ["127.0.0.1"], indirect=True)
+def test_studio_with_a_host_answers_any_name_after_the_password(server, redirected_tab, tmp_path):
+    tab = redirected_tab
+    assert tab.goto("http://studio.example:9000/config").status == 401
+    tab.goto("http://studio.example:9000")
+    tab.fill("input[type=text]", "vidstyle")
+    tab.fill("input[type=password]", "password")
+    tab.click("button:has-text('Login')")
+    open_video(tab, make_clip(tmp_path / "clip.mp4", 2))

@@ -11,6 +11,7 @@ Read `state` first. This module starts the server.
 - `selection`: the objects that the user has selected, and their tracked masks.
 - `tasks`: the background tasks, which preview one frame or stylize the whole input.
 - `estimate`: the run time of the whole input, estimated from the preview.
+- `access`: the middleware that refuses requests from other websites.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from gradio.processing_utils import save_file_to_cache
 from vidstyle.console import print_message
 from vidstyle.errors import UsageError
 from vidstyle.paths import delete_directory
+from vidstyle.studio.access import LOCAL_MIDDLEWARE
 from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
 from vidstyle.studio.state import Studio
 
@@ -82,6 +84,8 @@ def launch(page: gr.Blocks, host: str | None) -> None:
         password = secrets.token_urlsafe(12)
         options |= {"server_name": host, "auth": ("vidstyle", password)}
         login = f"Log in as vidstyle with the password {password} (it changes at every start). "
+    else:
+        options["app_kwargs"] = {"middleware": LOCAL_MIDDLEWARE}
     if proxies := getproxies_environment():  # Gradio sends a request to its own server
         os.environ["no_proxy"] = f"localhost,{options['server_name']},{proxies.get('no', '')}"
     _, url, _ = page.launch(**options)
