@@ -463,12 +463,16 @@ def _check_no_wildcard(arguments: argparse.Namespace) -> None:
 
 def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
     """Writes a contact sheet of one frame, stylized with several presets or styles."""
+    from vidstyle.media.sequences import check_not_stream
     from vidstyle.pipeline.preview import preview
 
     default = "balanced" if any(map(Path.is_dir, arguments.styles)) else _PREVIEW_PRESETS
     choices = product(*(names.split(",") for names in arguments.preset or [default]))
     variants = {" --preset ".join(names): settings_of(arguments, names) for names in choices}
     sheet = Path(arguments.output or f"{arguments.source.stem}.preview.png")
+    if arguments.output and sheet.is_symlink():  # only a link that the user has named is followed
+        check_not_stream(sheet)
+        sheet = Path(os.path.realpath(sheet))
     overwrite = arguments.overwrite or not arguments.output
     given = flag_values(arguments)
     preview(arguments.source, arguments.styles, variants, sheet, progress, overwrite, given)

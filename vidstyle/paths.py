@@ -1,13 +1,15 @@
-"""Converts path arguments, and identifies, hashes, flushes and deletes files."""
+"""Converts path arguments, and lists, identifies, hashes, flushes and deletes files."""
 
 from __future__ import annotations
 
 import hashlib
 import os
 import shutil
+import stat
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TypeGuard, TypeVar
 
@@ -21,6 +23,8 @@ Result = TypeVar("Result")
 
 _RETRY_DELAYS_SECONDS = 0.05, 0.1, 0.25, 0.5, 1
 """Pauses between the attempts to change a file that a virus scanner or a sync client holds open."""
+_NAME_SURROGATE_BIT = 0x20000000
+"""The bit of a reparse tag by which Windows marks any kind of link, including a junction."""
 
 
 def accept_file(_: Path) -> None:
@@ -85,6 +89,21 @@ def identify_file(path: Path) -> object:
     return target
 
 
+def walk_tree(path: Path) -> Iterator[tuple[Path, bool]]:
+    """Yields a path and all paths below it, without following links. Missing paths are skipped.
+
+    Each path comes with whether it is a regular file or directory, unlike a link, pipe or device.
+    """
+    with suppress(FileNotFoundError, NotADirectoryError):
+        status = path.lstat()
+        is_junction = getattr(status, "st_reparse_tag", 0) & _NAME_SURROGATE_BIT
+        is_directory = stat.S_ISDIR(status.st_mode) and not is_junction
+        yield path, is_directory or stat.S_ISREG(status.st_mode)
+        if is_directory:
+            for child in path.iterdir():
+                yield from walk_tree(child)
+
+
 def retry_while_open(change: Callable[[Path], Result], path: Path) -> Result:
     """Returns `change(path)`, which Windows refuses while another program holds the file open.
 
@@ -101,6 +120,12 @@ def retry_while_open(change: Callable[[Path], Result], path: Path) -> Result:
     except PermissionError as error:
         advice = f"{path.name} is open in another program, or protected; close that program"
         raise PermissionError(error.errno, advice, path) from None
+
+
+def delete_file(path: Path) -> None:
+    """Deletes a file or a link, if it exists. Raises OSError if the deletion is refused."""
+    if os.path.lexists(path):
+        retry_while_open(partial(Path.unlink, missing_ok=True), path)
 
 
 def delete_spent_file(path: Path) -> None:

@@ -445,7 +445,8 @@ def test_insufficient_disk_space_is_reported_in_readable_sizes(
 ):
     write_image(tmp_path / "in.png", np.full((20, 50, 3), 100, dtype))
     job = Job.create(tmp_path / "in.png", [], tmp_path / name, fast_settings(**NO_STYLE))
-    info = replace(job.open_source().info, frames=10**6)
+    source = job.open_source()
+    source.info = replace(source.info, frames=10**6)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=20_000))
-    ChunkStore(prepare_job(job), info, keep_frames).check_disk_space()
+    ChunkStore(prepare_job(job), source, keep_frames).check_disk_space()
     assert f"needs about {required} of temporary disk space, but only 20.0kB" in caplog.text

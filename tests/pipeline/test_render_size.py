@@ -284,9 +284,10 @@ def test_resuming_is_exact_and_needs_the_same_render_size():
 def test_disk_space_follows_the_render_size(output, required, monkeypatch, caplog):
     """A saved frame takes 4,608 bytes, an image four times as much, and H.264 twice 307 bytes."""
     job = Job.create("in", "style.png", output, fast_settings(render_size=48))
-    info = replace(job.open_source().info, frames=10**6)
+    source = job.open_source()
+    source.info = replace(source.info, frames=10**6)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=0))
-    ChunkStore(prepare_job(job), info, keep_frames=True).check_disk_space()
+    ChunkStore(prepare_job(job), source, keep_frames=True).check_disk_space()
     assert f"needs about {required}" in caplog.text
 
 

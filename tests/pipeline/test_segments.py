@@ -78,7 +78,7 @@ def run_segments(job, segments, stop_after=None):
     """Does what workers do."""
     for segment in segments:
         inputs = JobInputs(prepare_job(job))
-        with ChunkEncoder(inputs, ChunkStore(inputs.job, inputs.source.info, False)) as encoder:
+        with ChunkEncoder(inputs, ChunkStore(inputs.job, inputs.source, False)) as encoder:
             stylize_segment(inputs, segment, encoder, Recorder(stop_after).frame)
             encoder.finish()
 

@@ -55,6 +55,7 @@ def test_job_finishes_on_exfat(name, exfat, tmp_path, caplog):
 def test_remains_of_a_workspace_are_deleted_on_exfat(exfat, tmp_path):
     frames = tmp_path / "out.vidstyle" / "frames"
     frames.mkdir(parents=True)
+    frames.with_name("owner").write_text("12 on laptop")  # the last file that a deletion removes
     for index in range(20):  # some files are then listed before their sidecars
         (frames / f"{index}.png").touch()
         add_sidecar(frames / f"{index}.png")

@@ -267,7 +267,7 @@ def write_chunk(
     kind = output_kind(output)
     if kind == "frames":
         return write_sequence_chunk(directory, output, read_frames(), info)
-    file = directory / f"{stem}{output.suffix}"
+    file = directory / name_chunk_file(stem, output)
     if kind == "image" and info.frames > 1:
         write_animation(file, read_frames, times, info)
     elif kind == "image":
@@ -278,6 +278,11 @@ def write_chunk(
         with atomic_write(file) as temporary:
             encode_video_chunk(temporary, output, read_frames(), info, settings)
     return [file]
+
+
+def name_chunk_file(stem: str, output: Path) -> str:
+    """Returns the name of a chunk's file, for an output that is a video or an image."""
+    return stem + output.suffix.lower()
 
 
 def join_chunks(
@@ -305,7 +310,7 @@ def join_chunks(
     targets = [final_path(output, file.name) for file in files]
     try:
         if output_kind(output) == "video":
-            with atomic_write(output) as temporary:
+            with atomic_write(targets[0]) as temporary:
                 join_video_chunks(temporary, output, files, times, info)
                 flush_to_disk(temporary)
                 check_source()

@@ -209,17 +209,24 @@ def write_sequence_chunk(
 ) -> list[Path]:
     """Writes frames into `directory`, under the names that the frames will have in `output`.
 
-    If `output` is a numbered sequence, the frames keep their numbers in the source, which `info`
-    describes.
-
     Returns:
         The written files, sorted by name. The system may add others, such as `._NAME` on macOS.
     """
-    first_number = info.file_offset + info.number
     files = set()
     for frame in frames:
-        name = output.name % (first_number + frame.index) if is_sequence(output) else frame.name
-        file = _with_writable_suffix(directory / name)
+        file = directory / name_output_frame(output, frame.index, frame.name, info)
         write_image(file, stack_alpha(frame))
         files.add(file)
     return sorted(files)
+
+
+def name_output_frame(output: Path, index: int, input_name: str, info: MediaInfo) -> str:
+    """Returns the file name of a frame in an output directory or a numbered sequence.
+
+    Args:
+        index, input_name: the `Frame.index` and the `Frame.name`.
+        info: the properties of the source, whose frame numbers a numbered sequence keeps.
+    """
+    number = info.file_offset + info.number + index
+    name = output.name % number if is_sequence(output) else input_name
+    return _with_writable_suffix(Path(name)).name

@@ -84,7 +84,8 @@ def stylize_batch(
         )
     if fresh:
         for job in pending:
-            Workspace(job.workspace_directory).clear()
+            with suppress(UsageError):  # the job reports a foreign directory when it runs
+                Workspace(job.workspace_directory).clear()
 
     ready: Generator[tuple[Job, Exception | None]] = ((job, None) for job in pending)
     if workers is not None and pending:

@@ -5,7 +5,8 @@ depends neither on interruptions nor on the order of the work. A chunk is *open*
 encoded, and an open chunk is *ready* when all its frames are saved.
 
 A chunk counts as encoded once its record exists. The record is a JSON file with the settings of
-compositing and encoding, and with the SHA-256 digest of each of the chunk's files.
+compositing and encoding, and with the SHA-256 digest of each of the chunk's files. The names in a
+record are untrusted: they are compared with the names that the job expects, and never opened.
 """
 
 from __future__ import annotations
@@ -17,7 +18,6 @@ import zlib
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from fractions import Fraction
-from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
@@ -25,14 +25,23 @@ from typing import NamedTuple
 from tqdm import tqdm
 
 from vidstyle.errors import UsageError
-from vidstyle.media.encode import final_path, join_chunks, output_kind
+from vidstyle.media.encode import final_path, join_chunks, name_chunk_file, output_kind
+from vidstyle.media.images import atomic_write
+from vidstyle.media.sequences import name_output_frame, written_paths
+from vidstyle.media.source import Source
 from vidstyle.media.video import MIN_CHUNK_FRAMES, estimate_video_bytes
-from vidstyle.paths import delete_spent_file, flush_to_disk, hash_file, retry_while_open
+from vidstyle.paths import (
+    delete_file,
+    delete_spent_file,
+    flush_to_disk,
+    hash_file,
+    retry_while_open,
+)
 from vidstyle.pipeline.fingerprint import list_chunk_settings
+from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace, read_file, translate_disk_errors
 from vidstyle.progress import timed
-from vidstyle.types import MediaInfo
 
 logger = logging.getLogger(__name__)
 
@@ -55,13 +64,40 @@ class ChunkRecord(NamedTuple):
         return json.dumps({**self._asdict(), "checksum": checksum}, indent=2)
 
 
+def _read_record(file: Path) -> ChunkRecord | None:
+    """Returns the record in a chunk's JSON file, or None if the file is damaged."""
+    try:
+        text = read_file(file).decode()
+        fields = json.loads(text)
+        record = ChunkRecord(dict(fields["settings"]), dict(fields["digests"]))
+    except (ValueError, TypeError, KeyError):
+        return None
+    return record if record.to_json() == text else None
+
+
+def is_output_partly_moved(job: Job) -> bool:
+    """Returns whether a job was interrupted while it moved its frames into the output.
+
+    Such a job resumes without `--overwrite`. The workspace's marker alone could be stale or forged,
+    so each file that the job can replace must also have the digest of a recorded frame.
+    """
+    workspace = Workspace(job.workspace_directory)
+    if output_kind(job.output) != "frames" or not workspace.move_marker.exists():
+        return False
+    workspace.check_ownership()
+    records = (_read_record(workspace.record_file(chunk)) for chunk in workspace.encoded_chunks())
+    digests = {str(digest) for record in records if record for digest in record.digests.values()}
+    files = filter(Path.is_file, written_paths(job.output, job.source))
+    return all(hash_file(file) in digests for file in files)
+
+
 class ChunkStore:
     """Stores, verifies and joins a job's chunks: fixed ranges of frames, encoded separately.
 
     Several processes may store chunks of the job at once.
 
     Args:
-        info: the properties of the job's source, at the size of the output.
+        source: the job's input, at the size of the output.
         keep_frames: whether to keep the frames and checkpoints of encoded chunks, as
             `--keep-workspace` does.
 
@@ -69,11 +105,12 @@ class ChunkStore:
         ranges: the frame indices of each chunk. An image or an animation is a single chunk.
     """
 
-    def __init__(self, job: PreparedJob, info: MediaInfo, keep_frames: bool) -> None:
+    def __init__(self, job: PreparedJob, source: Source, keep_frames: bool) -> None:
         self.workspace = Workspace(job.workspace_directory)
         self._job = job
         self._settings = list_chunk_settings(job)
-        self._info = info
+        self._info = info = source.info
+        self._frame_names = source.names
         self._keep_frames = keep_frames
         self._kind = output_kind(job.output)
         length = info.frames if self._kind == "image" else CHUNK_FRAMES
@@ -107,7 +144,7 @@ class ChunkStore:
         """
         outdated = []
         for chunk in self.workspace.encoded_chunks():
-            record = self._read_record(chunk)
+            record = _read_record(self.workspace.record_file(chunk))
             if record is not None and record.settings != self._settings:
                 if self._are_frames_deleted(chunk):
                     raise UsageError(self._describe_conflict(record.settings))
@@ -177,8 +214,9 @@ class ChunkStore:
         """
         files = [file for chunk in self.ranges for file in self._list_files(chunk)]
         if self._kind == "frames":
-            with translate_disk_errors(self.workspace.chunk_directory):
-                self.workspace.move_marker.touch()
+            marker = self.workspace.move_marker
+            with translate_disk_errors(marker.parent), atomic_write(marker) as temporary:
+                temporary.touch()
         join_chunks(self._job.output, files, times, self._info, self._job.stamps.check_all)
         if self._keep_frames:  # otherwise, the marker goes with the workspace
             self.workspace.move_marker.unlink(missing_ok=True)
@@ -216,35 +254,33 @@ class ChunkStore:
         saved_count = sum(self.workspace.frame_file(index).exists() for index in chunk)
         return 2 * saved_count <= len(chunk)
 
-    def _read_record(self, chunk: range) -> ChunkRecord | None:
-        """Returns the record of an encoded chunk, or None if the record is damaged."""
-        try:
-            text = read_file(self.workspace.record_file(chunk)).decode()
-            fields = json.loads(text)
-            record = ChunkRecord(fields["settings"], fields["digests"])
-        except (ValueError, TypeError, KeyError):
-            return None
-        return record if record.to_json() == text else None
-
     def _list_files(self, chunk: range) -> list[Path]:
-        """Returns the paths in the workspace of the files that a chunk's record names."""
-        record = self._read_record(chunk)
-        return [self.workspace.chunk_directory / name for name in record.digests] if record else []
+        """Returns the paths of the files into which this job encodes one of its chunks."""
+        output = self._job.output
+        if self._kind == "frames":
+            names = [
+                name_output_frame(output, index, self._frame_names[index], self._info)
+                for index in chunk
+            ]
+        else:
+            names = [name_chunk_file(self.workspace.record_file(chunk).stem, output)]
+        return [self.workspace.chunk_directory / name for name in names]
 
     def _find_damaged_file(self, chunk: range) -> Path | None:
         """Returns the first damaged or missing file of an encoded chunk, or None.
 
         The chunk's record counts as one of the files.
         """
-        record = self._read_record(chunk)
-        if record is None:
-            return self.workspace.record_file(chunk)
-        for name, digest in record.digests.items():
-            file = location = self.workspace.chunk_directory / name
+        record_file = self.workspace.record_file(chunk)
+        record = _read_record(record_file)
+        if record is None or chunk not in self.ranges:
+            return record_file
+        for file in self._list_files(chunk):
+            location = file
             if self._kind != "video" and not file.exists():  # `join` may have moved the image
-                location = final_path(self._job.output, name)
+                location = final_path(self._job.output, file.name)
             with translate_disk_errors(location, "read"):
-                if not location.exists() or hash_file(location) != digest:
+                if not location.exists() or hash_file(location) != record.digests.get(file.name):
                     return file
         return None
 
@@ -262,8 +298,12 @@ class ChunkStore:
 
     def _discard(self, chunk: range) -> None:
         """Deletes a chunk's files and record, so that the chunk no longer counts as encoded."""
-        for file in [*self._list_files(chunk), self.workspace.record_file(chunk)]:
-            retry_while_open(partial(Path.unlink, missing_ok=True), file)
+        record_file = self.workspace.record_file(chunk)
+        if record := _read_record(record_file):  # the files can have another format than the job
+            for file in self.workspace.chunk_directory.iterdir():
+                if file.name in record.digests:
+                    delete_file(file)
+        delete_file(record_file)
 
     def _delete_frames(self, chunks: list[range]) -> None:
         """Deletes the frames of encoded chunks, and the checkpoints that no open chunk needs."""

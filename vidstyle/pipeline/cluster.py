@@ -94,9 +94,8 @@ class _Submission:
             self.job = prepare_job(job, has_workers=True)
             job = self.job.override(model=model)
             self._order = _WorkOrder(job, uuid4(), keep_workspace, os.getcwd(), threads)
-            info = check_inputs(job)
-            self.frame_count = info.frames
-            self._chunks = ChunkStore(job, info, keep_workspace)
+            self.frame_count = check_inputs(job).frames
+            self._chunks = ChunkStore(job, job.open_source(), keep_workspace)
         except Exception as error:  # a corrupt input must not stop the other jobs
             self.frame_count, self.error = 0, error
 
@@ -305,7 +304,8 @@ def _run_task(order: _WorkOrder, work: Segment | range) -> list[str]:
     torch.set_num_threads(order.threads)
     cv2.setNumThreads(order.threads)
     inputs = _cached_inputs(on_local_device(order.job), order.submission_id)
-    chunks = ChunkStore(order.job, inputs.output_source.info, order.keep_workspace)
+    chunks = ChunkStore(order.job, inputs.output_source, order.keep_workspace)
+    chunks.workspace.check_ownership()  # the path can lead elsewhere on this machine
     with _collect_warnings() as records, ChunkEncoder(inputs, chunks) as encoder:
         if isinstance(work, Segment):
             stylize_segment(inputs, work, encoder, Progress().frame)

@@ -16,6 +16,7 @@ from vidstyle.media.images import shorten_name
 from vidstyle.media.sequences import written_paths
 from vidstyle.media.source import Source, open_source
 from vidstyle.paths import PathLike, is_path, to_path
+from vidstyle.pipeline.workspace import Workspace
 
 
 @dataclass(frozen=True)
@@ -88,8 +89,10 @@ class Job:
     @property
     def outputs(self) -> list[Path]:
         """The paths that the job can write, replace or delete."""
-        workspace = self.workspace_directory
-        return [*written_paths(self.output, self.source), workspace, *workspace.rglob("*")]
+        return [
+            *written_paths(self.output, self.source),
+            *Workspace(self.workspace_directory).list_paths(),
+        ]
 
     def open_source(self) -> Source:
         """Opens the job's input, with the frame range, rate and size of `settings`."""

@@ -14,12 +14,11 @@ from vidstyle.console import ProgressBar
 from vidstyle.errors import WorkspaceError, translate_memory_errors
 from vidstyle.ops.resize import resize
 from vidstyle.paths import PathLike
-from vidstyle.pipeline.chunks import ChunkStore
+from vidstyle.pipeline.chunks import ChunkStore, is_output_partly_moved
 from vidstyle.pipeline.fingerprint import find_workspace
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.pipeline.validation import check_job, check_workers, find_unmet_needs, report_blend
-from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Progress, record_stage_times
 from vidstyle.types import ImageArray
 
@@ -99,8 +98,7 @@ def run_job(
     workers: int | None = None,
 ) -> Path:
     """Validates and runs a job, and returns the path of the output. See `stylize`."""
-    is_moving_frames = not fresh and Workspace(job.workspace_directory).move_marker.exists()
-    check_job(job, overwrite or is_moving_frames)
+    check_job(job, overwrite or (not fresh and is_output_partly_moved(job)))
     check_workers(workers)
     with record_stage_times(), closing(progress), ExitStack() as stack:
         progress.stage("starting")
@@ -120,7 +118,7 @@ def run_job(
             if error is not None:
                 raise error
         with workspace:
-            chunks = ChunkStore(job, inputs.output_source.info, keep_workspace)
+            chunks = ChunkStore(job, inputs.output_source, keep_workspace)
             chunks.prepare()
             try:
                 _complete_chunks(inputs, chunks, progress)

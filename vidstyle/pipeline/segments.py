@@ -163,7 +163,8 @@ def split_evenly(frames: range, count: int, settings: TemporalSettings) -> list[
 
 def load_segments(workspace: Workspace, scan: ShotScan) -> list[Segment]:
     """Returns a shot's segments as the workspace records them. An unsplit shot is one segment."""
-    bounds = pairwise([scan.first, *workspace.load_split(scan.first), scan.frames.stop])
+    starts = {index for index in workspace.load_split(scan.first) if index in scan.frames}
+    bounds = pairwise(sorted({scan.first, *starts, scan.frames.stop}))
     return [Segment(scan, range(start, stop)) for start, stop in bounds]
 
 

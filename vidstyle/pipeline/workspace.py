@@ -17,6 +17,11 @@ A file counts as damaged only if its bytes were read and are wrong. A failed rea
 
 The process that runs the job locks the directory. Ray workers do not: two workers that stylize the
 same segment write identical files.
+
+A workspace is untrusted, since a downloaded project can carry one. `Workspace.check_ownership`
+refuses foreign directories and all links, so a path below the workspace cannot lead elsewhere.
+Paths are built from frame indices, never from a file's content. Files are replaced, not rewritten,
+since a file can have a hard link outside the workspace.
 """
 
 from __future__ import annotations
@@ -25,10 +30,10 @@ import json
 import logging
 import os
 import platform
+import re
 import shutil
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from fnmatch import fnmatch
 from io import BytesIO
 from pathlib import Path
 from secrets import token_hex
@@ -39,9 +44,9 @@ import numpy as np
 from filelock import FileLock, Timeout
 from PIL.PngImagePlugin import PngImageFile
 
-from vidstyle.errors import MediaError, UsageError, WorkspaceError
+from vidstyle.errors import MediaError, UsageError, VidstyleError, WorkspaceError
 from vidstyle.media.images import atomic_write, write_with_opencv
-from vidstyle.paths import delete_directory, delete_spent_file, flush_to_disk
+from vidstyle.paths import delete_directory, delete_spent_file, flush_to_disk, walk_tree
 from vidstyle.types import BitDepth, ImageArray
 
 logger = logging.getLogger(__name__)
@@ -58,6 +63,12 @@ BIT_DEPTH_KEY = "bit depth"
 """Name under which `job.json` holds the most bits per channel that the stylized frames have."""
 MASKS_DIRECTORY = "masks"
 """Name of the subdirectory of a workspace that holds the tracked masks."""
+_INDEX_PATTERN = "[0-9]{7}"
+"""Regular expression for a frame index in a file name."""
+_OWNER_PATTERN = rb"[0-9]+ on .*"
+"""Regular expression for the content of the file `owner`: a process and its host."""
+_UNCLAIMED_PATTERN = r"(\._)?(lock|\.owner\.part|\.DS_Store)"
+"""Regular expression for the file names in a workspace that has no `owner` yet, or no longer."""
 _MAX_WINDOWS_PATH_CHARACTERS = 259
 """Length of the longest path that Windows accepts by default."""
 _PNG_OPTIONS = cv2.IMWRITE_PNG_COMPRESSION, 0, cv2.IMWRITE_PNG_FILTER, cv2.IMWRITE_PNG_FILTER_NONE
@@ -69,13 +80,14 @@ def read_manifest(directory: Path) -> dict[str, Any]:
     """Returns the contents of a workspace's `job.json`, or an empty dict if the file is missing.
 
     Raises:
-        WorkspaceError: the file cannot be read, or is not valid JSON.
+        WorkspaceError: the file cannot be read, or is not a JSON object.
     """
     file = directory / "job.json"
-    try:
-        return json.loads(read_file(file)) if file.exists() else {}
-    except ValueError:
-        raise WorkspaceError(f"{directory}: job.json is damaged; delete the directory") from None
+    with suppress(ValueError):
+        manifest = json.loads(read_file(file)) if file.exists() else {}
+        if isinstance(manifest, dict):
+            return manifest
+    raise WorkspaceError(f"{directory}: job.json is damaged; delete the directory")
 
 
 class Workspace:
@@ -88,7 +100,7 @@ class Workspace:
 
     Attributes:
         move_marker: a file that exists while finished frames are being moved into an output
-            directory. A resumed job may then continue to write there without `--overwrite`.
+            directory; see `chunks.is_output_partly_moved`.
     """
 
     def __init__(self, directory: Path, fingerprint: Mapping[str, str] | None = None) -> None:
@@ -96,32 +108,71 @@ class Workspace:
         self.chunk_directory = directory / "chunks"
         self.move_marker = self.chunk_directory / "moving"
         self._fingerprint = fingerprint or {}
-        self._lock = FileLock(self.directory / "lock", timeout=0)
+        self._owner_file = directory / "owner"
+        self._lock_file = directory / "lock"
+        self._lock = FileLock(self._lock_file, timeout=0)
 
     def __enter__(self) -> Self:
         """Creates or reopens the workspace, and locks it."""
+        self.check_ownership()
         with translate_disk_errors(self.directory):
             self.directory.mkdir(parents=True, exist_ok=True)
             with self._lock:
+                _write_text(self._owner_file, f"{os.getpid()} on {platform.node()}")
                 self._prepare()
-                owner = f"{os.getpid()} on {platform.node()}"
-                (self.directory / "owner").write_text(owner, "utf-8")
                 self._lock.acquire()  # the lock is re-entrant; this holds it until `__exit__`
         return self
 
     def __exit__(self, exception_type: type[BaseException] | None, *_: object) -> None:
         """Releases the lock. Removes the workspace if the job failed before saving anything."""
         if exception_type is not None:
-            with suppress(WorkspaceError):  # the job's own error is reported, and nothing deleted
-                if not (self.finished_frames() or self._list(MASKS_DIRECTORY, "*")):
+            with suppress(VidstyleError):  # the job's own error is reported, and nothing deleted
+                if not (self.finished_frames() or self._list(MASKS_DIRECTORY, ".*")):
                     self.remove()
         self._lock.release()
 
+    def check_ownership(self) -> None:
+        """Checks that the workspace is missing, or else is vidstyle's and free of links.
+
+        Links above the workspace are allowed. The check changes no file.
+
+        Raises:
+            UsageError: using the workspace could change files that are not the job's.
+            WorkspaceError: the workspace cannot be read.
+        """
+        advice = "move it away, or put the temporary files elsewhere with --workspace"
+        with translate_disk_errors(self.directory, "read"), suppress(FileNotFoundError):
+            for path, is_regular in walk_tree(self.directory):
+                if not is_regular:
+                    raise UsageError(f"{path} is a link or a special file; {advice}")
+            if self.directory.exists() and not self._is_own_directory():
+                raise UsageError(f"{self.directory} is not a workspace of vidstyle; {advice}")
+
+    def _is_own_directory(self) -> bool:
+        """Returns whether vidstyle has claimed the directory, or the directory holds no data."""
+        if not self.directory.is_dir():
+            return False
+        # Only a file system without locks has a process number in `lock`.
+        is_lock_empty = not (self._lock_file.exists() and self._lock_file.stat().st_size)
+        if not is_lock_empty and self._lock_file.stat().st_nlink > 1:
+            return False  # locking can empty the file, also under its other name
+        paths = self.directory.iterdir()
+        if all(re.fullmatch(_UNCLAIMED_PATTERN, path.name) and not path.is_dir() for path in paths):
+            return is_lock_empty
+        has_owner = re.fullmatch(_OWNER_PATTERN, read_file(self._owner_file)) is not None
+        return has_owner or VERSION_KEY.encode() in read_file(self.directory / "job.json")
+
+    def list_paths(self) -> list[Path]:
+        """Returns the existing files and directories that `remove` would delete."""
+        with translate_disk_errors(self.directory, "read"):
+            return [path for path, is_regular in walk_tree(self.directory) if is_regular]
+
     def _list(self, subdirectory: str, pattern: str) -> list[str]:
-        """Returns the sorted stems of the files in a subdirectory whose names match a pattern."""
+        """Returns the sorted stems of a subdirectory's files that match a regular expression."""
         path = self.directory / subdirectory
         with translate_disk_errors(path, "read"), suppress(FileNotFoundError):
-            return sorted(Path(name).stem for name in os.listdir(path) if fnmatch(name, pattern))
+            names = (name for name in os.listdir(path) if re.fullmatch(pattern, name))
+            return sorted(Path(name).stem for name in names)
         return []
 
     def _prepare(self) -> None:
@@ -156,7 +207,7 @@ class Workspace:
         for subdirectory in self.directory.glob("*/"):  # remains of an interrupted deletion
             if subdirectory.name != MASKS_DIRECTORY or saved != self._fingerprint:
                 delete_directory(subdirectory)
-        _write_json(self.directory / "job.json", self._fingerprint)
+        _write_text(self.directory / "job.json", json.dumps(self._fingerprint, indent=2))
 
     def check_windows_limit(self, frame_names: Iterable[str]) -> None:
         """Raises UsageError if a path in the workspace would be too long for Windows.
@@ -174,6 +225,7 @@ class Workspace:
 
     def clear(self) -> None:
         """Deletes the workspace of an earlier run. Raises WorkspaceError if it is locked."""
+        self.check_ownership()
         if self.directory.exists():
             with translate_disk_errors(self.directory):
                 self._lock.acquire()
@@ -181,10 +233,23 @@ class Workspace:
 
     def remove(self) -> None:
         """Deletes the workspace, which this process must have locked."""
-        # Delete the manifest first, so that the remains of an interrupted deletion are not reused.
+        self.check_ownership()  # hours may have passed since the last check
+        # The manifest goes first, so that the remains of an interrupted deletion are not reused.
         delete_spent_file(self.directory / "job.json")
+        # The file `owner` goes last, so that such remains are still recognised as a workspace.
+        for path in self._list_contents():
+            if path.is_dir():
+                shutil.rmtree(path, ignore_errors=True)
+            else:
+                delete_spent_file(path)
+        is_empty = not self._list_contents()
         self._lock.release()  # Windows cannot delete a locked file
-        shutil.rmtree(self.directory, ignore_errors=True)
+        if is_empty:
+            shutil.rmtree(self.directory, ignore_errors=True)
+
+    def _list_contents(self) -> set[Path]:
+        """Returns the entries of the workspace's directory, except for `lock` and `owner`."""
+        return {*self.directory.glob("*")} - {self._lock_file, self._owner_file}
 
     # Frames and chunks ------------------------------------------------------------------------
 
@@ -202,12 +267,13 @@ class Workspace:
 
     def saved_frames(self) -> set[int]:
         """Returns the indices of the frames that exist as files."""
-        return {*map(int, self._list("frames", "[0-9]*.png"))}
+        return {*map(int, self._list("frames", rf"{_INDEX_PATTERN}\.png"))}
 
     def encoded_chunks(self) -> list[range]:
         """Returns the range of frame indices of each encoded chunk, in ascending order."""
-        bounds = (map(int, stem.split("-")) for stem in self._list("chunks", "[0-9]*-[0-9]*.json"))
-        return [range(first, last + 1) for first, last in bounds]
+        stems = self._list("chunks", rf"{_INDEX_PATTERN}-{_INDEX_PATTERN}\.json")
+        bounds = (map(int, stem.split("-")) for stem in stems)
+        return [range(first, last + 1) for first, last in bounds if first <= last]
 
     def finished_frames(self) -> set[int]:
         """Returns the indices of the frames that are saved or encoded."""
@@ -216,6 +282,7 @@ class Workspace:
 
     def read_bit_depth(self) -> BitDepth | None:
         """Returns the most bits per channel of the finished frames, or None if there are none."""
+        self.check_ownership()  # the workspace is not locked yet
         saved = read_manifest(self.directory).get(BIT_DEPTH_KEY)
         if saved is None or not self.finished_frames():
             return None
@@ -251,7 +318,7 @@ class Workspace:
 
     def find_checkpoints(self, frames: range) -> list[int]:
         """Returns the frame indices in `frames` that have a checkpoint, in ascending order."""
-        indices = map(int, self._list("checkpoints", "[0-9]*.npz"))
+        indices = map(int, self._list("checkpoints", rf"{_INDEX_PATTERN}\.npz"))
         return sorted(index for index in indices if index in frames)
 
     def load_checkpoint(self, frames: range) -> tuple[int, dict[str, Any]]:
@@ -294,18 +361,18 @@ class Workspace:
         """
         file = self._split_file(shot_start)
         try:
-            return json.loads(file.read_bytes()) if file.exists() else []
-        except ValueError:
+            return [*map(int, json.loads(read_file(file)))] if file.exists() else []
+        except (ValueError, TypeError, OverflowError):
             raise WorkspaceError(f"{file} is damaged; delete the file and run again") from None
 
     def save_split(self, shot_start: int, starts: list[int]) -> None:
         """Records the frame indices at which a shot is split into segments, for `load_split`."""
         with translate_disk_errors(self.directory):
-            _write_json(self._split_file(shot_start), starts)
+            _write_text(self._split_file(shot_start), json.dumps(starts))
 
     def split_frames(self) -> set[int]:
         """Returns the frame indices at which any shot of the job is split into segments."""
-        shot_starts = map(int, self._list("splits", "[0-9]*.json"))
+        shot_starts = map(int, self._list("splits", rf"{_INDEX_PATTERN}\.json"))
         return {index for shot_start in shot_starts for index in self.load_split(shot_start)}
 
     def _split_file(self, shot_start: int) -> Path:
@@ -351,9 +418,9 @@ def _write_png(path: Path, image: ImageArray) -> None:
         write_with_opencv(temporary, image, *_PNG_OPTIONS)
 
 
-def _write_json(path: Path, value: object) -> None:
+def _write_text(path: Path, text: str) -> None:
     with atomic_write(path) as temporary:
-        temporary.write_text(json.dumps(value, indent=2), "utf-8")
+        temporary.write_text(text, "utf-8")
         flush_to_disk(temporary)
 
 
@@ -363,7 +430,7 @@ def translate_disk_errors(path: Path, action: str = "write to") -> Iterator[None
     try:
         yield
     except Timeout:
-        owner = read_file(path / "owner").decode() or "unknown"
+        owner = read_file(path / "owner").decode(errors="replace") or "unknown"
         raise WorkspaceError(
             f"{path}: in use by another vidstyle process (PID {owner}); "
             "wait for it, stop it, or choose another output"

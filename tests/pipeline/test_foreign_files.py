@@ -1,0 +1,266 @@
+"""A job changes only its workspace and its output, whatever lies in the workspace's place."""
+
+import hashlib
+import json
+import os
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.clips import make_clip
+from tests.pipeline.helpers import Recorder, make_symlink, read_files, read_stack
+from vidstyle import BatchError, UsageError, WorkspaceError, cli, stylize, stylize_batch
+from vidstyle.pipeline.chunks import ChunkRecord
+from vidstyle.pipeline.workspace import Workspace
+
+WORKSPACE = Path("out.mp4.vidstyle")
+COMMAND = ["clip.mp4", "--style-weight", "0", "--quiet"]
+
+
+def read_tree(directory):
+    return {path: path.is_file() and path.read_bytes() for path in Path(directory).rglob("*")}
+
+
+def write_precious(path):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(b"precious")
+
+
+@pytest.fixture(autouse=True)
+def other_files(tmp_path, monkeypatch):
+    """Provides a clip and the directory `other`, and checks afterwards that `other` is intact."""
+    monkeypatch.chdir(tmp_path)
+    make_clip(Path("clip.mp4"), 2)
+    for name in "notes", "thesis/a.tex", "frames/0000001.png", "0000001.png", "job.json":
+        write_precious(Path("other", name))
+    before = read_tree("other")
+    yield
+    assert read_tree("other") == before
+
+
+def run(output="out.mp4", **options):
+    return stylize("clip.mp4", [], output, style_weight=0, **options)
+
+
+def assert_refused(capsys, *flags):
+    before = read_tree(".")
+    assert cli.main([*COMMAND, "-o", "out.mp4", "-y", *flags]) == 2
+    (line,) = capsys.readouterr().err.splitlines()
+    assert WORKSPACE.name in line
+    assert "--workspace" in line
+    assert read_tree(".") == before
+
+
+def add_to_record(workspace, name, content):
+    (file,) = Path(workspace).glob("chunks/*.json")
+    fields = json.loads(file.read_text())
+    digests = fields["digests"] | {name: hashlib.sha256(content).hexdigest()}
+    file.write_text(ChunkRecord(fields["settings"], digests).to_json(), newline="\n")
+
+
+@pytest.mark.parametrize("flags", [[], ["--fresh"]])
+@pytest.mark.parametrize("target", ["other", "other/thesis", "other/notes", "other/missing", "."])
+def test_link_in_place_of_the_workspace_is_refused(target, flags, capsys):
+    make_symlink(WORKSPACE, target)
+    assert_refused(capsys, *flags)
+
+
+@pytest.mark.parametrize("flags", [[], ["--fresh"]])
+@pytest.mark.parametrize(
+    "name", ["", "notes", "frames/0000001.png", ".git/HEAD", "job.json", "owner", "lock"]
+)
+def test_foreign_directory_or_file_stays_as_it_is(name, flags, capsys):
+    write_precious(WORKSPACE / name)
+    assert_refused(capsys, *flags)
+    assert run(workspace="scratch").exists()
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["owner", "lock", ".job.part.json", "frames", "masks", "frames/0000001.png", "chunks/moving"],
+)
+def test_link_in_a_workspace_is_refused(name, capsys):
+    run(keep_workspace=True)
+    link = WORKSPACE / name
+    if link.exists():
+        link.rename("removed")
+    make_symlink(link, Path("other" if name in ("frames", "masks") else "other/notes").absolute())
+    assert_refused(capsys)
+    assert_refused(capsys, "--fresh")
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="needs mkfifo")
+def test_pipe_in_a_workspace_is_refused(capsys):
+    run(keep_workspace=True)
+    os.mkfifo(WORKSPACE / "frames" / "0000002.png")
+    assert_refused(capsys)
+
+
+@pytest.mark.parametrize(
+    "name", ["owner", "lock", ".job.part.json", "frames/.0000001.part.png", "../.out.part.mp4"]
+)
+def test_file_with_a_hard_link_is_not_rewritten(name):
+    run(keep_workspace=True)
+    shutil.rmtree(WORKSPACE / "chunks")
+    for removed in name, "frames/0000001.png", *["job.json"] * ("job" in name):
+        (WORKSPACE / removed).unlink(missing_ok=True)
+    (WORKSPACE / name).hardlink_to("other/notes")
+    assert cli.main([*COMMAND, "-o", "out.mp4", "-y"]) == (2 if name == "lock" else 0)
+
+
+def test_workspace_resumes_after_a_backup_with_hard_links_and_a_visit_of_a_file_manager():
+    run(keep_workspace=True)
+    shutil.copytree(WORKSPACE, "backup", copy_function=os.link)
+    backup = read_tree("backup")
+    for name in ".DS_Store", "chunks/Thumbs.db", "frames/0000001 copy.png":
+        (WORKSPACE / name).write_text("x")
+    progress = Recorder()
+    run(overwrite=True, progress=progress)
+    assert not progress.frames
+    assert not WORKSPACE.exists()
+    assert read_tree("backup") == backup
+
+
+@pytest.mark.parametrize(
+    ("link", "flags"),
+    [
+        (".out.part.mp4", "-o out.mp4 --style-weight 0"),
+        ("clip.preview.png", "--preview --style-weight 0"),
+        ("keys/frame_000000.png", "--export-keyframes keys -y"),
+    ],
+)
+def test_link_that_the_user_has_not_named_is_not_followed(link, flags):
+    Path("keys").mkdir()
+    make_symlink(Path(link), Path("other/0000001.png").absolute())
+    assert cli.main(["clip.mp4", *flags.split()]) == 0
+
+
+@pytest.mark.parametrize("flags", ["a.mp4", "a.gif", "a.png --preview"])
+def test_named_output_is_written_through_a_link(flags):
+    link = Path(flags.split()[0])
+    make_symlink(link, link.with_stem("target"))
+    assert cli.main([*COMMAND, "-o", *flags.split()]) == 0
+    assert link.is_symlink()
+    assert link.with_stem("target").stat().st_size
+
+
+def test_links_above_the_workspace_are_followed():
+    make_symlink(Path("scratch"), "other")
+    assert run(workspace="scratch").exists()
+    run("scratch/out.mp4").unlink()
+
+
+@pytest.mark.parametrize("strength", [1, 0.5])
+@pytest.mark.parametrize("content", [b"precious", b"damaged"])
+@pytest.mark.parametrize("name", ["../../other/notes", "{}/other/notes"])
+def test_path_in_a_record_is_not_used(name, content, strength):
+    expected = run(keep_workspace=True).read_bytes()
+    add_to_record(WORKSPACE, name.format(Path.cwd()), content)
+    assert run(overwrite=True, strength=strength).read_bytes() == expected
+
+
+def test_record_cannot_move_a_file_of_its_choice_beside_the_output():
+    run("other/shot%d.png", keep_workspace=True, workspace="scratch")
+    (workspace,) = Path("scratch").iterdir()
+    (workspace / "chunks" / "notes").write_bytes(b"forged")
+    add_to_record(workspace, "notes", b"forged")
+    run("other/shot%d.png", overwrite=True, workspace="scratch")
+    for number in 0, 1:
+        Path(f"other/shot{number}.png").unlink()
+
+
+@pytest.mark.parametrize("file", ["out.mp4", "out/frame_000001.png"])
+def test_marker_does_not_stand_in_for_overwrite(file):
+    output = Path(file).parts[0]
+    run(output, keep_workspace=True)
+    Path(f"{output}.vidstyle/chunks/moving").touch()
+    write_precious(Path(file))
+    with pytest.raises(UsageError, match="--overwrite"):
+        run(output)
+    assert Path(file).read_bytes() == b"precious"
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("chunks/0000005-0000001.json", "{}"),
+        ("chunks/0-1-2.json", "{}"),
+        ("chunks/0000000-0000001.json", ChunkRecord(1, 2).to_json()),
+        ("splits/0000000.json", "[-5, 99999]"),
+    ],
+    ids=range(4),
+)
+def test_nonsense_in_a_workspace_does_not_change_the_output(name, text):
+    expected = read_files(run("out", keep_workspace=True))
+    shutil.rmtree("out")
+    Path("out.vidstyle/frames/0000001.png").unlink()
+    Path("out.vidstyle/splits").mkdir()
+    Path("out.vidstyle", name).write_text(text)
+    assert read_files(run("out")) == expected
+
+
+def test_manifest_of_another_type_counts_as_damaged():
+    run(keep_workspace=True)
+    (WORKSPACE / "job.json").write_text("[1]")
+    with pytest.raises(WorkspaceError, match="damaged"):
+        run(overwrite=True)
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="cannot move a directory with a locked file")
+def test_cleaning_up_does_not_follow_a_link_that_has_appeared_meanwhile():
+    with Workspace(WORKSPACE) as workspace:
+        WORKSPACE.rename("moved")
+        make_symlink(WORKSPACE, "other")
+        with pytest.raises(UsageError, match="is a link"):
+            workspace.remove()
+
+
+def test_worker_checks_the_workspace_on_its_own_machine():
+    from vidstyle.config.settings import Settings
+    from vidstyle.pipeline import cluster
+
+    job = cluster.Job.create("clip.mp4", [], "out.mp4", Settings.load(style_weight=0))
+    order = cluster._WorkOrder(cluster.prepare_job(job), cluster.uuid4(), False, os.getcwd(), 1)
+    make_symlink(WORKSPACE, "other")
+    with pytest.raises(UsageError, match="is a link"):
+        cluster._run_task(order, range(2))
+
+
+@pytest.mark.parametrize("fresh", [False, True])
+def test_foreign_directory_fails_only_its_own_job_of_a_batch(fresh):
+    write_precious(Path("out/a.mp4.vidstyle/thesis/a.tex"))
+    Path("in").mkdir()
+    for name in "a.mp4", "b.mp4":
+        shutil.copy("clip.mp4", Path("in", name))
+    with pytest.raises(BatchError) as raised:
+        stylize_batch("in", [], "out", style_weight=0, fresh=fresh)
+    assert raised.value.outputs == [Path("out/b.mp4")]
+    assert Path("out/a.mp4.vidstyle/thesis/a.tex").exists()
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform == "win32", reason="cannot copy a locked file")
+def test_workspace_is_recognised_at_every_moment_of_its_creation_and_deletion(monkeypatch):
+    """A copy before each operation is what a kill at that moment would leave."""
+    expected = read_stack(run(keep_workspace=True))
+    kills = []
+
+    def copy_first(operation):
+        def call(*arguments, **options):
+            if WORKSPACE.exists():
+                kills.append(shutil.copytree(WORKSPACE, f"{len(kills)}.mp4.vidstyle"))
+            return operation(*arguments, **options)
+
+        return call
+
+    with monkeypatch.context() as patch:
+        for name in "unlink", "rmdir", "replace":
+            patch.setattr(os, name, copy_first(getattr(os, name)))
+        Workspace(WORKSPACE).clear()
+        with Workspace(WORKSPACE):
+            pass
+    assert len(kills) > 12
+    for kill in kills:
+        assert (read_stack(run(Path(kill).stem)) == expected).all()
