@@ -470,7 +470,7 @@ def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
     choices = product(*(names.split(",") for names in arguments.preset or [default]))
     variants = {" --preset ".join(names): settings_of(arguments, names) for names in choices}
     sheet = Path(arguments.output or f"{arguments.source.stem}.preview.png")
-    if arguments.output and sheet.is_symlink():  # only a link that the user has named is followed
+    if arguments.output and arguments.overwrite and sheet.is_symlink():  # as for any named output
         check_not_stream(sheet)
         sheet = Path(os.path.realpath(sheet))
     overwrite = arguments.overwrite or not arguments.output

@@ -1,7 +1,5 @@
 """Tests of `--fps` on videos with gaps in their timestamps."""
 
-from fractions import Fraction
-
 import pytest
 
 from tests.clips import make_clip
@@ -14,7 +12,7 @@ from vidstyle.media.timeline import TimelineEntry, resample_timeline
 @pytest.mark.parametrize("fps", [12, 60])
 def test_huge_gap_is_refused_and_the_advice_works(fps, tmp_path):
     clip = make_clip(tmp_path / "gap.mkv", 3, pts=[0, 1, 25 * 20_000 + 1])
-    with pytest.raises(UsageError, match="frame 1 lasts 20000 s; omit --fps"):
+    with pytest.raises(UsageError, match="pauses of up to 20000 s .* omit or lower --fps"):
         open_source(clip, Settings.load(fps=fps))
     assert open_source(clip).info.frames == 3
     assert open_source(clip, Settings.load(fps=fps, end="2")).info.frames == 2 * fps
@@ -27,11 +25,12 @@ def test_pause_of_a_screen_recording_is_filled(fps, tmp_path):
 
 
 @pytest.mark.slow
-def test_limit_is_an_hour_at_60_fps_and_ten_copies_of_each_frame():
-    def resample(count):
-        entries = [TimelineEntry(0, 1, 0), TimelineEntry(1, Fraction(count, 60), 1)]
-        return resample_timeline(entries, Fraction(60))
+@pytest.mark.parametrize(("pauses", "copies"), [(1, 216_000), (1000, 1001)])
+def test_limits_are_an_hour_at_60_fps_for_a_pause_and_a_million_frames_in_all(pauses, copies):
+    def resample(seconds):
+        entries = [TimelineEntry(n * seconds, (n + 1) * seconds, n) for n in range(pauses)]
+        return resample_timeline(entries, 1)
 
-    assert len(resample(216_020)) == 216_020
+    assert len(resample(copies)) == pauses * copies
     with pytest.raises(UsageError):
-        resample(216_021)
+        resample(copies + 1)

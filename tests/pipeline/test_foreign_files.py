@@ -138,10 +138,11 @@ def test_link_that_the_user_has_not_named_is_not_followed(link, flags):
 
 
 @pytest.mark.parametrize("flags", ["a.mp4", "a.gif", "a.png --preview"])
-def test_named_output_is_written_through_a_link(flags):
+def test_named_output_is_written_through_a_link_only_with_overwrite(flags):
     link = Path(flags.split()[0])
     make_symlink(link, link.with_stem("target"))
-    assert cli.main([*COMMAND, "-o", *flags.split()]) == 0
+    assert cli.main([*COMMAND, "-o", *flags.split()]) == 2
+    assert cli.main([*COMMAND, "-y", "-o", *flags.split()]) == 0
     assert link.is_symlink()
     assert link.with_stem("target").stat().st_size
 
@@ -229,15 +230,18 @@ def test_worker_checks_the_workspace_on_its_own_machine():
 
 
 @pytest.mark.parametrize("fresh", [False, True])
-def test_foreign_directory_fails_only_its_own_job_of_a_batch(fresh):
-    write_precious(Path("out/a.mp4.vidstyle/thesis/a.tex"))
+@pytest.mark.parametrize("name", ["thesis", "owner"])
+def test_foreign_directory_or_link_fails_only_its_own_job_of_a_batch(name, fresh):
+    precious = Path("out/a.mp4.vidstyle", name, "a.tex")
+    write_precious(precious)
+    make_symlink(Path("out/c.mp4"), "../other/notes")
     Path("in").mkdir()
-    for name in "a.mp4", "b.mp4":
-        shutil.copy("clip.mp4", Path("in", name))
+    for stem in "abc":
+        shutil.copy("clip.mp4", f"in/{stem}.mp4")
     with pytest.raises(BatchError) as raised:
-        stylize_batch("in", [], "out", style_weight=0, fresh=fresh)
+        stylize_batch("in", [], "out", style_weight=0, fresh=fresh, overwrite=True)
     assert raised.value.outputs == [Path("out/b.mp4")]
-    assert Path("out/a.mp4.vidstyle/thesis/a.tex").exists()
+    assert precious.exists()
 
 
 @pytest.mark.slow
@@ -264,3 +268,9 @@ def test_workspace_is_recognised_at_every_moment_of_its_creation_and_deletion(mo
     assert len(kills) > 12
     for kill in kills:
         assert (read_stack(run(Path(kill).stem)) == expected).all()
+
+
+def test_job_starts_after_a_kill_just_after_locking_on_a_file_system_without_locks():
+    WORKSPACE.mkdir()
+    (WORKSPACE / "lock").write_text("12\nlaptop\n")
+    assert run().exists()

@@ -190,8 +190,8 @@ def check_parent_writable(path: Path) -> None:
 
 
 def check_file(path: Path, overwrite: bool) -> None:
-    """Raises UsageError if the file exists and `overwrite` is false."""
-    if path.exists() and not overwrite:
+    """Raises UsageError if a file or even a dangling link exists, and `overwrite` is false."""
+    if os.path.lexists(path) and not overwrite:
         raise UsageError(
             f"{path} already exists; pass --overwrite to replace it, or choose another name"
         )

@@ -27,11 +27,11 @@ Viewers begin to notice when sound and picture are about this far apart."""
 _MAX_NOMINAL_FPS = Fraction(24)
 """Highest frame rate by which a held frame is told from an ordinary frame. The nominal rate of a
 video with a variable rate can be several times the real rate."""
-_MAX_COPIES_PER_FRAME = 10
-"""Mean number of frames that resampling may make of each input frame, not counting pauses."""
 _MAX_PAUSE_FRAMES = 216_000
-"""Number of further frames that resampling may add: an hour of pauses at 60 fps. A timeline is held
-in memory, so one wrong timestamp must not add frames without limit."""
+"""Most copies that resampling may make of one frame: an hour at 60 fps. A longer pause counts as a
+wrong timestamp."""
+_MAX_ADDED_FRAMES = 1_000_000
+"""Most frames that resampling may add to a timeline in all, since a timeline is held in memory."""
 
 
 class TimelineEntry(NamedTuple):
@@ -109,18 +109,17 @@ def resample_timeline(entries: list[TimelineEntry], rate: Fraction) -> list[Time
     Samples are taken a quarter of a step late, to tolerate the timestamp jitter of phones and GIFs.
 
     Raises:
-        UsageError: the result would be out of all proportion to the input, as after a wrong
-            timestamp.
+        UsageError: the result would exceed `_MAX_PAUSE_FRAMES` or `_MAX_ADDED_FRAMES`.
     """
     step = 1 / rate
     starts = [entry.start for entry in entries]
     duration = entries[-1].end - starts[0]
     count = math.ceil(duration / step - 0.25) or 1
-    if count > _MAX_COPIES_PER_FRAME * len(entries) + _MAX_PAUSE_FRAMES:
-        longest = max(entries, key=lambda entry: entry.end - entry.start)
+    pause = max(entry.end - entry.start for entry in entries)
+    if pause * rate > _MAX_PAUSE_FRAMES or count - len(entries) > _MAX_ADDED_FRAMES:
         raise UsageError(
-            f"--fps: {len(entries)} frames would become {count}, since frame {longest.number} "
-            f"lasts {float(longest.end - longest.start):g} s; omit --fps, "
+            f"--fps: {len(entries)} frames with pauses of up to {float(pause):g} s "
+            f"would become {count} frames, which is too many; omit or lower --fps, "
             "or choose a shorter range with --start and --end"
         )
     times = [starts[0] + index * step for index in range(count)]

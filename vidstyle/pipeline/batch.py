@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import traceback
 from collections.abc import Generator, Iterator, Sequence
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -82,10 +82,25 @@ def stylize_batch(
             skipped_count,
             len(jobs),
         )
-    if fresh:
-        for job in pending:
-            with suppress(UsageError):  # the job reports a foreign directory when it runs
+    job_count = len(pending)
+    outputs, failures = [], {}
+
+    @contextmanager
+    def record_failure(job: Job) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:  # a corrupt file must not stop the batch
+            logger.error("%s: %s", job.source.name, error)
+            traceback.clear_frames(error.__traceback__)  # frees the failed job's memory
+            failures[job.source] = error
+
+    for job in pending:
+        with record_failure(job):
+            if job.output.is_symlink():  # the user has named only the directory
+                raise UsageError(f"{job.output} is a link; delete it, or stylize this input alone")
+            if fresh:
                 Workspace(job.workspace_directory).clear()
+    pending = [job for job in pending if job.source not in failures]
 
     ready: Generator[tuple[Job, Exception | None]] = ((job, None) for job in pending)
     if workers is not None and pending:
@@ -93,22 +108,17 @@ def stylize_batch(
 
         ready = stylize_on_ray(pending, workers, progress, keep_workspace)
         settings = on_local_device(jobs[0]).settings
-    outputs, failures = [], {}
     with closing(ready):
         for job, submission_error in ready:
-            try:
+            with record_failure(job):
                 if submission_error is not None:
                     raise submission_error
                 local_job = replace(job, settings=settings)
                 output = run_job(local_job, progress, overwrite, keep_workspace=keep_workspace)
                 outputs.append(output)
-            except Exception as error:  # a corrupt file must not stop the batch
-                logger.error("%s: %s", job.source.name, error)
-                traceback.clear_frames(error.__traceback__)  # frees the failed job's memory
-                failures[job.source] = error
     if failures:
         raise BatchError(
-            f"{len(failures)} of {len(pending)} failed, the others were completed; "
+            f"{len(failures)} of {job_count} failed, the others were completed; "
             "fix the errors above, then run the same command again",
             outputs,
             failures,

@@ -158,14 +158,15 @@ class Workspace:
             return False  # locking can empty the file, also under its other name
         paths = self.directory.iterdir()
         if all(re.fullmatch(_UNCLAIMED_PATTERN, path.name) and not path.is_dir() for path in paths):
-            return is_lock_empty
+            return is_lock_empty or read_file(self._lock_file)[:1].isdigit()
         has_owner = re.fullmatch(_OWNER_PATTERN, read_file(self._owner_file)) is not None
         return has_owner or VERSION_KEY.encode() in read_file(self.directory / "job.json")
 
     def list_paths(self) -> list[Path]:
         """Returns the existing files and directories that `remove` would delete."""
-        with translate_disk_errors(self.directory, "read"):
+        with suppress(OSError):  # `check_ownership` reports the error, for this job alone
             return [path for path, is_regular in walk_tree(self.directory) if is_regular]
+        return []
 
     def _list(self, subdirectory: str, pattern: str) -> list[str]:
         """Returns the sorted stems of a subdirectory's files that match a regular expression."""
