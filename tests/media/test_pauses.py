@@ -12,7 +12,7 @@ from vidstyle.media.timeline import TimelineEntry, resample_timeline
 @pytest.mark.parametrize("fps", [12, 60])
 def test_huge_gap_is_refused_and_the_advice_works(fps, tmp_path):
     clip = make_clip(tmp_path / "gap.mkv", 3, pts=[0, 1, 25 * 20_000 + 1])
-    with pytest.raises(UsageError, match="pauses of up to 20000 s .* omit or lower --fps"):
+    with pytest.raises(UsageError, match=r"pauses of up to 20000 s .* omit or lower --fps"):
         open_source(clip, Settings.load(fps=fps))
     assert open_source(clip).info.frames == 3
     assert open_source(clip, Settings.load(fps=fps, end="2")).info.frames == 2 * fps

@@ -124,7 +124,8 @@ def test_unreadable_settings_file(capfd):
 @pytest.mark.skipif(sys.platform == "win32", reason="needs symbolic links")
 def test_output_that_links_to_itself():
     make_symlink(Path("out.mp4"), "out.mp4")
-    assert run("photo.png") == 0
+    assert run("photo.png") == 2
+    assert run("photo.png", "-y") == 0
 
 
 @pytest.mark.parametrize(
