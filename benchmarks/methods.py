@@ -43,11 +43,11 @@ def run_method(frames: list[Frame], keywords: dict) -> tuple[list[np.ndarray], f
         is_optimized[frame.source.index] = True
         return stylize(self, frame)
 
-    def record_optimize(self, frame, warped, masks, plan):
-        schedule = plan(self.settings, frame.size)
+    def record_optimize(self, frame, warped, start, plan):
+        schedule = plan(self.context.settings, frame.size)
         if any(level.steps for level in schedule.coarse + schedule.fine):
-            is_optimized[frame.source.index] |= masks.update > 0
-        return optimize(self, frame, warped, masks, plan)
+            is_optimized[frame.source.index] |= start.update > 0
+        return optimize(self, frame, warped, start, plan)
 
     stylizer = Stylizer(SAMPLES / "styles" / "auvers.jpg", model="vgg16", **keywords)
     with patch.multiple(FrameOptimizer, stylize=record_stylize, optimize=record_optimize):

@@ -16,10 +16,10 @@ def find_renewed_pixels(results):
     optimize = FrameOptimizer.optimize
     renewed = defaultdict(float)
 
-    def optimize_and_record(self, frame, warped, masks, targets, plan):
-        mask = masks.update if plan is plan_new_pixels else masks.reinitialize
+    def optimize_and_record(self, frame, warped, start, plan):
+        mask = start.update if plan is plan_new_pixels else start.reinitialize
         renewed[frame.source.index] = np.maximum(renewed[frame.source.index], mask)
-        return optimize(self, frame, warped, masks, targets, plan)
+        return optimize(self, frame, warped, start, plan)
 
     with patch.object(FrameOptimizer, "optimize", optimize_and_record):
         return [*results], dict(renewed)

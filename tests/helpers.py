@@ -9,7 +9,7 @@ import numpy as np
 from tests.pipeline.helpers import fast_settings
 from vidstyle.engine import Engine
 from vidstyle.shots.scan import scan_uncut
-from vidstyle.temporal.driver import EndKeyframe, StylizedFrame
+from vidstyle.temporal.driver import EndKeyframe, SegmentBounds, StylizedFrame
 from vidstyle.types import Frame, ImageArray
 
 SIZE = 64, 96
@@ -54,7 +54,7 @@ def stack_images(results: Iterable[StylizedFrame]) -> Any:
 def stylize_loop(engine: Engine, frames: list[Frame], **options: Any) -> list[StylizedFrame]:
     """Stylizes a shot that blends into its first frame, as a job with `loop` does."""
     end = EndKeyframe(frames[0], lambda: first.image, scan_uncut(frames, engine.settings))
-    results = engine.stylize_shot(frames, end=end, **options)
+    results = engine.stylize_shot(frames, bounds=SegmentBounds(end=end), **options)
     first: StylizedFrame = next(results)
     return [first, *results]
 

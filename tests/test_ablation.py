@@ -25,7 +25,10 @@ SIZE = 48, 64
 PHOTO = resize(read_style(SAMPLES / "photo.jpg"), (48, 96))
 STYLE = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), SIZE)
 FACE = resize(read_style(SAMPLES / "face.jpg"), SIZE)
+TINTED = PHOTO[:, :64].copy()
+TINTED[12:36, 16:48] = 0.6 * TINTED[12:36, 16:48] + 0.4 * FACE[12:36, 16:48]
 CLIPS = {
+    "tint": [PHOTO[:, :64], TINTED, PHOTO[:, :64]],
     "still": [resize(read_style(SAMPLES / "photo.jpg"), (106, 160))],
     "pan": [PHOTO[:, left : left + 64] for left in (0, 8)],
     "flicker": [PHOTO[:, :64], FACE, PHOTO[:, :64]],  # no keyframe shows the face
@@ -101,6 +104,13 @@ def test_temporal_loss_lowers_the_warping_error_of_real_footage(monkeypatch):
         errors.append(measure(frames, stylized).rms_errors[1])
     whole, ablated = errors
     assert whole < 0.85 * ablated
+
+
+def test_temporal_loss_acts_on_the_new_pixels_between_keyframes():
+    """A patch changes for one frame. The loss pulls the patch towards the earlier strokes."""
+    videos = (stylize("balanced", "tint", loss, frame_iterations=8) for loss in (None, "temporal"))
+    whole, ablated = ((second - first).square().mean() for first, second in videos)
+    assert whole < 0.95 * ablated
 
 
 def test_steps_between_keyframes_approach_the_style(network):

@@ -2,13 +2,14 @@
 
 from functools import partial
 
+import numpy as np
 import pytest
 from PIL import Image
 
-from benchmarks import ageing, occlusion
+from benchmarks import ageing, methods, occlusion
 from benchmarks.styles import SAMPLES
 from tests.clips import make_clip
-from tests.helpers import PANORAMA
+from tests.helpers import PANORAMA, panning
 from vidstyle import Stylizer
 
 pytestmark = pytest.mark.slow
@@ -35,3 +36,37 @@ def test_occlusion_has_a_row_with_and_a_row_without_the_loss(tmp_path, monkeypat
     assert capsys.readouterr().out.count("levels") == 2
     with Image.open(tmp_path / "sheet.jpg") as sheet:
         assert sheet.height == 2 * 128
+
+
+def test_occlusion_measures_the_background_behind_the_card_along_the_pan(
+    tmp_path, monkeypatch, capsys
+):
+    class Brightener:
+        """Brightens the card's rows in the last frame: by 12, or by 3 with four distances."""
+
+        def __init__(self, _, long_term_frames, **__):
+            self.offset = 12 // len(long_term_frames)
+
+        def video(self, frames):
+            video = np.stack(frames) // 2
+            video[-1, 32:96] += self.offset
+            return video
+
+    monkeypatch.setattr(occlusion, "Stylizer", Brightener)
+    monkeypatch.setattr("sys.argv", ["occlusion", str(tmp_path / "sheet.jpg")])
+    occlusion.main()
+    lines = capsys.readouterr().out.splitlines()
+    assert [float(line.split(": ")[1].split()[0]) for line in lines] == [12, 3]
+
+
+def test_card_of_the_occlusion_benchmark_hides_each_measured_column_once():
+    aligned = np.stack(
+        [f[32:96, 12 - t : 192 - t] for t, f in enumerate(occlusion.film_occlusion())]
+    )
+    assert (aligned != aligned[0]).any(axis=(0, 1, 3)).all()
+
+
+def test_methods_counts_all_pixels_as_optimised_without_keyframes():
+    keywords = {"keyframe_interval": 1, "iterations": 1, "keyframe_iterations": 1}
+    *_, fraction = methods.run_method(panning(2), keywords)
+    assert fraction == 1

@@ -7,10 +7,9 @@ from __future__ import annotations
 
 import os
 from collections import deque
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor
 from contextvars import ContextVar, copy_context
-from itertools import repeat
 from threading import Event
 from typing import Any, Generic, Self, TypeVar
 
@@ -100,7 +99,8 @@ def parallel_map(
     Args:
         items: the inputs, which are read on the calling thread, since they may be tensors on a GPU.
         count: the number of results that are computed ahead, by default one per thread.
-        threads: the size of the pool, by default `thread_count()`.
+        threads: the size of the pool, by default `thread_count()`. With one thread, the calls run
+            in order, so `function` may keep state between them.
     """
     threads = threads or thread_count()
     with TaskQueue[Result](threads) as pool:
@@ -109,23 +109,3 @@ def parallel_map(
             if index >= (threads if count is None else count):
                 yield next(pool.results())
         yield from pool.results()
-
-
-def prefetch(
-    scan: Callable[[Iterator[Item]], Iterator[Result]], items: Iterable[Item], count: int
-) -> Generator[Result]:
-    """Yields the values of `scan(items)`, of which one thread computes `count` ahead.
-
-    Args:
-        scan: a generator function, which may keep state between items. The function must yield one
-            value for each item, without reading ahead.
-        items: the inputs, which are read on the calling thread.
-    """
-    inbox: deque[Item] = deque()
-    values = scan(inbox.popleft() for _ in repeat(None))
-
-    def advance(item: Item) -> Result:
-        inbox.append(item)
-        return next(values)
-
-    return parallel_map(advance, items, count, threads=1)

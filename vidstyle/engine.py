@@ -7,18 +7,20 @@ result. The engine is internal: it neither validates nor converts its inputs.
 from __future__ import annotations
 
 import logging
-from collections.abc import Generator, Iterable, Mapping, Sequence
+from collections.abc import Collection, Generator, Iterable, Mapping, Sequence
 from contextlib import closing
 from copy import copy
-from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import Self
 
+import numpy as np
 import torch
 
 from vidstyle.config.settings import Settings
 from vidstyle.device import resolve_device, suggest_cpu
 from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator
+from vidstyle.media.arrays import ImageLike, load_style
+from vidstyle.media.borders import crop_border
 from vidstyle.media.images import MAX_INIT_PIXELS, read_style
 from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.faces import locate_faces
@@ -29,16 +31,14 @@ from vidstyle.nst.vgg import VGG
 from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.resize import resize
-from vidstyle.paths import FileCheck, accept_file
-from vidstyle.progress import Step, StepCallback, ignore_progress
+from vidstyle.progress import StepCallback, ignore_progress
 from vidstyle.shots.light import measure_contrast
 from vidstyle.shots.scan import ShotScan, scan_uncut
 from vidstyle.temporal import driver
 from vidstyle.temporal.context import ShotContext
-from vidstyle.temporal.driver import Checkpoint, EndKeyframe, StylizedFrame
+from vidstyle.temporal.driver import WHOLE_SHOT, SegmentBounds, StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
-from vidstyle.types import FloatArray, Frame, ImageArray, Size
+from vidstyle.types import FloatArray, Frame, ImageArray
 
 logger = logging.getLogger(__name__)
 
@@ -47,6 +47,9 @@ _MAX_FLAT_STYLE_STD = 2
 _MAX_BLANK_STD = 10
 """Largest standard deviation of a blank frame, in 8-bit levels. `--recolor-style` skips blank
 frames, which are too flat to take colours from."""
+_CACHED_STYLIZERS = 4
+"""Number of a shot's colour transfers whose `ImageStylizer` is kept. The keyframe thread can be at
+another colour transfer than the frames."""
 _MPS_CACHE_FRAMES = 50
 """Number of frames after which the cache of an MPS device is emptied. The cache keeps a compiled
 graph for every tensor shape, without a limit (pytorch/pytorch#181485)."""
@@ -57,17 +60,10 @@ class Engine:
 
     Args:
         styles: any number of style images, each (H, W, 3).
-        check_file: a function that receives each flow file once the file has been read.
     """
 
-    def __init__(
-        self,
-        styles: Sequence[ImageArray],
-        settings: Settings,
-        check_file: FileCheck = accept_file,
-    ) -> None:
+    def __init__(self, styles: Sequence[ImageArray], settings: Settings) -> None:
         self.styles = styles
-        self.check_file = check_file
         self.settings = settings
         for number, style in enumerate(styles, 1):
             if measure_contrast(style) < _MAX_FLAT_STYLE_STD:
@@ -88,27 +84,21 @@ class Engine:
         schedule: StyleSchedule | None = None,
         user_keyframes: Mapping[int, ImageArray] | None = None,
         on_step: StepCallback = ignore_progress,
-        checkpoint: Checkpoint | None = None,
-        end: EndKeyframe | None = None,
-        shot_frames: Iterable[Frame] | None = None,
+        bounds: SegmentBounds = WHOLE_SHOT,
         runs_ahead: bool = False,
     ) -> Generator[StylizedFrame]:
         """Lazily stylizes the frames of one shot, and yields a result per frame, in order.
 
         Black frames at the start of the shot are passed through. With a temporal weight of 0, each
-        frame is stylized alone, and `scan`, `checkpoint`, `end` and `shot_frames` are ignored.
+        frame is stylized alone, and `scan` and `bounds` are ignored.
 
         Args:
             frames: consecutive frames without a cut, all of the same size.
             scan: the result of `scan_shot` for the whole shot. Without a scan, the frames are read
-                into memory and scanned first.
+                into memory and scanned first, and any `bounds.shot_frames` must be a list.
             schedule: the style weights and masks of each frame. By default, there are no masks.
             user_keyframes: `Frame.index` → hand-painted image, (H, W, 3) at the frame's size.
-            checkpoint: a `StylizedFrame.checkpoint` to resume from. `frames` must then begin with
-                the frame after the checkpoint's keyframe.
-            end: the keyframe that the last frames blend into, such as the first frame of a loop.
-            shot_frames: the shot's frames from its start, if `frames` are only a segment of the
-                shot. The colour transfer depends on frames outside the segment.
+            bounds: how `frames` connect to other frames, when resuming, in a segment or in a loop.
             runs_ahead: whether a thread stylizes keyframes ahead, on a CPU. The thread works
                 between two results too, so `default_torch_state` must span the whole shot.
         """
@@ -120,29 +110,33 @@ class Engine:
             settings,
             self._measure_faces,
             self._fit_colors,
-            self._create_image_stylizer,
+            lru_cache(_CACHED_STYLIZERS)(self._create_image_stylizer),
             self.flow_estimator,
-            (schedule or StyleSchedule(settings, len(self.styles))).at,
+            schedule or StyleSchedule(settings, len(self.styles)),
             user_keyframes or {},
             on_step,
             runs_ahead and self.device.type == "cpu",  # MPS must not be used from two threads
         )
         with suggest_cpu(self.device):
             self.load_networks()
+            shots: Iterable[Iterable[Frame]] = [frames]
             if not settings.temporal_weight:
-                for frame in frames:
-                    results = driver.stylize_shot([frame], scan_uncut([frame], settings), context)
-                    yield from self._limit_cache(results)
-                return
-            if scan is None:
-                frames, shot_frames = [*frames], shot_frames and [*shot_frames]
-                scan = scan_uncut(shot_frames or frames, settings)
-            results = driver.stylize_shot(frames, scan, context, checkpoint, end, shot_frames)
-            yield from self._limit_cache(results)
+                shots, scan, bounds = ([frame] for frame in frames), None, WHOLE_SHOT
+            for shot in shots:
+                yield from self._run_driver(shot, scan, context, bounds)
 
-    def _limit_cache(self, results: Generator[StylizedFrame]) -> Generator[StylizedFrame]:
-        """Yields the results, and empties the cache of an MPS device at regular intervals."""
-        with closing(results):
+    def _run_driver(
+        self,
+        frames: Iterable[Frame],
+        scan: ShotScan | None,
+        context: ShotContext,
+        bounds: SegmentBounds,
+    ) -> Generator[StylizedFrame]:
+        """Yields the results of a shot, and empties an MPS device's cache at regular intervals."""
+        if scan is None:
+            frames = [*frames]
+            scan = scan_uncut(bounds.shot_frames or frames, self.settings)
+        with closing(driver.stylize_shot(frames, scan, context, bounds)) as results:
             for result in results:
                 if self.device.type == "mps" and result.frame.index % _MPS_CACHE_FRAMES == 0:
                     torch.mps.empty_cache()
@@ -152,7 +146,38 @@ class Engine:
         """Loads the networks on the calling thread, where Ctrl-C stops a download."""
         _ = self._style_bank, self._cpu_network
 
-    def recolor_styles(self, frames: Iterable[Frame]) -> Self:
+    def prepare_styles(
+        self, names: Sequence[str], keyframes: Collection[ImageLike], frames: Iterable[Frame]
+    ) -> Engine:
+        """Returns an engine with `crop_style` and `recolor_style` applied to the styles.
+
+        Repeated calls share the features of the cropped styles, and warn of a crop only once.
+
+        Args:
+            names: the name of each style in a warning. Styles without a name are not cropped.
+            keyframes: the user keyframes. A style that equals a keyframe keeps its border, which
+                is the video's letterbox.
+            frames: the frames of the input. Only `recolor_style` reads any.
+        """
+        to_crop = tuple(
+            index
+            for index, style in enumerate(self.styles[: len(names)])
+            if self.settings.crop_style
+            and not any(np.array_equal(style, load_style(keyframe)) for keyframe in keyframes)
+        )
+        if to_crop not in self._cropped_engines:
+            self._cropped_engines[to_crop] = self._with_styles(
+                crop_border(style, names[index]) if index in to_crop else style
+                for index, style in enumerate(self.styles)
+            )
+        return self._cropped_engines[to_crop]._recolor_styles(frames)
+
+    @cached_property
+    def _cropped_engines(self) -> dict[tuple[int, ...], Engine]:
+        """The cache of `prepare_styles`, by the indices of the styles that may be cropped."""
+        return {}
+
+    def _recolor_styles(self, frames: Iterable[Frame]) -> Self:
         """Returns a copy whose style images have the colours of the first non-blank frame.
 
         Returns this engine itself if `recolor_style` is off or all frames are blank.
@@ -162,20 +187,21 @@ class Engine:
         for frame in frames:
             if frame.rgb.std() > _MAX_BLANK_STD:
                 reference = to_tensor(frame.rgb)
-                return self.with_styles(
+                return self._with_styles(
                     to_array(match_colors(to_tensor(style), reference)) for style in self.styles
                 )
         return self
 
-    def with_styles(self, styles: Iterable[ImageArray]) -> Self:
+    def _with_styles(self, styles: Iterable[ImageArray]) -> Self:
         """Returns a copy with other style images, each (H, W, 3)."""
         engine = copy(self)  # without the features of the old styles
         engine.styles = [*styles]
+        engine.flow_estimator = self.flow_estimator
         return engine
 
     def __getstate__(self) -> dict[str, object]:
         """Returns the state to pickle or copy, without the device, networks and style features."""
-        names = "styles", "settings", "init_image", "check_file"
+        names = "styles", "settings", "init_image"
         return {name: getattr(self, name) for name in names}
 
     @cached_property
@@ -186,7 +212,7 @@ class Engine:
     @cached_property
     def flow_estimator(self) -> FlowEstimator:
         """The optical flow estimator that the setting `flow` names."""
-        return create_flow_estimator(self.settings.flow, str(self.device), self.check_file)
+        return create_flow_estimator(self.settings.flow, str(self.device))
 
     @cached_property
     def _style_bank(self) -> StyleBank:
@@ -210,15 +236,3 @@ class Engine:
     def _create_image_stylizer(self, colors: ShotColors) -> ImageStylizer:
         init_image = None if self.init_image is None else to_tensor(self.init_image)
         return ImageStylizer(self._style_bank, self.settings, colors, init_image)
-
-
-def resize_step_images(on_step: StepCallback | None, size: Size) -> StepCallback:
-    """Wraps a step callback, which then gets images of the output's `size`, not the render size."""
-    if on_step is None:
-        return ignore_progress
-
-    def report(step: Step) -> None:
-        render = step.image
-        on_step(step if render is None else replace(step, image=lambda: resize(render(), size)))
-
-    return report

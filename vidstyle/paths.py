@@ -17,18 +17,12 @@ from vidstyle.errors import UsageError
 
 PathLike = str | os.PathLike[str]
 """A file system path, as a string or as an object such as `pathlib.Path`."""
-FileCheck = Callable[[Path], None]
-"""A function that receives each file just read, and raises MediaError if the file has changed."""
 Result = TypeVar("Result")
 
 _RETRY_DELAYS_SECONDS = 0.05, 0.1, 0.25, 0.5, 1
 """Pauses between the attempts to change a file that a virus scanner or a sync client holds open."""
 _NAME_SURROGATE_BIT = 0x20000000
 """The bit of a reparse tag by which Windows marks any kind of link, including a junction."""
-
-
-def accept_file(_: Path) -> None:
-    """The `FileCheck` that accepts any file, for reading outside of a job."""
 
 
 def is_path(value: object) -> TypeGuard[PathLike]:

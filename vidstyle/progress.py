@@ -1,4 +1,9 @@
-"""Progress reporting and stage timing."""
+"""Progress reporting and stage timing.
+
+A job reports to a `Progress`. The optimiser needs only the method `Progress.step`, and gets that
+method as a `StepCallback`. On its way up, each layer adds to a `Step` what the layer knows: its
+share of the work, the frame's index, and the output's size.
+"""
 
 from __future__ import annotations
 
@@ -8,25 +13,14 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    import torch
-
     from vidstyle.types import ImageArray
 
 logger = logging.getLogger(__name__)
-
-
-ProgressCallback = Callable[[float, "torch.Tensor | None", Mapping[str, float]], None]
-"""Callback `(fraction, image, losses)` that is called after every optimiser step on one image.
-
-`fraction` is the completed fraction of the work, in [0, 1]. `image` is the intermediate result,
-(1, 3, h, w), or None while only a part of the image is being optimised. `losses` maps the name of
-each loss term to the term's weighted value.
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,8 +38,6 @@ class Step:
     """The weighted value of each loss term before the step, by name."""
 
 
-IndexCallback = Callable[[int], object]
-"""Callback that receives the index of each frame that is processed. The return value is ignored."""
 StepCallback = Callable[[Step], object]
 """Callback that receives a `Step` after every optimiser step. The return value is ignored."""
 
@@ -86,16 +78,17 @@ def ignore_progress(*_: object) -> None:
 
 
 def sub_progress(
-    callback: ProgressCallback, start: float, length: float, pass_image: bool = True
-) -> ProgressCallback:
+    callback: StepCallback, start: float, length: float, pass_image: bool = True
+) -> StepCallback:
     """Returns a progress callback for one part of a task, which forwards to the task's `callback`.
 
     The part's fraction in [0, 1] is mapped to [start, start + length]. Without `pass_image`,
     `callback` receives None instead of the intermediate image.
     """
 
-    def report(fraction: float, image: torch.Tensor | None, losses: Mapping[str, float]) -> None:
-        callback(start + length * fraction, image if pass_image else None, losses)
+    def report(step: Step) -> None:
+        fraction = start + length * step.fraction
+        callback(replace(step, fraction=fraction, image=step.image if pass_image else None))
 
     return report
 

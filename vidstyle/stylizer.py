@@ -22,7 +22,7 @@ from PIL import Image
 from vidstyle.config.loading import Presets
 from vidstyle.config.settings import FLAG_TABLE, Need, Settings
 from vidstyle.device import default_torch_state
-from vidstyle.engine import Engine, resize_step_images
+from vidstyle.engine import Engine
 from vidstyle.errors import UsageError, WorkspaceError, translate_memory_errors
 from vidstyle.finisher import FrameFinisher
 from vidstyle.media.arrays import (
@@ -34,13 +34,11 @@ from vidstyle.media.arrays import (
     mask_reader,
     to_pixels,
 )
-from vidstyle.media.borders import crop_border, is_keyframe
 from vidstyle.media.images import (
-    check_aspect_ratio,
-    overlay_keyframe,
     split_alpha,
     stack_alpha,
 )
+from vidstyle.media.keyframes import prepare_keyframe
 from vidstyle.media.masks import check_mask, read_masks
 from vidstyle.media.source import (
     DEFAULT_FPS,
@@ -51,9 +49,10 @@ from vidstyle.media.source import (
 from vidstyle.media.timeline import exact_rate
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.paths import PathLike, is_path
-from vidstyle.progress import StepCallback
+from vidstyle.progress import StepCallback, ignore_progress
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import ShotScan, cut_after_leader, read_opening, scan_shot
+from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.tracking.named import track_selection
 from vidstyle.tracking.segment import matte
@@ -64,7 +63,6 @@ from vidstyle.types import (
     Mask,
     MaskReader,
     Size,
-    to_uint8,
 )
 
 logger = logging.getLogger(__name__)
@@ -138,11 +136,12 @@ class Stylizer:
         check_init_image(settings)
         self._settings = settings
         self._unchecked_keywords: set[str] | None = set(keywords)
+        self._style_names = [
+            Path(image).name if is_path(image) else f"style {number}"
+            for number, image in enumerate(styles, 1)
+        ]
         with translate_memory_errors(), default_torch_state():
-            images = self._uncropped_styles = [load_style(image) for image in styles]
-            if settings.crop_style:
-                images = [crop_border(image, f"style {n}") for n, image in enumerate(images, 1)]
-            self._engine = Engine(images, settings)
+            self._engine = Engine([load_style(image) for image in styles], settings)
 
     @overload
     def __call__(
@@ -201,6 +200,7 @@ class Stylizer:
                 in which case the last style fills the rest. Overrides the settings' masks.
             keyframes: frame index → hand-painted image, which is propagated through its shot.
                 Transparent parts show the frame. A style that equals a keyframe keeps its border.
+                As in the command, an image that hardly differs from its frame is skipped.
             on_step: a callback that receives a `Step` after every optimiser
                 step. An exception in the callback ends the stylization.
 
@@ -233,7 +233,8 @@ class Stylizer:
     ) -> Generator[Any]:
         """Yields each image stylized and composited, in the type and dtype of the input."""
         settings = self._settings
-        user_keyframes = {index: to_pixels(image)[0] for index, image in (keyframes or {}).items()}
+        keyframes = keyframes or {}
+        user_keyframes = {index: to_pixels(image)[0] for index, image in keyframes.items()}
         converted = _convert_images(images)
         first = next(converted, None)
         if first is None:
@@ -246,47 +247,34 @@ class Stylizer:
             masks = [_read_matte]
         self._warn_about_ignored(bool(masks), is_still)
         style_count = len(self._engine.styles)
-        output_schedule = StyleSchedule(settings, style_count, masks)
-        finisher = FrameFinisher(settings, render, output_schedule, bool(keyframes))
+        schedule = StyleSchedule(settings, style_count, masks, output_size=render.output_size)
+        finisher = FrameFinisher(settings, render, schedule, bool(keyframes))
 
         converted = chain([first], converted)
         frames = self._to_frames(converted, is_still, fps, finisher, user_keyframes)
         seen: list[Frame] = []  # `tee` would hold dozens of frames, with their large originals
-        engine = self._uncrop_keyframes(keyframes or {}).recolor_styles(_record(frames, seen))
+        engine = self._engine.prepare_styles(
+            self._style_names, keyframes.values(), _record(frames, seen)
+        )
         frames = chain(iter(seen), frames)
         del seen  # so that the list is freed once it has been used
         if selects_by_name:
             frames = self._select_by_name(frames)
-        scale = max(render.size) / max(render.output_size)
         stylize_shot = partial(
             engine.stylize_shot,
-            schedule=StyleSchedule(settings, style_count, masks, scale=scale),
+            schedule=schedule,
             user_keyframes=user_keyframes,
-            on_step=resize_step_images(on_step, render.output_size),
+            on_step=on_step or ignore_progress,
         )
-        if not settings.follow_light:
-            frames = cut_after_leader(frames)
-        shots: Iterable[Iterator[Frame]] = (shot.frames for shot in split_shots(frames))
-        if not settings.temporal_weight:  # independent frames need not wait for each other
-            shots = (iter([frame]) for frame in frames)
-        for shot in shots:
-            with _scan_ahead(shot, settings) as (replay, scan):
-                for result in stylize_shot(replay, scan):
-                    frame = cast(_CallerFrame, result.frame)
-                    finished = finisher.finish(result.image, frame, frame.load_original())
-                    yield frame.restore(stack_alpha(finished))
+        with closing(_stylize_shots(frames, settings, stylize_shot)) as results:
+            for result in results:
+                frame = cast(_CallerFrame, result.frame)
+                finished = finisher.finish(result.image, frame, frame.load_original())
+                yield frame.restore(stack_alpha(finished))
+        if keyframes and not user_keyframes:
+            logger.warning("no keyframe was edited, so none was used; paint over one")
         if unused := [index for index in user_keyframes if not 0 <= index <= frame.index]:
             logger.warning("keyframes %s are outside the video, and were not used", unused)
-
-    def _uncrop_keyframes(self, keyframes: Mapping[int, ImageLike]) -> Engine:
-        """Returns an engine in which each style that equals a keyframe has its border again."""
-        engine, styles = self._engine, [*self._engine.styles]
-        for index, whole in enumerate(self._uncropped_styles):
-            is_cropped = whole is not styles[index]
-            if is_cropped and is_keyframe(whole, map(load_style, keyframes.values())):
-                styles[index] = whole
-                engine = engine.with_styles(styles)
-        return engine
 
     def _warn_about_ignored(self, has_masks: bool, is_still: bool) -> None:
         """Warns about keywords that cannot act: once, not for each image of a data set."""
@@ -309,7 +297,7 @@ class Stylizer:
 
         Args:
             keyframes: frame index → user keyframe, as the engine reads them. Each entry is replaced
-                by the keyframe composited over its frame, before the frame is yielded.
+                by the result of `prepare_keyframe`, or removed, before its frame is yielded.
         """
         render = finisher.render_format
         for index, (pixels, restore) in enumerate(images):
@@ -318,10 +306,11 @@ class Stylizer:
             small = resize(filled, render.size)[..., :3] if render.is_enlarged else original
             keeps_original = render.is_enlarged and finisher.needs_original(pixels.shape[2] == 4)
             if index in keyframes:
-                name = f"keyframe {index}"
-                check_aspect_ratio(name, size_of(keyframes[index]), render.output_size)
-                painting = overlay_keyframe(keyframes[index], to_uint8(original[..., :3]))
-                keyframes[index] = resize(painting, render.size)
+                painting = prepare_keyframe(f"keyframe {index}", keyframes[index], original)
+                if painting is None:
+                    del keyframes[index]
+                else:
+                    keyframes[index] = resize(painting, render.size)
             yield _CallerFrame(
                 index,
                 index / exact_rate(float(fps)),
@@ -384,6 +373,20 @@ def _record(frames: Iterator[Frame], seen: list[Frame]) -> Iterator[Frame]:
 def _read_matte(frame: Any) -> Mask:
     """Returns the matte of a `_CallerFrame` at the size of the frame's image."""
     return resize(frame.matte, size_of(frame.image), "bilinear")
+
+
+def _stylize_shots(
+    frames: Iterator[Frame],
+    settings: Settings,
+    stylize_shot: Callable[..., Iterator[StylizedFrame]],
+) -> Generator[StylizedFrame]:
+    """Splits a video into shots, and yields the results of `Engine.stylize_shot` for each shot."""
+    if not settings.temporal_weight:  # the engine would ignore the scans, which delay the results
+        yield from stylize_shot(frames)
+        return
+    for shot in split_shots(frames if settings.follow_light else cut_after_leader(frames)):
+        with _scan_ahead(shot.frames, settings) as (replay, scan):
+            yield from stylize_shot(replay, scan)
 
 
 @contextmanager

@@ -16,9 +16,8 @@ from PIL import Image
 from vidstyle.device import available_devices
 from vidstyle.errors import MediaError
 from vidstyle.ops.convert import to_array
-from vidstyle.progress import ProgressCallback
 
-from .stylization import INPUT_LABELS, stylize, stylize_images
+from .stylization import INPUT_LABELS, ProgressCallback, stylize, stylize_images
 
 PRESETS = ["balanced", "draft", "fine", "bold", "broad-strokes", "small-strokes"]
 SEARCH_ALIASES = ["style transfer", "stylize", "painting", "artistic style", "vidstyle"]

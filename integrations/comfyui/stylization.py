@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from fractions import Fraction
 from pathlib import Path
@@ -30,10 +30,13 @@ from vidstyle.pipeline.fingerprint import compute_fingerprint
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.pipeline.validation import check_inputs
-from vidstyle.progress import ProgressCallback, Step
+from vidstyle.progress import Step
 from vidstyle.tracking.named import track_selection
 from vidstyle.tracking.segment import matte, refine_mask
 from vidstyle.types import BoolMask, Frame, ImageArray, Mask
+
+ProgressCallback = Callable[[float, torch.Tensor | None], None]
+"""Receives the completed fraction of a node's work, and any new image, (1, 3, H, W)."""
 
 INPUT_LABELS = {
     "--preserve-color": "preserve colours",

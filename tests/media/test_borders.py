@@ -17,6 +17,7 @@ from vidstyle.media.images import read_style
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preparation import prepare_job
+from vidstyle.temporal.driver import StylizedFrame
 
 PAINTING = Image.fromarray(read_style(SAMPLES / "styles" / "starry-night.jpg")).resize((300, 240))
 
@@ -76,13 +77,21 @@ def framed(tmp_path, monkeypatch):
 
 def measure_style_width(styles, preset=None, **keywords):
     """Returns the width of the style image that a job's engine gets."""
-    with patch("vidstyle.pipeline.inputs.Engine", wraps=Engine) as engine:
-        JobInputs(
-            prepare_job(
-                Job.create("photo.png", styles, "out.png", Settings.load(preset, **keywords))
-            )
-        )
-    return engine.call_args.args[0][0].shape[1]
+    job = Job.create("photo.png", styles, "out.png", Settings.load(preset, **keywords))
+    return JobInputs(prepare_job(job))._engine.styles[0].shape[1]
+
+
+def measure_stylizer_width(stylizer, **options):
+    """Returns the width of the style image with which a `Stylizer` stylizes the photo."""
+
+    def copy_frames(engine, frames, *_, **__):
+        widths.append(engine.styles[0].shape[1])
+        return (StylizedFrame(frame, frame.image) for frame in frames)
+
+    widths = []
+    with patch.object(Engine, "stylize_shot", copy_frames):
+        list(stylizer.video(["photo.png"], **options))
+    return widths[0]
 
 
 @pytest.mark.parametrize(
@@ -90,10 +99,18 @@ def measure_style_width(styles, preset=None, **keywords):
     [{}, {"crop_style": False}, {"preset": "gatys"}, {"preset": "ruder"}, {"preset": "texture"}],
 )
 def test_jobs_and_stylizer_crop_unless_switched_off(framed, keywords):
-    with patch("vidstyle.stylizer.Engine") as engine:
-        Stylizer(framed, **keywords)
-    for width in engine.call_args.args[0][0].shape[1], measure_style_width(framed, **keywords):
+    in_memory = measure_stylizer_width(Stylizer(framed, **keywords))
+    for width in in_memory, measure_style_width(framed, **keywords):
         assert width == 360 if keywords else width <= 300
+
+
+def test_stylizer_warns_like_a_job_and_only_of_a_crop_that_it_uses(framed, caplog):
+    stylizer = Stylizer(framed)
+    assert measure_stylizer_width(stylizer, keyframes={0: framed}) == 360
+    assert not caplog.messages
+    widths = [measure_stylizer_width(stylizer) for _ in range(2)]
+    assert widths == 2 * [measure_style_width(framed)]
+    assert caplog.messages == 2 * ["photo.png: cropping a plain border; --no-crop-style keeps it"]
 
 
 def test_painted_keyframe_is_never_cropped(framed):

@@ -25,7 +25,7 @@ from vidstyle.engine import Engine
 from vidstyle.errors import UsageError
 from vidstyle.media.images import read_style
 from vidstyle.nst.color_transfer import ColorTransfer
-from vidstyle.nst.inputs import StyleBlend, TemporalTarget, UpdateMasks
+from vidstyle.nst.inputs import StyleBlend, TemporalTarget, WarmStart
 from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest_neighbors, relative_error
 from vidstyle.nst.optimizers import OPTIMIZERS
 from vidstyle.nst.saliency import saliency
@@ -84,9 +84,9 @@ def test_nearest_neighbor_loss_matches_local_features_better_than_gram(results_b
 def test_warm_start_stays_in_style_gamut():
     stylizer = make_stylizer(STYLE.mean(dim=1, keepdim=True).expand(-1, 3, -1, -1))
     ones = torch.ones_like(CONTENT[:, :1])
-    masks = UpdateMasks(update=ones, reinitialize=ones)
+    start = WarmStart(CONTENT, update=ones, reinitialize=ones)
     schedule = plan_keyframe(stylizer.settings, (32, 48))
-    stylized = stylizer.stylize_warm_start(schedule, CONTENT, CONTENT, masks, [], SINGLE_STYLE)
+    stylized = stylizer.stylize_warm_start(schedule, CONTENT, start, SINGLE_STYLE)
     assert stylized.std(dim=1).max() < 0.005
 
 
@@ -214,11 +214,12 @@ def test_warm_start_leaves_no_colored_specks_on_a_face():
     stylizer = make_stylizer(style, reference_frame=face)
     first = stylizer.stylize(face, SINGLE_STYLE)
     ones = torch.ones_like(face[:, :1])
-    masks = UpdateMasks(update=ones, reinitialize=0 * ones)
+    start = WarmStart(first, update=ones, reinitialize=0 * ones)
     targets = [TemporalTarget(first, ones)]
     schedule = plan_keyframe(stylizer.settings, (128, 128))
     change = (
-        stylizer.stylize_warm_start(schedule, first, face, masks, targets, SINGLE_STYLE) - first
+        stylizer.stylize_warm_start(schedule, face, start._replace(targets=targets), SINGLE_STYLE)
+        - first
     )
     chroma_change = change - change.mean(dim=1, keepdim=True)
     assert chroma_change.abs().max() < 0.08

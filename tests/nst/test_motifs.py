@@ -9,7 +9,7 @@ from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.nst import schedule
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
-from vidstyle.temporal.driver import Checkpoint
+from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 
 GRID = 128 + random_blocks(2, (96, 160), 16) // 2
 GRID[np.arange(96) % 16 < 2] = GRID[:, np.arange(160) % 16 < 2] = 0
@@ -44,7 +44,9 @@ def test_video_with_blended_motifs_resumes_exactly():
     results = [*engine.stylize_shot(frames)]
     arrays = {name: np.array(value) for name, value in to_arrays(results[3].checkpoint).items()}
     checkpoint = from_arrays(Checkpoint, arrays)
-    resumed = later.stylize_shot(frames[4:], checkpoint=checkpoint, shot_frames=frames)
+    resumed = later.stylize_shot(
+        frames[4:], bounds=SegmentBounds(checkpoint=checkpoint, shot_frames=frames)
+    )
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[4:]))
 
 

@@ -12,7 +12,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style
 from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.image_stylizer import ImageStylizer
-from vidstyle.nst.inputs import StyleBlend, UpdateMasks
+from vidstyle.nst.inputs import StyleBlend, WarmStart
 from vidstyle.nst.schedule import plan_keyframe
 from vidstyle.nst.skin import FaceTone
 from vidstyle.nst.style_bank import StyleBank
@@ -83,8 +83,8 @@ def test_default_prunes_the_working_size_of_later_keyframes_only(network):
         engine = make_engine(network, STYLE, settings)
         first, first_cost = measure_cost(engine.stylize, PHOTO, BLEND)
         schedule = plan_keyframe(settings, (48, 72))
-        masks = UpdateMasks(ones, ones)
-        _, cost = measure_cost(engine.stylize_warm_start, schedule, first, PHOTO, masks, [], BLEND)
+        start = WarmStart(first, ones, ones)
+        _, cost = measure_cost(engine.stylize_warm_start, schedule, PHOTO, start, BLEND)
         costs.append((first_cost, cost))
     first_ratio, later_ratio = np.divide(costs[1], costs[0])
     assert first_ratio == 1

@@ -19,7 +19,7 @@ from vidstyle.nst.inputs import StyleBlend
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
-from vidstyle.temporal.driver import Checkpoint
+from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 from vidstyle.types import Frame
 
 MONK_TONES = "f6ede4 f3e7db f7ead0 eadaba d7bd96 a07e56 825c43 604134 3a312a 292420".split()  # noqa: SIM905
@@ -167,7 +167,7 @@ def test_shadows_brighten_in_steps_when_a_face_leaves_and_the_job_resumes_exactl
     arrays = {key: np.array(value) for key, value in to_arrays(results[16].checkpoint).items()}
     checkpoint = from_arrays(Checkpoint, arrays)
     assert 0 < checkpoint.shot.faces.tone.confidence < 1
-    resumed = engine.stylize_shot(frames[17:], checkpoint=checkpoint)
+    resumed = engine.stylize_shot(frames[17:], bounds=SegmentBounds(checkpoint=checkpoint))
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[17:]))
 
 

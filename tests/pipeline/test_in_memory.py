@@ -590,3 +590,20 @@ def test_keyframes_do_not_discard_the_prepared_styles(loaded_models):
     loaded_models.clear()
     list(stylizer.video([PHOTO], keyframes={0: 255 - PHOTO}))
     assert not loaded_models
+
+
+@pytest.mark.parametrize("grade", [12, 28])
+def test_graded_keyframe_is_used_and_an_unedited_one_skipped_as_in_the_command(grade):
+    graded = (FRAMES[0] + np.array([grade, grade, -grade])).clip(0, 255).astype(np.uint8)
+    keyframes = {0: graded, 1: FRAMES[1]}
+    files = [write_png(Path(f"{index}.png"), image) for index, image in keyframes.items()]
+    expected = read_stack(stylize("frames", "style.png", "out/", keyframes=files, **FAST))
+    results = [*Stylizer(STYLE, **FAST).video(FRAMES, keyframes=keyframes)]
+    np.testing.assert_array_equal(results, expected)
+    np.testing.assert_array_equal(results[0], graded)
+
+
+def test_stylizer_warns_if_no_keyframe_was_edited(caplog):
+    shifted = np.minimum(FRAMES[0], 250) + 5  # as from another decoder
+    list(Stylizer(STYLE, **FAST).video(FRAMES[:1], keyframes={0: shifted}))
+    assert "no keyframe was edited" in caplog.text

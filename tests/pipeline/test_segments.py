@@ -79,7 +79,7 @@ def run_segments(job, segments, stop_after=None):
     for segment in segments:
         inputs = JobInputs(prepare_job(job))
         with ChunkEncoder(inputs, ChunkStore(inputs.job, inputs.source, False)) as encoder:
-            stylize_segment(inputs, segment, encoder, Recorder(stop_after).frame)
+            stylize_segment(inputs, segment, encoder, Recorder(stop_after))
             encoder.finish()
 
 

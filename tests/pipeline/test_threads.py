@@ -17,7 +17,7 @@ from tests.pipeline.helpers import (
     write_png,
 )
 from vidstyle import Stylizer, stylize
-from vidstyle.temporal import loop
+from vidstyle.temporal import propagation
 
 IMAGES = [frame.image for frame in panning(14, speed=4)]
 SETTINGS = fast_keywords(keyframe_interval=4, keyframe_iterations=2)
@@ -34,7 +34,7 @@ def job(tmp_path):
 def test_job_has_the_pictures_and_steps_of_a_single_thread(job, repeats, monkeypatch):
     threads = set()
 
-    def record_thread(*arguments, stylize_keyframe=loop.stylize_keyframe):
+    def record_thread(*arguments, stylize_keyframe=propagation.stylize_keyframe):
         threads.add(threading.current_thread())
         return stylize_keyframe(*arguments)
 
@@ -44,7 +44,7 @@ def test_job_has_the_pictures_and_steps_of_a_single_thread(job, repeats, monkeyp
             super().step(step)
 
     calling_thread, steps = threading.current_thread(), []
-    monkeypatch.setattr(loop, "stylize_keyframe", record_thread)
+    monkeypatch.setattr(propagation, "stylize_keyframe", record_thread)
     expected = [*Stylizer(STYLE, **SETTINGS).video(IMAGES, on_step=steps.append)]
     assert threads == {calling_thread}
     threads.clear()
@@ -60,7 +60,7 @@ def test_job_has_the_pictures_and_steps_of_a_single_thread(job, repeats, monkeyp
 def test_interrupt_abandons_the_running_keyframe_and_leaves_no_thread(job, network, monkeypatch):
     is_running, has_finished = threading.Event(), []
 
-    def stall_second(interval, *arguments, stylize_keyframe=loop.stylize_keyframe):
+    def stall_second(interval, *arguments, stylize_keyframe=propagation.stylize_keyframe):
         if interval.frames[0].source.index > 1:
             is_running.set()
             for _ in range(600):
@@ -74,7 +74,7 @@ def test_interrupt_abandons_the_running_keyframe_and_leaves_no_thread(job, netwo
             if step.frame and is_running.wait(60):
                 raise Interrupted
 
-    monkeypatch.setattr(loop, "stylize_keyframe", stall_second)
+    monkeypatch.setattr(propagation, "stylize_keyframe", stall_second)
     before = set(threading.enumerate())
     with pytest.raises(Interrupted) as raised:
         stylize(*job, **SETTINGS, progress=Interrupter())

@@ -14,6 +14,7 @@ from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import scan_shot
 from vidstyle.shots.scene import extract_scenes
 from vidstyle.shots.state import analyze_shot
+from vidstyle.temporal.driver import SegmentBounds
 
 PHOTO = procedural_image(32, 48)
 
@@ -33,7 +34,8 @@ def test_colors_follow_a_walk_into_daylight_and_resume():
     assert np.abs(np.diff(means)).max() < 20
     index = next(index for index in range(76, 109) if results[index].checkpoint)
     resumed = engine.stylize_shot(
-        frames[index + 1 :], checkpoint=results[index].checkpoint, shot_frames=frames
+        frames[index + 1 :],
+        bounds=SegmentBounds(checkpoint=results[index].checkpoint, shot_frames=frames),
     )
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[index + 1 :]))
 

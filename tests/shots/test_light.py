@@ -26,7 +26,7 @@ from vidstyle.shots.light import estimate_light, measure_frames
 from vidstyle.shots.scan import scan_shot, scan_uncut
 from vidstyle.shots.scene import extract_scenes
 from vidstyle.shots.state import analyze_shot
-from vidstyle.temporal.driver import Checkpoint, EndKeyframe
+from vidstyle.temporal.driver import Checkpoint, EndKeyframe, SegmentBounds
 from vidstyle.types import Frame
 
 SIZE = 36, 64
@@ -335,15 +335,19 @@ def test_job_resumes_exactly_and_segments_meet_while_the_light_changes():
     whole = stack_images(results)
     arrays = {name: np.array(value) for name, value in to_arrays(results[20].checkpoint).items()}
     resumed = engine.stylize_shot(
-        frames[21:], checkpoint=from_arrays(Checkpoint, arrays), shot_frames=frames
+        frames[21:],
+        bounds=SegmentBounds(checkpoint=from_arrays(Checkpoint, arrays), shot_frames=frames),
     )
     np.testing.assert_array_equal(stack_images(resumed), whole[21:])
 
     seam = 24
-    second = [*engine.stylize_shot(frames[seam:], shot_frames=frames)]
+    second = [*engine.stylize_shot(frames[seam:], bounds=SegmentBounds(shot_frames=frames))]
     end = EndKeyframe(frames[seam], lambda: second[0].image, scan_shot(frames, engine.settings))
     joined = stack_images(
-        [*engine.stylize_shot(frames[:seam], end=end, shot_frames=frames), *second]
+        [
+            *engine.stylize_shot(frames[:seam], bounds=SegmentBounds(end=end, shot_frames=frames)),
+            *second,
+        ]
     )
     steps, expected = (np.diff(video.mean(axis=(1, 2, 3))) for video in (joined, whole))
     assert steps[seam - 1] == pytest.approx(expected[seam - 1], abs=2)

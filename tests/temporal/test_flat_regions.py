@@ -47,7 +47,7 @@ def test_flow_files_are_not_stabilized(tmp_path):
     flow = np.full((96, 160, 2), (2, 0), np.float32)
     flow[:40] = 0, 1
     cv2.writeOpticalFlow(str(tmp_path / "backward_2_1.flo"), flow)
-    with patch("vidstyle.temporal.loop.warp_reference", wraps=warp_reference) as warp:
+    with patch("vidstyle.temporal.propagation.warp_reference", wraps=warp_reference) as warp:
         stylize(film_pan(2, 2), flow=str(tmp_path))
     np.testing.assert_array_equal(warp.call_args.args[2], flow)
 
@@ -58,6 +58,6 @@ def test_estimator_decides_whether_its_flow_is_stabilized(is_noisy, sky_flow, mo
     flow = np.full((96, 160, 2), (2, 0), np.float32)
     flow[:40] = 0, 1
     monkeypatch.setitem(ESTIMATORS, "none", FlowEstimator(lambda *_: flow, is_noisy))
-    with patch("vidstyle.temporal.loop.warp_reference", wraps=warp_reference) as warp:
+    with patch("vidstyle.temporal.propagation.warp_reference", wraps=warp_reference) as warp:
         stylize(film_pan(2, 2), flow="none")
     assert np.abs(warp.call_args.args[2][SKY] - sky_flow).max() < 0.01

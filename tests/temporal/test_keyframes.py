@@ -25,7 +25,7 @@ from tests.helpers import (
 from tests.scenes import Scene
 from vidstyle.config.settings import Settings
 from vidstyle.shots.scan import scan_uncut
-from vidstyle.temporal.driver import EndKeyframe
+from vidstyle.temporal.driver import EndKeyframe, SegmentBounds
 from vidstyle.temporal.intervals import END_BLEND_FRAMES
 from vidstyle.types import Frame
 
@@ -81,7 +81,7 @@ def stylize_towards_end(images: list[Any], interval: int = 24, **arguments: Any)
     target = 255 - last.image // 2
     engine = make_engine(keyframe_interval=interval)
     end = EndKeyframe(last, lambda: target, scan_uncut([last], Settings()))
-    results = list(engine.stylize_shot(frames, end=end, **arguments))
+    results = list(engine.stylize_shot(frames, bounds=SegmentBounds(end=end), **arguments))
     assert [result.frame.index for result in results] == list(range(len(frames)))
     distances = np.abs(stack_images(results) - target).mean(axis=(1, 2, 3))
     is_lit = np.array([frame.image.any() for frame in frames])
@@ -137,7 +137,7 @@ def test_end_keyframe_of_another_shot_takes_the_bars_of_this_shot() -> None:
         frame.image[:10] = frame.image[-10:] = 0
     target = 255 - last.image // 2
     end = EndKeyframe(last, lambda: target, scan_uncut([last], Settings()))
-    images = stack_images(make_engine().stylize_shot(frames, end=end))
+    images = stack_images(make_engine().stylize_shot(frames, bounds=SegmentBounds(end=end)))
     first_distance, *_, last_distance = np.abs(images - target)[:, 10:-10].mean(axis=(1, 2, 3))
     assert last_distance < 0.6 * first_distance
     assert not images[:, :10].any()
@@ -147,7 +147,7 @@ def test_end_keyframe_of_another_shot_takes_the_bars_of_this_shot() -> None:
 def test_black_end_keyframe_is_ignored() -> None:
     *frames, last = to_frames([*swaying(4), BLACK])
     end = EndKeyframe(last, lambda: BLACK, scan_uncut([last], Settings()))
-    results = make_engine().stylize_shot(frames, end=end)
+    results = make_engine().stylize_shot(frames, bounds=SegmentBounds(end=end))
     expected = make_engine().stylize_shot(frames)
     np.testing.assert_array_equal(stack_images(results), stack_images(expected))
 

@@ -3,6 +3,9 @@
 Short keyframe intervals make a few frames age like a long take.
 """
 
+from functools import partial
+from pathlib import Path
+
 import cv2
 import numpy as np
 import pytest
@@ -19,19 +22,25 @@ from vidstyle.nst.terms import TERMS
 from vidstyle.ops.filters import band_pass
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
-from vidstyle.temporal.driver import Checkpoint
+from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 
-pytestmark = pytest.mark.slow
-
-PORTRAIT = resize(read_style(SAMPLES / "face.jpg"), (512, 512))[20:230, 120:330]
+TEMPLATE_PORTRAIT = resize(read_style(SAMPLES / "face.jpg"), (512, 512))[20:230, 120:330]
+"""The photo from which the face detector's template is cut."""
+OTHER_PORTRAIT = read_style(Path(__file__).parents[1] / "nst" / "hopper.jpg")[13:219, 28:234]
+"""A face that the detector has not seen, with the eyes and the mouth in the same places."""
 STYLE = read_style(SAMPLES / "styles" / "auvers.jpg")
 FACE = np.s_[30:84, 46:82]
 """The face in a frame of `film_speaker`, at a scale of 1."""
 
 
-def film_speaker(shift, is_mouth_open=False, scale=1, width=128):
+@pytest.fixture(params=[OTHER_PORTRAIT, TEMPLATE_PORTRAIT], ids=["other", "template"])
+def film_speaker(request):
+    return partial(film_portrait, request.param)
+
+
+def film_portrait(portrait, shift, is_mouth_open=False, scale=1, width=128):
     """Returns a head, moved `shift` pixels to the right, before a grey wall of 128 × `width`."""
-    head = resize(PORTRAIT, (128 * scale, 128 * scale)).copy()
+    head = resize(portrait, (128 * scale, 128 * scale)).copy()
     if is_mouth_open:
         mouth = scale * np.array([(63, 77), (7, 4)])
         cv2.ellipse(head, *mouth.tolist(), 0, 0, 360, (50, 10, 10), -1, cv2.LINE_AA)
@@ -53,8 +62,9 @@ def measure_strokes(image, region):
     return np.median(np.abs(band_pass(image.mean(axis=2), 0.6, 2)[region]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("weight", [0.1, 1, 100])
-def test_talking_face_gets_no_scars(weight):
+def test_talking_face_gets_no_scars(film_speaker, weight):
     images = [film_speaker(abs((t + 4) % 8 - 4), (t + 3) % 8 > 3) for t in range(33)]
     video = stack_images(stylize(images, "draft", temporal_weight=weight))
     is_face = np.zeros((128, 128), bool)
@@ -64,8 +74,9 @@ def test_talking_face_gets_no_scars(weight):
     assert 0.75 < look.lines < 1.2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("weight", [1, 10])
-def test_many_steps_do_not_sharpen_a_face_from_keyframe_to_keyframe(weight):
+def test_many_steps_do_not_sharpen_a_face_from_keyframe_to_keyframe(film_speaker, weight):
     """With many steps, a strong temporal loss would restore the previous keyframe's sharpening."""
     images = [film_speaker(abs((t + 2) % 4 - 2)) for t in range(17)]
     settings = {"keyframe_interval": 2, "iterations": 20, "temporal_weight": weight}
@@ -74,6 +85,7 @@ def test_many_steps_do_not_sharpen_a_face_from_keyframe_to_keyframe(weight):
     assert measure_strokes(late, FACE) < 1.1 * measure_strokes(early, FACE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("weight", [0.1, 1, 100])
 def test_keyframes_change_only_pixels_that_restart(weight):
     """A screen shows another image in each interval, so its surroundings could add up steps."""
@@ -88,15 +100,17 @@ def test_keyframes_change_only_pixels_that_restart(weight):
     assert (renewed[5][has_changed] == 1).all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{}, {"preserve_skin": 0}, {"content_weight": 0.3}], ids=str)
-def test_person_who_moves_restarts_as_a_whole_and_the_wall_stays(settings):
+def test_person_who_moves_restarts_as_a_whole_and_the_wall_stays(film_speaker, settings):
     images = [film_speaker(t - 4, width=176) for t in range(5)]
     results, renewed = find_renewed_pixels(stylize(images, "draft", **settings))
     assert renewed[4][FACE].min() == 1
     assert not np.ptp(stack_images(results)[:, :, 120:], axis=0).any()
 
 
-def test_steps_on_a_restarted_face_are_reported(monkeypatch):
+@pytest.mark.slow
+def test_steps_on_a_restarted_face_are_reported(film_speaker, monkeypatch):
     taken, reported = [], []
 
     def count_steps(objective, image, steps, on_step, *options, optimize=OPTIMIZERS["lbfgs"]):
@@ -109,7 +123,8 @@ def test_steps_on_a_restarted_face_are_reported(monkeypatch):
     assert len(reported) == len(taken) > 0
 
 
-def test_person_who_rests_stays_while_something_else_moves():
+@pytest.mark.slow
+def test_person_who_rests_stays_while_something_else_moves(film_speaker):
     images = [film_speaker(0, width=176) for _ in range(9)]
     for t, image in enumerate(images):
         image[10 * t : 10 * t + 12, 145:157] = 20, 60, 220
@@ -117,13 +132,14 @@ def test_person_who_rests_stays_while_something_else_moves():
     assert not np.ptp(video[:, :, :110], axis=0).any()
 
 
+@pytest.mark.slow
 def test_scenery_in_the_color_of_skin_keeps_its_strokes_in_a_pan():
     photo = resize(read_style(SAMPLES / "photo.jpg"), (128, 192))
     _, renewed = find_renewed_pixels(stylize([photo[:, t : t + 176] for t in range(5)], "draft"))
     assert not renewed[4][:, :150].any()
 
 
-def test_temporal_loss_keeps_a_restarted_face_near_the_previous_keyframe(monkeypatch):
+def test_temporal_loss_keeps_a_restarted_face_near_the_previous_keyframe(film_speaker, monkeypatch):
     errors = []
     for build_term in TERMS["temporal"], lambda tile: None:
         monkeypatch.setitem(TERMS, "temporal", build_term)
@@ -133,8 +149,9 @@ def test_temporal_loss_keeps_a_restarted_face_near_the_previous_keyframe(monkeyp
     assert whole < 0.92 * ablated
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("preset", ["balanced", "draft"])
-def test_large_face_keeps_its_strokes_on_and_between_keyframes(preset):
+def test_large_face_keeps_its_strokes_on_and_between_keyframes(film_speaker, preset):
     """The frames have five times the working size, as 1080p has by default."""
     images = [film_speaker(t, scale=5) for t in range(13)]
     video = stack_images(stylize(images, preset, working_size=128, keyframe_interval=6))
@@ -144,7 +161,8 @@ def test_large_face_keeps_its_strokes_on_and_between_keyframes(preset):
     assert strokes[9] > 0.9 * strokes[[6, 12]].mean()
 
 
-def test_overlapping_tiles_do_not_double_the_steps_on_a_face(monkeypatch):
+@pytest.mark.slow
+def test_overlapping_tiles_do_not_double_the_steps_on_a_face(film_speaker, monkeypatch):
     def repeat_fine_tiles(mask, max_pixels, _):
         is_partial = max_pixels < np.inf and not mask.all()
         whole = np.s_[0 : mask.shape[2], 0 : mask.shape[3]]
@@ -159,7 +177,8 @@ def test_overlapping_tiles_do_not_double_the_steps_on_a_face(monkeypatch):
     assert np.abs(twice - once)[-1, *FACE].mean() < 0.1
 
 
-def test_highlight_between_keyframes_leaves_no_streaks_on_a_cheek():
+@pytest.mark.slow
+def test_highlight_between_keyframes_leaves_no_streaks_on_a_cheek(film_speaker):
     images = [film_speaker(0, scale=3) for _ in range(3)]
     cv2.circle(images[1], (150, 190), 24, (150, 160, 200), -1)
     first, lit, _ = stack_images(stylize(images, working_size=128))
@@ -167,7 +186,8 @@ def test_highlight_between_keyframes_leaves_no_streaks_on_a_cheek():
     assert measure_strokes(lit, cheek) < 1.2 * measure_strokes(first, cheek)
 
 
-def test_object_that_passes_before_a_face_gets_strokes():
+@pytest.mark.slow
+def test_object_that_passes_before_a_face_gets_strokes(film_speaker):
     images = [film_speaker(0, width=208) for _ in range(3)]
     images[1][10:100, 25:200] = 60, 90, 200
     _, covered, _ = stack_images(stylize(images, "draft"))
@@ -175,16 +195,21 @@ def test_object_that_passes_before_a_face_gets_strokes():
     assert measure_strokes(covered, FACE) > 0.7 * measure_strokes(without_faces, FACE)
 
 
-def test_wall_gets_full_strokes_once_the_person_has_left():
-    images = [film_speaker(3 * t, width=224) for t in range(29)]
+@pytest.mark.slow
+@pytest.mark.parametrize(("portrait", "rounding"), [(TEMPLATE_PORTRAIT, 0), (OTHER_PORTRAIT, 1)])
+def test_wall_gets_full_strokes_once_the_person_has_left(portrait, rounding):
+    images = [film_portrait(portrait, 3 * t, width=224) for t in range(29)]
     video = stack_images(stylize(images))
     (still,) = stack_images(stylize(images[-1:]))
     trail = np.s_[78:94, 45:100]
     assert measure_strokes(video[-1], trail) > 0.5 * measure_strokes(still, trail)
-    assert not np.ptp(video[24:, :, :40], axis=0).any()  # the wall restarts only once
+    assert np.ptp(video[24:, :, :40], axis=0).max() <= rounding  # the wall restarts only once
 
 
-def test_grey_face_that_the_detector_misses_does_not_restart_as_background(monkeypatch):
+@pytest.mark.slow
+def test_grey_face_that_the_detector_misses_does_not_restart_as_background(
+    film_speaker, monkeypatch
+):
     images = [film_speaker(t)[..., [1, 1, 1]] for t in range(5)]
     results = stylize(images, "draft")
     next(results)
@@ -193,8 +218,9 @@ def test_grey_face_that_the_detector_misses_does_not_restart_as_background(monke
     assert not renewed[4][FACE].any()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("index", [0, 4])
-def test_painted_face_keeps_its_paint(index):
+def test_painted_face_keeps_its_paint(film_speaker, index):
     images = [film_speaker(t) for t in range(17)]
     painting = cv2.circle(images[index].copy(), (56 + index, 60), 5, (0, 60, 255), -1)
     last = stack_images(stylize(images, "draft", {index: painting}))[-1]
@@ -202,11 +228,14 @@ def test_painted_face_keeps_its_paint(index):
     assert blue > red + 200
 
 
-def test_walking_person_resumes_exactly():
+@pytest.mark.slow
+def test_walking_person_resumes_exactly(film_speaker):
     frames = to_frames([film_speaker(4 * t, width=176) for t in range(13)])
     engine = Engine([STYLE], Settings.load("draft", keyframe_interval=4))
     results = [*engine.stylize_shot(frames, runs_ahead=True)]
     arrays = {name: np.array(value) for name, value in to_arrays(results[4].checkpoint).items()}
     checkpoint = from_arrays(Checkpoint, arrays)
-    resumed = engine.stylize_shot(frames[5:], checkpoint=checkpoint, shot_frames=frames)
+    resumed = engine.stylize_shot(
+        frames[5:], bounds=SegmentBounds(checkpoint=checkpoint, shot_frames=frames)
+    )
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[5:]))

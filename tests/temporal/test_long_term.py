@@ -13,7 +13,7 @@ from tests.pipeline.helpers import fast_keywords, read_stack, write_png
 from vidstyle import Stylizer, UsageError, blocks, stylize
 from vidstyle.config.settings import Settings
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
-from vidstyle.temporal.driver import Checkpoint
+from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 
 RUDER = fast_keywords(preset="ruder", model="vgg16", iterations=20, keyframe_iterations=10)
@@ -41,7 +41,7 @@ def record_calls(images, user_keyframes=None, **settings):
     optimize = FrameOptimizer.optimize
     with patch.object(FrameOptimizer, "optimize", autospec=True, side_effect=optimize) as spy:
         stack_images(engine.stylize_shot(to_frames(images), user_keyframes=user_keyframes))
-    return [(call.args[2].image, call.args[4]) for call in spy.call_args_list]
+    return [(call.args[3].image, call.args[3].targets) for call in spy.call_args_list]
 
 
 def test_weights_follow_equation_10():
@@ -101,7 +101,9 @@ def test_checkpoints_are_bounded_and_resume_exactly():
     assert [len(result.checkpoint.state.history) for result in results] == [1, 2, 3, 3, 3, 3, 3]
     arrays = {name: np.array(value) for name, value in to_arrays(results[4].checkpoint).items()}
     checkpoint = from_arrays(Checkpoint, arrays)
-    resumed = engine.stylize_shot(frames[5:], checkpoint=checkpoint, shot_frames=frames)
+    resumed = engine.stylize_shot(
+        frames[5:], bounds=SegmentBounds(checkpoint=checkpoint, shot_frames=frames)
+    )
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[5:]))
 
 

@@ -12,7 +12,7 @@ from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.shots.color_reference import ColorReference
 from vidstyle.shots.noise import measure_noise
-from vidstyle.temporal.driver import Checkpoint
+from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 
 PHOTO = resize(read_style(SAMPLES / "photo.jpg"), (72, 128))
 STYLE = read_style(SAMPLES / "styles" / "starry-night.jpg")
@@ -92,7 +92,8 @@ def test_still_scene_resumes_exactly(images):
     results = list(engine.stylize_shot(frames))
     arrays = {name: np.array(one) for name, one in to_arrays(results[8].checkpoint).items()}
     resumed = engine.stylize_shot(
-        frames[9:], checkpoint=from_arrays(Checkpoint, arrays), shot_frames=frames
+        frames[9:],
+        bounds=SegmentBounds(checkpoint=from_arrays(Checkpoint, arrays), shot_frames=frames),
     )
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[9:]))
 
@@ -106,7 +107,7 @@ def test_segment_has_the_color_reference_of_a_sequential_run(color_transfer):
     frames[73].image[:] = 0
     engine = make_engine(color_transfer=color_transfer)
     *_, sequential = engine.stylize_shot(frames)
-    *_, segment = engine.stylize_shot(frames[76:], shot_frames=frames)
+    *_, segment = engine.stylize_shot(frames[76:], bounds=SegmentBounds(shot_frames=frames))
     references = (one.checkpoint.shot.reference.image for one in (sequential, segment))
     np.testing.assert_array_equal(*references)
 

@@ -22,6 +22,7 @@ from vidstyle.errors import UsageError
 from vidstyle.media.source import Source, open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import open_masks
+from vidstyle.pipeline.preparation import prepare_preview
 from vidstyle.pipeline.validation import check_inputs
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame
@@ -48,7 +49,7 @@ def make_blank_clip(size: tuple[int, int]) -> Path:
 
 def open_schedule(settings: Settings, styles: int, source: Source) -> StyleSchedule:
     info = source.info
-    masks = open_masks(Job(info.path, (), Path("out"), settings), source)
+    masks = open_masks(prepare_preview(Job(info.path, (), Path("out"), settings), 64), source)
     return StyleSchedule(settings, styles, masks, info.rate, info.start)
 
 

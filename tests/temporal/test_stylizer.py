@@ -29,6 +29,7 @@ from vidstyle.errors import UsageError
 from vidstyle.flow.occlusion import select_flow
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.progress import Step
+from vidstyle.temporal.driver import SegmentBounds
 from vidstyle.types import Frame
 
 
@@ -66,7 +67,9 @@ def test_stylization_follows_camera_and_resumes_from_checkpoint() -> None:
     keyframe = next(result for result in results[1:] if result.checkpoint is not None)
     after = keyframe.frame.index + 1
     resumed = list(
-        engine.stylize_shot(frames[after:], checkpoint=keyframe.checkpoint, shot_frames=frames)
+        engine.stylize_shot(
+            frames[after:], bounds=SegmentBounds(checkpoint=keyframe.checkpoint, shot_frames=frames)
+        )
     )
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results)[after:])
 
@@ -280,7 +283,9 @@ def test_user_keyframes_propagate_in_both_directions() -> None:
         assert (np.abs(inside.astype(int) - RED).max(axis=2) < 60).mean() > 0.9
     resumed = list(
         engine.stylize_shot(
-            frames[5:], checkpoint=results[4].checkpoint, user_keyframes=user_keyframes
+            frames[5:],
+            bounds=SegmentBounds(checkpoint=results[4].checkpoint),
+            user_keyframes=user_keyframes,
         )
     )
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results)[5:])

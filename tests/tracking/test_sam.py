@@ -16,6 +16,7 @@ from vidstyle.errors import UsageError, WeightsError
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.masks import object_selectors
+from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.pipeline.validation import check_job
 from vidstyle.tracking.model import load_model
 from vidstyle.tracking.segment import Point, iou, refine_mask, segment
@@ -45,7 +46,10 @@ def test_one_point_selects_whole_object(clip, sam):
 
 
 def test_points_on_different_objects_select_both(clip, sam):
-    (select,) = object_selectors(fast_settings(select=["270,110", "450,80"]), clip)
+    job = Job.create(
+        clip.info.path, "style.png", "out.mp4", fast_settings(select=["270,110", "450,80"])
+    )
+    (select,) = object_selectors(prepare_job(job), clip)
     mask = select(next(clip.frames()))
     assert mask[DOG].mean() > 0.9
     assert mask[40:120, 440:480].mean() > 0.9  # the door frame

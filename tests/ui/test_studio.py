@@ -597,7 +597,7 @@ def test_stop_does_not_wait_for_a_later_keyframe(studio, network, monkeypatch):
             time.sleep(0.05)
         has_finished.append(True)
 
-    monkeypatch.setattr("vidstyle.temporal.loop.stylize_keyframe", stall)
+    monkeypatch.setattr("vidstyle.temporal.propagation.stylize_keyframe", stall)
     studio.start()
     wait_until(is_running.is_set)
     studio.stop()

@@ -6,7 +6,6 @@ The stylization would reproduce such a border as blank regions.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
 
 import cv2
 import numpy as np
@@ -46,16 +45,13 @@ _MAX_PAPER_FRACTION = 0.5
 drawing in a drawn frame, and the border is the drawing's paper."""
 
 
-def crop_border(
-    style: ImageArray, name: object, keyframes: Iterable[ImageArray] = ()
-) -> ImageArray:
+def crop_border(style: ImageArray, name: object) -> ImageArray:
     """Returns a style image, (H, W, 3) uint8, without its plain border, and logs any crop.
 
     A drawing keeps its paper, since a drawing does not end at four straight edges.
 
     Args:
         name: the style's name in the warning, such as the style's path.
-        keyframes: the user keyframes, read like styles. A keyframe is never cropped.
     """
     rows, columns = map(range, size_of(style))
     artwork = style
@@ -70,15 +66,10 @@ def crop_border(
         return style
     has_detail = cv2.absdiff(artwork[1:, 1:], artwork[:-1, :-1]).max(axis=2) > _MIN_DETAIL_LEVELS
     is_flat = has_detail.mean() < _MIN_DETAIL_FRACTION or _is_color_field(artwork)
-    if is_flat or is_keyframe(style, keyframes):
+    if is_flat:
         return style
     logger.warning("%s: cropping a plain border; --no-crop-style keeps it", name)
     return artwork.copy()
-
-
-def is_keyframe(style: ImageArray, keyframes: Iterable[ImageArray]) -> bool:
-    """Returns whether a style image is one of the user keyframes, whose bars are no border."""
-    return any(np.array_equal(style, keyframe) for keyframe in keyframes)
 
 
 def _is_color_field(artwork: ImageArray) -> bool:

@@ -107,24 +107,27 @@ class MaskSequence:
     Args:
         path: the mask input. White pixels are selected, or opaque pixels if there is transparency.
         source: the input that is stylized.
+
+    Attributes:
+        source: the opened mask input.
     """
 
     def __init__(self, path: Path, source: Source) -> None:
-        self._source = open_source(path, check_file=source.check_file)
-        self._mask_indices = pair_masks(self._source, source).numbers
+        self.source = open_source(path)
+        self._mask_indices = pair_masks(self.source, source).numbers
         self._has_labels = _is_label_map(path)
         self._size = source.info.size
-        self._frames = self._source.frames()
+        self._frames = self.source.frames()
         self._cached_index = -1
         self._cached_mask: Mask
 
     def at(self, frame: Frame) -> Mask:
         """Returns the mask for a frame of the input, (H, W) in [0, 1], at the frame's size."""
-        mask_index = min(self._mask_indices[frame.index], self._source.info.frames - 1)
+        mask_index = min(self._mask_indices[frame.index], self.source.info.frames - 1)
         if mask_index == self._cached_index:
             return self._cached_mask
         if not 0 < mask_index - self._cached_index <= _MAX_SKIPPED_MASKS:
-            self._frames = self._source.frames(mask_index)
+            self._frames = self.source.frames(mask_index)
         mask_frame = next(other for other in self._frames if other.index == mask_index)
         self._cached_mask = resize(_to_mask(mask_frame, self._has_labels), self._size)
         self._cached_index = mask_index

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import copy
 from dataclasses import replace
 from fractions import Fraction
@@ -45,7 +45,7 @@ from vidstyle.media.timeline import (
     resample_timeline,
 )
 from vidstyle.ops.resize import fit_size, resize, scale_size, size_of
-from vidstyle.paths import FileCheck, accept_file, advise_directory
+from vidstyle.paths import advise_directory
 from vidstyle.types import (
     AnyArray,
     BitDepth,
@@ -92,18 +92,12 @@ def input_kind(path: Path) -> MediaKind:
     return "video"
 
 
-def open_source(
-    path: Path, settings: SourceSettings = _WHOLE_INPUT, check_file: FileCheck = accept_file
-) -> Source:
-    """Opens an input of any kind, with the range, frame rate and size given in `settings`.
-
-    Args:
-        check_file: a function that receives each image file once the file has been read.
-    """
+def open_source(path: Path, settings: SourceSettings = _WHOLE_INPUT) -> Source:
+    """Opens an input of any kind, with the range, frame rate and size given in `settings`."""
     kind = input_kind(path)
     if kind == "image":
         settings = settings.model_copy(update={"start": None, "end": None, "cuts": ()})
-    return Source(path, kind, settings, check_file)
+    return Source(path, kind, settings)
 
 
 class Source:
@@ -133,14 +127,14 @@ class Source:
     """(height, width) of the input's first frame in pixels, before any resizing."""
     input_stop: int
     """Number of frames that the whole input has before the end of the selected range."""
-    check_file: FileCheck
-    """The function that receives each image file that is read, also for the input's masks."""
+    input_files: list[Path]
+    """The file that holds each frame of the whole input."""
+    decode: Callable[[list[int]], Iterator[ImageArray]]
+    """Yields the frames with these ascending numbers, (H, W, 3 or 4), before any conversion."""
 
-    def __init__(
-        self, path: Path, kind: MediaKind, settings: SourceSettings, check_file: FileCheck
-    ) -> None:
-        self.check_file = check_file
-        self._reader = reader = _open_reader(path, kind, settings, check_file)
+    def __init__(self, path: Path, kind: MediaKind, settings: SourceSettings) -> None:
+        self._reader = reader = _open_reader(path, kind, settings)
+        self.decode = reader.read
         self._max_bit_depth: BitDepth = 16
         self.input_times, self.input_rate = reader.times, reader.rate
         timeline = build_timeline(reader.times, reader.rate, settings)
@@ -160,10 +154,12 @@ class Source:
         number = self.numbers[0]
         self.names = [frame_name(number + index) for index in range(len(timeline))]
         self.input_names = [*map(frame_name, range(len(reader.times) - 1))]
+        self.input_files = [path] * len(self.input_names)
         file_offset = 0
         if isinstance(reader, ImageSequenceReader):
             self.input_names = [path.name for path in reader.paths]
             self.names = [self.input_names[number] for number in self.numbers]
+            self.input_files = reader.paths
             file_offset = reader.first_number
         first = next(reader.read([0]))
         height, width, channels = first.shape
@@ -196,7 +192,7 @@ class Source:
         Args:
             other: a result of `convert` for the same input, whose frame comes second in each pair.
         """
-        for index, image in enumerate(self._decode(self.numbers[first:]), first):
+        for index, image in enumerate(self._read_filled(self.numbers[first:]), first):
             (frame,) = self.to_frames([self._fit(image)], index)
             if other.info == self.info:
                 yield frame, frame
@@ -227,10 +223,10 @@ class Source:
         Args:
             numbers: ascending, zero-based positions in the whole input, not in the selected range.
         """
-        return map(self._fit, self._decode(numbers))
+        return map(self._fit, self._read_filled(numbers))
 
-    def _decode(self, numbers: list[int]) -> Iterator[ImageArray]:
-        return map(fill_transparent_pixels, self._reader.read(numbers))
+    def _read_filled(self, numbers: list[int]) -> Iterator[ImageArray]:
+        return map(fill_transparent_pixels, self.decode(numbers))
 
     def has_transparency(self) -> bool:
         """Returns whether any selected frame has alpha. `info.has_alpha` covers only one frame."""
@@ -281,10 +277,10 @@ class Source:
 
 
 def _open_reader(
-    path: Path, kind: MediaKind, settings: SourceSettings, check_file: FileCheck
+    path: Path, kind: MediaKind, settings: SourceSettings
 ) -> VideoDecoder | AnimationReader | ImageSequenceReader:
     if kind != "video":
-        return ImageSequenceReader(path, settings, check_file)
+        return ImageSequenceReader(path, settings)
     return AnimationReader(path) if path.suffix.lower() in READABLE_SUFFIXES else index_video(path)
 
 
@@ -301,8 +297,7 @@ class ImageSequenceReader:
         MediaError: there are no images, or their sizes differ.
     """
 
-    def __init__(self, path: Path, settings: SourceSettings, check_file: FileCheck) -> None:
-        self._check_file = check_file
+    def __init__(self, path: Path, settings: SourceSettings) -> None:
         files = frame_files(path)
         if not files:
             raise MediaError(f"{path} contains no images; to stylize the videos in it, use --batch")
@@ -330,9 +325,7 @@ class ImageSequenceReader:
     def read(self, numbers: Iterable[int]) -> Iterator[ImageArray]:
         """Yields the images with these zero-based numbers as upright (H, W, 3 or 4) sRGB."""
         for number in numbers:
-            image = read_image(self.paths[number])
-            self._check_file(self.paths[number])
-            yield image
+            yield read_image(self.paths[number])
 
 
 class AnimationReader:

@@ -10,6 +10,7 @@ from typing import Generic, NamedTuple, TypeVar
 import torch
 from torch import Tensor
 
+from vidstyle.nst.saliency import Saliency
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.tiling import crop
 from vidstyle.types import Region, Size
@@ -59,18 +60,6 @@ class StyleBlend:
         return StyleBlend(self.weights, function(self.masks))
 
 
-class UpdateMasks(NamedTuple, Generic[ArrayT]):
-    """The masks that say how to update a frame that starts from the warped previous frame.
-
-    The masks are in [0, 1], and are either arrays, (h, w), or tensors, (1, 1, h, w).
-    """
-
-    update: ArrayT
-    """Mask of the pixels to optimise. All other pixels keep their warm start."""
-    reinitialize: ArrayT
-    """Mask of the pixels that start from the content image instead of the warped previous frame."""
-
-
 class TemporalTarget(NamedTuple, Generic[ArrayT]):
     """An image towards which the temporal loss pulls a frame (Ruder et al. 2016, eq. 7)."""
 
@@ -81,6 +70,23 @@ class TemporalTarget(NamedTuple, Generic[ArrayT]):
     """Weight of each pixel, (h, w) or (1, 1, h, w) in [0, 1]: 0 where the warp is not valid."""
 
 
+class WarmStart(NamedTuple, Generic[ArrayT]):
+    """The image from which a frame starts, and how that image is to be updated.
+
+    The masks are in [0, 1], and are either arrays, (h, w), or tensors, (1, 1, h, w).
+    """
+
+    image: ArrayT
+    """Stylized frames, warped to the frame: an array, (H, W, 3) in [0, 255], or a tensor,
+    (1, 3, H, W) in [0, 1]. In a first frame, the content image."""
+    update: ArrayT
+    """Mask of the pixels to optimise. All other pixels keep their values."""
+    reinitialize: ArrayT
+    """Mask of the pixels that restart from the content image instead of `image`."""
+    targets: Sequence[TemporalTarget[ArrayT]] = ()
+    """The targets of the temporal loss, which need not include `image`. A first frame has none."""
+
+
 class StylizationInputs(NamedTuple):
     """The images and masks from which a frame is stylized.
 
@@ -89,36 +95,19 @@ class StylizationInputs(NamedTuple):
 
     blend: StyleBlend
     """The weight of each style."""
-    targets: Sequence[TemporalTarget[Tensor]]
-    """The targets of the temporal loss. A first frame has none."""
     content: Tensor
     """The content image after colour transfer, (1, 3, H, W) in [0, 1]."""
-    warped: Tensor
-    """The warm start, (1, 3, H, W) in [0, 1], such as the warped previous stylized frame. In a
-    first frame, the content image takes its place."""
-    # The fields of `UpdateMasks`:
-    update_mask: Tensor
-    """Mask of the pixels to optimise, in [0, 1]."""
-    reinitialize_mask: Tensor
-    """Mask of the pixels that start from `content` instead of `warped`, in [0, 1]."""
-    # The fields of `Saliency`:
-    content_weight: Tensor
-    """Per-pixel weight of the content loss, including the `content_weight` setting."""
-    foreground: Tensor
-    """Protection of each pixel from large strokes and patches, in [0, 1]."""
-    faces: Tensor
-    """Mask of faces, in [0, 1]."""
-    people: Tensor
-    """Mask of faces, and of skin on salient objects, in [0, 1]."""
-    skin: Tensor
-    """Mask of all pixels that have the colour of skin, in [0, 1]."""
-    portraits: Tensor
-    """Mask of the connected regions of `people` that include a face, in [0, 1]."""
+    start: WarmStart[Tensor]
+    saliency: Saliency
 
     @property
     def restarted(self) -> Tensor:
-        """`warped`, with `content` in the reinitialised pixels. All fields must have one size."""
-        return torch.lerp(self.warped, self.content, self.reinitialize_mask)
+        """The warm start, with `content` in the reinitialised pixels. All sizes must be equal."""
+        return torch.lerp(self.start.image, self.content, self.start.reinitialize)
+
+    def with_update(self, mask: Tensor) -> StylizationInputs:
+        """Returns the inputs with another mask of the pixels to optimise, (1, 1, h, w)."""
+        return self._replace(start=self.start._replace(update=mask))
 
     def resize(self, size: Size) -> StylizationInputs:
         """Returns the inputs at `size`. Images are resized bicubically, and masks bilinearly."""
@@ -133,6 +122,11 @@ class StylizationInputs(NamedTuple):
     def transform(self, function: Callable[[Tensor], Tensor]) -> StylizationInputs:
         """Returns the inputs with a function applied to every image and mask, style masks too."""
         function = cache(function)  # several fields can be the same tensor
-        blend, targets, *tensors = self
+        image, update, reinitialize, targets = self.start
         targets = [TemporalTarget(*map(function, target)) for target in targets]
-        return StylizationInputs(blend.transform(function), targets, *map(function, tensors))
+        return StylizationInputs(
+            self.blend.transform(function),
+            function(self.content),
+            WarmStart(function(image), function(update), function(reinitialize), targets),
+            Saliency(*map(function, self.saliency)),
+        )

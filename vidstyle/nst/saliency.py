@@ -52,18 +52,17 @@ class Saliency(NamedTuple):
 
     content_weight: Tensor
     """Weight of the content loss: from 0.2 on a sky to 10 on a face, times `content_weight`."""
-    foreground: Tensor
+    protection: Tensor
     """Protection from large strokes and patches. With the default content weight, the protection is
     near 1 on faces, up to a quarter on salient objects, and near 0 elsewhere."""
     faces: Tensor
     """Confidence that a pixel belongs to a face, lowered if `content_weight` is below 1."""
-    people: Tensor
-    """Mask of faces, and of skin on salient objects."""
-    skin: Tensor
+    possible_people: Tensor
+    """Mask of faces, and of salient objects in the colour of skin, which can be wood or fur."""
+    skin_colored: Tensor
     """Mask of all pixels that have the colour of skin, from `SkinDetector`."""
-    portraits: Tensor
-    """Mask of the connected regions of `people` that include a face. Unlike `people`, the mask
-    leaves out wood and fur, and people whose face is not detected."""
+    confirmed_people: Tensor
+    """Mask of the connected regions of `possible_people` that include a detected face."""
 
 
 class SaliencyEstimator:
@@ -112,10 +111,10 @@ class SaliencyEstimator:
         weight = content_weight * torch.maximum(subjects, _MAX_SALIENCY * faces)
         protection = 1 - 1 / (1 + (weight / _MAX_OBJECT_SALIENCY) ** 2)
         people = (people / _MAX_OBJECT_SALIENCY - 1).clamp(0, 1)  # drops weak detections
-        portraits = _select_regions(people, seeds=faces)
+        confirmed_people = _select_regions(people, seeds=faces)
         faces = self._settings.balance.faces * faces
-        foreground = protection * (1 + faces) / 2
-        return Saliency(abstraction * weight, foreground, faces, people, skin, portraits)
+        protection = protection * (1 + faces) / 2
+        return Saliency(abstraction * weight, protection, faces, people, skin, confirmed_people)
 
     def _detect(self, frame: Tensor) -> tuple[Tensor, Tensor]:
         """Returns the saliency of objects, and the mask of faces."""

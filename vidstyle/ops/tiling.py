@@ -9,7 +9,7 @@ import cv2
 import torch
 
 from vidstyle.ops.resize import size_of
-from vidstyle.progress import ProgressCallback, ignore_progress, sub_progress
+from vidstyle.progress import StepCallback, ignore_progress, sub_progress
 from vidstyle.types import AnyArray, Region, Size
 
 MAX_TILE_PIXELS = 300_000
@@ -79,8 +79,8 @@ def split_into_tiles(
 def update_tiles(
     image: torch.Tensor,
     mask: torch.Tensor,
-    update: Callable[[Region, torch.Tensor, ProgressCallback], torch.Tensor],
-    progress: ProgressCallback = ignore_progress,
+    update: Callable[[Region, torch.Tensor, StepCallback], torch.Tensor],
+    on_step: StepCallback = ignore_progress,
     max_pixels: float = MAX_TILE_PIXELS,
     is_rounded: bool = False,
 ) -> torch.Tensor:
@@ -98,7 +98,7 @@ def update_tiles(
     result = image.clone()
     tiles = split_into_tiles(mask, max_pixels, is_rounded)
     for index, tile in enumerate(tiles):
-        report = sub_progress(progress, index / len(tiles), 1 / len(tiles), len(tiles) == 1)
+        report = sub_progress(on_step, index / len(tiles), 1 / len(tiles), len(tiles) == 1)
         pixels = crop(result, tile)
         pixels.lerp_(update(tile, pixels, report), feather_weights(tile, size_of(image)))
     return result

@@ -308,10 +308,10 @@ def _run_task(order: _WorkOrder, work: Segment | range) -> list[str]:
     chunks.workspace.check_ownership()  # the path can lead elsewhere on this machine
     with _collect_warnings() as records, ChunkEncoder(inputs, chunks) as encoder:
         if isinstance(work, Segment):
-            stylize_segment(inputs, work, encoder, Progress().frame)
+            stylize_segment(inputs, work, encoder, Progress())
             encoder.finish()
         else:
-            encoder.encode(work)
+            encoder.encode(work, Progress())
         return [record.getMessage() for record in records]
 
 

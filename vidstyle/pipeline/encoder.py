@@ -14,7 +14,7 @@ from vidstyle.finisher import FrameFinisher
 from vidstyle.media.encode import write_chunk
 from vidstyle.pipeline.chunks import MAX_BACKLOG_FRAMES, ChunkStore
 from vidstyle.pipeline.inputs import JobInputs
-from vidstyle.progress import IndexCallback, Progress, ignore_progress, timed
+from vidstyle.progress import Progress, timed
 from vidstyle.types import Frame, ImageArray
 
 logger = logging.getLogger(__name__)
@@ -69,24 +69,20 @@ class ChunkEncoder:
         """
         self._collect(wait=True)
         self._current_chunk = None
-        frame_count = self._inputs.source.info.frames
         for chunk in self._chunks.ranges:
-            self.encode(chunk, partial(progress.stage, "encoding", total=frame_count))
+            self.encode(chunk, progress)
 
-    def encode(self, chunk: range, on_frame: IndexCallback = ignore_progress) -> None:
+    def encode(self, chunk: range, progress: Progress) -> None:
         """Encodes a chunk on the calling thread, if the chunk is not encoded and has all frames.
 
         Damaged frames are deleted with a warning. The chunk then stays unencoded until the job has
         stylized those frames again.
-
-        Args:
-            on_frame: a function that receives the index of each frame before the frame is encoded.
         """
         if not self._chunks.is_ready(chunk):
             return
         try:
             with timed("encoding"):
-                self._chunks.store(chunk, partial(self._write, chunk, on_frame))
+                self._chunks.store(chunk, partial(self._write, chunk, progress))
         except _UnreadableFrameError:
             if not self._chunks.is_encoded(chunk):
                 self.delete_damaged_frames(chunk)
@@ -106,7 +102,7 @@ class ChunkEncoder:
         self._collect(wait=True)
         self._backlog_frames = 0
         if self._current_chunk is not None:
-            self._background.submit(self.encode, self._current_chunk)
+            self._background.submit(self.encode, self._current_chunk, Progress())
         self._current_chunk = None
 
     def _collect(self, wait: bool) -> None:
@@ -114,9 +110,7 @@ class ChunkEncoder:
         for _ in self._background.results(max_pending=0 if wait else 1):
             pass
 
-    def _write(
-        self, chunk: range, on_frame: IndexCallback, directory: Path, stem: str
-    ) -> list[Path]:
+    def _write(self, chunk: range, progress: Progress, directory: Path, stem: str) -> list[Path]:
         """Finishes and encodes a chunk into `directory`, and returns the files written."""
         inputs, info = self._inputs, self._inputs.output_info
 
@@ -125,7 +119,7 @@ class ChunkEncoder:
             sources = inputs.source, inputs.output_source
             for frame in self._finisher.finish_all(images, chunk.start, *sources, info.has_alpha):
                 stop_if_abandoned()
-                on_frame(frame.index)
+                progress.stage("encoding", frame.index, total=info.frames)
                 yield frame
 
         job, times = inputs.job, inputs.source.times

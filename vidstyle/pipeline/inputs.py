@@ -9,21 +9,21 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from vidstyle.config.settings import Settings
-from vidstyle.engine import Engine, resize_step_images
+from vidstyle.config.settings import FLOW_ESTIMATORS, Settings
+from vidstyle.engine import Engine
 from vidstyle.errors import UsageError
 from vidstyle.finisher import FrameFinisher
-from vidstyle.media.borders import crop_border
+from vidstyle.flow.estimators import FlowEstimator, read_flow_file
 from vidstyle.media.images import read_style
 from vidstyle.media.source import Source
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.pipeline.masks import open_masks
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.user_keyframes import find_keyframe_files, read_keyframes
-from vidstyle.progress import StepCallback
+from vidstyle.progress import StepCallback, ignore_progress
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
-from vidstyle.types import Frame, ImageArray, MediaInfo
+from vidstyle.types import Flow, Frame, ImageArray, MediaInfo
 
 
 class JobInputs:
@@ -42,11 +42,10 @@ class JobInputs:
         MediaError: a file cannot be read.
     """
 
-    def __init__(self, job: PreparedJob, on_step: StepCallback | None = None) -> None:
+    def __init__(self, job: PreparedJob, on_step: StepCallback = ignore_progress) -> None:
         settings = job.settings
         self.job = job
         self.source, self.output_source = job.open_sources()
-        # Keyframes are compared at the output size, since shrinking can hide a small edit.
         keyframes = read_keyframes(settings.keyframes, self.output_source)
         if settings.keyframes and not keyframes:
             raise UsageError(
@@ -57,10 +56,14 @@ class JobInputs:
             index: resize(keyframe.image, self.source.info.size)
             for index, keyframe in keyframes.items()
         }
-        styles = [self._read_style(path) for path in job.styles]
-        engine = Engine(styles or [*self._keyframes.values()], settings, job.stamps.check)
-        self._engine = engine.recolor_styles(self.source.frames())
-        self._on_step = resize_step_images(on_step, self.output_source.info.size)
+        styles = [read_style(path) for path in job.styles]
+        engine = Engine(styles or [*self._keyframes.values()], settings)
+        if settings.flow not in FLOW_ESTIMATORS:
+            engine.flow_estimator = FlowEstimator.from_files(Path(settings.flow), self._read_flow)
+        names = [path.name for path in job.styles]
+        files = [file for _, file in find_keyframe_files(settings.keyframes, self.source)]
+        self._engine = engine.prepare_styles(names, files, self.source.frames())
+        self._on_step = on_step
 
     @cached_property
     def output_info(self) -> MediaInfo:
@@ -78,12 +81,13 @@ class JobInputs:
         Call `track_masks` first, or the objects to track are selected in each frame independently.
         A schedule keeps its position in the mask files, so each thread needs its own schedule.
         """
-        info = source.info
-        scale = max(info.size) / max(self.output_source.info.size)
+        info = self.output_source.info
         masks = open_masks(self.job, source)
         self.job.stamps.check_all()  # masks, styles or keyframes may have changed while opening
         style_count = len(self._engine.styles)
-        return StyleSchedule(self.job.settings, style_count, masks, info.rate, info.start, scale)
+        return StyleSchedule(
+            self.job.settings, style_count, masks, info.rate, info.start, info.size
+        )
 
     def stylize_shot(self, frames: Iterable[Frame], **options: Any) -> Generator[StylizedFrame]:
         """Calls `Engine.stylize_shot` with the job's masks, user keyframes and step callback."""
@@ -114,9 +118,8 @@ class JobInputs:
         finisher = FrameFinisher(settings, self.job.render_format, self.schedule)
         return finisher.finish(resize(stylized, size_of(frame.image)), frame, frame).image
 
-    def _read_style(self, path: Path) -> ImageArray:
-        """Reads a style image, (H, W, 3), and applies `crop_style`, except to a user keyframe."""
-        style, settings = read_style(path), self.job.settings
-        files = find_keyframe_files(settings.keyframes, self.source)
-        keyframes = (read_style(file) for _, file in files)
-        return crop_border(style, path.name, keyframes) if settings.crop_style else style
+    def _read_flow(self, file: Path) -> Flow:
+        """Reads a .flo file. Raises MediaError if the file has changed during the job."""
+        flow = read_flow_file(file)
+        self.job.stamps.check(file)
+        return flow

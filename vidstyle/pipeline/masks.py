@@ -29,7 +29,7 @@ from vidstyle.pipeline.workspace import (
     translate_disk_errors,
     write_arrays,
 )
-from vidstyle.progress import IndexCallback, Progress, ignore_progress, timed
+from vidstyle.progress import Progress, timed
 from vidstyle.shots.cuts import split_shots
 from vidstyle.tracking.detect import detect
 from vidstyle.tracking.named import Prompt, select_nothing, track_shot
@@ -71,13 +71,14 @@ def track_masks(job: PreparedJob, progress: Progress) -> None:
     if not settings.tracks_objects:
         return
     # Ignore `size`, so that SAM 2 sees the source's detail even if the output is small.
-    unscaled = open_source(job.source, settings.override(size=None), job.stamps.check)
+    unscaled = open_source(job.source, settings.override(size=None))
+    job.stamps.watch(unscaled)
     source = unscaled.downscale(MAX_MASK_SIDE_PX)
     info = source.info
     indices = range(info.frames)
     names = settings.mask or (" ".join(map(str, settings.select)),)
     flag = "--select" if settings.select else "--mask-track"
-    for number, select in enumerate(object_selectors(settings, source)):
+    for number, select in enumerate(object_selectors(job, source)):
         name = names[number]
         masks = MaskDirectory(tracked_masks_path(job) / str(number))
         if all(masks.file(index).exists() for index in indices):
@@ -135,15 +136,19 @@ def _track_shots(
 ) -> list[int]:
     """Saves the missing masks of a selection, and returns the index of each shot's first frame."""
 
-    def report(index: int) -> None:
-        progress.stage("tracking", index, source.info.frames)
+    def report(frames: Iterator[Frame]) -> Iterator[Frame]:
+        for frame in frames:
+            progress.stage("tracking", frame.index, source.info.frames)
+            yield frame
+
+    def read_from(index: int) -> Iterator[Frame]:
+        return report(source.frames(index))
 
     device, names = resolve_device(settings.device), settings.selected_names
     shot_starts = []
     for shot in split_shots(source.frames()):
         shot_starts.append(shot.first)
-        report(shot.first)
-        for _ in masks.track(shot.frames, source.frames, select, device, names, report):
+        for _ in masks.track(report(shot.frames), read_from, select, device, names):
             pass
     return shot_starts
 
@@ -161,7 +166,7 @@ def _describe_miss(source: Source, settings: Settings) -> str:
     )
 
 
-def open_masks(job: Job, source: Source) -> list[MaskReader]:
+def open_masks(job: PreparedJob, source: Source) -> list[MaskReader]:
     """Opens the masks of a job, for the frames of `source`.
 
     Until `track_masks` has run, the objects to track are selected in each frame independently.
@@ -176,23 +181,24 @@ def open_masks(job: Job, source: Source) -> list[MaskReader]:
         return matte(frame.rgb, mask)
 
     if not settings.tracks_objects:
-        return [MaskSequence(Path(path), source).at for path in settings.mask]
+        return [sequence.at for sequence in _open_sequences(job, source)]
     directory = tracked_masks_path(job)
     if not directory.is_dir():
         return [
             lambda frame, select=select: select_matte(select, frame.index)  # type: ignore[misc]
-            for select in object_selectors(settings, source)
+            for select in object_selectors(job, source)
         ]
     numbers = range(settings.mask_count)
     return [MaskDirectory(directory / str(number)).read_scaled for number in numbers]
 
 
-def object_selectors(settings: Settings, source: Source) -> list[ObjectSelector]:
+def object_selectors(job: PreparedJob, source: Source) -> list[ObjectSelector]:
     """Returns one function per mask, which segments the object in the first frame of a shot.
 
     Each function returns a boolean mask of `coarse_size`. The points of `select` refer to
     frame 0, so they select nothing in other frames.
     """
+    settings = job.settings
     device = resolve_device(settings.device)
 
     def from_mask(sequence: MaskSequence, frame: Frame) -> BoolMask:
@@ -208,8 +214,15 @@ def object_selectors(settings: Settings, source: Source) -> list[ObjectSelector]
 
     if settings.select:
         return [from_points]
-    sequences = [MaskSequence(Path(path), source) for path in settings.mask]
-    return [partial(from_mask, sequence) for sequence in sequences]
+    return [partial(from_mask, sequence) for sequence in _open_sequences(job, source)]
+
+
+def _open_sequences(job: PreparedJob, source: Source) -> Iterator[MaskSequence]:
+    """Opens the mask files of a job, which must not change while the job runs."""
+    for path in job.settings.mask:
+        sequence = MaskSequence(Path(path), source)
+        job.stamps.watch(sequence.source)
+        yield sequence
 
 
 class MaskDirectory:
@@ -248,7 +261,6 @@ class MaskDirectory:
         select: ObjectSelector,
         device: torch.device,
         names: Collection[str] = (),
-        on_frame: IndexCallback = ignore_progress,
     ) -> Iterator[int]:
         """Writes the missing masks of consecutive frames, and yields each tracked frame's index.
 
@@ -274,7 +286,7 @@ class MaskDirectory:
             write_arrays(prompt_file, to_arrays(prompt))
 
         frames = chain(saved, [missing], unsaved)
-        for frame, mask in track_shot(frames, names, device, select, resume, save_prompt, on_frame):
+        for frame, mask in track_shot(frames, names, device, select, resume, save_prompt):
             self.write(frame, mask)
             yield frame.index
 

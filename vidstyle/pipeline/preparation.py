@@ -8,7 +8,7 @@ from typing import Any
 
 from vidstyle.media.encode import find_bit_depth
 from vidstyle.media.sequences import frame_files
-from vidstyle.media.source import RenderFormat, Source, choose_render_format, open_source
+from vidstyle.media.source import RenderFormat, Source, choose_render_format
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.stamps import InputStamps
 from vidstyle.pipeline.workspace import Workspace
@@ -25,20 +25,12 @@ class PreparedJob(Job):
 
     def open_sources(self) -> tuple[Source, Source]:
         """Returns the job's input as two sources: in the render format, and in the output's."""
-        source = open_source(self.source, self.settings, self.stamps.check)
+        source = self.open_source()
+        self.stamps.watch(source)
         self.stamps.check_all()  # a deleted frame would shift the later frames
         size, output_size, bit_depth = self.render_format
         output_depth = find_bit_depth(self.output, self.settings)
         return source.convert(size, bit_depth), source.convert(output_size, output_depth)
-
-    def check_single_files(self) -> None:
-        """Raises MediaError if the input or a mask is a single file, and has changed.
-
-        Unlike `InputStamps.check_all`, this check is cheap enough for every keyframe interval. The
-        files of directories are checked as they are read.
-        """
-        for path in self.source, *map(Path, self.settings.mask):
-            self.stamps.check(path)
 
 
 def prepare_job(job: Job, has_workers: bool = False, fresh: bool = False) -> PreparedJob:

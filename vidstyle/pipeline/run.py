@@ -12,7 +12,6 @@ from vidstyle.config.loading import Presets
 from vidstyle.config.settings import Settings
 from vidstyle.console import ProgressBar
 from vidstyle.errors import WorkspaceError, translate_memory_errors
-from vidstyle.ops.resize import resize
 from vidstyle.paths import PathLike
 from vidstyle.pipeline.chunks import ChunkStore, is_output_partly_moved
 from vidstyle.pipeline.fingerprint import find_workspace
@@ -20,7 +19,6 @@ from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.pipeline.validation import check_job, check_workers, find_unmet_needs, report_blend
 from vidstyle.progress import Progress, record_stage_times
-from vidstyle.types import ImageArray
 
 if TYPE_CHECKING:
     from vidstyle.pipeline.inputs import JobInputs
@@ -154,9 +152,6 @@ def _complete_chunks(inputs: JobInputs, chunks: ChunkStore, progress: Progress) 
     from vidstyle.pipeline.masks import track_masks
     from vidstyle.pipeline.segments import scan_shots, stylize_shots
 
-    def report_frame(index: int, image: ImageArray) -> None:
-        progress.frame(index, resize(image, inputs.output_source.info.size, "bilinear"))
-
     if not chunks.open_chunks():
         return
     track_masks(inputs.job, progress)
@@ -172,7 +167,7 @@ def _complete_chunks(inputs: JobInputs, chunks: ChunkStore, progress: Progress) 
             chunks.check_disk_space()
             scans = scan_shots(inputs.job, inputs.source, workspace, progress)
             progress.start(inputs.job.source, frame_count, finished_count)
-            stylize_shots(inputs, scans, encoder, report_frame)
+            stylize_shots(inputs, scans, encoder, progress)
             encoder.encode_ready_chunks(progress)
     chunks.discard_damaged()
     if chunks.open_chunks():

@@ -13,8 +13,6 @@ from vidstyle.progress import timed
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import ImageArray
 
-FrameCallback = Callable[[int, ImageArray], object]
-"""A function that receives the index and the image, (H, W, 3), of each saved frame."""
 _Saved = tuple[int, ImageArray]
 """The index and the image of a saved frame."""
 
@@ -27,7 +25,7 @@ def save_frames(
     frames: Iterable[StylizedFrame],
     workspace: Workspace,
     segment_start: int,
-    on_frame: FrameCallback,
+    on_frame: Callable[[int, ImageArray], object],
 ) -> None:
     """Saves stylized frames and their checkpoints to the workspace, in background threads.
 

@@ -17,16 +17,17 @@ from typing import NamedTuple
 from vidstyle.config.settings import TemporalSettings
 from vidstyle.errors import MediaError
 from vidstyle.media.source import Source
+from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.pipeline.encoder import ChunkEncoder
 from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.preparation import PreparedJob
-from vidstyle.pipeline.saving import FrameCallback, save_frames
+from vidstyle.pipeline.saving import save_frames
 from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace, read_arrays, write_arrays
 from vidstyle.progress import Progress, timed
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import ShotScan, scan_shot
-from vidstyle.temporal.driver import Checkpoint, EndKeyframe, StylizedFrame
+from vidstyle.temporal.driver import Checkpoint, EndKeyframe, SegmentBounds, StylizedFrame
 from vidstyle.temporal.intervals import END_BLEND_FRAMES
 from vidstyle.temporal.method import choose_method
 from vidstyle.types import Frame, ImageArray
@@ -69,7 +70,6 @@ def scan_shots(
             number = info.number + start
             logger.info("%s: shot %d starts at frame %d", info.path.name, shot.index + 1, number)
             scan = scan_shot(shot.frames, job.settings)
-            job.check_single_files()
             write_arrays(file, to_arrays(scan))
             progress.stage("analysing the shot")
         yield scan
@@ -77,7 +77,7 @@ def scan_shots(
 
 
 def stylize_shots(
-    inputs: JobInputs, scans: Iterable[ShotScan], encoder: ChunkEncoder, on_frame: FrameCallback
+    inputs: JobInputs, scans: Iterable[ShotScan], encoder: ChunkEncoder, progress: Progress
 ) -> None:
     """Stylizes the unfinished frames of a whole video, and hands them to the encoder.
 
@@ -86,14 +86,14 @@ def stylize_shots(
     decoded = _decode(inputs, range(inputs.source.info.frames))
     for scan in scans:
         for segment in load_segments(encoder.workspace, scan):
-            stylize_segment(inputs, segment, encoder, on_frame, decoded)
+            stylize_segment(inputs, segment, encoder, progress, decoded)
 
 
 def stylize_segment(
     inputs: JobInputs,
     segment: Segment,
     encoder: ChunkEncoder,
-    on_frame: FrameCallback,
+    progress: Progress,
     decoded: Iterator[Frame] | None = None,
 ) -> None:
     """Stylizes and saves the unfinished frames of a segment, and hands them to the encoder.
@@ -102,24 +102,13 @@ def stylize_segment(
     checkpoint before the range.
 
     Args:
-        on_frame: a function that receives the index and image of each saved frame, in order, on the
-            calling thread.
         decoded: the video's frames from some point before the segment. The segment's frames
             are taken from this iterator, since seeking in an MPEG stream decodes from the start.
     """
 
     def report(index: int, image: ImageArray) -> None:
-        on_frame(index, image)
+        progress.frame(index, resize(image, inputs.output_source.info.size, "bilinear"))
         encoder.advance(index)
-
-    def check_inputs(results: Iterable[StylizedFrame]) -> Iterator[StylizedFrame]:
-        # An interval is read whole before its first result, so one check covers the interval.
-        starts_interval = True
-        for result in results:
-            if starts_interval:
-                inputs.job.check_single_files()
-            starts_interval = result.checkpoint is not None
-            yield result
 
     workspace, first = encoder.workspace, segment.frames.start
     for gap in find_gaps(workspace, segment.frames):
@@ -131,7 +120,7 @@ def stylize_segment(
             frames = _decode(inputs, range(start, segment.frames.stop))
         results = _stylize(inputs, segment, workspace, frames, from_arrays(Checkpoint, arrays))
         with closing(results):  # ends the threads, even if a callback raises
-            save_frames(islice(check_inputs(results), gap.stop - start), workspace, first, report)
+            save_frames(islice(results, gap.stop - start), workspace, first, report)
 
 
 def find_gaps(workspace: Workspace, frames: range) -> list[range]:
@@ -180,7 +169,7 @@ def _stylize(
     shot_frames = None if segment.frames == scan.frames else _decode(inputs, scan.frames)
     end = _end_keyframe(inputs, segment, workspace)
     return inputs.stylize_shot(
-        frames, scan=scan, checkpoint=checkpoint, end=end, shot_frames=shot_frames
+        frames, scan=scan, bounds=SegmentBounds(checkpoint, shot_frames, end)
     )
 
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
 from vidstyle.errors import MediaError
+from vidstyle.media.source import Source
 from vidstyle.paths import hash_file, stamp_file
+from vidstyle.types import ImageArray
 
 
 class InputStamps:
@@ -41,6 +43,17 @@ class InputStamps:
                 "same command to resume, or use --fresh to start over"
             )
         self._stamps[file] = stamp
+
+    def watch(self, source: Source) -> None:
+        """Makes a source and its later copies check a frame's file after decoding the frame."""
+        decode, files = source.decode, source.input_files
+
+        def decode_and_check(numbers: list[int]) -> Iterator[ImageArray]:
+            for number, image in zip(numbers, decode(numbers), strict=False):
+                self.check(files[number])
+                yield image
+
+        source.decode = decode_and_check
 
     def check_all(self) -> None:
         """Raises MediaError if any watched file is gone or has other content.

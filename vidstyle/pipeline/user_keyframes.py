@@ -10,33 +10,25 @@ from itertools import accumulate
 from pathlib import Path
 from typing import NamedTuple
 
-import numpy as np
-
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_no_overlap, check_parent_writable
-from vidstyle.media.images import check_aspect_ratio, overlay_keyframe, read_image, write_image
+from vidstyle.media.images import check_aspect_ratio, read_image, write_image
+from vidstyle.media.keyframes import is_edited, prepare_keyframe
 from vidstyle.media.sequences import (
     check_sequence_output,
     frame_files,
     warn_about_stale_frames,
 )
 from vidstyle.media.source import Source, open_source
-from vidstyle.ops.filters import gaussian_blur
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.shots.cuts import split_shots
-from vidstyle.types import ImageArray, ImageUint8, to_uint8
+from vidstyle.types import ImageArray
 
 logger = logging.getLogger(__name__)
 
 _EXPORT_INTERVAL_SECONDS = 2
 """Time between the frames of a shot that `export_keyframes` writes, in seconds."""
-_EDIT_BLUR_SIGMA_PX = 2
-"""Standard deviation, in pixels, of the blur that removes compression noise from the difference
-between a user keyframe and its content frame. A wider blur would also hide thin edits."""
-_MAX_JPEG_DIFFERENCE = 32
-"""Largest blurred difference between a user keyframe and its content frame, in 8-bit levels, that
-compression can explain. A keyframe counts as edited only if it differs by more somewhere."""
 
 
 class UserKeyframe(NamedTuple):
@@ -94,9 +86,8 @@ def read_keyframes(paths: Iterable[str], source: Source) -> dict[int, UserKeyfra
         if not first <= number <= last:
             outside.append(path.name)
             continue
-        content = to_uint8(next(source.read([number]))[..., :3])
-        image = overlay_keyframe(read_image(path), content)
-        if _is_edited(image, content) and not _is_resized_export(image, source, number):
+        image = prepare_keyframe(path.name, read_image(path), next(source.read([number])))
+        if image is not None and not _is_resized_export(image, source, number):
             keyframes[bisect_left(source.numbers, number)] = UserKeyframe(path, image)
     if outside:
         problem = f"{outside[0]} is outside the range, frames {first} to {last}"
@@ -108,13 +99,6 @@ def read_keyframes(paths: Iterable[str], source: Source) -> dict[int, UserKeyfra
     return keyframes
 
 
-def _is_edited(keyframe: ImageArray, content: ImageUint8) -> bool:
-    """Returns whether a keyframe differs from its content frame by more than JPEG artefacts."""
-    difference = to_uint8(keyframe).astype(np.float32) - content
-    blurred = gaussian_blur(difference, _EDIT_BLUR_SIGMA_PX)
-    return bool(np.abs(blurred).max() > _MAX_JPEG_DIFFERENCE)
-
-
 def _is_resized_export(keyframe: ImageArray, source: Source, number: int) -> bool:
     """Returns whether a keyframe is the unedited frame `number`, exported at full size and resized.
 
@@ -123,7 +107,7 @@ def _is_resized_export(keyframe: ImageArray, source: Source, number: int) -> boo
     if source.info.size == source.input_size:
         return False
     exported = next(source.convert(source.input_size, 8).read([number]))[..., :3]
-    return not _is_edited(keyframe, resize(exported, source.info.size))
+    return not is_edited(keyframe, resize(exported, source.info.size))
 
 
 def find_keyframe_files(paths: Iterable[str], source: Source) -> Iterator[tuple[int, Path]]:

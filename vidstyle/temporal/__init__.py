@@ -1,10 +1,10 @@
 """Video stylization of one shot: each frame is warped from stylized frames, and then optimised.
 
-Read `loop` first. It holds the default method, and its docstring lists the steps.
+Read `propagation` first. It holds the default method, and its docstring lists the steps.
 
 The methods:
 
-- `loop`: the default, which uses keyframes and optimises only the pixels that are new.
+- `propagation`: the default, which uses keyframes and optimises only the pixels that are new.
 - `ruder`: the method of Ruder et al. 2016, which optimises every pixel of every frame.
 - `method`: chooses between the two, and lists their differences.
 - `driver`: the entry point, `stylize_shot`, which runs either method over a shot.
@@ -14,6 +14,7 @@ The steps of the methods:
 - `analysis`: measures each frame's content and optical flow.
 - `intervals`: chooses the keyframes.
 - `keyframes`: warps keyframes across several frames.
+- `restart`: chooses the pixels of a keyframe that get new strokes.
 - `warm_start`: warps and blends stylized frames into the initial image of a frame.
 - `frame_optimizer`: runs the image optimiser of `nst` on a frame.
 - `detail`: finds and corrects changes of thin structures, such as text.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterator
 from fractions import Fraction
 from functools import partial
 from typing import NamedTuple
@@ -98,27 +98,28 @@ class FrameAnalysis(NamedTuple):
         return size_of(self.content.detail)
 
 
-def describe_frames(
-    frames: Iterable[tuple[list[SceneFrame], StyleBlend]],
-    shot: ShotState,
-    previous: FrameContent | None,
-    context: ShotContext,
-) -> Iterator[tuple[FrameAnalysis, FrameContent | None]]:
-    """Analyses consecutive frames of a shot, except for the optical flow, which `add_flow` adds.
+Described = tuple[FrameAnalysis, FrameContent | None]
+"""A frame's analysis with zero flow, and the content of the preceding frame, if there is one."""
+
+
+def create_describer(
+    shot: ShotState, previous: FrameContent | None, context: ShotContext
+) -> Callable[[list[SceneFrame], StyleBlend], Described]:
+    """Returns a function that analyses a shot's frames in order, except for the optical flow.
+
+    The function takes a list of a frame and the next `NOISE_GAP_FRAMES` frames, and the frame's
+    style weights and masks.
 
     Args:
-        frames: for each frame, a list of that frame and the next `NOISE_GAP_FRAMES` frames, and
-            the frame's style weights and masks.
-        shot: the measurements of the shot before the first of `frames`.
-        previous: the content of the frame before `frames`. None at the start of a shot.
-
-    Yields:
-        Each frame's analysis, with zero flow, and the content of the preceding frame, if any.
+        shot: the measurements of the shot before the first frame to analyse.
+        previous: the content of the frame before that frame. None at the start of a shot.
     """
     size = size_of(shot.reference.image)
     zero_flow = np.zeros((*size, 2), np.float32)
     colors = context.fit_colors(shot.reference.image, shot.faces.fitted)
-    for window, blend in frames:
+
+    def describe(window: list[SceneFrame], blend: StyleBlend) -> Described:
+        nonlocal shot, colors, previous
         frame, earlier = window[0], shot
         noise = shot.noise.follow(frame.index, [later.filmed for later in window], size)
         shot = shot.follow(frame, context.settings, context.measure_faces)._replace(noise=noise)
@@ -147,8 +148,11 @@ def describe_frames(
             content is not previous,
             zero_flow,
         )
-        yield analysis, previous
+        described = analysis, previous
         previous = content
+        return described
+
+    return describe
 
 
 @timed("colour transfer")
@@ -172,11 +176,7 @@ def _describe(
     return FrameContent(image, descriptor, detail, noise.amplify(gain))
 
 
-def add_flow(
-    estimator: FlowEstimator,
-    exact_forward: bool,
-    pair: tuple[FrameAnalysis, FrameContent | None],
-) -> FrameAnalysis:
+def add_flow(estimator: FlowEstimator, exact_forward: bool, pair: Described) -> FrameAnalysis:
     """Returns a frame's analysis with the optical flow filled in.
 
     The first frame of a shot, a repeated frame and a black frame keep their zero flow.
@@ -184,7 +184,7 @@ def add_flow(
     Args:
         exact_forward: whether to estimate the forward flow too. Otherwise the backward flow is
             inverted, which is faster, but wrong at occlusions.
-        pair: a frame's analysis and the previous frame's content, from `describe_frames`.
+        pair: a frame's analysis and the previous frame's content, from `create_describer`.
     """
     analysis, previous = pair
     if previous is None or not analysis.has_changed:

@@ -9,11 +9,11 @@ from vidstyle.config.settings import Settings
 from vidstyle.flow.estimators import FlowEstimator
 from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.image_stylizer import ImageStylizer
-from vidstyle.nst.inputs import StyleBlend
 from vidstyle.nst.skin import FaceTone
 from vidstyle.progress import StepCallback
 from vidstyle.shots.faces import FaceMeasurer
-from vidstyle.types import FloatArray, Frame, ImageArray
+from vidstyle.temporal.style_schedule import StyleSchedule
+from vidstyle.types import FloatArray, ImageArray
 
 
 @dataclass(frozen=True)
@@ -25,12 +25,12 @@ class ShotContext:
     """Measures the skin tone of the faces in a frame, (h, w, 3) in [0, 1]."""
     fit_colors: Callable[[FloatArray, FaceTone], ShotColors]
     """Fits the colour transfer to a reference frame, (h, w, 3) in [0, 1]."""
-    create_stylizer: Callable[[ShotColors], ImageStylizer]
-    """Creates the image optimiser that works with a fitted colour transfer."""
+    get_stylizer: Callable[[ShotColors], ImageStylizer]
+    """Returns the cached image optimiser that works with a fitted colour transfer."""
     flow_estimator: FlowEstimator
     """Estimates the optical flow from a frame into another frame."""
-    blend_at: Callable[[Frame], StyleBlend]
-    """Returns the style weights and the style masks of a frame."""
+    schedule: StyleSchedule
+    """The style weights and masks of each frame, and the size of the output."""
     user_keyframes: Mapping[int, ImageArray]
     """The user's hand-painted keyframes by `Frame.index`, each (H, W, 3) at the frame's size."""
     on_step: StepCallback

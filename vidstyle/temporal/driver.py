@@ -1,4 +1,4 @@
-"""Runs `temporal.loop` or `temporal.ruder` over a shot, one keyframe interval at a time.
+"""Runs `temporal.propagation` or `temporal.ruder` over a shot, one keyframe interval at a time.
 
 The entry point is `stylize_shot`, which lists the stages. The two methods see only the frames
 that have changed, without letterbox bars and light. This module puts the bars and the light back,
@@ -11,12 +11,13 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass, replace
-from functools import lru_cache
+from functools import partial
 from itertools import chain, dropwhile, islice, takewhile
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from vidstyle.concurrency import TaskQueue, parallel_map, prefetch, thread_count
+from vidstyle.concurrency import TaskQueue, parallel_map, thread_count
 from vidstyle.errors import UsageError
+from vidstyle.nst.inputs import StyleBlend
 from vidstyle.nst.schedule import MIN_SIDE_PX
 from vidstyle.ops.resize import size_of
 from vidstyle.progress import Step
@@ -24,24 +25,21 @@ from vidstyle.shots.noise import NOISE_GAP_FRAMES
 from vidstyle.shots.scan import ShotScan
 from vidstyle.shots.scene import SceneFrame, extract_scenes
 from vidstyle.shots.state import ShotState, analyze_shot
-from vidstyle.temporal import loop
-from vidstyle.temporal.analysis import FrameAnalysis, FrameContent, add_flow, describe_frames
+from vidstyle.temporal import propagation
+from vidstyle.temporal.analysis import FrameAnalysis, FrameContent, add_flow, create_describer
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval, split_into_intervals
 from vidstyle.temporal.method import VideoMethod, choose_method
-from vidstyle.temporal.state import Keyframe, LoopState, PastFrame
+from vidstyle.temporal.state import Keyframe, PastFrame, PropagationState
 from vidstyle.types import FloatArray, Frame, ImageArray
 
-_CACHED_STYLIZERS = 4
-"""Number of colour transfers whose `ImageStylizer` is kept. The keyframe thread can be at another
-colour transfer than the frames."""
 _RENDERED_AHEAD_FRAMES = 2
 """Number of frames that may wait for their rendering while the next frame is stylized."""
 
 _Planned = tuple[Interval, Keyframe | None]
 """An interval, and the interval's stylized keyframe if the method has one."""
-_Unrendered = tuple[FrameAnalysis, LoopState, bool]
+_Unrendered = tuple[FrameAnalysis, PropagationState, bool]
 """A frame, the state after the frame, and whether the frame is a keyframe."""
 
 
@@ -52,7 +50,7 @@ class Checkpoint(NamedTuple):
     """The measurements of the shot after the keyframe."""
     content: FrameContent
     """The keyframe's unstylized content, with which the next frame is compared."""
-    state: LoopState
+    state: PropagationState
     """The stylized images from which the next frame starts."""
 
 
@@ -85,25 +83,35 @@ class EndKeyframe(NamedTuple):
     """The scan of the end keyframe's shot, which is another shot at the end of most loops."""
 
 
+class SegmentBounds(NamedTuple):
+    """What precedes and follows the frames to stylize. The defaults suit a whole shot."""
+
+    checkpoint: Checkpoint | None = None
+    """The checkpoint of the keyframe just before the frames, from which to resume."""
+    shot_frames: Iterable[Frame] | None = None
+    """The shot's frames from its start, if the frames to stylize begin later. Without a checkpoint,
+    the earlier frames are measured again, since the colour transfer depends on them."""
+    end: EndKeyframe | None = None
+    """The keyframe into which the last frames blend."""
+
+
+WHOLE_SHOT = SegmentBounds()
+"""The bounds of frames that continue nothing, and blend into nothing."""
+
+
 def stylize_shot(
-    frames: Iterable[Frame],
-    scan: ShotScan,
-    context: ShotContext,
-    checkpoint: Checkpoint | None = None,
-    end: EndKeyframe | None = None,
-    shot_frames: Iterable[Frame] | None = None,
+    frames: Iterable[Frame], scan: ShotScan, context: ShotContext, bounds: SegmentBounds
 ) -> Generator[StylizedFrame]:
     """Lazily stylizes the frames of one shot. Black frames at the start are passed through.
 
     Args:
         scan: the result of `scan_shot` for the whole shot.
-        checkpoint: the checkpoint of the keyframe before `frames`, from which to resume.
-        end: the keyframe that the last frames blend into.
-        shot_frames: the shot's frames from its start, if `frames` are only a segment of the shot.
 
     Raises:
         UsageError: a side of the frames is shorter than `MIN_SIDE_PX`.
     """
+    checkpoint = bounds.checkpoint
+
     # 1. Take off the bars and the light, and pass a black leader through.
     scenes = extract_scenes(frames, scan, context.user_keyframes)
     for first in scenes:
@@ -120,35 +128,23 @@ def stylize_shot(
     # 2. Measure the colours, faces and noise with which the frames begin.
     if checkpoint:
         shot = checkpoint.shot
-    elif shot_frames is None:
+    elif bounds.shot_frames is None:
         shot, scenes = analyze_shot(scenes, scan.reference, context.settings, context.measure_faces)
     else:
-        shot = _replay_shot(shot_frames, first.index, scan, context)
+        shot = _replay_shot(bounds.shot_frames, first.index, scan, context)
 
     # 3. Analyse the frames ahead on threads, and group them into keyframe intervals.
-    scenes, read_end = _append_end_keyframe(scenes, end, scan, context)
+    scenes, read_end = _append_end_keyframe(scenes, bounds.end, scan, context)
     first_length = 0 if checkpoint else max(scan.reference + 1 - first.index, 1)
     method = choose_method(context.settings)
     with closing(_analyze_frames(scenes, shot, checkpoint, method, context)) as analyses:
         intervals = split_into_intervals(analyses, context, first_length, read_end)
 
-        # 4. Stylize each interval: first its keyframe, then all frames. The first keyframe shows
-        # its intermediate images, and so is always stylized on this thread.
-        get_stylizer = lru_cache(_CACHED_STYLIZERS)(context.create_stylizer)
-        optimizer = FrameOptimizer(
-            context.settings,
-            get_stylizer,
-            context.flow_estimator,
-            method.keeps_floats,
-            context.on_step,
-        )
-        here = islice(intervals, 1 if context.runs_ahead else None)
-        planned = _add_keyframes(here, checkpoint, method, optimizer)
-        checkpoint = yield from _render_intervals(planned, checkpoint, method, optimizer)
-
-        # 5. For the intervals that are left, a thread stylizes the keyframes one interval ahead.
-        with closing(_add_keyframes_ahead(intervals, checkpoint, method, optimizer)) as planned:
-            yield from _render_intervals(planned, checkpoint, method, optimizer)
+        # 4. Stylize each interval: first its keyframe, then all frames.
+        optimizer = FrameOptimizer(context, method.keeps_floats)
+        state = checkpoint.state if checkpoint else None
+        with closing(_add_keyframes(intervals, checkpoint, method, optimizer)) as planned:
+            yield from _render_intervals(planned, state, method, optimizer)
 
 
 def _replay_shot(
@@ -201,15 +197,15 @@ def _analyze_frames(
         shot: the measurements of the shot before the first of `scenes`.
     """
     pool = TaskQueue[FrameAnalysis](thread_count())
+    describe = create_describer(shot, checkpoint.content if checkpoint else None, context)
 
-    def describe(items: Iterator[Any]) -> Iterator[object]:
-        """Describes the frames in order, and has the pool estimate each frame's flow at once."""
-        previous = checkpoint.content if checkpoint else None
-        for pair in describe_frames(items, shot, previous, context):
-            yield pool.submit(add_flow, context.flow_estimator, method.estimates_forward_flow, pair)
+    def submit(item: tuple[list[SceneFrame], StyleBlend]) -> None:
+        """Describes the next frame, and has the pool estimate the frame's flow at once."""
+        described = describe(*item)
+        pool.submit(add_flow, context.flow_estimator, method.estimates_forward_flow, described)
 
-    windows = ((window, context.blend_at(window[0].original)) for window in _look_ahead(scenes))
-    submitted = prefetch(describe, windows, context.settings.keyframe_interval)
+    windows = ((window, context.schedule.at(window[0].original)) for window in _look_ahead(scenes))
+    submitted = parallel_map(submit, windows, context.settings.keyframe_interval, threads=1)
     with pool, closing(submitted):
         for _ in submitted:
             yield next(pool.results())
@@ -224,20 +220,26 @@ def _look_ahead(scenes: Iterator[SceneFrame]) -> Iterator[list[SceneFrame]]:
 
 
 def _add_keyframes(
-    intervals: Iterable[Interval],
+    intervals: Iterator[Interval],
     start: Checkpoint | None,
     method: VideoMethod,
     optimizer: FrameOptimizer,
-) -> Iterator[_Planned]:
+) -> Generator[_Planned]:
     """Yields each interval with its stylized keyframe, which depends only on the keyframe before.
+
+    With `ShotContext.runs_ahead`, a thread stylizes the keyframes one interval ahead. The first
+    keyframe stays on the calling thread, so that its intermediate images are shown at once.
 
     Args:
         start: the checkpoint before the intervals. None at the start of a shot.
     """
+    context = optimizer.context
     content, keyframe = (start.content, start.state.keyframe) if start else (None, None)
-    for interval in intervals:
+
+    def add_keyframe(optimizer: FrameOptimizer, interval: Interval) -> _Planned:
+        nonlocal content, keyframe
         if method.follows_camera and (content or len(interval.frames) > 1):
-            is_flow_noisy = optimizer.flow_estimator.is_noisy
+            is_flow_noisy = context.flow_estimator.is_noisy
             interval = interval.follow_camera(content or interval.frames[0].content, is_flow_noisy)
         last = interval.frames[-1]
         if content is None or last.given_keyframe is not None:
@@ -245,52 +247,46 @@ def _add_keyframes(
         elif interval.changed:
             keyframe = method.stylize_keyframe(interval, keyframe, optimizer)
         content = last.content
-        yield interval, keyframe
-        del interval  # frees this interval's frames before more frames are read
+        return interval, keyframe
 
+    def add_keyframe_ahead(interval: Interval) -> tuple[_Planned, list[Step]]:
+        """Records the optimiser's steps, since `on_step` must run on the calling thread."""
+        steps: list[Step] = []
+        recording = replace(optimizer, context=replace(context, on_step=steps.append))
+        return add_keyframe(recording, interval), steps
 
-def _add_keyframes_ahead(
-    intervals: Iterable[Interval],
-    start: Checkpoint | None,
-    method: VideoMethod,
-    optimizer: FrameOptimizer,
-) -> Generator[_Planned]:
-    """Runs `_add_keyframes` one interval ahead on a thread, and reports its steps on this one."""
-    steps: list[Step] = []
-    recording = replace(optimizer, on_step=steps.append)
-
-    def add_with_steps(intervals: Iterable[Interval]) -> Iterator[tuple[_Planned, list[Step]]]:
-        for pair in _add_keyframes(intervals, start, method, recording):
-            yield pair, steps.copy()
-            steps.clear()
-
-    for pair, keyframe_steps in prefetch(add_with_steps, intervals, count=1):
-        for step in keyframe_steps:
-            optimizer.on_step(step)
-        yield pair
+    on_this_thread = islice(intervals, 1 if context.runs_ahead else None)
+    yield from map(partial(add_keyframe, optimizer), on_this_thread)
+    for planned, steps in parallel_map(add_keyframe_ahead, intervals, count=1, threads=1):
+        for step in steps:
+            context.on_step(step)
+        yield planned
 
 
 def _render_intervals(
     planned: Iterable[_Planned],
-    start: Checkpoint | None,
+    state: PropagationState | None,
     method: VideoMethod,
     optimizer: FrameOptimizer,
-) -> Generator[StylizedFrame, None, Checkpoint | None]:
-    """Yields the frames of intervals, rendered in a pool, and returns the last checkpoint."""
+) -> Iterator[StylizedFrame]:
+    """Stylizes the frames of each interval on this thread, and yields them rendered by a pool.
+
+    Args:
+        state: the state before the intervals. None at the start of a shot.
+    """
     for interval, keyframe in planned:
-        state = start.state if start else None
         with closing(_stylize_interval(interval, keyframe, state, method, optimizer)) as states:
             for result in parallel_map(_render, states, _RENDERED_AHEAD_FRAMES):
-                start = result.checkpoint or start
+                if result.checkpoint:
+                    state = result.checkpoint.state
                 yield result
-        del interval, state  # frees this interval's frames before more frames are read
-    return start
+        del interval  # frees this interval's frames before more frames are read
 
 
 def _stylize_interval(
     interval: Interval,
     keyframe: Keyframe | None,
-    state: LoopState | None,
+    state: PropagationState | None,
     method: VideoMethod,
     optimizer: FrameOptimizer,
 ) -> Generator[_Unrendered]:
@@ -304,7 +300,7 @@ def _stylize_interval(
     last = interval.frames[-1]
     if state is None or last.given_keyframe is not None:
         assert keyframe is not None  # either method stylizes such a frame like a still image
-        states = loop.approach_keyframe(interval, state, keyframe, optimizer)
+        states = propagation.approach_keyframe(interval, state, keyframe, optimizer)
     else:
         states = method.stylize_interval(interval, state, keyframe, optimizer)
 

@@ -6,18 +6,20 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 from vidstyle.config.settings import TemporalSettings
-from vidstyle.temporal import loop, ruder
+from vidstyle.temporal import propagation, ruder
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
-from vidstyle.temporal.state import Keyframe, LoopState
+from vidstyle.temporal.state import Keyframe, PropagationState
 
 
 class VideoMethod(NamedTuple):
-    """The steps and needs of a video method: `temporal.loop` or `temporal.ruder`."""
+    """The steps and needs of a video method: `temporal.propagation` or `temporal.ruder`."""
 
     stylize_keyframe: Callable[[Interval, Any, FrameOptimizer], Keyframe | None]
     """Returns an interval's keyframe, given the keyframe before, or None without keyframes."""
-    stylize_interval: Callable[[Interval, LoopState, Any, FrameOptimizer], Iterator[LoopState]]
+    stylize_interval: Callable[
+        [Interval, PropagationState, Any, FrameOptimizer], Iterator[PropagationState]
+    ]
     """Yields the state after each changed frame, given the state before and the keyframe."""
     follows_camera: bool
     """Whether `Interval.follow_camera` applies, which needs several frames to judge the camera."""
@@ -28,7 +30,7 @@ class VideoMethod(NamedTuple):
     can_split_shots: bool
     """Whether a segment of a shot can blend into the next segment, for parallel stylization."""
     history_frames: int = 0
-    """Number of earlier frames that the method finds in `LoopState.history`."""
+    """Number of earlier frames that the method finds in `PropagationState.history`."""
 
 
 def choose_method(settings: TemporalSettings) -> VideoMethod:
@@ -44,8 +46,8 @@ def choose_method(settings: TemporalSettings) -> VideoMethod:
             history_frames=max(settings.long_term_distances, default=0),
         )
     return VideoMethod(
-        loop.stylize_keyframe,
-        loop.stylize_interval,
+        propagation.stylize_keyframe,
+        propagation.stylize_interval,
         follows_camera=True,
         estimates_forward_flow=False,
         keeps_floats=False,

@@ -13,32 +13,33 @@ losses are in `nst.losses`, and α, β and γ in `nst.schedule`. There is no mul
 `--keyframe-interval 1` selects this module. `--preset ruder` also turns off vidstyle's additions,
 such as colour transfer and patch replacement. That leaves `--keyframe-iterations` steps of L-BFGS
 against the unpruned network, at the output size. As in the default, `temporal.driver` has the
-first frame stylized by `loop.approach_keyframe`, and copies repeated frames. The frames that lead
-up to a painted keyframe, or to the end of a loop, also go through `loop.approach_keyframe`.
+first frame stylized by `propagation.approach_keyframe`, and copies repeated frames. The frames that lead
+up to a painted keyframe, or to the end of a loop, also go through `propagation.approach_keyframe`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
+import cv2
 import numpy as np
 import torch
 
 from vidstyle.flow.occlusion import disocclusion_mask, long_term_weights, non_occlusion_mask
-from vidstyle.nst.inputs import TemporalTarget, UpdateMasks
+from vidstyle.nst.inputs import TemporalTarget, WarmStart
 from vidstyle.nst.schedule import plan_all_pixels
 from vidstyle.ops.convert import to_tensor
 from vidstyle.temporal.analysis import FrameAnalysis, estimate_flows
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
-from vidstyle.temporal.state import LoopState, Stylization
+from vidstyle.temporal.state import PropagationState, Stylization
 from vidstyle.temporal.warm_start import warp_reference
 from vidstyle.types import Flow, Mask
 
 
 def stylize_interval(
-    interval: Interval, state: LoopState, _keyframe: None, optimizer: FrameOptimizer
-) -> Iterator[LoopState]:
+    interval: Interval, state: PropagationState, _keyframe: None, optimizer: FrameOptimizer
+) -> Iterator[PropagationState]:
     """Stylizes an interval, which has only one frame, i, as in Ruder et al. 2016.
 
     Args:
@@ -50,16 +51,17 @@ def stylize_interval(
     (frame,) = interval.changed
 
     # Start from the warped previous result (section 4.1), or where that is wrong, from the content.
-    start, new, mask = _warp_result(frame, state.previous, frame.backward_flow, frame.forward_flow)
-    update = UpdateMasks(update=np.ones_like(new), reinitialize=new)
+    previous, new, mask = _warp_result(
+        frame, state.previous, frame.backward_flow, frame.forward_flow
+    )
 
     # Warp each result i − j that exists, by the flow between frames i and i − j (eq. 9).
-    images, masks = [start.image], [mask]
-    for distance in optimizer.settings.long_term_distances:
+    images, masks = [previous.image], [mask]
+    for distance in optimizer.context.settings.long_term_distances:
         if distance <= len(state.history):
             content, result = state.history[-distance]
             index = frame.source.index - distance
-            flows = estimate_flows(optimizer.flow_estimator, frame, index, content)
+            flows = estimate_flows(optimizer.context.flow_estimator, frame, index, content)
             warped, _, mask = _warp_result(frame, result, *flows)
             images.append(warped.image)
             masks.append(mask)
@@ -69,7 +71,8 @@ def stylize_interval(
     targets = [*map(TemporalTarget, images, weights)]
 
     # Minimise the content, style and temporal losses (eq. 7 and 9).
-    stylized = optimizer.optimize(frame, start, update, targets, plan_all_pixels)
+    start = WarmStart(previous.image, update=np.ones_like(new), reinitialize=new, targets=targets)
+    stylized = optimizer.optimize(frame, previous, start, plan_all_pixels)
     yield state._replace(previous=stylized, keyframe=None)
 
 
@@ -80,7 +83,7 @@ def _warp_result(
 
     Both masks are (h, w) in [0, 1]. The flow `backward` leads from `frame` into `result`.
     """
-    reference = warp_reference(frame, result, backward, is_lasting=True)
+    reference = warp_reference(frame, result, backward, interpolation=cv2.INTER_LANCZOS4)
     # c is 0 where the two flows disagree, and on motion boundaries (eq. 5 and 6).
     consistent = non_occlusion_mask(to_tensor(backward), to_tensor(forward))[0, 0]
     # Our flow is cruder than the paper's, so c is also 0 where the content does not match.

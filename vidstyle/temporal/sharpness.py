@@ -31,17 +31,17 @@ _FLAT_VARIANCES = 1.0, 0.1
 squared 8-bit levels. The offset keeps rounding errors in flat regions from being amplified."""
 
 
-def measure_variance(image: AnyArray, portraits: Mask) -> FloatArray:
+def measure_variance(image: AnyArray, confirmed_people: Mask) -> FloatArray:
     """Returns the local variance of the fine and coarse bands, (h, w, 2) in squared 8-bit levels.
 
     Args:
         image: an RGB image, (H, W, 3) in [0, 255].
-        portraits: a mask, (h, w) in [0, 1], outside of which the coarse band's variance is 0.
+        confirmed_people: a mask, (h, w) in [0, 1], outside of which the coarse band's variance is 0.
     """
-    variance = np.zeros((*size_of(portraits), 2), np.float32)
-    for index, band in enumerate(_extract_bands(image, bool(portraits.any()))):
-        variance[..., index] = resize(np.square(band), size_of(portraits), "area")
-    variance[..., 1] *= portraits
+    variance = np.zeros((*size_of(confirmed_people), 2), np.float32)
+    for index, band in enumerate(_extract_bands(image, bool(confirmed_people.any()))):
+        variance[..., index] = resize(np.square(band), size_of(confirmed_people), "area")
+    variance[..., 1] *= confirmed_people
     return variance
 
 

@@ -11,7 +11,7 @@ import torch
 
 from vidstyle.config.settings import Position, Settings, schedule_entries
 from vidstyle.nst.inputs import StyleBlend
-from vidstyle.types import FloatArray, Frame, MaskReader
+from vidstyle.types import FloatArray, Frame, MaskReader, Size
 
 _RISE_DISTANCE_PER_SIGMA = 2.56
 """Distance, in standard deviations, over which a Gaussian-blurred edge rises from 10 % to 90 %."""
@@ -25,7 +25,8 @@ class StyleSchedule:
             frame. With no readers, the styles cover the whole frame.
         rate: the frame rate in frames per second, for positions in `style_schedule`.
         start: the presentation time of frame 0 in seconds, for positions in `style_schedule`.
-        scale: the size of the frames relative to the output, in whose pixels `mask_feather` counts.
+        output_size: the size of the output, if not the frames' own. `mask_feather` counts in its
+            pixels.
 
     Attributes:
         shows_content: whether every style has a mask, so that pixels outside the masks stay
@@ -39,9 +40,9 @@ class StyleSchedule:
         masks: Sequence[MaskReader] = (),
         rate: Fraction = Fraction(1),
         start: Fraction = Fraction(0),
-        scale: float = 1.0,
+        output_size: Size | None = None,
     ) -> None:
-        self._feather_px = scale * settings.mask_feather
+        self.output_size = output_size
         self._settings = settings
         self._readers = masks
         self._rate = rate
@@ -70,8 +71,10 @@ class StyleSchedule:
         masks = np.stack([read(frame) for read in self._readers])
         if self._settings.mask_invert:
             masks = 1 - masks
-        if self._feather_px:
-            masks = _feather(masks, self._feather_px)
+        if self._settings.mask_feather:
+            size = masks.shape[1:]
+            scale = max(size) / max(self.output_size or size)
+            masks = _feather(masks, scale * self._settings.mask_feather)
         masks = masks / np.maximum(masks.sum(axis=0), 1)
         if self._has_background_style:
             background = 1 - masks.sum(axis=0, keepdims=True)

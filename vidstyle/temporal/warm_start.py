@@ -45,7 +45,7 @@ def warp_reference(
     stylization: Stylization,
     flow: Flow,
     validity: Mask | None = None,
-    is_lasting: bool = False,
+    interpolation: int | None = None,
     oversampled: AnyArray | None = None,
 ) -> Reference:
     """Warps a stylized frame to the current frame, and measures the warp confidence.
@@ -58,10 +58,9 @@ def warp_reference(
         flow: the flow from `frame` into `stylization`, (h, w, 2) in pixels.
         validity: the `Keyframe.validity` mask, (h, w), if `stylization` is a keyframe. The warped
             mask multiplies the confidence.
-        is_lasting: whether the result will be warped many more times. If so, even a large image
-            gets Lanczos interpolation, which is sharper but slower than bicubic interpolation.
+        interpolation: the interpolation of `warp_array`.
         oversampled: the result of `oversample` for `stylization.channels`, which is faster to warp.
-            If given, `is_lasting` has no effect.
+            If given, `interpolation` has no effect.
     """
     descriptors = frame.content.descriptor, stylization.descriptor
     noise = frame.content.noise.margin
@@ -71,12 +70,15 @@ def warp_reference(
         confidence = warp_confidence(*descriptors, flow, noise)
     descriptor = sample(stylization.descriptor, flow, cv2.INTER_CUBIC)
     if oversampled is None:
-        channels = warp_array(stylization.channels, flow, is_lasting)
+        channels = warp_array(stylization.channels, flow, interpolation)
     else:
         channels = warp_oversampled(oversampled, flow)
     image, detail = cv2.cvtColor(channels, cv2.COLOR_RGBA2RGB), cv2.extractChannel(channels, 3)
-    variance, portraits = sample(stylization.variance, flow), sample(stylization.portraits, flow)
-    warped = Stylization(image, detail, descriptor, variance, portraits)
+    variance, confirmed_people = (
+        sample(stylization.variance, flow),
+        sample(stylization.confirmed_people, flow),
+    )
+    warped = Stylization(image, detail, descriptor, variance, confirmed_people)
     if validity is not None:
         confidence *= sample(validity, flow)
     return Reference(warped, confidence, flow)

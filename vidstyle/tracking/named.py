@@ -17,7 +17,7 @@ import torch
 
 from vidstyle.ops.filters import grow_mask
 from vidstyle.ops.resize import size_of
-from vidstyle.progress import IndexCallback, ignore_progress
+from vidstyle.progress import ignore_progress
 from vidstyle.shots.cuts import split_shots
 from vidstyle.tracking.detect import detect
 from vidstyle.tracking.segment import coarse_size, segment_detection
@@ -66,7 +66,6 @@ def track_shot(
     select: ObjectSelector,
     resume: BoolMask | None = None,
     on_prompt: Callable[[Prompt], object] = ignore_progress,
-    on_frame: IndexCallback = ignore_progress,
 ) -> Iterator[_Tracked]:
     """Yields each frame of a shot, in order, with the mask of all selected objects.
 
@@ -79,19 +78,12 @@ def track_shot(
         select: a function that returns the mask of further objects in the first frame.
         resume: the `Prompt.mask` of an earlier call. `frames` must begin at the prompt's frame.
         on_prompt: a function that receives each prompt, once all earlier frames have been yielded.
-        on_frame: a function that receives the index of each frame that has been tracked forwards.
     """
-
-    def track_forwards(first: Frame, mask: BoolMask, later: Iterable[Frame]) -> Iterator[_Tracked]:
-        for frame, tracked in track(first, mask, later, device):
-            yield frame, tracked
-            on_frame(frame.index)
-
     first = next(frames)
     pending = [(first, select(first) if resume is None else resume)]
     if not names:  # one tracker for the whole shot remembers an object that is hidden
         yield pending[0]
-        yield from track_forwards(*pending[0], frames)
+        yield from track(*pending[0], frames, device)
         return
     if resume is None:
         _add_new_objects(pending, names, device)
@@ -99,7 +91,7 @@ def track_shot(
         earlier_count = len(pending)
         searched, mask = pending[-1]
         prompt = Prompt(searched.index, mask.copy())  # the next search may extend the mask
-        pending += track_forwards(searched, mask, second)
+        pending += track(searched, mask, second, device)
         _add_new_objects(pending, names, device)
         yield from pending[:earlier_count]
         del pending[:earlier_count]

@@ -33,23 +33,21 @@ from itertools import islice
 
 import numpy as np
 
-from vidstyle.flow.camera import fill_outlines
 from vidstyle.flow.occlusion import clean_mask
-from vidstyle.nst.inputs import TemporalTarget, UpdateMasks
+from vidstyle.nst.inputs import TemporalTarget, WarmStart
 from vidstyle.nst.schedule import plan_keyframe, plan_new_pixels
-from vidstyle.ops.filters import grow_mask
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
 from vidstyle.temporal.keyframes import advance_keyframe, find_untracked_pixels, warp_keyframes
-from vidstyle.temporal.state import Keyframe, LoopState, Stylization
+from vidstyle.temporal.restart import choose_restart
+from vidstyle.temporal.state import Keyframe, PropagationState, Stylization
 from vidstyle.temporal.warm_start import (
     Reference,
     blend_references,
     find_new_pixels,
     warp_reference,
 )
-from vidstyle.types import Mask
 
 _KEYFRAME_WEIGHT = 1.5
 """Combined weight of the two keyframes in the blend that starts a frame. The previous frame has the
@@ -60,14 +58,11 @@ frame's weight. High, so that the frames reach a given keyframe without lag."""
 _MAX_RESTART_TEMPORAL_WEIGHT = 0.3
 """Weight of the temporal loss in a keyframe, for a `temporal_weight` of 1 or more. A stronger loss
 would restore the old strokes, whose sharpening would then add up from keyframe to keyframe."""
-_PEOPLE_MARGIN_PX = 4
-"""Distance by which `clean_mask` grows a mask, in working-resolution pixels. The masks of people
-and of the background are shrunk by this distance first, so that neither grows into the other."""
 
 
 def stylize_interval(
-    interval: Interval, state: LoopState, end: Keyframe, optimizer: FrameOptimizer
-) -> Iterator[LoopState]:
+    interval: Interval, state: PropagationState, end: Keyframe, optimizer: FrameOptimizer
+) -> Iterator[PropagationState]:
     """Stylizes each frame of a keyframe interval in order, given `end` from `stylize_keyframe`.
 
     Args:
@@ -99,7 +94,7 @@ def stylize_frame(
     references = [*keyframes]
     if previous is not None:
         reference = warp_reference(frame, previous, frame.backward_flow)
-        references.append(reference._replace(weight=optimizer.settings.temporal_weight))
+        references.append(reference._replace(weight=optimizer.context.settings.temporal_weight))
     warped, confidence = blend_references(references)
 
     # Mask what no reference shows: disocclusions, and changed detail such as text.
@@ -108,9 +103,9 @@ def stylize_frame(
     new = np.minimum(new, region)
 
     # Restart the masked pixels from the content image plus the style's strokes, and optimise them.
-    masks = UpdateMasks(update=new, reinitialize=np.ceil(region))
     target = TemporalTarget(warped.image, confidence)
-    optimized = optimizer.optimize(frame, warped, masks, [target], plan_new_pixels)
+    start = WarmStart(warped.image, update=new, reinitialize=np.ceil(region), targets=[target])
+    optimized = optimizer.optimize(frame, warped, start, plan_new_pixels)
     return warped.blend(optimized, new)
 
 
@@ -124,46 +119,41 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     Only pixels that restart from the content image are optimised. Steps on old strokes would add
     up from keyframe to keyframe, into wiry lines.
     """
+    # 1. Warp the previous keyframe to this frame, and find what the warp does not show.
     frame = interval.changed[-1]
     warped, confidence, magnification, flow = advance_keyframe(start, interval.changed)
     new = find_new_pixels(frame, warped, confidence)
     if not frame.is_camera_static:
         warped = warped.relight(frame.content, 1 - new)
 
-    # A patchwork of old and new strokes would scar a face, so moving people restart as a whole.
-    people, portraits = optimizer.find_people(frame)
-    moved = _find_moved_people(portraits, changed=np.maximum(new, flow.any(axis=2)))
-    # The background beside a face got as few strokes as the face, and restarts once it is clear.
-    vacated = warped.portraits * (1 - grow_mask(people, _PEOPLE_MARGIN_PX))
-    # A keyframe's strokes would flash on untracked pixels, so `stylize_frame` handles those pixels.
-    skipped = new * find_untracked_pixels(interval.frames) * (1 - moved)
-    outdated = np.maximum(new, clean_mask(vacated))
-    mostly_outdated = (2 * outdated - 1).clip(0)  # a mostly valid pixel is not worth a restart
-    region = np.maximum(mostly_outdated, clean_mask(moved))
-    region = np.minimum(region, clean_mask(region - skipped))
+    # 2. Choose the pixels that restart from the content image.
+    possible_people, confirmed_people = optimizer.find_people(frame)
+    restart = choose_restart(
+        new,
+        flow,
+        untracked=find_untracked_pixels(interval.frames),
+        possible_people=possible_people,
+        confirmed_people=confirmed_people,
+        earlier_people=warped.confirmed_people,
+    )
 
-    weight = _MAX_RESTART_TEMPORAL_WEIGHT / max(optimizer.settings.temporal_weight, 1)
-    restart = np.ceil(region)
-    masks = UpdateMasks(restart, reinitialize=restart)
-    warm_start = warped._replace(image=warped.render(frame.content))
-    target = TemporalTarget(warm_start.image, weight * confidence * (1 - outdated))
-    optimized = optimizer.optimize(frame, warm_start, masks, [target], plan_keyframe)
+    # 3. Optimise those pixels. The temporal loss pulls them towards strokes that are still valid.
+    image = warped.render(frame.content)
+    weight = _MAX_RESTART_TEMPORAL_WEIGHT / max(optimizer.context.settings.temporal_weight, 1)
+    target = TemporalTarget(image, weight * confidence * (1 - restart.outdated))
+    mask = np.ceil(restart.region)
+    warm_start = WarmStart(image, update=mask, reinitialize=mask, targets=[target])
+    optimized = optimizer.optimize(frame, warped, warm_start, plan_keyframe)
     return Keyframe(
-        warped.blend(optimized, region),
-        log_magnification=magnification * (1 - region),
-        validity=1 - skipped,
+        warped.blend(optimized, restart.region),
+        log_magnification=magnification * (1 - restart.region),
+        validity=1 - restart.deferred,
     )
 
 
-def _find_moved_people(portraits: Mask, changed: Mask) -> Mask:
-    """Returns the parts of people that changed pixels enclose. All masks are (h, w) in [0, 1]."""
-    interior = 1 - grow_mask(1 - portraits, _PEOPLE_MARGIN_PX)
-    return interior * fill_outlines(interior * changed > 0.5)
-
-
 def approach_keyframe(
-    interval: Interval, state: LoopState | None, end: Keyframe, optimizer: FrameOptimizer
-) -> Iterator[LoopState]:
+    interval: Interval, state: PropagationState | None, end: Keyframe, optimizer: FrameOptimizer
+) -> Iterator[PropagationState]:
     """Stylizes an interval whose last frame is independent of the earlier frames.
 
     The last frame is either a given keyframe (hand-painted, or the start of a loop or of the next
@@ -178,8 +168,8 @@ def approach_keyframe(
     """
     previous = state.previous if state else None
     start = Keyframe.without_history(previous) if previous else None
-    state = state or LoopState(end.stylization, end)
-    weight = _GIVEN_KEYFRAME_DOMINANCE * optimizer.settings.temporal_weight
+    state = state or PropagationState(end.stylization, end)
+    weight = _GIVEN_KEYFRAME_DOMINANCE * optimizer.context.settings.temporal_weight
     with closing(warp_keyframes(interval.changed, start, end, weight)) as references:
         for frame, keyframes in islice(references, len(interval.changed) - 1):
             previous = stylize_frame(frame, previous, keyframes, optimizer)

@@ -1,0 +1,68 @@
+"""Tests of the choice of the pixels that restart in a keyframe."""
+
+import numpy as np
+import pytest
+
+from vidstyle.temporal.restart import choose_restart
+
+SIZE = 80, 160
+LEFT, RIGHT = np.s_[10:70, 10:60], np.s_[10:70, 100:150]
+INSIDE_LEFT = np.s_[18:62, 18:52]
+
+
+def draw(*regions):
+    mask = np.zeros(SIZE, np.float32)
+    for region in regions:
+        mask[region] = 1
+    return mask
+
+
+def choose(**masks):
+    """Returns the choice for the given masks, of which `moving` gives the flow. Others are 0."""
+    flow = np.dstack([masks.pop("moving", draw()), draw()])
+    names = "new", "untracked", "possible_people", "confirmed_people", "earlier_people"
+    return choose_restart(flow=flow, **dict.fromkeys(names, draw()) | masks)
+
+
+PERSON = dict.fromkeys(["possible_people", "confirmed_people", "earlier_people"], draw(LEFT))
+
+
+def test_only_new_pixels_of_moving_scenery_restart():
+    restart = choose(new=draw(LEFT), moving=1 - draw(), possible_people=draw(RIGHT))
+    assert restart.region[INSIDE_LEFT].min() == 1
+    assert not (restart.region * (1 - draw(LEFT))).any()
+    np.testing.assert_array_equal(restart.outdated, draw(LEFT))
+    assert not restart.deferred.any()
+
+
+@pytest.mark.parametrize("new", [0.6 * draw(LEFT), draw(np.s_[40:43, 40:43])], ids=range(2))
+def test_mostly_valid_pixels_and_specks_keep_their_strokes(new):
+    assert not choose(new=new).region.any()
+
+
+def test_untracked_new_pixels_are_deferred_except_on_a_person():
+    restart = choose(new=draw(LEFT, RIGHT), untracked=1 - draw(), **PERSON)
+    assert restart.region[INSIDE_LEFT].min() == restart.deferred[RIGHT].min() == 1
+    assert not restart.region[RIGHT].any()
+    assert not restart.deferred[INSIDE_LEFT].any()
+
+
+def test_resting_person_keeps_the_strokes():
+    assert not choose(moving=draw(RIGHT), **PERSON).region.any()
+
+
+def test_person_whose_outline_moves_restarts_as_a_whole_under_the_temporal_loss():
+    restart = choose(moving=draw(LEFT) - draw(np.s_[25:55, 22:48]), **PERSON)
+    assert restart.region[INSIDE_LEFT].min() == 1
+    assert not restart.region[:, 62:].any()
+    assert not restart.outdated.any()
+
+
+def test_place_that_a_person_has_left_restarts_without_the_temporal_loss():
+    restart = choose(earlier_people=draw(LEFT), possible_people=draw(RIGHT))
+    assert restart.region[INSIDE_LEFT].min() == restart.outdated[INSIDE_LEFT].min() == 1
+    assert not restart.region[RIGHT].any()
+
+
+def test_person_whose_face_is_missed_does_not_restart_as_background():
+    assert not choose(**PERSON | {"confirmed_people": draw()}).region.any()
