@@ -7,9 +7,10 @@ have no cut and no fade-in, which would move the keyframes. Linux only.
 
 Each figure is relative to the still image, so 1 is right:
 
-**Likeness**: the correlation of the face's fine detail with the input's. Scars lower the likeness.
+**Likeness**: the correlation of the face's fine detail with the input's. Accumulated artefacts
+lower the likeness.
 
-**Lines**: the RMS of the face's fine detail. Scars give more than 1.
+**Lines**: the RMS of the face's fine detail. Accumulated artefacts give more than 1.
 
 **Strokes**: the median magnitude of the fine detail, on the face and on the rest of the frame. A
 photograph or a smear gives less than 1.
@@ -43,7 +44,7 @@ from vidstyle.ops.filters import band_pass
 from vidstyle.ops.resize import resize, size_of
 
 DETAIL_SIGMAS_PX = 0.5, 2
-"""Standard deviations of the band-pass filter that extracts strokes and scars, in pixels."""
+"""Standard deviations of the band-pass filter that extracts strokes and artefacts, in pixels."""
 
 
 class Look(NamedTuple):

@@ -63,7 +63,7 @@ def compare(clip: Path, run: SourceSettings, old: Path, new: Path) -> tuple[str,
         data = base64.b64encode(jpeg.getvalue()).decode()
         figures += f'<p>frame {index}: input, old, new<br><img src="data:image/jpeg;base64,{data}">'
     return (
-        f"differs by {errors.mean():.1f} levels, and {errors[worst]:.1f} in frame {worst}",
+        f"differs by {errors.mean():.1f} grey levels, and {errors[worst]:.1f} in frame {worst}",
         figures,
     )
 

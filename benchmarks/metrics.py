@@ -6,10 +6,10 @@
 
 The two videos must start with the same frame. The stylized one may come from any program.
 
-**Warping error** (after Lai et al. 2018, arXiv 1808.00449): the RMS difference, in levels of 255,
-between two frames, one of them warped bilinearly by the source's optical flow. Occlusions are
-excluded. A gap of 1 frame measures flicker, and a gap of 10 frames slow drift. Interpolation gives
-even steady strokes an error, which grows with their sharpness, so read the two together.
+**Warping error** (after Lai et al. 2018, arXiv 1808.00449): the RMS difference, in 8-bit grey
+levels, between two frames, one of them warped bilinearly by the source's optical flow. Occlusions
+are excluded. A gap of 1 frame measures flicker, and a gap of 10 frames slow drift. Interpolation
+gives even steady strokes an error, which grows with their sharpness, so read the two together.
 
 The flow is estimated, and then motion boundaries are excluded too. Or it is the ground truth, in
 the layout of MPI Sintel: `frame_0001.flo` leads from the first frame into the second, and
@@ -17,10 +17,10 @@ the layout of MPI Sintel: `frame_0001.flo` leads from the first frame into the s
 The warping error covers only the pairs of frames that have a flow file, and is `nan` for a gap that
 no chain of files spans. The other metrics cover all frames.
 
-**Still change**: the mean absolute change per frame, in levels of 255, where the source stays still
-throughout a shot. This figure needs no flow, so it shows strokes that wobble on a plain wall. It is
-meant for a static camera: the strokes of a clear sky rightly move in a pan. `--change-map` writes
-the mean change per frame of every pixel as an image, in which white is 32 levels.
+**Still change**: the mean absolute change per frame, in 8-bit grey levels, where the source stays
+still throughout a shot. This figure needs no flow, so it shows strokes that wobble on a plain wall.
+It is meant for a static camera: the strokes of a clear sky rightly move in a pan. `--change-map`
+writes the mean change per frame of every pixel as an image, in which white is 32 grey levels.
 
 **Sharpness**: the variance of the Laplacian, relative to that of the source.
 
@@ -66,8 +66,8 @@ GAPS = (1, 10)
 FIDELITY_GAP_FRAMES = 4
 DETAIL_SIGMA_PX = 3
 WINDOW_SIGMA_PX = 4
-MIN_CHANGE_LEVELS = 8
-"""Local RMS difference of the source's detail, in 8-bit levels, that counts as a change."""
+MIN_CHANGE_GREY_LEVELS = 8
+"""Local RMS difference of the source's detail, in 8-bit grey levels, that counts as a change."""
 MIN_OBJECT_SPEED_PX = 1
 """Per frame, relative to the camera."""
 MIN_COVERAGE = 0.99
@@ -78,8 +78,9 @@ MAX_ROUNDING_PX = 4
 """By which scaling and encoding can change the shape of a frame."""
 FLOW_GRID_POINTS = 128
 """Tracked points along the longer side."""
-MAX_STILL_RANGE_LEVELS = 11
-"""Largest difference, in 8-bit levels, between any two values of a still pixel of the source."""
+MAX_STILL_RANGE_GREY_LEVELS = 11
+"""Largest difference, in 8-bit grey levels, between any two values of a still pixel of the
+source."""
 STILL_MARGIN_PX = 10
 """Distance from the source's moving pixels, in pixels, within which no pixel counts as still."""
 CHANGE_MAP_GAIN = 8
@@ -93,20 +94,20 @@ class VideoMetrics(NamedTuple):
     """Metrics of a stylized video. Each is NaN or infinite if there is nothing to measure it on."""
 
     rms_errors: dict[int, float]
-    """Warping error by gap, in levels of 255."""
+    """Warping error by gap, in 8-bit grey levels."""
     source_rms_errors: dict[int, float]
     sharpness: float
     detail_left: float
     fidelity: float
     evenness: float
     still_change: float
-    """Mean absolute change per frame where the source stays still, in levels of 255."""
+    """Mean absolute change per frame where the source stays still, in 8-bit grey levels."""
     source_still_change: float
-    """The source's own change per frame at its still pixels, in levels of 255."""
+    """The source's own change per frame at its still pixels, in 8-bit grey levels."""
     still_fraction: float
     """Fraction of the pixels at which the source stays still."""
     change_map: np.ndarray
-    """Mean absolute change per frame of each pixel, (H, W) in levels of 255."""
+    """Mean absolute change per frame of each pixel, (H, W) in 8-bit grey levels."""
 
     def normalized_error(self, gap: int) -> float:
         """Returns the squared warping error over the source's, divided by the sharpness."""
@@ -131,7 +132,7 @@ class ShotChange:
 
     Attributes:
         steps: the number of frames after the first.
-        sums: the absolute changes of the source and the result, (2, H, W) in levels of 255.
+        sums: the absolute changes of the source and the result, (2, H, W) in 8-bit grey levels.
     """
 
     def __init__(self, first: Pair) -> None:
@@ -150,7 +151,7 @@ class ShotChange:
 
     def still_mask(self) -> np.ndarray:
         """Returns the pixels, (H, W), at which the source has stayed still."""
-        has_moved = (self._highest - self._lowest).max(axis=2) > MAX_STILL_RANGE_LEVELS
+        has_moved = (self._highest - self._lowest).max(axis=2) > MAX_STILL_RANGE_GREY_LEVELS
         return grow_mask(has_moved.astype(np.float32), STILL_MARGIN_PX) == 0
 
 
@@ -294,7 +295,7 @@ def sharpness(image: np.ndarray) -> float:
 def count_faithful_pixels(current: Pair, earlier_source: np.ndarray) -> tuple[int, int]:
     """Returns how many pixels of the source have changed, and at how many the result follows."""
     source, result, earlier = map(extract_detail, (*current, earlier_source))
-    has_changed = local_mean(np.square(source - earlier)) > MIN_CHANGE_LEVELS**2
+    has_changed = local_mean(np.square(source - earlier)) > MIN_CHANGE_GREY_LEVELS**2
     is_faithful = project(result, source) > project(result, earlier)
     return has_changed.sum(), (has_changed & is_faithful).sum()
 
@@ -436,8 +437,8 @@ def report(arguments: argparse.Namespace) -> str:
     images = (frame.rgb for frame in stylized.frames())
     metrics = measure(source.frames(), images, arguments.keyframes, truth)
     if arguments.change_map:
-        levels = cv2.convertScaleAbs(metrics.change_map, alpha=CHANGE_MAP_GAIN)
-        write_image(arguments.change_map, levels)
+        grey_levels = cv2.convertScaleAbs(metrics.change_map, alpha=CHANGE_MAP_GAIN)
+        write_image(arguments.change_map, grey_levels)
     return f"{scope}: {metrics}"
 
 

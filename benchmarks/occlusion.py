@@ -1,7 +1,8 @@
 """Measures whether strokes return after an occlusion, with and without the long-term loss.
 
 A card passes in front of a photo, while the camera pans. The figure is the mean absolute difference
-of the background behind the card's path, between the first and the last frame, in 8-bit levels.
+of the background behind the card's path, between the first and the last frame, in 8-bit grey
+levels.
 
     python -m benchmarks.occlusion docs/images/long-term.jpg
 """
@@ -47,7 +48,7 @@ def main() -> None:
         stylizer = Stylizer(style, preset="ruder", model="vgg16", long_term_frames=distances)
         video = [*stylizer.video(film_occlusion())]
         difference = np.abs(video[0][:, pan_px:].astype(int) - video[-1][:, :-pan_px])
-        print(f"distances {distances}: {difference[CARD_ROWS].mean():.1f} levels", flush=True)
+        print(f"distances {distances}: {difference[CARD_ROWS].mean():.1f} grey levels", flush=True)
         shown = (3 * difference).clip(0, 255).astype(np.uint8)
         rows.append(np.hstack([*video[:: FRAME_COUNT // 2], shown]))
     Image.fromarray(np.vstack(rows)).save(sheet, quality=90)

@@ -43,7 +43,7 @@ GOLDEN_CASES = {
 }
 """Name of a golden file → its photo, style and number of frames."""
 MAX_CPU_DIFFERENCE = 3.0
-"""Mean, in 8-bit levels. Rounding moves strokes: other instruction sets give up to 2, whereas
+"""Mean, in 8-bit grey levels. Rounding moves strokes: other instruction sets give up to 2, whereas
 `--content-weight 1.5` gives 3.3 to 4.4."""
 MAX_GPU_DIFFERENCE = 6.0
 """A guess, since GPUs round more. With a single optimiser step, the cases are off by 6.2 to 14."""
@@ -168,7 +168,7 @@ def main() -> int:
         result = stylize_golden_case(name, device, run.model)
         differences.append(golden_difference(name, result))
         verdict = "ok" if differences[-1] < tolerance else "FAILED"
-        print(f"- {name}: {verdict}, off by {differences[-1]:.1f} of {tolerance:g} levels")
+        print(f"- {name}: {verdict}, off by {differences[-1]:.1f} of {tolerance:g} grey levels")
 
     clip = f"{arguments.clip.name}, {info.frames} frames of {info.width}×{info.height}"
     print(f"\n{' '.join([clip, *flags])}; median of {arguments.runs} run(s)\n", flush=True)

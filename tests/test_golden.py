@@ -24,7 +24,7 @@ def test_result_matches_golden_file(name):
 
 @pytest.mark.slow
 def test_golden_video_needs_the_steps_after_its_first_frame(monkeypatch):
-    """The first frame has one coarse and one fine level."""
+    """The first frame has one coarse and one fine pyramid level."""
     optimizers = iter([lbfgs, lbfgs])
 
     def optimize(objective, image, *options):

@@ -113,7 +113,7 @@ def test_published_presets_disable_every_addition(preset):
 
 @pytest.mark.parametrize("keep_bars", [True, False])
 @pytest.mark.parametrize("follow_light", [True, False])
-def test_bars_and_black_frames_each_have_a_switch(keep_bars, follow_light):
+def test_letterbox_and_black_frames_each_have_a_switch(keep_bars, follow_light):
     letterboxed = np.pad(PHOTO, ((8, 8), (0, 0), (0, 0)))
     images = [0 * letterboxed, letterboxed, letterboxed, 0 * letterboxed]
     frames = [Frame(i, Fraction(i, 24), image) for i, image in enumerate(images)]

@@ -96,7 +96,7 @@ def sintel(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("has_first_frame", [True, False])
-def test_true_flow_gives_the_exact_error_in_levels(sintel, capsys, has_first_frame):
+def test_true_flow_gives_the_exact_error_in_grey_levels(sintel, capsys, has_first_frame):
     if not has_first_frame:
         Path("clean/frame_0001.png").unlink()
         Path("stylized/frame_0001.png").unlink()

@@ -20,14 +20,14 @@ from vidstyle.pipeline.validation import check_job
 
 ROOT = Path(__file__).parent.parent
 FAST_SETTINGS = fast_toml(
-    iterations=5,  # with three, the preset gatys stays below `MIN_CHANGE_LEVELS`
+    iterations=5,  # with three, the preset gatys stays below `MIN_CHANGE_GREY_LEVELS`
     working_size=32,  # saves time
 )
 FAST_FLAGS = ["--config", "fast.toml", "--size", "64", "--overwrite"]
 HARDWARE_FLAGS = {"--workers", "--device"}
 """Flags that need a cluster or a GPU."""
-MIN_CHANGE_LEVELS = 5
-"""Mean difference from the input, in 8-bit levels, that counts as stylized."""
+MIN_CHANGE_GREY_LEVELS = 5
+"""Mean difference from the input, in 8-bit grey levels, that counts as stylized."""
 
 
 def documented_commands(page):
@@ -106,7 +106,7 @@ def check_outputs(argv):
     source = arguments.source
     if arguments.preview:
         (sheet,) = read_stack(Path(f"{source.stem}.preview.png"))
-        assert sheet.std() > MIN_CHANGE_LEVELS, argv
+        assert sheet.std() > MIN_CHANGE_GREY_LEVELS, argv
         return
     run = cli.settings_of(arguments)
     output = Path(arguments.export_keyframes or arguments.output)
@@ -118,7 +118,7 @@ def check_outputs(argv):
         np.testing.assert_array_equal(result, expected[:1])
         return
     assert result.shape == expected.shape, argv
-    assert np.abs(result - expected).mean() > MIN_CHANGE_LEVELS, argv
+    assert np.abs(result - expected).mean() > MIN_CHANGE_GREY_LEVELS, argv
     assert result.std(axis=(1, 2)).min() > 0, argv
 
 

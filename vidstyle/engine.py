@@ -32,7 +32,7 @@ from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.progress import StepCallback, ignore_progress
-from vidstyle.shots.light import measure_contrast
+from vidstyle.shots.illumination import measure_contrast
 from vidstyle.shots.scan import ShotScan, scan_uncut
 from vidstyle.temporal import driver
 from vidstyle.temporal.context import ShotContext
@@ -43,9 +43,9 @@ from vidstyle.types import FloatArray, Frame, ImageArray
 logger = logging.getLogger(__name__)
 
 _MAX_FLAT_STYLE_STD = 2
-"""Standard deviation, in 8-bit levels, below which a style image counts as one flat colour."""
+"""Standard deviation, in 8-bit grey levels, below which a style image counts as one flat colour."""
 _MAX_BLANK_STD = 10
-"""Largest standard deviation of a blank frame, in 8-bit levels. `--recolor-style` skips blank
+"""Largest standard deviation of a blank frame, in 8-bit grey levels. `--recolor-style` skips blank
 frames, which are too flat to take colours from."""
 _CACHED_STYLIZERS = 4
 """Number of a shot's colour transfers whose `ImageStylizer` is kept. The keyframe thread can be at

@@ -395,8 +395,8 @@ def _scan_ahead(
 ) -> Iterator[tuple[Iterator[Frame], ShotScan]]:
     """Scans a shot whose frames can be read only once, and yields the frames and the scan.
 
-    The light needs the whole shot, which then waits in a temporary file. Only each frame's
-    functions, which cannot be pickled, stay in memory.
+    Estimating the illumination gain needs the whole shot, which then waits in a temporary file.
+    Only each frame's functions, which cannot be pickled, stay in memory.
     """
     if not settings.follow_light:
         opening = read_opening(frames)

@@ -34,7 +34,7 @@ def film_head(count=9):
 
 
 def add_noise(images, sigma=1):
-    """Returns 8-bit frames with sensor noise of `sigma` levels."""
+    """Returns 8-bit frames with sensor noise of `sigma` grey levels."""
     noise = np.random.default_rng(0).normal(0, sigma, (len(images), 96, 160, 1))
     return list((images + noise).clip(0, 255).round().astype(np.uint8))
 

@@ -119,11 +119,11 @@ def test_painted_keyframe_is_never_cropped(framed):
     assert measure_style_width(framed, keyframes="keys") == 360
 
 
-@pytest.mark.parametrize("grain_levels", [4, 8, 20])
+@pytest.mark.parametrize("grain_grey_levels", [4, 8, 20])
 @pytest.mark.parametrize("contrast", [0, 0.25])
-def test_grainy_field_is_cropped_only_if_it_shows_a_picture(grain_levels, contrast):
+def test_grainy_field_is_cropped_only_if_it_shows_a_picture(grain_grey_levels, contrast):
     image = np.full((320, 400, 3), (30.0, 40, 120))
-    grain = np.random.default_rng(0).normal(0, grain_levels, (240, 300, 1))
+    grain = np.random.default_rng(0).normal(0, grain_grey_levels, (240, 300, 1))
     image[40:280, 50:350] = (170, 70, 40) + grain + contrast * np.asarray(PAINTING)
     height = len(crop_border(image.clip(0, 255).astype(np.uint8), "field.png"))
     assert height <= 240 if contrast else height == 320

@@ -29,7 +29,7 @@ from vidstyle.config.settings import SourceSettings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.color import to_srgb
 from vidstyle.media.source import input_kind, open_source
-from vidstyle.shots.bars import find_active_area, measure_lines
+from vidstyle.shots.letterbox import find_active_area, measure_lines
 
 
 @pytest.fixture(scope="module")
@@ -233,7 +233,7 @@ def test_variable_size_video_is_resized_to_its_first_frame(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("sizes", [[(64, 48), (48, 64)], [(48, 64), (64, 48)]])
-def test_turned_recording_gets_black_bars(tmp_path: Path, sizes: list[tuple[int, int]]) -> None:
+def test_turned_recording_gets_a_letterbox(tmp_path: Path, sizes: list[tuple[int, int]]) -> None:
     frame = read(make_variable_size_clip(tmp_path / "a.webm", sizes))[-1]
     is_bar = frame.rgb.max(axis=2) == 0
     expected = np.pad(np.zeros((48, 36), bool), ((0, 0), (14, 14)), constant_values=True)

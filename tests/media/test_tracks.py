@@ -434,13 +434,13 @@ def test_program_stream_with_untimed_frames_keeps_them_all(tmp_path: Path) -> No
     """Small H.264 frames share a packet, which has only one timestamp."""
     with av.open(str(tmp_path / "in.mpg"), "w", format="vob") as container:
         stream = container.add_stream("libx264", 25, width=64, height=48, pix_fmt="yuv420p")
-        for level in range(50):
-            image = np.full((48, 64, 3), 5 * level, np.uint8)
+        for grey_level in range(50):
+            image = np.full((48, 64, 3), 5 * grey_level, np.uint8)
             container.mux(stream.encode(av.VideoFrame.from_ndarray(image, "rgb24")))
         container.mux(stream.encode())
     with av.open(str(convert(tmp_path / "in.mpg", tmp_path / "a.mp4"))) as output:
-        levels = [frame.to_ndarray(format="rgb24").mean() for frame in output.decode(video=0)]
-    assert levels == pytest.approx(range(0, 250, 5), abs=4)
+        grey_levels = [frame.to_ndarray(format="rgb24").mean() for frame in output.decode(video=0)]
+    assert grey_levels == pytest.approx(range(0, 250, 5), abs=4)
 
 
 @pytest.mark.parametrize("output", ["a.mp4", "a.mkv", "a.webm"])

@@ -107,7 +107,7 @@ def test_image_is_nearly_the_one_of_float32(monkeypatch):
 
 @pytest.mark.slow
 def test_result_matches_golden_file(monkeypatch):
-    """The golden file is in float32. Rounding moves strokes by 3.2 levels, lost steps by 6."""
+    """The golden file is float32. Rounding moves strokes by 3.2 grey levels, lost steps by 6."""
     pretend_cpu(monkeypatch, True)
     name = "photo_starry-night"
     result = report.stylize_golden_case(name, "cpu", bfloat16=True)

@@ -167,8 +167,8 @@ def test_color_transfer_approaches_style_palette():
 def test_color_transfer_does_not_clip_midtones_of_bright_scene():
     """Two mid-tones and a shadow cover a tenth of a bright wall."""
     frame = torch.linspace(0.8, 0.95, 160).repeat(1, 3, 80, 1)
-    for column, level in ((20, 0.1), (70, 0.4), (120, 0.55)):
-        frame[..., 30:50, column : column + 20] = level
+    for column, grey_level in ((20, 0.1), (70, 0.4), (120, 0.55)):
+        frame[..., 30:50, column : column + 20] = grey_level
     style = torch.linspace(0, 0.8, 160).expand(1, 3, 80, 160)
     assert match_colors(frame, style)[0, 0, 40, 80] < 0.02  # matching the variance clips it
     shadow, darker, lighter = transfer_colors(style, frame)[0, 0, 40, [30, 80, 130]]

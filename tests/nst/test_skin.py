@@ -140,7 +140,7 @@ def test_grey_footage_keeps_its_tone_without_counting_as_skin():
 
 @cache
 def stylize_leaving_face(seed):
-    """Returns the engine, the frames, the results, and a dark corner's levels without the face."""
+    """Returns the engine, frames and results, and a dark corner's grey levels without the face."""
     portrait = make_portrait(MONK_TONES[7])
     scenery = resize(read_style(SAMPLES / "photo.jpg"), (SIDE, SIDE))
     portrait[:20, :20] = scenery[:20, :20] = 25

@@ -30,9 +30,9 @@ def test_poisson_blending_removes_brightness_offset_in_any_region():
         assert float(((blended - content) * mask).abs().max()) < 3 / 255
 
 
-def draw_strokes(level):
-    """Returns stripes that are a tenth above and below a level, (1, 3, 96, 192)."""
-    return (level * torch.tensor([0.9, 1.1])).repeat(1, 3, 96, 96)
+def draw_strokes(grey_level):
+    """Returns stripes that are a tenth above and below a grey level, (1, 3, 96, 192)."""
+    return (grey_level * torch.tensor([0.9, 1.1])).repeat(1, 3, 96, 96)
 
 
 @pytest.mark.parametrize(("stylized", "content"), [(0.7, 0.15), (0.2, 0.8)])
@@ -71,17 +71,17 @@ def test_night_stays_dark_with_a_mask_transparency_and_16_bits():
         Stylizer(style, preserve_brightness=amount, **FAST_KEYWORDS)(night, mask=mask)
         for amount in (0, 1)
     )
-    level = night[mask, :3].mean()
-    assert plain[mask, :3].mean() > 3 * level
-    assert kept[mask, :3].mean() == pytest.approx(level, abs=0.06 * 65535)
+    grey_level = night[mask, :3].mean()
+    assert plain[mask, :3].mean() > 3 * grey_level
+    assert kept[mask, :3].mean() == pytest.approx(grey_level, abs=0.06 * 65535)
     assert (kept[mask, :3] % 257).any()
     np.testing.assert_array_equal(kept[:, 1:16], night[:, 1:16])
     np.testing.assert_array_equal(kept[..., 3], alpha)
 
 
 @pytest.mark.parametrize(("stylized", "content"), [(180, 30), (60, 200)])
-@pytest.mark.parametrize("border", ["bars", "mask"])
-def test_brightness_is_even_up_to_bars_and_to_the_edge_of_a_mask(border, stylized, content):
+@pytest.mark.parametrize("border", ["letterbox", "mask"])
+def test_brightness_is_even_up_to_a_letterbox_and_to_the_edge_of_a_mask(border, stylized, content):
     inside = np.s_[24:72]
     frame = np.full((96, 192, 3), content if border == "mask" else 2, np.uint8)
     frame[inside] = content

@@ -217,7 +217,7 @@ def test_alpha_keeps_its_detail():
 
 
 @pytest.mark.parametrize("keywords", [{}, {"preserve_brightness": 0.6, "strength": 0.8}])
-def test_bars_stay_black(keywords):
+def test_letterbox_stays_black(keywords):
     frames = FRAMES.copy()
     frames[:, :12] = frames[:, -12:] = 0
     write_frames(frames)

@@ -11,8 +11,8 @@ from vidstyle.config.settings import Settings
 from vidstyle.nst.skin import FaceTone
 from vidstyle.ops.convert import to_tensor
 from vidstyle.shots.cuts import split_shots
+from vidstyle.shots.normalization import normalize_frames
 from vidstyle.shots.scan import scan_shot
-from vidstyle.shots.scene import extract_scenes
 from vidstyle.shots.state import analyze_shot
 from vidstyle.temporal.driver import SegmentBounds
 
@@ -27,7 +27,8 @@ def test_colors_follow_a_walk_into_daylight_and_resume():
     engine = make_engine()
     results = list(engine.stylize_shot(frames))
     means = stack_images(results).mean(axis=(1, 2, 3))
-    # A light of 0.65 prevails, so the daylight has a gain of 2 − 0.65, on a curve that keeps white.
+    # An illumination gain of 0.65 prevails, so the daylight has a display gain of 2 − 0.65, on a
+    # curve that keeps white.
     still = stylize_still(engine, PHOTO).astype(float)
     assert means[0] == pytest.approx(0.4 / 0.65 * still.mean(), abs=10)
     assert means[-1] == pytest.approx((1.35 * still / (1 + 0.35 * still / 255)).mean(), abs=20)
@@ -45,11 +46,11 @@ def test_colors_follow_a_walk_into_daylight_and_resume():
 def test_fade_leaves_the_reference_unchanged(length):
     frames = dissolve(PHOTO, 0 * PHOTO, np.linspace(0, 1, length))
     scan = scan_shot(frames, Settings())
-    scenes = extract_scenes(frames, scan, {})
-    shot, scenes = analyze_shot(scenes, scan.reference, Settings(), lambda _: FaceTone())
+    normalized = normalize_frames(frames, scan, {})
+    shot, normalized = analyze_shot(normalized, scan.reference, Settings(), lambda _: FaceTone())
     image = shot.reference.image
-    for scene in scenes:
-        shot = shot.follow(scene, Settings(), lambda _: FaceTone())
+    for frame in normalized:
+        shot = shot.follow(frame, Settings(), lambda _: FaceTone())
     assert shot.reference.image is image
 
 
@@ -63,9 +64,9 @@ def test_title_card_is_a_shot_unless_it_fades(fade_frames, starts):
 @pytest.mark.parametrize("sky_rows", [18, 28])
 def test_slightly_brighter_sky_gives_a_similar_content_target(sky_rows):
     means = []
-    for level in (241, 243):
+    for grey_level in (241, 243):
         image = to_tensor(PHOTO)
-        image[..., :sky_rows, :] = level / 255
+        image[..., :sky_rows, :] = grey_level / 255
         means.append(float(transfer_colors(to_tensor(STYLE), image).mean()))
     assert means[1] == pytest.approx(means[0], abs=0.02)
 

@@ -79,9 +79,9 @@ def test_cut_is_detected_in_dark_video_and_across_blank_frames() -> None:
     both = PAN[:6] + OTHER[:6]
     assert cuts([(image * 0.1).astype(np.uint8) for image in both]) == [6]
     assert cuts([np.repeat(image[..., 1:2], 3, axis=2) for image in both]) == [6]
-    for level in (0, 255):
+    for grey_level in (0, 255):
         for length in (1, 4, 12):
-            blank = [np.full_like(PAN[0], level)] * length
+            blank = [np.full_like(PAN[0], grey_level)] * length
             assert cuts(PAN[:6] + blank + OTHER[:6]) == [6 + length]
             alphas = np.linspace(0, 1, length + 1)[1:]
             fades_out = dissolve(PAN[6 : 6 + length], blank, alphas)
@@ -90,13 +90,13 @@ def test_cut_is_detected_in_dark_video_and_across_blank_frames() -> None:
             assert cuts(video) == [6 + length]
 
 
-def test_shot_ends_where_letterbox_bars_come_or_go() -> None:
+def test_shot_ends_where_a_letterbox_comes_or_goes() -> None:
     boxed = [np.pad(image[8:-8], ((8, 8), (0, 0), (0, 0))) for image in PAN]
     assert cuts(boxed[:4] + PAN[4:8] + boxed[8:12]) == [4, 8]
     assert cuts([*boxed[:4], PAN[4], *boxed[5:8]]) == [], "a flash"
     sliding = [np.pad(PAN[t][8 - t : 64 + t], ((8 - t, 8 - t), (0, 0), (0, 0))) for t in range(9)]
     assert cuts(sliding) == []
-    assert cuts(sliding[:1] * 40 + sliding)[0] == 43, "the cropped bars go"
+    assert cuts(sliding[:1] * 40 + sliding)[0] == 43, "the cropped letterbox goes"
     assert cuts([(image * (t / 12)).astype(np.uint8) for t, image in enumerate(boxed[:12])]) == []
 
 
@@ -135,9 +135,9 @@ def test_flashes_fades_and_subtitles_are_not_cuts() -> None:
         for length in (1, 2, 20):
             assert cuts(add_brightness(PAN[:12], 6, length, offset)) == []
             assert cuts(add_brightness(FAST, 6, length, offset)) == []
-    for level in (0, 255):
+    for grey_level in (0, 255):
         for length in (1, 4, 12):
-            assert cuts(PAN[:6] + [np.full_like(PAN[0], level)] * length + PAN[6:12]) == []
+            assert cuts(PAN[:6] + [np.full_like(PAN[0], grey_level)] * length + PAN[6:12]) == []
     alphas = np.clip((np.arange(18) - 4) / 10, 0, 1)
     assert cuts(dissolve(PAN[:18], OTHER, alphas)) == []
     fade = [(PAN[t] * (abs(t - 10) / 10)).astype(np.uint8) for t in range(21)]

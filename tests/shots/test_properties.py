@@ -34,7 +34,7 @@ from vidstyle.temporal.driver import StylizedFrame
 pytestmark = pytest.mark.slow
 
 STYLE = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), (64, 80))
-MAX_STEP_LEVELS = 8
+MAX_STEP_GREY_LEVELS = 8
 FINAL_GAINS = {
     "steady": 1,
     "dims": 0.4 / 0.454,
@@ -42,7 +42,7 @@ FINAL_GAINS = {
     "switched on": 1,
     "tinted": (1, 0.7, 0.4),
 }
-"""The light on a generated shot's last frame, over the prevailing light of docs/how-it-works.md."""
+"""The illumination gain of a generated shot's last frame, over the shot's prevailing gain."""
 
 
 @pytest.fixture(scope="module")
@@ -81,14 +81,14 @@ def stylize():
 
 
 def measure_steps(video):
-    """Returns the change of the mean level from each frame to the next."""
+    """Returns the change of the mean grey level from each frame to the next."""
     return np.abs(np.diff(video.mean(axis=(1, 2, 3))))
 
 
 def assert_no_jump(images, video):
     """The result's corner may jump only in frames in which the input's corner changes."""
     is_calm = measure_steps(images[CORNER]) < 1
-    assert measure_steps(video[CORNER])[is_calm].max() <= MAX_STEP_LEVELS
+    assert measure_steps(video[CORNER])[is_calm].max() <= MAX_STEP_GREY_LEVELS
 
 
 def assert_like_fresh_shot(last, fresh):
@@ -142,16 +142,16 @@ def test_fades_start_and_end_in_black(transfer_colors, seed):
     assert np.all(brightness < gains + 0.1)
 
 
-@pytest.mark.parametrize("level", [2, 8, 16])
-def test_noise_on_an_empty_stage_is_no_fade(transfer_colors, level):
-    """A codec makes the noise and the level of the background pulse."""
-    random = np.random.default_rng(level)
-    images = GeneratedShot(level, "black", "leaves").render().astype(float)
+@pytest.mark.parametrize("grey_level", [2, 8, 16])
+def test_noise_on_an_empty_stage_is_no_fade(transfer_colors, grey_level):
+    """A codec makes the noise and the grey level of the background pulse."""
+    random = np.random.default_rng(grey_level)
+    images = GeneratedShot(grey_level, "black", "leaves").render().astype(float)
     for index, image in enumerate(images):
         sigma = 1 + np.sin(index / 3) / 2
-        image += level + random.integers(2) + random.normal(0, sigma, (*image.shape[:2], 1))
+        image += grey_level + random.integers(2) + random.normal(0, sigma, (*image.shape[:2], 1))
     video = transfer_colors(images.clip(0, 255).astype(np.uint8))
-    assert measure_steps(video[CORNER]).max() <= MAX_STEP_LEVELS
+    assert measure_steps(video[CORNER]).max() <= MAX_STEP_GREY_LEVELS
 
 
 @pytest.mark.parametrize("kind", ["subtracted", "title on fives"])
@@ -180,7 +180,7 @@ def test_stylized_frames_catch_up_gradually(stylize, change):
     images = shot.render()
     video = stylize(images)
     assert_like_fresh_shot(video[-1] / FINAL_GAINS[shot.light], stylize(images[-1:])[0])
-    assert measure_steps(video)[measure_steps(images) < 1].max() <= MAX_STEP_LEVELS
+    assert measure_steps(video)[measure_steps(images) < 1].max() <= MAX_STEP_GREY_LEVELS
 
 
 @pytest.mark.parametrize("onset", [10, 27])

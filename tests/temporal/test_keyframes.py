@@ -131,7 +131,7 @@ def test_user_keyframe_blends_into_the_end_keyframe(index: int) -> None:
     assert_no_jump(distances[index:])
 
 
-def test_end_keyframe_of_another_shot_takes_the_bars_of_this_shot() -> None:
+def test_end_keyframe_of_another_shot_takes_the_letterbox_of_this_shot() -> None:
     *frames, last = to_frames([image.copy() for image in swaying(4)])
     for frame in frames:
         frame.image[:10] = frame.image[-10:] = 0

@@ -1,6 +1,6 @@
 """A late frame of a long take must be as good as the first frame.
 
-Short keyframe intervals make a few frames age like a long take.
+Short keyframe intervals make a few frames accumulate artefacts like a long take.
 """
 
 from functools import partial
@@ -64,7 +64,7 @@ def measure_strokes(image, region):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("weight", [0.1, 1, 100])
-def test_talking_face_gets_no_scars(film_speaker, weight):
+def test_talking_face_accumulates_no_artifacts(film_speaker, weight):
     images = [film_speaker(abs((t + 4) % 8 - 4), (t + 3) % 8 > 3) for t in range(33)]
     video = stack_images(stylize(images, "draft", temporal_weight=weight))
     is_face = np.zeros((128, 128), bool)

@@ -36,8 +36,8 @@ def film_at_night(sigma):
 def roll_credits():
     """Returns white text that rolls out of view. After some black frames, grey text follows."""
     roll = np.zeros((240, 128, 3), np.uint8)
-    for y, level in (24, 255), (48, 255), (150, 150), (174, 150):
-        cv2.putText(roll, f"No {y}", (34, y), cv2.FONT_HERSHEY_SIMPLEX, 0.6, (level,) * 3, 2)
+    for y, grey_level in (24, 255), (48, 255), (150, 150), (174, 150):
+        cv2.putText(roll, f"No {y}", (34, y), cv2.FONT_HERSHEY_SIMPLEX, 0.6, (grey_level,) * 3, 2)
     return [roll[top : top + 72] for top in range(0, 110, 5)]
 
 
@@ -68,7 +68,7 @@ def test_title_on_black_fades_with_its_ground(stylize, top):
     title[top : top + 4, 40:90:2] = 255
     gains = [1, 0.75, 0.5, 0.25, 0]
     means = stylize([np.uint8(gain * title) for gain in gains]).mean(axis=(1, 2, 3))
-    # The prevailing light lies between the first two frames, so the first frame is compressed.
+    # The prevailing gain lies between the first two frames, so the first frame is compressed.
     assert means[1:] / means[1] == pytest.approx([1, 2 / 3, 1 / 3, 0], abs=0.05)
     assert 1.15 < means[0] / means[1] < 4 / 3
 

@@ -236,7 +236,7 @@ def test_label_map_selects_all_labels(kind: str, tmp_path: Path) -> None:
 
 
 def test_start_of_a_fade_is_not_a_label_map(tmp_path: Path) -> None:
-    for t, level in enumerate([1] + [255] * 99):
-        Image.fromarray(level * np.eye(*SIZE, dtype=np.uint8)).save(tmp_path / f"{t}.png")
+    for t, grey_level in enumerate([1] + [255] * 99):
+        Image.fromarray(grey_level * np.eye(*SIZE, dtype=np.uint8)).save(tmp_path / f"{t}.png")
     schedule = make_schedule(1, mask=[str(tmp_path)], end="1f")
     assert masks_at(schedule, frame(0)).max() < 0.01

@@ -157,8 +157,8 @@ def test_fades_letterbox_and_subtitles_are_preserved() -> None:
 
 
 @pytest.mark.slow
-def test_bars_are_cropped_for_the_whole_shot() -> None:
-    """The scene goes dark along the bars, and a subtitle reaches from one into the scene."""
+def test_letterbox_is_cropped_for_the_whole_shot() -> None:
+    """The scene goes dark along the letterbox, and a subtitle reaches out of one bar."""
     images = [PANORAMA[:, t : t + 96].copy() for t in range(4)]
     images[2][12:14] = images[2][50:52] = 0
     boxed = [np.pad(image[12:52], ((12, 12), (0, 0), (0, 0))) for image in images]

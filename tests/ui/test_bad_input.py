@@ -150,9 +150,9 @@ def test_mask_without_white(capfd):
     assert capfd.readouterr().err.count("mask.png has no white") == 1
 
 
-@pytest.mark.parametrize(("level", "warnings"), [(0, 0), (128, 1)])
-def test_inverted_mask_needs_black_instead_of_white(level, warnings, capfd):
-    write_image(Path("mask.png"), 0 * moving(0) + level)
+@pytest.mark.parametrize(("grey_level", "warnings"), [(0, 0), (128, 1)])
+def test_inverted_mask_needs_black_instead_of_white(grey_level, warnings, capfd):
+    write_image(Path("mask.png"), 0 * moving(0) + grey_level)
     flags = ["--style-weight", "0", "--mask", "mask.png", "--mask-invert"]
     assert cli.main(["photo.png", "photo.png", *flags, "-o", "a.png"]) == 0
     log = capfd.readouterr().err

@@ -75,7 +75,7 @@ def test_stylizer_warns_once(caplog):
     assert caplog.messages == ["ignoring --mask-invert (no mask), --flow (no video input)"]
 
 
-def test_flow_files_do_not_make_a_photo_lose_its_bars():
+def test_flow_files_do_not_make_a_photo_lose_its_letterbox():
     write_png(Path("bars.png"), np.pad(moving(0), ((8, 8), (0, 0), (0, 0))))
     Path("photos/backward_2_1.flo").touch()
     (result,) = read_stack(stylize("bars.png", "a.png", "out.png", flow="photos", **FAST_KEYWORDS))

@@ -38,8 +38,8 @@ _MIN_CHANGE = 0.03
 """Local RMS change of the detail, in standard deviations of the frame, that shows motion."""
 _DETAIL_PER_NOISE = 0.2
 """Local RMS of the detail that noise causes, per unit of image noise (colours in [0, 1])."""
-_DETAIL_RMS_LEVELS = 50
-"""Local contrast, in 8-bit levels, to which `is_camera_static` scales the detail. Farnebäck's
+_DETAIL_RMS_GREY_LEVELS = 50
+"""Local contrast, in 8-bit grey levels, to which `is_camera_static` scales the detail. Farnebäck's
 method underestimates the motion of faint detail."""
 _FLOW_NOISE_PX = 0.2
 """Length, in pixels, up to which a flow vector of noise-free footage counts as no motion. The
@@ -93,10 +93,10 @@ def is_camera_static(image: FloatArray, earlier: FloatArray, noise: float = 0.0)
     """
     frames = np.stack([image, earlier])
     left, right = _measure_left_border(frames), _measure_left_border(frames[:, :, ::-1])
-    scenes = frames[:, :, left : image.shape[1] - right]
-    details = np.stack([_extract_detail(scene) for scene in scenes])
+    interiors = frames[:, :, left : image.shape[1] - right]
+    details = np.stack([_extract_detail(interior) for interior in interiors])
     textures = np.stack([_local_rms(detail) for detail in details])
-    after, before = _DETAIL_RMS_LEVELS * details / (textures + _MIN_TEXTURE)
+    after, before = _DETAIL_RMS_GREY_LEVELS * details / (textures + _MIN_TEXTURE)
     # Without a pyramid, a passing object cannot drag the flow of the scenery around it along.
     flow = cv2.calcOpticalFlowFarneback(after, before, None, 0.5, 0, _WINDOW_PX, 2, 5, 1.1, 0)
     is_slow = np.linalg.norm(flow, axis=2) <= _FLOW_NOISE_PX + _FLOW_PX_PER_NOISE * noise

@@ -16,18 +16,19 @@ from vidstyle.types import ImageArray, Region
 
 logger = logging.getLogger(__name__)
 
-_BORDER_TOLERANCE_LEVELS = 12
-"""Largest difference from a border's colour, in 8-bit levels, that counts as that colour."""
+_BORDER_TOLERANCE_GREY_LEVELS = 12
+"""Largest difference from a border's colour, in 8-bit grey levels, that counts as that colour."""
 _MAX_NESTED_BORDERS = 2
 """Number of borders around one another that are cropped, such as toolbars around a white page."""
-_MIN_DETAIL_LEVELS = 3
-"""Difference of neighbouring pixels, in 8-bit levels, above which an artwork has detail there."""
+_MIN_DETAIL_GREY_LEVELS = 3
+"""Difference of neighbouring pixels, in 8-bit grey levels, above which an artwork has detail
+there."""
 _MIN_DETAIL_FRACTION = 0.15
 """Fraction of the pixels with detail below which an artwork consists of flat shapes."""
 _GRAIN_SIGMA_PX = 1.5
 """Standard deviation, in pixels, of the blur that removes the grain of a colour field."""
-_MAX_GRAIN_LEVELS = 30
-"""Largest standard deviation of grain, in 8-bit levels. Fine hatching has more contrast."""
+_MAX_GRAIN_GREY_LEVELS = 30
+"""Largest standard deviation of grain, in 8-bit grey levels. Fine hatching has more contrast."""
 _MIN_BORDER_FRACTION = 0.02
 """Smallest fraction of an image's area that is worth cropping."""
 _MIN_ARTWORK_FRACTION = 0.15
@@ -64,7 +65,9 @@ def crop_border(style: ImageArray, name: object) -> ImageArray:
     margins = rows.start, columns.start, height - rows.stop, width - columns.stop
     if np.count_nonzero(margins) < 2:
         return style
-    has_detail = cv2.absdiff(artwork[1:, 1:], artwork[:-1, :-1]).max(axis=2) > _MIN_DETAIL_LEVELS
+    has_detail = (
+        cv2.absdiff(artwork[1:, 1:], artwork[:-1, :-1]).max(axis=2) > _MIN_DETAIL_GREY_LEVELS
+    )
     is_flat = has_detail.mean() < _MIN_DETAIL_FRACTION or _is_color_field(artwork)
     if is_flat:
         return style
@@ -76,7 +79,9 @@ def _is_color_field(artwork: ImageArray) -> bool:
     """Returns whether an artwork is one flat colour, apart from grain."""
     _, grain = cv2.meanStdDev(artwork)
     _, shading = cv2.meanStdDev(gaussian_blur(artwork, _GRAIN_SIGMA_PX))
-    return grain.max() < _MAX_GRAIN_LEVELS and shading.max() < _BORDER_TOLERANCE_LEVELS / 2
+    return (
+        grain.max() < _MAX_GRAIN_GREY_LEVELS and shading.max() < _BORDER_TOLERANCE_GREY_LEVELS / 2
+    )
 
 
 def _find_artwork(image: ImageArray) -> Region | None:
@@ -84,7 +89,7 @@ def _find_artwork(image: ImageArray) -> Region | None:
     # A border covers at least one side of the image, so the plainest side has the border's colour.
     side = min(list_edges(image), key=lambda pixels: pixels.std(axis=0).max())
     ground = np.median(side, axis=0).astype(np.int16)
-    differs = np.abs(image - ground).max(axis=2) > _BORDER_TOLERANCE_LEVELS
+    differs = np.abs(image - ground).max(axis=2) > _BORDER_TOLERANCE_GREY_LEVELS
     if not differs.any():
         return None
     _, _, components, _ = cv2.connectedComponentsWithStats(differs.astype(np.uint8))

@@ -193,9 +193,9 @@ def to_srgb(image: ImageArray, primaries: int, transfer: int) -> ImageArray:
 def _encode_display_gamma(linear: FloatArray) -> ImageUint16:
     """Encodes linear light, clipped to [0, 1], in 16 bits for an SDR display (ITU-R BT.1886)."""
     _, positive = cv2.threshold(linear, 0, 0, cv2.THRESH_TOZERO)
-    levels = cv2.pow(positive, 1 / _DISPLAY_GAMMA)
+    encoded = cv2.pow(positive, 1 / _DISPLAY_GAMMA)
     # Of OpenCV's functions, `addWeighted` scales, rounds and saturates in a single fast pass.
-    return np.asarray(cv2.addWeighted(levels, 65535, levels, 0, 0, dtype=cv2.CV_16U), np.uint16)
+    return np.asarray(cv2.addWeighted(encoded, 65535, encoded, 0, 0, dtype=cv2.CV_16U), np.uint16)
 
 
 def _compress_highlights(linear: FloatArray) -> FloatArray:

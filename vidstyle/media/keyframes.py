@@ -13,11 +13,11 @@ _EDIT_BLUR_SIGMA_PX = 2
 """Standard deviation, in pixels, of the blur that removes compression noise from the difference
 between a user keyframe and its content frame. A wider blur would also hide thin edits."""
 _MAX_JPEG_DIFFERENCE = 32
-"""Largest blurred difference between a user keyframe and its content frame, in 8-bit levels, that
-compression can explain."""
+"""Largest blurred difference between a user keyframe and its content frame, in 8-bit grey levels,
+that compression can explain."""
 _MAX_MEAN_JPEG_DIFFERENCE = 8
 """Largest mean of the blurred difference between a user keyframe and its content frame, in 8-bit
-levels, that compression can explain. A colour grade changes many pixels, but none by much."""
+grey levels, that compression can explain. A colour grade changes many pixels, but none by much."""
 
 
 def prepare_keyframe(name: str, keyframe: ImageArray, frame: ImageArray) -> ImageArray | None:

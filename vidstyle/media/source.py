@@ -240,7 +240,7 @@ class Source:
     def _fit(self, image: ImageArray) -> AnyArray:
         """Converts a decoded image to sRGB, at the size and the bit depth of this source.
 
-        The image gets black bars if the aspect ratio has changed since the first frame.
+        The image is letterboxed if the aspect ratio has changed since the first frame.
         """
         height, width = self.info.size
         relative_width = Fraction(*self.input_size) / Fraction(*size_of(image))

@@ -1,7 +1,7 @@
 """Neural style transfer for a single image or video frame.
 
 Read `image_stylizer` first, and `docs/how-it-works.md` for the method. An image is stylized from
-coarse to fine. Each resolution is a level, and the list of levels is a schedule.
+coarse to fine. Each resolution is a pyramid level, and the list of levels is a schedule.
 
 From an image to its levels:
 

@@ -104,17 +104,22 @@ class SaliencyEstimator:
         objects, faces = latest[1]
         skin = detect_skin(frame)
         salient_skin = dilate(skin, _SKIN_DILATION_PX) * objects.clamp(max=1)
-        people = _MAX_SALIENCY * torch.maximum(faces, _SKIN_WEIGHT * salient_skin)
+        people_weight = _MAX_SALIENCY * torch.maximum(faces, _SKIN_WEIGHT * salient_skin)
         # A style weight above 1 outweighs objects and skin, but not faces.
         abstraction = self._settings.balance.abstraction
-        subjects = torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), people) / abstraction
+        subjects = (
+            torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), people_weight) / abstraction
+        )
         weight = content_weight * torch.maximum(subjects, _MAX_SALIENCY * faces)
         protection = 1 - 1 / (1 + (weight / _MAX_OBJECT_SALIENCY) ** 2)
-        people = (people / _MAX_OBJECT_SALIENCY - 1).clamp(0, 1)  # drops weak detections
-        confirmed_people = _select_regions(people, seeds=faces)
+        # Weak detections are dropped.
+        possible_people = (people_weight / _MAX_OBJECT_SALIENCY - 1).clamp(0, 1)
+        confirmed_people = _select_regions(possible_people, seeds=faces)
         faces = self._settings.balance.faces * faces
         protection = protection * (1 + faces) / 2
-        return Saliency(abstraction * weight, protection, faces, people, skin, confirmed_people)
+        return Saliency(
+            abstraction * weight, protection, faces, possible_people, skin, confirmed_people
+        )
 
     def _detect(self, frame: Tensor) -> tuple[Tensor, Tensor]:
         """Returns the saliency of objects, and the mask of faces."""

@@ -53,14 +53,15 @@ _DARK_STYLE_FRACTION = 0.5
 """Fraction of the whole frame's darkening by which skin may darken, even beyond
 `_MAX_BRIGHTNESS_FALL`. With a lower fraction, faces would glow in a dark style."""
 _MIN_WHITE_LEVEL = 0.5
-"""Level of the reference frame's highlights, in [0, 1], below which a shot counts as underexposed.
-Skin may then also brighten by the factor that would raise the highlights to this level."""
+"""Grey level of the reference frame's highlights, in [0, 1], below which a shot counts as
+underexposed. Skin may then also brighten by the factor that would raise the highlights to this
+level."""
 _CHROMA_GAINS = (0.9, 1.4)
 """Range of the factor on the chroma of skin in which the skin still looks like skin."""
 _COLOR_TOLERANCE = 0.05
 """RGB distance by which skin may exceed the other limits, towards the colours of the style."""
 _TONE_CURVE_WIDTH = 0.4
-"""Range of input brightness above `FaceTone.level`, in RGB units, over which the ceiling
+"""Range of input brightness above `FaceTone.grey_level`, in RGB units, over which the ceiling
 of `limit_shadows` rises to white. With less, highlights on dark skin would be blotches."""
 _TONE_CELL_FRACTION = 1 / 32
 """Size of the areas whose mean colour is restored, relative to the frame's longer side. With less,
@@ -72,7 +73,7 @@ class FaceTone(NamedTuple):
 
     confidence: float = 0.0
     """Confidence that the shot shows a face, in [0, 1]."""
-    level: float = 1.0
+    grey_level: float = 1.0
     """Lower quartile of the faces' brightness, in [0, 1]. The darker of two faces thus decides."""
     color: FloatArray = np.ones(3, np.float32)
     """Median RGB colour of the faces, (3,) in [0, 1]."""
@@ -102,9 +103,9 @@ class FaceTone(NamedTuple):
         confidence = np.clip(target.confidence, self.confidence - step, self.confidence + step)
         target_weight = step * target.confidence
         fraction = target_weight / (target_weight + self.confidence + 1e-9)
-        level = self.level + fraction * (target.level - self.level)
+        grey_level = self.grey_level + fraction * (target.grey_level - self.grey_level)
         color = self.color + np.float32(fraction) * (target.color - self.color)
-        return FaceTone(float(confidence), level, color)
+        return FaceTone(float(confidence), grey_level, color)
 
 
 class SkinDetector:
@@ -131,8 +132,8 @@ class SkinDetector:
         )
         diameter = round(_HOLE_FRACTION * min(size_of(rgb))) | 1
         disc = cv2.getStructuringElement(cv2.MORPH_ELLIPSE, (diameter, diameter))
-        levels = cv2.convertScaleAbs(likelihood, alpha=255)  # morphology is faster in 8 bits
-        return to_tensor(cv2.morphologyEx(levels, cv2.MORPH_CLOSE, disc))
+        grey_levels = cv2.convertScaleAbs(likelihood, alpha=255)  # morphology is faster in 8 bits
+        return to_tensor(cv2.morphologyEx(grey_levels, cv2.MORPH_CLOSE, disc))
 
     def _match_face(self, rgb: FloatArray) -> FloatArray | float:
         """Returns the likelihood of skin, (H, W), according to the colour of the detected faces."""
@@ -164,8 +165,8 @@ class SkinLimits:
         """
         if not face.confidence:
             return mapped
-        top = self._max_gain * face.level + _COLOR_TOLERANCE
-        knots = 0, face.level, face.level + _TONE_CURVE_WIDTH
+        top = self._max_gain * face.grey_level + _COLOR_TOLERANCE
+        knots = 0, face.grey_level, face.grey_level + _TONE_CURVE_WIDTH
         ceiling = np.interp(original.mean(dim=1).numpy(), knots, (top / 2, top, max(top, 1)))
         brightness = mapped.mean(dim=1, keepdim=True).clamp_min(1e-3)
         gain = (torch.from_numpy(ceiling).to(mapped) / brightness).clamp(max=1)

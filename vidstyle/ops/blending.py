@@ -29,7 +29,7 @@ _ODDS_OFFSET = 0.02
 """Margin beyond black and white, in RGB units, which bounds the gain of `transfer_brightness`."""
 _MAX_WHITE_KEEPING_AMOUNT = 0.6
 """Largest amount at which `transfer_brightness` keeps white. Up to this amount, dimming all
-levels alike would look like a grey veil."""
+grey levels alike would look like a grey veil."""
 
 
 def mix_integers(
@@ -63,13 +63,14 @@ def transfer_brightness(
 ) -> torch.Tensor:
     """Moves the local mean brightness of a stylized image towards the content image's.
 
-    A level x becomes g·x / (1 + (g − 1)·x), which multiplies the odds x / (1 − x) by the gain g,
-    and so cannot clip (Schlick 1994, "Fast Alternatives to Perlin's Bias and Gain Functions").
+    A grey level x becomes g·x / (1 + (g − 1)·x), which multiplies the odds x / (1 − x) by the gain
+    g, and so cannot clip (Schlick 1994, "Fast Alternatives to Perlin's Bias and Gain Functions").
     The gain is smooth except at the content's edges, so the strokes are kept. Areas that equal the
     content image, such as letterbox bars, stay as they are.
 
     That curve keeps white, so strong darkening would saturate light paint instead of dimming it.
-    From `_MAX_WHITE_KEEPING_AMOUNT` to 1, darkening therefore fades to one factor for all levels.
+    From `_MAX_WHITE_KEEPING_AMOUNT` to 1, darkening therefore fades to one factor for all grey
+    levels.
 
     Args:
         image, content: the stylized image and the input frame, (1, 3, H, W) in [0, 1].
@@ -82,7 +83,7 @@ def transfer_brightness(
     guide = content[0].mean(dim=0).numpy()
     size = fit_size(size_of(guide), _BRIGHTNESS_SIDE_PX, min_side=1)
     radius = round(_BRIGHTNESS_RADIUS_FRACTION * max(size))
-    # Bars, and the outside of a mask, are not stylized. Counting them would cause a bright rim.
+    # A letterbox and the outside of a mask are not stylized, and would cause a bright rim.
     differs = (image != content)[0].amax(dim=0).byte().numpy()  # `amax` is faster than `any`
     # The closing adds single pixels that equal the content by chance.
     is_stylized = cv2.morphologyEx(differs, cv2.MORPH_CLOSE, np.ones((3, 3)))

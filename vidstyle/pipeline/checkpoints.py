@@ -19,7 +19,7 @@ _SCALAR_TYPES = bool, int, float, str
 
 
 def to_arrays(record: Any) -> dict[str, Any]:
-    """Flattens a named tuple into a dict for `np.savez`, with keys such as `ShotScan.light`.
+    """Flattens a named tuple into a dict for `np.savez`, with keys such as `ShotScan.first`.
 
     Raises:
         TypeError: a field has a declared type that cannot be stored. The message names the field.

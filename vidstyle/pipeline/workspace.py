@@ -3,7 +3,7 @@
     OUTPUT.vidstyle/
       job.json                      the job's fingerprint (`compute_fingerprint`) and bit depth
       lock, owner                   the job's lock, and the process that has taken the lock
-      scans/0000400.npz             the bars and the light of the shot that starts at this frame
+      scans/0000400.npz             letterbox and illumination gain of the shot from this frame on
       frames/0000512.png            a stylized frame, before compositing
       checkpoints/0000504.npz       the state after a keyframe
       chunks/0000250-0000499.mp4    a chunk: these frames, composited and encoded

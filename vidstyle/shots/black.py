@@ -1,4 +1,4 @@
-"""Decides whether a frame is black, for cut detection, the light and the colour reference alike."""
+"""Decides whether a frame is black, for cuts, the illumination gain and the colour reference."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ import numpy as np
 from vidstyle.types import ImageUint8
 
 MAX_BLACK_LEVEL = 24
-"""Highest 8-bit level that counts as black."""
+"""Highest 8-bit grey level that counts as black."""
 _HIGHLIGHT_EXPONENT = 5
-"""Power of a pixel's level by which the pixel is weighted in a frame's highlight level. With a
+"""Power of a pixel's grey level by which the pixel is weighted in `measure_highlight`. With a
 lower power, a starry sky would count as black."""
 
 
@@ -19,16 +19,16 @@ def is_black(image: ImageUint8) -> bool:
     return is_black_highlight(measure_highlight(image))
 
 
-def is_black_highlight(level: float) -> bool:
-    """Returns whether an image is black, given the image's level from `measure_highlight`."""
-    return level <= MAX_BLACK_LEVEL
+def is_black_highlight(grey_level: float) -> bool:
+    """Returns whether an image is black, given the image's grey level from `measure_highlight`."""
+    return grey_level <= MAX_BLACK_LEVEL
 
 
 def measure_highlight(image: ImageUint8) -> float:
-    """Returns the 8-bit level of the brightest parts of an image, (H, W) or (H, W, 3).
+    """Returns the 8-bit grey level of the brightest parts of an image, (H, W) or (H, W, 3).
 
-    The level is a Lehmer mean, which hardly depends on the area of the brightest parts.
+    The result is a Lehmer mean, which hardly depends on the area of the brightest parts.
     """
     counts = cv2.calcHist([image.reshape(len(image), -1)], [0], None, [256], [0, 256]).ravel()
-    levels = np.arange(256.0)
-    return float(np.average(levels, weights=counts * (levels + 1) ** _HIGHLIGHT_EXPONENT))
+    grey_levels = np.arange(256.0)
+    return float(np.average(grey_levels, weights=counts * (grey_levels + 1) ** _HIGHLIGHT_EXPONENT))

@@ -14,7 +14,7 @@ import numpy as np
 from vidstyle.ops.color import apply_color_map, fit_color_map
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize, shrink, size_of
-from vidstyle.shots.light import measure_contrast
+from vidstyle.shots.illumination import measure_contrast
 from vidstyle.types import FloatArray
 
 _COLOR_TOLERANCE = 0.3

@@ -5,7 +5,7 @@ of frames before and after. The second condition rejects fast action, in which n
 correlated, though not the start and end of such action. Frames are high-pass filtered first, so
 that flashes, fades and lighting have no effect.
 
-A shot also ends where stable letterbox bars come or go. No other module searches for bars.
+A shot also ends where a stable letterbox comes or goes. No other module searches for letterboxes.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ import numpy as np
 
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize
-from vidstyle.shots.bars import (
-    STABLE_BAR_FRAMES,
-    LineLevels,
-    do_bars_move,
-    fills_bars,
+from vidstyle.shots.black import is_black
+from vidstyle.shots.letterbox import (
+    STABLE_LETTERBOX_FRAMES,
+    LineGreyLevels,
+    does_letterbox_move,
+    fills_letterbox,
     find_active_area,
     measure_lines,
 )
-from vidstyle.shots.black import is_black
 from vidstyle.types import FloatArray, Frame, ImageUint8, Shot
 
 _THUMBNAIL_SIZE = (64, 64)
@@ -49,12 +49,13 @@ _MAX_CUT_UNCHANGED_FRACTION = 0.9
 """Largest fraction of thumbnail pixels that may stay unchanged across a cut. If more pixels stay,
 the background is still there, as when a subject enters a black stage."""
 MAX_BLANK_STD = 1.0
-"""Standard deviation, in 8-bit levels, below which a frame is blank, as in a fade through black."""
+"""Standard deviation, in 8-bit grey levels, below which a frame is blank, as in a fade through
+black."""
 _MAX_FADE_STEP = 16
-"""Largest mean absolute difference, in 8-bit levels, between a blank frame and the next frame of a
-fade."""
+"""Largest mean absolute difference, in 8-bit grey levels, between a blank frame and the next frame
+of a fade."""
 _MAX_DUPLICATE_DIFFERENCE = 0.5
-"""Mean absolute difference, in 8-bit levels, up to which a frame is a duplicate."""
+"""Mean absolute difference, in 8-bit grey levels, up to which a frame is a duplicate."""
 MAX_DUPLICATES = 7
 """Most consecutive repetitions of a frame that animation or a conversion of the frame rate
 explains."""
@@ -68,22 +69,22 @@ class _FrameGroup:
     thumbnail: FloatArray
     """Grey thumbnail of the group's first frame, `_THUMBNAIL_SIZE` in [0, 255], by which cuts are
     detected. A group that starts with a blank frame keeps the thumbnail of the group before."""
-    lines: LineLevels
-    """The levels of the rows and columns of the group's first frame, which show the bars."""
+    lines: LineGreyLevels
+    """The grey levels of the rows and columns of the group's first frame, to find a letterbox."""
     correlation: float | None
     """Correlation of the thumbnail with the previous group's thumbnail. None for the first
     group."""
 
 
 def split_shots(frames: Iterable[Frame]) -> Iterator[Shot]:
-    """Splits a video into shots, at cuts and where letterbox bars come or go.
+    """Splits a video into shots, at cuts and where a letterbox comes or goes.
 
     A change of `Frame.section`, which marks the cuts that the user gave, starts a shot too.
-    Dissolves are not detected. A frame has its shot's bars in `Frame.active_area`, from the first
-    frame on that is bright enough to show the bars.
+    Dissolves are not detected. A frame has its shot's letterbox in `Frame.active_area`, from the
+    first frame on that is bright enough to show the letterbox.
 
-    Frames are read lazily, with a lookahead of up to 16 frames, or 40 where bars begin. Advancing
-    to the next shot discards the unread frames of the current shot.
+    Frames are read lazily, with a lookahead of up to 16 frames, or 40 where a letterbox begins.
+    Advancing to the next shot discards the unread frames of the current shot.
     """
     shots = groupby(_assign_shot_indices(frames), key=lambda pair: (pair[0], pair[1].section))
     for index, (_, members) in enumerate(shots):
@@ -93,18 +94,18 @@ def split_shots(frames: Iterable[Frame]) -> Iterator[Shot]:
 
 
 def _assign_shot_indices(frames: Iterable[Frame]) -> Iterator[tuple[int, Frame]]:
-    """Yields every frame, with its bars, and the number of cuts that were detected before it."""
+    """Yields every frame, with its letterbox, and the number of cuts detected before it."""
     shot_index = 0
     previous = None
-    area = None  # the region between the shot's bars, if the shot has bars
-    has_moving_bars = False
+    area = None  # the region inside the shot's letterbox, if the shot has one
+    has_moving_letterbox = False
     groups = _group_duplicates(frames)
     ahead = [*islice(groups, 1)]
 
-    def read_window(group: _FrameGroup) -> list[LineLevels]:
-        """Returns the lines of a group, and of the groups in the next `STABLE_BAR_FRAMES`."""
+    def read_window(group: _FrameGroup) -> list[LineGreyLevels]:
+        """Returns the lines of a group, and of those in the next `STABLE_LETTERBOX_FRAMES`."""
         count = sum(len(pending.frames) for pending in (group, *ahead))
-        while count < STABLE_BAR_FRAMES and (later := next(groups, None)):
+        while count < STABLE_LETTERBOX_FRAMES and (later := next(groups, None)):
             ahead.append(later)
             count += len(later.frames)
         return [pending.lines for pending in (group, *ahead)]
@@ -115,15 +116,15 @@ def _assign_shot_indices(frames: Iterable[Frame]) -> Iterator[tuple[int, Frame]]
         following = ahead[0] if ahead else None
         pair = group.lines, (following or group).lines  # a single frame may be a flash
         is_cut = previous is not None and _is_cut(previous, group, following)
-        if is_cut or (area and all(fills_bars(lines, area) for lines in pair)):
-            is_cut, area, has_moving_bars = True, None, False
-        own_area = None if has_moving_bars else find_active_area(group.lines)
-        if own_area and own_area != area and not fills_bars(pair[1], own_area):
-            bars_come = previous is not None and fills_bars(previous.lines, own_area)
-            if bars_come or area is None:
-                has_moving_bars = do_bars_move(read_window(group))
-                if not has_moving_bars:
-                    is_cut, area = is_cut or bars_come, own_area
+        if is_cut or (area and all(fills_letterbox(lines, area) for lines in pair)):
+            is_cut, area, has_moving_letterbox = True, None, False
+        own_area = None if has_moving_letterbox else find_active_area(group.lines)
+        if own_area and own_area != area and not fills_letterbox(pair[1], own_area):
+            letterbox_comes = previous is not None and fills_letterbox(previous.lines, own_area)
+            if letterbox_comes or area is None:
+                has_moving_letterbox = does_letterbox_move(read_window(group))
+                if not has_moving_letterbox:
+                    is_cut, area = is_cut or letterbox_comes, own_area
         previous = group
         if is_cut and group.frames[0].detect_cuts:
             shot_index += 1

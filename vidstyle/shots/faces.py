@@ -33,19 +33,19 @@ class ShotFaces(NamedTuple):
     """Time from the latest search for faces to the latest frame."""
 
     def follow(
-        self, scene: FloatArray, seconds: float, is_new_scene: bool, measure: FaceMeasurer
+        self, image: FloatArray, seconds: float, is_new_content: bool, measure: FaceMeasurer
     ) -> ShotFaces:
         """Returns the faces of the next frame, which is searched once per second.
 
         Args:
-            scene: the next frame, (h, w, 3) in [0, 1].
+            image: the next normalised frame, (h, w, 3) in [0, 1].
             seconds: the time since the latest frame.
-            is_new_scene: whether the scene has just changed. The frame is then searched at once,
-                and a face that is not found loses its protection.
+            is_new_content: whether the shot's content has just changed. The frame is then searched
+                at once, and a face that is not found loses its protection.
         """
         measured, waited = self.measured, self.seconds_since_search + seconds
-        if is_new_scene or waited >= _SEARCH_INTERVAL_SECONDS:
-            found, waited = measure(scene), 0.0
-            if is_new_scene or found.confidence >= _MIN_CONFIDENCE_RATIO * measured.confidence:
+        if is_new_content or waited >= _SEARCH_INTERVAL_SECONDS:
+            found, waited = measure(image), 0.0
+            if is_new_content or found.confidence >= _MIN_CONFIDENCE_RATIO * measured.confidence:
                 measured = found
         return ShotFaces(self.tone.approach(measured, seconds), measured, self.fitted, waited)

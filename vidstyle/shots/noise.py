@@ -38,29 +38,29 @@ show errors of the flow. At least this fraction of the blocks must also be uncli
 _MAX_RESIDUAL_PER_GRAIN = 2.0
 """Upper limit of a block's residual, as a multiple of the block's finest detail. Noise also shows
 as the finest detail of a single frame, whereas the residual of fast motion does not."""
-_MAX_NOISE_LEVELS = 20
-"""Noise, in 8-bit levels, from which a measurement counts as 0. Frames that differ by this much
-show different content."""
+_MAX_NOISE_GREY_LEVELS = 20
+"""Noise, in 8-bit grey levels, from which a measurement counts as 0. Frames that differ by this
+much show different content."""
 _LIGHTING_SIGMA_PX = 8
 """Standard deviation, in pixels, of the blur that separates lighting from noise. The part of a
 frame difference that survives this blur counts as lighting."""
-_CLIPPED_LEVELS = 2, 253
-"""Range of a block's mean, in 8-bit levels, outside which clipping has removed the block's
+_CLIPPED_GREY_LEVELS = 2, 253
+"""Range of a block's mean, in 8-bit grey levels, outside which clipping has removed the block's
 noise."""
-_CLEAN_NOISE_LEVELS = 1.5
-"""Noise, in 8-bit levels, that the fixed tolerances for comparing frames already allow for.
+_CLEAN_NOISE_GREY_LEVELS = 1.5
+"""Noise, in 8-bit grey levels, that the fixed tolerances for comparing frames already allow for.
 Ordinary footage has less noise."""
 _PEAK_TO_MEAN_RATIO = 4
 """Assumed ratio of the largest difference that noise causes to the mean absolute difference."""
 
 
 class Noise(NamedTuple):
-    """Sensor noise: the mean absolute difference of two aligned frames, in 8-bit levels."""
+    """Sensor noise: the mean absolute difference of two aligned frames, in 8-bit grey levels."""
 
     coarse: float = 0.0
-    """Noise at the working resolution, in 8-bit levels."""
+    """Noise at the working resolution, in 8-bit grey levels."""
     fine: float = 0.0
-    """Noise at the render size, in 8-bit levels."""
+    """Noise at the render size, in 8-bit grey levels."""
 
     def amplify(self, gain: float) -> Noise:
         """Returns the noise after the contrast has been multiplied by `gain`."""
@@ -73,7 +73,7 @@ class Noise(NamedTuple):
         Comparisons at the working resolution add this margin to their fixed tolerances. Those
         tolerances already cover the noise of ordinary footage, whose margin is therefore 0.
         """
-        return _PEAK_TO_MEAN_RATIO * max(self.coarse - _CLEAN_NOISE_LEVELS, 0) / 255
+        return _PEAK_TO_MEAN_RATIO * max(self.coarse - _CLEAN_NOISE_GREY_LEVELS, 0) / 255
 
     def follow(self, index: int, images: Sequence[ImageUint8], working_size: Size) -> Noise:
         """Returns the noise estimate for the next frame, measured anew in every eighth frame.
@@ -113,18 +113,18 @@ def measure_noise(images: Sequence[ImageUint8], working_size: Size) -> Noise:
         working_size: (height, width) at which the flow and `Noise.coarse` are measured.
     """
     pairs = [*zip(images, images[NOISE_GAP_FRAMES:], strict=False)]
-    levels = []
+    residuals = []
     for large in pairs[:: len(pairs) // _PAIRS + 1]:
         small = resize(large[0], working_size), resize(large[1], working_size)
         flow = farneback(*small)
         if np.median(np.linalg.norm(flow, axis=2)) < _MAX_MOTION_PX:
-            levels.append([_measure_residual(*small, flow), _measure_residual(*large, flow)])
-    noise = Noise(*np.median(levels or [[0, 0]], axis=0).tolist())
-    return noise if noise.fine < _MAX_NOISE_LEVELS else Noise()
+            residuals.append([_measure_residual(*small, flow), _measure_residual(*large, flow)])
+    noise = Noise(*np.median(residuals or [[0, 0]], axis=0).tolist())
+    return noise if noise.fine < _MAX_NOISE_GREY_LEVELS else Noise()
 
 
 def _measure_residual(image: ImageUint8, other: ImageUint8, flow: Flow) -> float:
-    """Returns the mean absolute difference of `image` and the warped `other`, in 8-bit levels.
+    """Returns the mean absolute difference of `image` and the warped `other`, in 8-bit grey levels.
 
     Lighting is filtered out, and the result is a low quantile over the blocks of the image. `flow`
     points from `image` into `other`, and may have any size.
@@ -132,7 +132,7 @@ def _measure_residual(image: ImageUint8, other: ImageUint8, flow: Flow) -> float
     warped = sample(other, resize_flow(flow, size_of(other)), cv2.INTER_CUBIC)
     residual = high_pass(image.astype(np.float32) - warped, _LIGHTING_SIGMA_PX)
     brightness = resize(image, _BLOCKS, "area")
-    is_unclipped = brightness == brightness.clip(*_CLIPPED_LEVELS)
+    is_unclipped = brightness == brightness.clip(*_CLIPPED_GREY_LEVELS)
     if is_unclipped.mean() < _CALM_QUANTILE:
         return 0.0
     grain = _MAX_RESIDUAL_PER_GRAIN * high_pass(image.astype(np.float32), _GRAIN_SIGMA_PX)

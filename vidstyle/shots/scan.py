@@ -1,4 +1,4 @@
-"""The first pass over a shot, which finds the shot's end, light and reference frame."""
+"""The first pass over a shot, which finds its end, illumination gain and reference frame."""
 
 from __future__ import annotations
 
@@ -11,19 +11,23 @@ import numpy as np
 
 from vidstyle.config.settings import FLOW_ESTIMATORS, Settings
 from vidstyle.progress import timed
-from vidstyle.shots.bars import STABLE_BAR_FRAMES
 from vidstyle.shots.black import MAX_BLACK_LEVEL, is_black_highlight, measure_highlight
 from vidstyle.shots.cuts import split_shots
-from vidstyle.shots.light import MIN_MEASURED_HIGHLIGHT, estimate_light, measure_frames
+from vidstyle.shots.illumination import (
+    MIN_MEASURED_HIGHLIGHT,
+    estimate_illumination_gain,
+    measure_frames,
+)
+from vidstyle.shots.letterbox import STABLE_LETTERBOX_FRAMES
 from vidstyle.types import WHOLE_IMAGE, FloatArray, Frame, Region
 
 MAX_HELD_FRAMES = 180
 """Most frames of a shot's start that are held in memory, whatever the frame rate."""
 _OPENING_SECONDS = 1
 """Time at the start of a shot that is scanned in a source that may be endless."""
-_MAX_LEADER_RISE_LEVELS = 2
-"""Rise of the highlights, in 8-bit levels, that ends a steady part of a black leader. Colours that
-are fitted to the leader would turn the first frames of a fade-in into a flash."""
+_MAX_LEADER_RISE_GREY_LEVELS = 2
+"""Rise of the highlights, in 8-bit grey levels, that ends a steady part of a black leader. Colours
+that are fitted to the leader would turn the first frames of a fade-in into a flash."""
 _STAGE_RISE_SECONDS = 1.0
 """Time in which the stylization fades in over a subject on black, after a shot's black leader."""
 _REFERENCE_SECONDS = 1, 3
@@ -49,8 +53,8 @@ class ShotScan(NamedTuple):
     """`Frame.index` of the shot's first clear frame, to which the colour transfer is fitted."""
     active_area: Region
     """The part of the frames between the letterbox bars. Only the active area is stylized."""
-    light: FloatArray
-    """The light on each frame, (T, 3), from `estimate_light`."""
+    illumination_gain: FloatArray
+    """The illumination gain of each frame, (T, 3), from `estimate_illumination_gain`."""
     opacity: FloatArray
     """Opacity of each stylized frame over its input, (T,) in [0, 1]. It is 0 if the frame stays
     black."""
@@ -58,65 +62,67 @@ class ShotScan(NamedTuple):
     @property
     def frames(self) -> range:
         """The `Frame.index` of each frame of the shot."""
-        return range(self.first, self.first + len(self.light))
+        return range(self.first, self.first + len(self.illumination_gain))
 
 
 @timed("scanning")
 def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
-    """Reads all frames of a shot, and returns the shot's extent, bars, light and reference frame.
+    """Reads a whole shot, and returns its extent, letterbox, illumination gain and reference frame.
 
-    A still image has a light and an opacity of 1. So has any shot without `follow_light`.
+    A still image has a gain and an opacity of 1. So has any shot without `follow_light`.
 
     Args:
-        frames: one or more frames from `split_shots`, which has found their bars.
+        frames: one or more frames from `split_shots`, which has found their letterbox.
     """
     frames = iter(frames)
     first = next(frames)
     frames = chain([first], frames)
-    # Precomputed flow files cover the whole frame, so the bars cannot be cropped.
+    # Precomputed flow files cover the whole frame, so the letterbox cannot be cropped.
     reads_flow_files = settings.flow not in FLOW_ESTIMATORS and not first.is_still
-    crops_bars = settings.keep_bars and not reads_flow_files
+    crops_letterbox = settings.keep_bars and not reads_flow_files
     areas: list[Region] = []
     seconds = 0.0
 
     def record(frame: Frame) -> Frame:
         nonlocal seconds
         seconds = float(frame.time - first.time)
-        areas.append(frame.active_area if crops_bars else WHOLE_IMAGE)
+        areas.append(frame.active_area if crops_letterbox else WHOLE_IMAGE)
         return replace(frame, active_area=areas[-1])
 
     statistics = measure_frames(map(record, frames))
     fps = (len(statistics) - 1) / seconds if seconds > 0 else 1
     start = int(np.argmin(statistics["is_black"]))
     if first.is_still or not settings.follow_light:
-        light = np.ones((len(statistics), 3), np.float32)
-        opacity = light[:, 0]
+        illumination_gain = np.ones((len(statistics), 3), np.float32)
+        opacity = illumination_gain[:, 0]
     else:
-        light = estimate_light(statistics, fps)
-        opacity = _choose_opacity(statistics["highlight"], light.max(axis=1), start, fps)
+        illumination_gain = estimate_illumination_gain(statistics, fps)
+        opacity = _choose_opacity(
+            statistics["highlight"], illumination_gain.max(axis=1), start, fps
+        )
     reference = start + _choose_reference(statistics["contrast"][start:], fps)
-    area = areas[: reference + STABLE_BAR_FRAMES][-1]  # a fade-in reveals the bars late
-    return ShotScan(first.index, first.index + reference, area, light, opacity)
+    area = areas[: reference + STABLE_LETTERBOX_FRAMES][-1]  # a fade-in hides the letterbox
+    return ShotScan(first.index, first.index + reference, area, illumination_gain, opacity)
 
 
 def cut_after_leader(frames: Iterable[Frame]) -> Iterator[Frame]:
     """Yields the frames of a video, with cuts in `Frame.section` that set a black leader apart.
 
-    A cut follows each part of the leader that keeps a steady level for over half a second. If only
-    a shot's opening is scanned, the shot's colours would otherwise be fitted to the leader.
+    A cut follows each part of the leader that keeps a steady grey level for over half a second. If
+    only a shot's opening is scanned, the shot's colours would otherwise be fitted to the leader.
     """
     frames = iter(frames)
     cuts = 0
-    part_start, max_level = None, 0.0
+    part_start, max_grey_level = None, 0.0
     for frame in frames:
-        level = measure_highlight(frame.rgb)
-        if part_start is None or level > max_level:
+        grey_level = measure_highlight(frame.rgb)
+        if part_start is None or grey_level > max_grey_level:
             if part_start is not None and frame.time - part_start > _OPENING_SECONDS / 2:
                 cuts += 1
             part_start = float(frame.time)
-            max_level = min(level + _MAX_LEADER_RISE_LEVELS, MAX_BLACK_LEVEL)
+            max_grey_level = min(grey_level + _MAX_LEADER_RISE_GREY_LEVELS, MAX_BLACK_LEVEL)
         yield replace(frame, section=frame.section + cuts)
-        if not is_black_highlight(level):
+        if not is_black_highlight(grey_level):
             break
     for frame in frames:
         yield replace(frame, section=frame.section + cuts)
@@ -138,14 +144,14 @@ def read_opening(frames: Iterator[Frame]) -> list[Frame]:
 
 
 def _choose_opacity(
-    highlights: FloatArray, lights: FloatArray, leader_frames: int, fps: float
+    highlights: FloatArray, gains: FloatArray, leader_frames: int, fps: float
 ) -> FloatArray:
-    """Returns `ShotScan.opacity`, given each frame's highlight level and strongest light, (T,)."""
+    """Returns `ShotScan.opacity`, given each frame's highlights and top illumination gain, (T,)."""
     # The style is much brighter than a dark scene, so a fade blends into the input's last frames.
     opacity = np.interp(highlights, (MIN_MEASURED_HIGHLIGHT, MAX_BLACK_LEVEL), (0, 1))
-    opacity = np.where(lights < 1, opacity * (lights > 0), 1)
-    if leader_frames and lights[0] == 1:  # the leader stays black, so a stage gets colour slowly
-        seconds = (np.arange(len(lights)) + 1 - leader_frames) / fps
+    opacity = np.where(gains < 1, opacity * (gains > 0), 1)
+    if leader_frames and gains[0] == 1:  # the leader stays black, so a stage gets colour slowly
+        seconds = (np.arange(len(gains)) + 1 - leader_frames) / fps
         opacity *= np.clip(seconds / _STAGE_RISE_SECONDS, 0, 1)
     return opacity.astype(np.float32)
 

@@ -14,8 +14,8 @@ from vidstyle.shots.black import is_black
 from vidstyle.shots.color_reference import ColorReference
 from vidstyle.shots.faces import FaceMeasurer, ShotFaces
 from vidstyle.shots.noise import Noise, measure_noise
+from vidstyle.shots.normalization import NormalizedFrame
 from vidstyle.shots.scan import MAX_HELD_FRAMES
-from vidstyle.shots.scene import SceneFrame
 from vidstyle.types import FloatArray, to_float
 
 _NOISE_FRAMES = 27
@@ -26,7 +26,7 @@ that no adaptation of the colours becomes a jump."""
 
 
 class ShotState(NamedTuple):
-    """The measurements of a shot's scene up to the latest frame; see `analyze_shot`."""
+    """The measurements of a shot's normalised frames up to the latest one; see `analyze_shot`."""
 
     reference: ColorReference
     """The reference frame to which the colour transfer is fitted, with its background model."""
@@ -35,14 +35,14 @@ class ShotState(NamedTuple):
     noise: Noise
     """The current estimate of the sensor noise."""
     image: FloatArray
-    """The scene in the latest frame at the working resolution, (h, w, 3) in [0, 1]."""
+    """The latest normalised frame at the working resolution, (h, w, 3) in [0, 1]."""
     time: float
     """Presentation time of the latest frame, in seconds."""
     is_painted: bool = False
     """Whether the shot has had a user keyframe: a frame that the user painted by hand."""
 
     def follow(
-        self, frame: SceneFrame, settings: Settings, measure_faces: FaceMeasurer
+        self, frame: NormalizedFrame, settings: Settings, measure_faces: FaceMeasurer
     ) -> ShotState:
         """Returns the state with the colour reference and the faces updated for the next frame.
 
@@ -56,16 +56,19 @@ class ShotState(NamedTuple):
         if settings.color_transfer and not (frame.is_black or is_black(small)):
             reference = reference.follow(image, seconds)
             # An adaptation of the colours has begun or ended.
-            is_new_scene = reference.is_adapting != self.reference.is_adapting
-            faces = faces.follow(image, seconds, is_new_scene, measure_faces)
+            is_new_content = reference.is_adapting != self.reference.is_adapting
+            faces = faces.follow(image, seconds, is_new_content, measure_faces)
         if reference.image is not self.reference.image:
             faces = faces._replace(fitted=faces.tone)
         return self._replace(reference=reference, faces=faces, image=image, time=time)
 
 
 def analyze_shot(
-    frames: Iterator[SceneFrame], reference: int, settings: Settings, measure_faces: FaceMeasurer
-) -> tuple[ShotState, Iterator[SceneFrame]]:
+    frames: Iterator[NormalizedFrame],
+    reference: int,
+    settings: Settings,
+    measure_faces: FaceMeasurer,
+) -> tuple[ShotState, Iterator[NormalizedFrame]]:
     """Measures the colours, faces and noise at the reference frame of a shot.
 
     Args:

@@ -30,9 +30,9 @@ def relative_cost(stylized: StylizedFrame, info: MediaInfo, settings: Settings) 
     """Estimates the run time of a full job as a multiple of the run time of its preview.
 
     The estimate assumes a single shot with moderate motion, and keyframes as in the studio's
-    presets. The cost of optimisation follows the first frame's largest level that gets optimiser
-    steps, and most other costs follow the render size. Both costs grow with the side length rather
-    than the area, since much of the work has a fixed resolution.
+    presets. The cost of optimisation follows the first frame's largest pyramid level that gets
+    optimiser steps, and most other costs follow the render size. Both costs grow with the side
+    length rather than the area, since much of the work has a fixed resolution.
 
     Args:
         stylized: the previewed frame, at preview size.

@@ -29,6 +29,7 @@ The data:
 Terms that the modules share:
 
 - Active area: the part of a frame between the letterbox bars. Only this part is stylized.
+- Normalised frame: the active area, divided by the illumination gain of fades, lamps and flashes.
 - (H, W) is the render size, and (h, w) the working resolution, at which flow and masks are
   computed. Inside the methods, both sizes cover only the active area.
 - Strokes: the brush texture that stylization adds to the content.

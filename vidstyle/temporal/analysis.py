@@ -20,7 +20,7 @@ from vidstyle.ops.tiling import crop
 from vidstyle.ops.warp import invert_flow, sample
 from vidstyle.progress import timed
 from vidstyle.shots.noise import Noise
-from vidstyle.shots.scene import SceneFrame
+from vidstyle.shots.normalization import NormalizedFrame
 from vidstyle.shots.state import ShotState
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
@@ -58,8 +58,8 @@ class FrameAnalysis(NamedTuple):
     All arrays cover only the active area, the part of the frame between the letterbox bars.
     """
 
-    source: SceneFrame
-    """The input frame without its letterbox bars and its light, which is what gets stylized."""
+    source: NormalizedFrame
+    """The input frame without its letterbox and illumination gain, which is what gets stylized."""
     shot: ShotState
     """The measurements of the shot after this frame."""
     colors: ShotColors
@@ -104,7 +104,7 @@ Described = tuple[FrameAnalysis, FrameContent | None]
 
 def create_describer(
     shot: ShotState, previous: FrameContent | None, context: ShotContext
-) -> Callable[[list[SceneFrame], StyleBlend], Described]:
+) -> Callable[[list[NormalizedFrame], StyleBlend], Described]:
     """Returns a function that analyses a shot's frames in order, except for the optical flow.
 
     The function takes a list of a frame and the next `NOISE_GAP_FRAMES` frames, and the frame's
@@ -118,7 +118,7 @@ def create_describer(
     zero_flow = np.zeros((*size, 2), np.float32)
     colors = context.fit_colors(shot.reference.image, shot.faces.fitted)
 
-    def describe(window: list[SceneFrame], blend: StyleBlend) -> Described:
+    def describe(window: list[NormalizedFrame], blend: StyleBlend) -> Described:
         nonlocal shot, colors, previous
         frame, earlier = window[0], shot
         noise = shot.noise.follow(frame.index, [later.filmed for later in window], size)

@@ -24,12 +24,12 @@ Detail = ImageUint8
 _CUTOFF_PX = 4
 """Approximate side of the box filter that separates the detail from the rest of the luma, in
 working-resolution pixels."""
-_CHANGE_LEVELS = 5
-"""Smallest tolerance of `detail_change_mask`, in 8-bit levels of `Detail`. The mask is 0 up to this
-difference, and saturates at twice this difference."""
-_THIN_EDGE_LEVELS = 15
-"""Strength, in 8-bit levels of `Detail`, above which `restore_thin_edges` copies a thin edge. Text
-exceeds this strength, and most foliage does not."""
+_CHANGE_GREY_LEVELS = 5
+"""Smallest tolerance of `detail_change_mask`, in 8-bit grey levels of `Detail`. The mask is 0 up to
+this difference, and saturates at twice this difference."""
+_THIN_EDGE_GREY_LEVELS = 15
+"""Strength, in 8-bit grey levels of `Detail`, above which `restore_thin_edges` copies a thin edge.
+Text exceeds this strength, and most foliage does not."""
 _THIN_EDGE_RAMP = np.interp(range(256), (96, 160), (0, 255)).astype(np.uint8)
 """Lookup table from the local density of thin edges to a mask, both in [0, 255]. The table is a
 soft threshold at a density of one half, which drops isolated glints."""
@@ -62,10 +62,10 @@ def detail_change_mask(
         detail, other: the high-pass filtered luma of two aligned images, (H, W).
         working_size: the working resolution, (h, w). The mask is dilated and feathered by about one
             pixel of that resolution.
-        tolerance: the largest difference that is ignored, such as noise, in 8-bit levels. A value
-            below `_CHANGE_LEVELS` is raised to that constant.
+        tolerance: the largest difference that is ignored, such as noise, in 8-bit grey levels. A
+            value below `_CHANGE_GREY_LEVELS` is raised to that constant.
     """
-    tolerance = max(tolerance, _CHANGE_LEVELS)
+    tolerance = max(tolerance, _CHANGE_GREY_LEVELS)
     change = cv2.max(_distance_from_range(detail, other), _distance_from_range(other, detail))
     side = 2 * math.ceil(len(detail) / working_size[0] / 2) + 1
     peaks = cv2.dilate(change, np.ones((side, side)))
@@ -83,7 +83,7 @@ def restore_thin_edges(image: AnyArray, detail: Detail, working_size: Size) -> A
         detail: the high-pass filtered luma of the content image, (H, W).
     """
     visible = resize(resize(detail, working_size), size_of(detail))
-    mask = detail_change_mask(detail, visible, working_size, _THIN_EDGE_LEVELS)
+    mask = detail_change_mask(detail, visible, working_size, _THIN_EDGE_GREY_LEVELS)
     side = 2 * math.ceil(len(detail) / working_size[0]) + 1
     density = cv2.blur(mask, (side, side))
     mask = np.asarray(cv2.LUT(density, _THIN_EDGE_RAMP), np.uint8)

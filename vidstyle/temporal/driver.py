@@ -1,7 +1,7 @@
 """Runs `temporal.propagation` or `temporal.ruder` over a shot, one keyframe interval at a time.
 
 The entry point is `stylize_shot`, which lists the stages. The two methods see only the frames
-that have changed, without letterbox bars and light. This module puts the bars and the light back,
+that have changed, without letterbox and illumination gain. This module puts both back,
 and fills in the black and repeated frames.
 """
 
@@ -22,8 +22,8 @@ from vidstyle.nst.schedule import MIN_SIDE_PX
 from vidstyle.ops.resize import size_of
 from vidstyle.progress import Step
 from vidstyle.shots.noise import NOISE_GAP_FRAMES
+from vidstyle.shots.normalization import NormalizedFrame, normalize_frames
 from vidstyle.shots.scan import ShotScan
-from vidstyle.shots.scene import SceneFrame, extract_scenes
 from vidstyle.shots.state import ShotState, analyze_shot
 from vidstyle.temporal import propagation
 from vidstyle.temporal.analysis import FrameAnalysis, FrameContent, add_flow, create_describer
@@ -112,9 +112,9 @@ def stylize_shot(
     """
     checkpoint = bounds.checkpoint
 
-    # 1. Take off the bars and the light, and pass a black leader through.
-    scenes = extract_scenes(frames, scan, context.user_keyframes)
-    for first in scenes:
+    # 1. Take off the letterbox and the illumination gain, and pass a black leader through.
+    normalized = normalize_frames(frames, scan, context.user_keyframes)
+    for first in normalized:
         if checkpoint or not first.is_black:
             break
         yield StylizedFrame(first.original, first.original.image)
@@ -123,21 +123,23 @@ def stylize_shot(
     height, width = size_of(first.image)
     if min(height, width) < MIN_SIDE_PX:
         raise UsageError(f"an image of {width}×{height} pixels is too small to stylize")
-    scenes = chain([first], scenes)
+    normalized = chain([first], normalized)
 
     # 2. Measure the colours, faces and noise with which the frames begin.
     if checkpoint:
         shot = checkpoint.shot
     elif bounds.shot_frames is None:
-        shot, scenes = analyze_shot(scenes, scan.reference, context.settings, context.measure_faces)
+        shot, normalized = analyze_shot(
+            normalized, scan.reference, context.settings, context.measure_faces
+        )
     else:
         shot = _replay_shot(bounds.shot_frames, first.index, scan, context)
 
     # 3. Analyse the frames ahead on threads, and group them into keyframe intervals.
-    scenes, read_end = _append_end_keyframe(scenes, bounds.end, scan, context)
+    normalized, read_end = _append_end_keyframe(normalized, bounds.end, scan, context)
     first_length = 0 if checkpoint else max(scan.reference + 1 - first.index, 1)
     method = choose_method(context.settings)
-    with closing(_analyze_frames(scenes, shot, checkpoint, method, context)) as analyses:
+    with closing(_analyze_frames(normalized, shot, checkpoint, method, context)) as analyses:
         intervals = split_into_intervals(analyses, context, first_length, read_end)
 
         # 4. Stylize each interval: first its keyframe, then all frames.
@@ -158,34 +160,36 @@ def _replay_shot(
     Returns:
         The state that a sequential run has before that frame, except for the noise.
     """
-    scenes = extract_scenes(frames, scan, context.user_keyframes)
-    scenes = dropwhile(lambda scene: scene.is_black, scenes)
-    shot, scenes = analyze_shot(scenes, scan.reference, context.settings, context.measure_faces)
-    for scene in takewhile(lambda scene: scene.index < stop, scenes):
-        shot = shot.follow(scene, context.settings, context.measure_faces)
+    normalized = normalize_frames(frames, scan, context.user_keyframes)
+    normalized = dropwhile(lambda frame: frame.is_black, normalized)
+    shot, normalized = analyze_shot(
+        normalized, scan.reference, context.settings, context.measure_faces
+    )
+    for frame in takewhile(lambda frame: frame.index < stop, normalized):
+        shot = shot.follow(frame, context.settings, context.measure_faces)
     return shot
 
 
 def _append_end_keyframe(
-    scenes: Iterator[SceneFrame], end: EndKeyframe | None, scan: ShotScan, context: ShotContext
-) -> tuple[Iterator[SceneFrame], Callable[[], FloatArray] | None]:
-    """Appends the scene of an end keyframe, which gets the bars of `scan`, to a shot's scenes.
+    frames: Iterator[NormalizedFrame], end: EndKeyframe | None, scan: ShotScan, context: ShotContext
+) -> tuple[Iterator[NormalizedFrame], Callable[[], FloatArray] | None]:
+    """Normalises an end keyframe with the letterbox of `scan`, and appends it to a shot's frames.
 
     Returns:
-        The scenes, and a function that reads the end keyframe's stylized scene. Without an end
-        keyframe, or with a black frame that has no strokes to blend into, `scenes` and None.
+        The frames, and a function that reads the end keyframe's normalised stylization. Without an
+        end keyframe, or with a black frame that has no strokes to blend into, `frames` and None.
     """
     if end is None:
-        return scenes, None
+        return frames, None
     end_scan = end.scan._replace(active_area=scan.active_area)
-    (scene,) = extract_scenes([end.frame], end_scan, context.user_keyframes)
-    if scene.is_black:
-        return scenes, None
-    return chain(scenes, [scene]), lambda: scene.extract_keyframe(end.read_image())
+    (frame,) = normalize_frames([end.frame], end_scan, context.user_keyframes)
+    if frame.is_black:
+        return frames, None
+    return chain(frames, [frame]), lambda: frame.extract_keyframe(end.read_image())
 
 
 def _analyze_frames(
-    scenes: Iterator[SceneFrame],
+    frames: Iterator[NormalizedFrame],
     shot: ShotState,
     checkpoint: Checkpoint | None,
     method: VideoMethod,
@@ -194,29 +198,29 @@ def _analyze_frames(
     """Yields the content and the flow of each frame, which threads compute one interval ahead.
 
     Args:
-        shot: the measurements of the shot before the first of `scenes`.
+        shot: the measurements of the shot before the first of `frames`.
     """
     pool = TaskQueue[FrameAnalysis](thread_count())
     describe = create_describer(shot, checkpoint.content if checkpoint else None, context)
 
-    def submit(item: tuple[list[SceneFrame], StyleBlend]) -> None:
+    def submit(item: tuple[list[NormalizedFrame], StyleBlend]) -> None:
         """Describes the next frame, and has the pool estimate the frame's flow at once."""
         described = describe(*item)
         pool.submit(add_flow, context.flow_estimator, method.estimates_forward_flow, described)
 
-    windows = ((window, context.schedule.at(window[0].original)) for window in _look_ahead(scenes))
+    windows = ((window, context.schedule.at(window[0].original)) for window in _look_ahead(frames))
     submitted = parallel_map(submit, windows, context.settings.keyframe_interval, threads=1)
     with pool, closing(submitted):
         for _ in submitted:
             yield next(pool.results())
 
 
-def _look_ahead(scenes: Iterator[SceneFrame]) -> Iterator[list[SceneFrame]]:
+def _look_ahead(frames: Iterator[NormalizedFrame]) -> Iterator[list[NormalizedFrame]]:
     """Yields a list for each frame: the frame, and up to `NOISE_GAP_FRAMES` following frames."""
-    window = [*islice(scenes, NOISE_GAP_FRAMES + 1)]
+    window = [*islice(frames, NOISE_GAP_FRAMES + 1)]
     while window:
         yield window
-        window = [*window[1:], *islice(scenes, 1)]
+        window = [*window[1:], *islice(frames, 1)]
 
 
 def _add_keyframes(
@@ -317,7 +321,7 @@ def _stylize_interval(
 
 
 def _render(unrendered: _Unrendered) -> StylizedFrame:
-    """Returns the output frame, with its bars and its light. A keyframe carries a checkpoint."""
+    """Returns the output frame, with letterbox and display gain. A keyframe has a checkpoint."""
     frame, state, is_keyframe = unrendered
     image = frame.source.restore(state.previous.render(frame.content))
     checkpoint = Checkpoint(frame.shot, frame.content, state) if is_keyframe else None

@@ -94,7 +94,8 @@ def split_into_intervals(
         first_length: the number of frames of a shot's first interval, usually 1, or 0 if a
             keyframe precedes `analyses`.
         read_end: if the last of `analyses` is an `EndKeyframe`, the function that returns its
-            stylized scene. The last `END_BLEND_FRAMES` frames are then kept in one interval.
+            normalised stylization. The last `END_BLEND_FRAMES` frames are then kept in one
+            interval.
     """
     max_length = context.settings.keyframe_interval
     lookahead = max(max_length, _USER_KEYFRAME_LOOKAHEAD_FRAMES) if context.user_keyframes else 0

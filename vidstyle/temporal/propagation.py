@@ -18,9 +18,10 @@ usually `--keyframe-interval` frames. For each interval:
 `--temporal-weight` scales both the temporal loss and the previous frame's weight in the blend.
 In keyframes, a value above 1 does not raise the loss further.
 
-`temporal.driver` calls this module for each interval. The driver removes letterbox bars, the light,
-black frames and repeated frames beforehand, and puts them back afterwards. The step counts and loss
-weights are in `nst.schedule`, and the method without keyframes is in `temporal.ruder`.
+`temporal.driver` calls this module for each interval. The driver removes the letterbox, the
+illumination gain, black frames and repeated frames beforehand, and puts them back afterwards. The
+step counts and loss weights are in `nst.schedule`, and the method without keyframes is in
+`temporal.ruder`.
 
 Each pixel has one flow vector, so in a dissolve or a reflection the strokes follow one layer only.
 """

@@ -13,8 +13,9 @@ losses are in `nst.losses`, and α, β and γ in `nst.schedule`. There is no mul
 `--keyframe-interval 1` selects this module. `--preset ruder` also turns off vidstyle's additions,
 such as colour transfer and patch replacement. That leaves `--keyframe-iterations` steps of L-BFGS
 against the unpruned network, at the output size. As in the default, `temporal.driver` has the
-first frame stylized by `propagation.approach_keyframe`, and copies repeated frames. The frames that lead
-up to a painted keyframe, or to the end of a loop, also go through `propagation.approach_keyframe`.
+first frame stylized by `propagation.approach_keyframe`, and copies repeated frames. The frames that
+lead up to a painted keyframe, or to the end of a loop, also go through
+`propagation.approach_keyframe`.
 """
 
 from __future__ import annotations

@@ -28,15 +28,15 @@ _MAX_GAIN = 2.0
 """Largest factor by which the amplitude of a band is raised. More would give halos."""
 _FLAT_VARIANCES = 1.0, 0.1
 """Variance added to both the recorded and the current variance of the fine and the coarse band, in
-squared 8-bit levels. The offset keeps rounding errors in flat regions from being amplified."""
+squared 8-bit grey levels. The offset keeps rounding errors in flat regions from being amplified."""
 
 
 def measure_variance(image: AnyArray, confirmed_people: Mask) -> FloatArray:
-    """Returns the local variance of the fine and coarse bands, (h, w, 2) in squared 8-bit levels.
+    """Returns the local variance of the fine and coarse bands, (h, w, 2) in squared grey levels.
 
     Args:
         image: an RGB image, (H, W, 3) in [0, 255].
-        confirmed_people: a mask, (h, w) in [0, 1], outside of which the coarse band's variance is 0.
+        confirmed_people: a mask, (h, w) in [0, 1], outside which the coarse band's variance is 0.
     """
     variance = np.zeros((*size_of(confirmed_people), 2), np.float32)
     for index, band in enumerate(_extract_bands(image, bool(confirmed_people.any()))):

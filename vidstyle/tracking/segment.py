@@ -25,7 +25,7 @@ _COARSE_SIDE_PX = 768
 _MATTE_RADIUS_PX = 2
 """Window radius of the guided filter in `matte`, in pixels of the coarse mask."""
 _MATTE_EPSILON = 1e-4 * 255**2
-"""Regularisation of the guided filter in `matte`, in squared 8-bit levels. The matte does not
+"""Regularisation of the guided filter in `matte`, in squared 8-bit grey levels. The matte does not
 follow image edges whose variance is below this value."""
 _MASK_LOGIT = 10
 """The logit of a pixel inside a mask prompt, as in SAM 2's own mask inputs."""

@@ -1,13 +1,13 @@
-"""Estimates the light on a whole shot: fades, dips, lamps, flashes and coloured light.
+"""Estimates the illumination gain of a whole shot: fades, dips, lamps, flashes and coloured light.
 
-A frame is the product of a light and a scene. The light is one gain per frame and colour channel,
-as a multiple of the shot's full light. `measure_frames` reduces each frame to a few numbers, and
-`estimate_light` turns the numbers of the whole shot into the gains. `expose_light` then decides how
-bright each gain is shown.
+A frame is the product of an *illumination gain* and a normalised frame. There is one gain per frame
+and colour channel, which is 1 in the shot's full light. `measure_frames` reduces each frame to a
+few numbers, and `estimate_illumination_gain` turns the numbers of the whole shot into the gains.
+`choose_display_gain` then derives the *display gain*, with which the stylized frame is shown.
 
-The light is followed from frame to frame on the same surfaces, so a dark object is no dimming. An
-*episode* is a run of frames away from full light. An episode is judged as a whole, and counts
-only if it is deep, so ordinary footage has a light of exactly 1.
+The illumination gain is followed from frame to frame on the same surfaces, so a dark object is no
+dimming. An *episode* is a run of frames away from full light. An episode is judged as a whole, and
+counts only if it is deep, so ordinary footage has a gain of exactly 1.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from vidstyle.shots.cuts import MAX_BLANK_STD
 from vidstyle.types import AnyArray, FloatArray, Frame, ImageUint8
 
 _CELLS = 3, 3
-"""Rows and columns of the grid of cells in which a change of the light is measured separately."""
+"""Rows and columns of the grid of cells in which the illumination gain is measured separately."""
 
 FrameStatistics = npt.NDArray[np.void]
 """Structured array, (T,), with one record of `_FIELDS` for each frame of a shot."""
@@ -44,37 +44,38 @@ _FIELDS = [
     ("highlight", float),  # see `measure_highlight`
     ("is_black", bool),
 ]
-"""The fields of `FrameStatistics`. All numbers but the steps are in 8-bit levels."""
+"""The fields of `FrameStatistics`. All numbers but the steps are in 8-bit grey levels."""
 
 MIN_MEASURED_HIGHLIGHT = 8
-"""Level of a frame's brightest parts, in 8-bit levels, down to which the light is followed. The
-level lies well below black, or the end of a fade would split into runs, each in its full light."""
+"""8-bit grey level of a frame's brightest parts down to which the illumination gain is followed. It
+lies well below black, or the end of a fade would split into runs, each in its full light."""
 _THUMBNAIL_SIDE_PX = 96
-"""Longer side, in pixels, of the thumbnails on which the light is measured."""
+"""Longer side, in pixels, of the thumbnails on which the illumination gain is measured."""
 _MIN_LIT_FRACTION = 0.3
-"""Fraction of a thumbnail's mean up to which a pixel is too dark to show the light."""
-_MAX_SURFACE_CHANGE_LEVELS = 10
-"""Largest change of a pixel apart from the change of the light, in 8-bit levels of the darker
+"""Fraction of a thumbnail's mean up to which a pixel is too dark to show the illumination gain."""
+_MAX_SURFACE_CHANGE_GREY_LEVELS = 10
+"""Largest change of a pixel apart from the illumination gain, in 8-bit grey levels of the darker
 frame, at which the pixel still shows the same surface."""
 _MIN_MATCHING_FRACTION = 0.4
-"""Fraction of the lit pixels, or of a cell, that must show the same surfaces for the light to be
-measured there. Real footage stays above 0.5 even in fast motion."""
+"""Fraction of the lit pixels, or of a cell, that must show the same surfaces for the illumination
+gain to be measured there. Real footage stays above 0.5 even in fast motion."""
 _LOG_OFFSET_FRACTION = 0.01
 """Offset that keeps logarithms steady in an unlit colour channel, as a fraction of the frame's
 mean."""
 _FULL_LIGHT_QUANTILE = 0.9
-"""Quantile of the light over a shot that counts as full light, unless more light outlasts a
-flash."""
+"""Quantile of the illumination gain over a shot that counts as full light, unless a higher gain
+outlasts a flash."""
 _MAX_FLASH_SECONDS = 1.0
 """Longest flash, in seconds. A flash may exceed the shot's full light."""
-_MIN_TRACKED_LIGHT = 1 / 3
-"""Light below which the light follows the frame's mean. In the dark, lettering and noise make the
-steps unreliable, and their errors would add up."""
+_MIN_TRACKED_GAIN = 1 / 3
+"""Illumination gain below which the estimate follows the frame's mean. In the dark, lettering and
+noise make the steps unreliable, and their errors would add up."""
 _WHITE_CHANNEL_RATIOS = 0.25, 0.35
 """Ratios of a frame's weakest to its strongest colour channel up to which the frame is in coloured
 light, and from which the frame may be in white light."""
-_MAX_SCENE_LOG_CHANGE = 0.15
-"""Log change of a frame's mean, apart from the light, beyond which the frame shows new content."""
+_MAX_CONTENT_LOG_CHANGE = 0.15
+"""Log change of a frame's mean, apart from the illumination gain, beyond which the frame shows new
+content."""
 _MIN_EPISODE_LOG_DISTANCE = 0.03
 """Log distance from full light at which an episode begins and ends."""
 _EPISODE_LOG_DEPTHS = 0.3, 0.45
@@ -84,21 +85,22 @@ _EPISODE_COVERAGES = 0.25, 0.5
 """Fractions of an episode's change that the least changed cell must show for the episode to begin
 to count, and to count fully. A shadow or a lens's dark corners leave some cell unchanged."""
 _TREND_RADIUS_FRAMES = 5
-"""Radius, in frames, of the blur that separates the trend of the light from noise."""
-_MAX_BACKGROUND_NOISE_LEVELS = 3
-"""Largest change of a frame's median, in 8-bit levels, at which the background is unchanged."""
-_MAX_FADED_LIGHT = 0.4
-"""Light on the last visible frame below which a shot fades to black, or from black."""
-_MIN_VISIBLE_LIGHT = 0.2
-"""Light above which a fading frame that still has contrast is stylized, although the frame's
-highlights are black."""
+"""Radius, in frames, of the blur that separates the trend of the illumination gain from noise."""
+_MAX_BACKGROUND_NOISE_GREY_LEVELS = 3
+"""Largest change of a frame's median, in 8-bit grey levels, at which the background is
+unchanged."""
+_MAX_FADED_GAIN = 0.4
+"""Illumination gain of the last visible frame below which a shot fades to black, or from black."""
+_MIN_VISIBLE_GAIN = 0.2
+"""Illumination gain above which a fading frame that still has contrast is stylized, although the
+frame's highlights are black."""
 _MIN_FADE_FRAMES = 3
 """Fewest frames of a fade on a black background. A title can change its colour in fewer frames."""
 _PREVAILING_QUANTILES = np.linspace(0.4, 0.7, 61)
-"""Quantiles of the light over a shot whose mean is the prevailing light. With a single quantile,
-one more bright frame could change the brightness of the whole shot."""
-_MAX_GAIN = 2.0
-"""Gain on the stylized scene's shadows that a light far above the prevailing light approaches."""
+"""Quantiles of the illumination gain over a shot whose mean is the prevailing gain. With a single
+quantile, one more bright frame could change the brightness of the whole shot."""
+_MAX_DISPLAY_GAIN = 2.0
+"""Limit of the display gain, for an illumination gain far above the prevailing gain."""
 
 
 def measure_frames(frames: Iterable[Frame]) -> FrameStatistics:
@@ -108,17 +110,18 @@ def measure_frames(frames: Iterable[Frame]) -> FrameStatistics:
         frames: one or more consecutive frames without a cut. Two are in memory at a time.
 
     Returns:
-        A structured array, (T,), from which `estimate_light` finds fades, lamps and flashes. Each
-        record has a frame's levels, such as the mean and the highlights, in [0, 255], and the
-        logarithm of the factor by which the light has changed since the previous frame.
+        A structured array, (T,), from which `estimate_illumination_gain` finds fades, lamps and
+        flashes. Each record has a frame's grey levels, such as the mean and the highlights, in
+        [0, 255], and the logarithm of the factor by which the illumination gain has changed since
+        the previous frame.
     """
     return np.fromiter(_measure_each_frame(frames), _FIELDS)
 
 
-def estimate_light(statistics: FrameStatistics, fps: float) -> FloatArray:
-    """Returns the light on each frame of a shot, (T, 3), as a multiple of the shot's full light.
+def estimate_illumination_gain(statistics: FrameStatistics, fps: float) -> FloatArray:
+    """Returns the illumination gain of each frame of a shot, (T, 3), which is 1 in full light.
 
-    The light exceeds 1 in a flash. Black frames have a light of 0, except on a black stage
+    The gain exceeds 1 in a flash. Black frames have a gain of 0, except on a black stage
     without its subject: the style gives the stage a colour, which must not flash.
 
     Args:
@@ -127,39 +130,41 @@ def estimate_light(statistics: FrameStatistics, fps: float) -> FloatArray:
     """
     highlights, backgrounds = statistics["highlight"], statistics["background"]
     is_visible = ~statistics["is_black"]
-    light = np.zeros((len(statistics), 3), np.float32)
+    gains = np.zeros((len(statistics), 3), np.float32)
     for run in _find_runs(highlights > MIN_MEASURED_HIGHLIGHT):
         if is_visible[run].any():
-            light[run] = np.exp(_estimate_log_light(statistics[run], fps))
+            gains[run] = np.exp(_estimate_log_gain(statistics[run], fps))
 
     # The highlights of a dark scene reach black long before the scene has faded out.
-    is_fading = (light.max(axis=1) > _MIN_VISIBLE_LIGHT) & (light.max(axis=1) < 1)
+    is_fading = (gains.max(axis=1) > _MIN_VISIBLE_GAIN) & (gains.max(axis=1) < 1)
     is_visible |= is_fading & (statistics["contrast"] > MAX_BLANK_STD)
     for run in _find_runs(~is_visible):
-        neighbors = [index for index in (run.start - 1, run.stop) if 0 <= index < len(light)]
-        is_unfaded = light[neighbors].max(axis=1) > _MAX_FADED_LIGHT
-        is_alike = backgrounds[neighbors] - backgrounds[run].mean() <= _MAX_BACKGROUND_NOISE_LEVELS
-        light[run] = bool(neighbors) and all(is_unfaded & is_alike)
-    return light
+        neighbors = [index for index in (run.start - 1, run.stop) if 0 <= index < len(gains)]
+        is_unfaded = gains[neighbors].max(axis=1) > _MAX_FADED_GAIN
+        is_alike = (
+            backgrounds[neighbors] - backgrounds[run].mean() <= _MAX_BACKGROUND_NOISE_GREY_LEVELS
+        )
+        gains[run] = bool(neighbors) and all(is_unfaded & is_alike)
+    return gains
 
 
-def expose_light(light: FloatArray) -> FloatArray:
-    """Returns the gain with which the light on each frame of a shot, (T, 3), is shown.
+def choose_display_gain(gains: FloatArray) -> FloatArray:
+    """Returns the gain with which each frame is shown, given a shot's illumination gains, (T, 3).
 
-    The prevailing light gets a gain of 1, so that a brief lamp does not darken the rest of the
-    shot. Each frame counts in proportion to its light, so a dim light prevails only if that light
-    fills nearly the whole shot. Less light is shown in proportion, and more light is compressed to
-    below `_MAX_GAIN`.
+    The prevailing illumination gain gets a display gain of 1, so that a brief lamp does not darken
+    the rest of the shot. Each frame counts in proportion to its illumination gain, so dim light
+    prevails only if it fills nearly the whole shot. Lower gains are shown in proportion, and higher
+    gains are compressed to below `_MAX_DISPLAY_GAIN`.
     """
-    peaks = light.max(axis=1, keepdims=True).astype(float)
+    peaks = gains.max(axis=1, keepdims=True).astype(float)
     if not peaks.any():
-        return light.copy()
+        return gains.copy()
     # The weights keep a long dark part from prevailing.
     quantiles = np.quantile(peaks, _PREVAILING_QUANTILES, weights=peaks, method="inverted_cdf")
     prevailing = quantiles.mean()
     excess = np.maximum(peaks / prevailing, 1)
-    compressed = _MAX_GAIN - (_MAX_GAIN - 1) / excess
-    return (light / prevailing * compressed / excess).astype(np.float32)
+    compressed = _MAX_DISPLAY_GAIN - (_MAX_DISPLAY_GAIN - 1) / excess
+    return (gains / prevailing * compressed / excess).astype(np.float32)
 
 
 def measure_contrast(image: np.ndarray) -> float:
@@ -175,9 +180,9 @@ def _measure_each_frame(frames: Iterable[Frame]) -> Iterator[tuple[Any, ...]]:
         thumbnail = _make_thumbnail(image)
         if previous is None:
             earlier, mean = thumbnail, _measure_mean(thumbnail)
-        elif frame.active_area != previous.active_area:  # a fade-in has revealed the bars
+        elif frame.active_area != previous.active_area:  # a fade-in has revealed the letterbox
             earlier = _make_thumbnail(previous.rgb[frame.active_area])
-        # Only frames with the same bars are compared, so that the mean does not jump.
+        # Only frames with the same letterbox are compared, so that the mean does not jump.
         mean = mean * _measure_mean(thumbnail) / _measure_mean(earlier)
         steps = (0, 0) if previous is None else _measure_step(thumbnail, earlier)
         contrast, background = measure_contrast(thumbnail), np.median(thumbnail)
@@ -189,7 +194,7 @@ def _measure_each_frame(frames: Iterable[Frame]) -> Iterator[tuple[Any, ...]]:
 
 
 def _make_thumbnail(image: ImageUint8) -> FloatArray:
-    """Returns a small, blurred and positive copy of an image, (h, w, 3) in 8-bit levels."""
+    """Returns a small, blurred and positive copy of an image, (h, w, 3) in 8-bit grey levels."""
     # In 8 bits, the thumbnail of a starry sky would be black.
     small = shrink(image.astype(np.float32), _THUMBNAIL_SIDE_PX, "area", DIS_MIN_SIDE_PX)
     thumbnail = gaussian_blur(small, 1)
@@ -228,7 +233,7 @@ def _measure_step(thumbnail: FloatArray, previous: FloatArray) -> tuple[Any, Any
     # The median alone would miss slow fades, in which a codec updates only a few blocks per frame.
     gain = np.median((after / before)[is_lit], axis=0)
     change = max_channel(np.abs(after - gain * before) / np.maximum(gain, 1))
-    is_same = (is_lit & (change < _MAX_SURFACE_CHANGE_LEVELS)).astype(np.float32)
+    is_same = (is_lit & (change < _MAX_SURFACE_CHANGE_GREY_LEVELS)).astype(np.float32)
     if is_same.sum() < _MIN_MATCHING_FRACTION * is_lit.sum():
         return 0, 0
     after, before = (resize(rgb * is_same[..., None], _CELLS, "area") for rgb in (after, before))
@@ -239,38 +244,38 @@ def _measure_step(thumbnail: FloatArray, previous: FloatArray) -> tuple[Any, Any
     return step, cell_steps
 
 
-def _estimate_log_light(statistics: FrameStatistics, fps: float) -> FloatArray:
-    """Returns the logarithm of the light, (T, 3), on consecutive frames, not all of them black."""
+def _estimate_log_gain(statistics: FrameStatistics, fps: float) -> FloatArray:
+    """Returns the log illumination gain, (T, 3), of consecutive frames, not all of them black."""
     flash_frames = 2 * round(_MAX_FLASH_SECONDS * fps / 2) + 1
-    log_light = _integrate_steps(*_tie_channels(statistics, flash_frames))
-    visible = log_light[~statistics["is_black"]]
+    log_gain = _integrate_steps(*_tie_channels(statistics, flash_frames))
+    visible = log_gain[~statistics["is_black"]]
     lasting = cv2.erode(visible, np.ones((flash_frames, 1))).max(axis=0)
     full = np.maximum(lasting, np.quantile(visible, _FULL_LIGHT_QUANTILE, axis=0))
     # A fade can begin or end with the shot, so that its full light is seen only briefly.
     ends = np.maximum(full, visible[[0, -1]].max(axis=0))
     is_flash = (ends - full).max() > min(_EPISODE_LOG_DEPTHS)
-    log_light -= full if is_flash else ends
+    log_gain -= full if is_flash else ends
 
-    weights = np.zeros((len(log_light), 1), np.float32)
-    for episode in _find_runs(np.abs(log_light).max(axis=1) > _MIN_EPISODE_LOG_DISTANCE):
+    weights = np.zeros((len(log_gain), 1), np.float32)
+    for episode in _find_runs(np.abs(log_gain).max(axis=1) > _MIN_EPISODE_LOG_DISTANCE):
         span = slice(max(episode.start - 1, 0), episode.stop + 1)
-        weights[episode] = _rate_episode(statistics[span], log_light[span])
-    return weights * log_light
+        weights[episode] = _rate_episode(statistics[span], log_gain[span])
+    return weights * log_gain
 
 
-def _rate_episode(statistics: FrameStatistics, log_light: FloatArray) -> float:
-    """Returns how much an episode counts as a change of the light, in [0, 1].
+def _rate_episode(statistics: FrameStatistics, log_gain: FloatArray) -> float:
+    """Returns how much an episode counts as a change of the illumination gain, in [0, 1].
 
     Args:
-        statistics, log_light: the episode's frames, with one more frame on each side if there is
-            such a frame. `log_light` is (T, 3), relative to full light.
+        statistics, log_gain: the episode's frames, with one more frame on each side if there is
+            such a frame. `log_gain` is (T, 3), relative to full light.
     """
-    grey = log_light.mean(axis=1)
+    grey = log_gain.mean(axis=1)
     # A fade to white raises the mean, but lowers the contrast.
     moves_contrast = np.dot(grey - grey.mean(), statistics["deviation"]) > 0
     # A black background shows no light, so only a gradual change to or from black counts there.
-    moves_background = np.ptp(statistics["background"]) > _MAX_BACKGROUND_NOISE_LEVELS
-    is_faded = np.exp(log_light[[0, -1]].max(axis=1).min()) < _MAX_FADED_LIGHT
+    moves_background = np.ptp(statistics["background"]) > _MAX_BACKGROUND_NOISE_GREY_LEVELS
+    is_faded = np.exp(log_gain[[0, -1]].max(axis=1).min()) < _MAX_FADED_GAIN
     is_fade = is_faded and len(np.unique(grey.round(1))) >= _MIN_FADE_FRAMES
     if not (moves_contrast and (moves_background or is_fade)):
         return 0.0
@@ -280,13 +285,13 @@ def _rate_episode(statistics: FrameStatistics, log_light: FloatArray) -> float:
     trend = trend[_TREND_RADIUS_FRAMES:-_TREND_RADIUS_FRAMES]
     cell_shares = np.tensordot(trend, statistics["cell_steps"][1:], 1) / np.dot(trend, steps)
     coverage = np.interp(cell_shares.min(), _EPISODE_COVERAGES, (0, 1))
-    return float(coverage * np.interp(np.abs(log_light).max(), _EPISODE_LOG_DEPTHS, (0, 1)))
+    return float(coverage * np.interp(np.abs(log_gain).max(), _EPISODE_LOG_DEPTHS, (0, 1)))
 
 
 def _integrate_steps(steps: FloatArray, means: FloatArray) -> FloatArray:
-    """Adds up the steps of the log light, outwards from a bright frame, and returns (T, 3).
+    """Returns the log illumination gain, (T, 3), by adding up steps outwards from a bright frame.
 
-    The light never moves further than the frame's mean does. The limit stops the drift of the sum,
+    The gain never moves further than the frame's mean does. The limit stops the drift of the sum,
     and leaves out automatic exposure, which changes the surfaces but not the mean.
 
     Args:
@@ -294,28 +299,28 @@ def _integrate_steps(steps: FloatArray, means: FloatArray) -> FloatArray:
     """
     surfaces = steps.cumsum(axis=0)
     start = np.argsort(surfaces.sum(axis=1))[round(_FULL_LIGHT_QUANTILE * (len(surfaces) - 1))]
-    log_light = np.zeros_like(surfaces)
+    log_gain = np.zeros_like(surfaces)
     for indices in range(start, len(surfaces)), range(start, -1, -1):
-        scene_mean = means[start]
+        normalized_mean = means[start]
         for last, index in pairwise(indices):
-            limit = means[index] - scene_mean
-            unlimited = log_light[last] + surfaces[index] - surfaces[last]
-            if log_light[last].max() < np.log(_MIN_TRACKED_LIGHT):
+            limit = means[index] - normalized_mean
+            unlimited = log_gain[last] + surfaces[index] - surfaces[last]
+            if log_gain[last].max() < np.log(_MIN_TRACKED_GAIN):
                 # The mean alone leads no further than full light, since more content raises it too.
-                log_light[index] = np.minimum(limit, np.maximum(unlimited, 0))
+                log_gain[index] = np.minimum(limit, np.maximum(unlimited, 0))
                 continue
-            log_light[index] = unlimited.clip(np.minimum(limit, 0), np.maximum(limit, 0))
-            unexplained = limit - log_light[index]
-            tolerated = unexplained.clip(-_MAX_SCENE_LOG_CHANGE, _MAX_SCENE_LOG_CHANGE)
-            scene_mean = scene_mean + unexplained - tolerated
-    return log_light
+            log_gain[index] = unlimited.clip(np.minimum(limit, 0), np.maximum(limit, 0))
+            unexplained = limit - log_gain[index]
+            tolerated = unexplained.clip(-_MAX_CONTENT_LOG_CHANGE, _MAX_CONTENT_LOG_CHANGE)
+            normalized_mean = normalized_mean + unexplained - tolerated
+    return log_gain
 
 
 def _tie_channels(statistics: FrameStatistics, flash_frames: int) -> tuple[FloatArray, FloatArray]:
-    """Gives all colour channels the same light, unless the shot has lasting white light.
+    """Gives all colour channels one illumination gain, unless the shot has lasting white light.
 
     In a club, each channel has its full light at another time. The white that these would add up to
-    never occurs, and dividing by the light would give colours that the scene does not have.
+    never occurs, and dividing by separate gains would give colours that the scene does not have.
 
     Args:
         flash_frames: the length of the longest flash. White light counts as lasting if it lasts

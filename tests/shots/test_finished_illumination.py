@@ -1,4 +1,4 @@
-"""Tests the light on finished pictures. Each past fault stands beside its opposite."""
+"""Tests the illumination gain on finished pictures. Each past fault stands beside its opposite."""
 
 import itertools
 from fractions import Fraction
@@ -31,7 +31,7 @@ def stylize(images, fps=12, keyframes=None, style=STYLE, **keywords):
     return np.stack([*stylizer.video(images, fps=fps, keyframes=keyframes)]).astype(float)
 
 
-def light(gains):
+def illuminate(gains):
     """Returns a frame of `PHOTO` for each gain, which is grey or RGB."""
     return np.stack([np.multiply(PHOTO, gain).round().astype(np.uint8) for gain in gains])
 
@@ -57,7 +57,7 @@ def steady_mean():
 @pytest.mark.parametrize("dtype", [np.uint8, np.uint16])
 def test_lamp_stays_lit_in_a_fade_and_a_white_surface_does_not(dtype):
     gains = np.interp(range(30), (14, 28), (1, 0.15))
-    images = light(gains)
+    images = illuminate(gains)
     images[:, *LAMP] = 250
     images[:, 8:14, 20:28] = (250 * gains)[:, None, None, None]
     video = stylize(images.astype(dtype) * dtype(np.iinfo(dtype).max // 255))
@@ -68,7 +68,7 @@ def test_lamp_stays_lit_in_a_fade_and_a_white_surface_does_not(dtype):
 
 @pytest.mark.slow
 def test_lamp_in_a_dim_user_keyframe_is_shown_as_painted():
-    images = light(np.interp(range(24), (14, 18), (1, 0.3)))
+    images = illuminate(np.interp(range(24), (14, 18), (1, 0.3)))
     images[:, *LAMP] = 250
     painted = images[21].copy()
     painted[LAMP] = 200, 120, 20
@@ -79,14 +79,16 @@ def test_lamp_in_a_dim_user_keyframe_is_shown_as_painted():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fps", [12, 30])
-@pytest.mark.parametrize(("lamp_fraction", "dim_level"), [(0.12, 1), (0.6, 0.4)])
-def test_prevailing_light_is_shown_at_full_brightness(fps, lamp_fraction, dim_level, steady_mean):
+@pytest.mark.parametrize(("lamp_fraction", "dim_brightness"), [(0.12, 1), (0.6, 0.4)])
+def test_prevailing_gain_is_shown_at_full_brightness(
+    fps, lamp_fraction, dim_brightness, steady_mean
+):
     """A lamp is switched on for the end of the shot."""
     is_lit = np.linspace(1, 0, 3 * fps) < lamp_fraction
-    levels = means(stylize(light(np.where(is_lit, 1, 0.4)), fps)) / steady_mean
-    assert levels[~is_lit] == pytest.approx(dim_level, abs=0.1)
-    assert levels[is_lit].min() > 1.15 * levels[~is_lit].max()
-    assert 0.9 < levels[-1] < 1.5
+    grey_levels = means(stylize(illuminate(np.where(is_lit, 1, 0.4)), fps)) / steady_mean
+    assert grey_levels[~is_lit] == pytest.approx(dim_brightness, abs=0.1)
+    assert grey_levels[is_lit].min() > 1.15 * grey_levels[~is_lit].max()
+    assert 0.9 < grey_levels[-1] < 1.5
 
 
 @pytest.mark.slow
@@ -94,16 +96,16 @@ def test_prevailing_light_is_shown_at_full_brightness(fps, lamp_fraction, dim_le
 def test_repeated_flashes_do_not_darken_a_shot(fps, first_flash_seconds, steady_mean):
     """A flash lasts a twelfth of a second, and comes once a second."""
     is_flash = (np.arange(4 * fps) - round(first_flash_seconds * fps)) % fps < fps // 12
-    levels = means(stylize(light(np.where(is_flash, 1, 0.4)), fps)) / steady_mean
-    assert levels[~is_flash] == pytest.approx(1, abs=0.1)
-    assert levels[is_flash].min() > 1.15
+    grey_levels = means(stylize(illuminate(np.where(is_flash, 1, 0.4)), fps)) / steady_mean
+    assert grey_levels[~is_flash] == pytest.approx(1, abs=0.1)
+    assert grey_levels[is_flash].min() > 1.15
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("fps", "dtype"), [(12, np.uint8), (30, np.uint16)])
 def test_highlights_do_not_clip_before_a_dimming(fps, dtype):
     white = np.iinfo(dtype).max
-    images = light(np.where(np.arange(8 * fps) < fps // 2, 1, 0.3)).astype(dtype)
+    images = illuminate(np.where(np.arange(8 * fps) < fps // 2, 1, 0.3)).astype(dtype)
     video = stylize(images * dtype(white // 255), fps, style=BRIGHT_STYLE) / white
     assert (video[0].max(axis=2) > 0.995).mean() < 0.03
     assert video[0].mean() > 1.08 * video[-1].mean()
@@ -113,7 +115,7 @@ def test_highlights_do_not_clip_before_a_dimming(fps, dtype):
 @pytest.mark.parametrize("dtype", [np.uint8, np.uint16])
 def test_user_keyframe_in_a_flash_is_shown_as_painted(dtype):
     scale = dtype(np.iinfo(dtype).max // 255)
-    images = light(np.where(np.isin(range(36), range(20, 23)), 1, 0.4)).astype(dtype)
+    images = illuminate(np.where(np.isin(range(36), range(20, 23)), 1, 0.4)).astype(dtype)
     painted = images[21].copy()
     painted[LAMP] = 255, 128, 20
     video = stylize(images * scale, keyframes={21: painted * scale}) / scale
@@ -129,14 +131,14 @@ def test_user_keyframe_in_a_flash_is_shown_as_painted(dtype):
 def test_red_light_is_shown_after_white_light_that_outlasts_a_flash(fps, white_seconds, is_red):
     """Without lasting white light, the style's colours are fitted to the red, as in a club."""
     is_white = np.arange(7 * fps) < white_seconds * fps
-    last = stylize(light(np.where(is_white[:, None], 1, (1, 0.15, 0.15))), fps)[-1]
+    last = stylize(illuminate(np.where(is_white[:, None], 1, (1, 0.15, 0.15))), fps)[-1]
     assert (last[..., 0].sum() / last.sum() > 0.6) == is_red
 
 
 @pytest.mark.slow
 def test_strobe_light_is_shown_as_filmed(steady_mean):
     gains = np.resize([1, 0.3], 40)
-    video = stylize(light(gains), 24)
+    video = stylize(illuminate(gains), 24)
     assert means(video) / steady_mean == pytest.approx(gains, abs=0.08)
     channels = video.mean(axis=(1, 2))
     assert channels / channels[0] == pytest.approx(np.outer(gains, (1, 1, 1)), abs=0.08)
@@ -145,7 +147,7 @@ def test_strobe_light_is_shown_as_filmed(steady_mean):
 @pytest.mark.slow
 @pytest.mark.parametrize("opacity", [0.4, 1])
 def test_dip_to_black_under_lettering_is_like_the_dip_alone(opacity):
-    images = light(np.interp(range(44), (8, 18, 24, 34), (1, 0, 0, 1)))
+    images = illuminate(np.interp(range(44), (8, 18, 24, 34), (1, 0, 0, 1)))
     video, plain = stylize(add_lettering(images, opacity)), stylize(images)
     assert means(video[SCENERY]) == pytest.approx(means(plain[SCENERY]), abs=18)
     assert video[SCENERY][19:24].max() < 8
@@ -168,30 +170,30 @@ def test_background_of_credits_stays_steady_across_a_gap(speed_px):
 @pytest.mark.slow
 def test_light_that_is_never_white_gives_no_colors_outside_the_style():
     colors = np.repeat(0.2 + 0.8 * np.eye(3), 8, axis=0)
-    first, plain = (image.mean(axis=(0, 1)) for image in (stylize(light(colors))[0], STYLE))
+    first, plain = (image.mean(axis=(0, 1)) for image in (stylize(illuminate(colors))[0], STYLE))
     assert first / first.sum() == pytest.approx(plain / plain.sum(), abs=0.08)
 
 
 @pytest.mark.slow
 def test_white_light_after_blue_light_is_white_at_once():
     white, blue = (1, 1, 1), (0.3, 0.4, 1)
-    video = stylize(light([white] * 6 + [blue] * 8 + [white] * 14)).mean(axis=(1, 2))
+    video = stylize(illuminate([white] * 6 + [blue] * 8 + [white] * 14)).mean(axis=(1, 2))
     assert video[10] / video[0] == pytest.approx(blue, abs=0.1)
     assert video[14] / video[0] == pytest.approx(white, abs=0.1)
 
 
-@pytest.mark.parametrize("has_bars", [False, True])
+@pytest.mark.parametrize("has_letterbox", [False, True])
 @pytest.mark.parametrize("kind", ["lettering", "dark ceiling and floor"])
 @pytest.mark.parametrize("fade_frames", [6, 90])
-def test_fade_is_no_letterbox_and_hides_none(fade_frames, kind, has_bars):
+def test_fade_is_no_letterbox_and_hides_none(fade_frames, kind, has_letterbox):
     knots = 0, fade_frames, fade_frames + 40, 2 * fade_frames + 40
-    images = light(np.interp(range(knots[-1] + 2), knots, (1, 0, 0, 1)))
+    images = illuminate(np.interp(range(knots[-1] + 2), knots, (1, 0, 0, 1)))
     if kind == "lettering":
         images = add_lettering(images, 1)
     else:
         shade = np.interp(range(SIZE[0]), (0, 9, 10, 43, 44, 53), (0.1, 0.3, 1, 1, 0.3, 0.1))
         images = (images * shade[:, None, None]).astype(np.uint8)
-    width = 12 * has_bars
+    width = 12 * has_letterbox
     images = np.pad(images, ((0, 0), (0, 0), (width, width), (0, 0)))
     frames = (Frame(index, Fraction(index, 24), image) for index, image in enumerate(images))
     (shot,) = ([*shot.frames] for shot in split_shots(frames))
@@ -200,8 +202,8 @@ def test_fade_is_no_letterbox_and_hides_none(fade_frames, kind, has_bars):
 
 @pytest.mark.slow
 def test_noise_in_a_dim_shot_is_not_amplified():
-    """Dividing by the light amplifies the noise, which must not count as a change of the scene."""
-    images = light(np.interp(range(64), (24, 28), (1, 0.25))).astype(float)
+    """Dividing by the gain amplifies the noise, which must not count as a change of the scene."""
+    images = illuminate(np.interp(range(64), (24, 28), (1, 0.25))).astype(float)
     images += np.random.default_rng(0).normal(0, 3, (*images.shape[:3], 1))
     images = images.clip(0, 255).round()
     video = stylize(images.astype(np.uint8))
@@ -212,7 +214,7 @@ def test_noise_in_a_dim_shot_is_not_amplified():
 @pytest.mark.slow
 @pytest.mark.parametrize("fps", [12, 24, 60])
 @pytest.mark.parametrize("source", ["still", "rising contrast", "letterbox", "black"])
-def test_endless_source_streams_without_the_light(source, fps, monkeypatch):
+def test_endless_source_streams_without_the_gain(source, fps, monkeypatch):
     def film():
         for index in itertools.count():
             assert index < 4 * fps
@@ -231,16 +233,18 @@ def test_endless_source_streams_without_the_light(source, fps, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("leader_frames", [3, 30])
-def test_picture_after_a_black_leader_is_like_the_picture_alone_without_the_light(leader_frames):
+def test_picture_after_a_black_leader_is_like_the_picture_alone_without_the_gain(leader_frames):
     boxed = np.pad(PHOTO, ((8, 8), (0, 0), (0, 0)))
     video = stylize([0 * boxed] * leader_frames + [boxed] * 2, follow_light=False)
     np.testing.assert_array_equal(video[leader_frames:], stylize([boxed] * 2))
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("levels", [[0] + [4] * 15, [0] * 8 + [12] * 15, [0, 3] * 3 + [6] * 12])
-def test_uneven_leader_does_not_wash_out_a_stream(levels, steady_mean):
-    leader = [np.full_like(PHOTO, level) for level in levels]
+@pytest.mark.parametrize(
+    "grey_levels", [[0] + [4] * 15, [0] * 8 + [12] * 15, [0, 3] * 3 + [6] * 12]
+)
+def test_uneven_leader_does_not_wash_out_a_stream(grey_levels, steady_mean):
+    leader = [np.full_like(PHOTO, grey_level) for grey_level in grey_levels]
     video = stylize([*leader, PHOTO, PHOTO], follow_light=False)
     assert means(video[-2:]) == pytest.approx(steady_mean, abs=5)
 
@@ -249,9 +253,9 @@ def test_uneven_leader_does_not_wash_out_a_stream(levels, steady_mean):
 @pytest.mark.parametrize(
     ("is_file", "leader_frames"), [(True, 3), (True, 30), (False, 1), (False, 6), (False, 7)]
 )
-def test_fade_in_does_not_flash_without_the_light(is_file, leader_frames, tmp_path):
+def test_fade_in_does_not_flash_without_the_gain(is_file, leader_frames, tmp_path):
     """In a stream, a leader of over half a second has colours of its own."""
-    images = light(np.r_[np.zeros(leader_frames - 1), np.linspace(0, 1, 20)[:13] * 0.6])
+    images = illuminate(np.r_[np.zeros(leader_frames - 1), np.linspace(0, 1, 20)[:13] * 0.6])
     if is_file:
         clip = make_clip(tmp_path / "in.avi", [*images], rate=12, codec="ffv1", pix_fmt="bgr0")
         settings = fast_keywords(follow_light=False)
@@ -260,39 +264,44 @@ def test_fade_in_does_not_flash_without_the_light(is_file, leader_frames, tmp_pa
         )
     else:
         video = stylize(images, follow_light=False)
-    levels = means(video)
+    grey_levels = means(video)
     if not is_file and leader_frames > 6:
-        levels = levels[leader_frames:]
-    assert np.diff(levels).min() > -4
+        grey_levels = grey_levels[leader_frames:]
+    assert np.diff(grey_levels).min() > -4
 
 
 @pytest.mark.parametrize(
-    ("level", "gain", "ringing"), [(0, 1, [5]), (16, 1, [0, 0, 10]), (16, 0.27, 0), (16, 0.2, 0)]
+    ("grey_level", "gain", "ringing"),
+    [(0, 1, [5]), (16, 1, [0, 0, 10]), (16, 0.27, 0), (16, 0.2, 0)],
 )
-def test_bars_are_found_with_ringing_and_beside_a_dark_scene(level, gain, ringing):
-    image = np.full((94, 96, 3), level, np.uint8)
+def test_letterbox_is_found_with_ringing_and_beside_a_dark_scene(grey_level, gain, ringing):
+    image = np.full((94, 96, 3), grey_level, np.uint8)
     image[14:80] += np.resize(np.uint8(ringing), (96, 1))
     image[20:74] = gain * (130 + PHOTO // 8)
     (frame,) = next(split_shots([Frame(0, Fraction(0), image)])).frames
     assert frame.active_area == (slice(20, 74), slice(0, 96))
 
 
-@pytest.mark.parametrize(("edge_level", "top"), [(20, 20), (9, 20), (8, 0)])
-def test_bars_end_at_a_sharp_edge_even_if_the_scene_there_counts_as_black(edge_level, top):
+@pytest.mark.parametrize(("edge_grey_level", "top"), [(20, 20), (9, 20), (8, 0)])
+def test_letterbox_ends_at_a_sharp_edge_even_if_the_scene_there_counts_as_black(
+    edge_grey_level, top
+):
     """The scene grows brighter from its top and bottom to its middle."""
-    levels = np.interp(range(54), (0, 26, 53), (edge_level, 60, edge_level))
-    image = np.pad(np.uint8(levels[:, None, None] * np.ones((96, 3))), ((20, 20), (0, 0), (0, 0)))
+    grey_levels = np.interp(range(54), (0, 26, 53), (edge_grey_level, 60, edge_grey_level))
+    image = np.pad(
+        np.uint8(grey_levels[:, None, None] * np.ones((96, 3))), ((20, 20), (0, 0), (0, 0))
+    )
     (frame,) = next(split_shots([Frame(0, Fraction(0), image)])).frames
     assert len(image[frame.active_area]) == len(image) - 2 * top
 
 
-@pytest.mark.parametrize(("scene_level", "is_found"), [(120, True), (48, True), (47, False)])
+@pytest.mark.parametrize(("scene_grey_level", "is_found"), [(120, True), (48, True), (47, False)])
 @pytest.mark.parametrize("kind", ["two black levels", "soft edge"])
-def test_uneven_bars_are_found_beside_a_bright_scene(kind, scene_level, is_found):
+def test_uneven_letterbox_is_found_beside_a_bright_scene(kind, scene_grey_level, is_found):
     if kind == "soft edge":
-        top = np.interp(range(80), (20, 30), (0, scene_level))
+        top = np.interp(range(80), (20, 30), (0, scene_grey_level))
     else:
-        top = np.repeat([0, 16, scene_level], [12, 13, 55])
+        top = np.repeat([0, 16, scene_grey_level], [12, 13, 55])
     image = np.uint8(np.r_[top, top[::-1]][:, None, None] * np.ones((96, 3)))
     (frame,) = next(split_shots([Frame(0, Fraction(0), image)])).frames
     assert (100 <= len(image[frame.active_area]) <= 120) == is_found

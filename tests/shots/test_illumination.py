@@ -1,7 +1,7 @@
 """Tests that changes of the light pass through, whatever their length and the frame rate.
 
-Most tests inspect the curve of the light, and need no network. `test_finished_light.py` tests the
-finished pictures.
+Most tests inspect the illumination gain, and need no network. `test_finished_illumination.py` tests
+the finished pictures.
 """
 
 from fractions import Fraction
@@ -22,9 +22,9 @@ from vidstyle.config.settings import Settings
 from vidstyle.nst.skin import FaceTone
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
-from vidstyle.shots.light import estimate_light, measure_frames
+from vidstyle.shots.illumination import estimate_illumination_gain, measure_frames
+from vidstyle.shots.normalization import normalize_frames
 from vidstyle.shots.scan import scan_shot, scan_uncut
-from vidstyle.shots.scene import extract_scenes
 from vidstyle.shots.state import analyze_shot
 from vidstyle.temporal.driver import Checkpoint, EndKeyframe, SegmentBounds
 from vidstyle.types import Frame
@@ -39,7 +39,7 @@ CHANGES = {
     "lamp": ((0, 1), (0.4, 1)),
     "blue": ((0, 0.5, 0.5, 1), (WHITE, BLUE, BLUE, WHITE)),
 }
-"""Points in time, as fractions of a change's duration, and the gain of the light at each point."""
+"""Points in time, as fractions of a change's duration, and the illumination gain at each point."""
 
 
 @cache
@@ -76,23 +76,25 @@ def plan_change(change, seconds):
     return (0, *times, start + seconds + 0.75), (gains[0], *gains, gains[-1])
 
 
-def scan_light(frames):
-    return scan_shot(frames, Settings()).light
+def scan_illumination(frames):
+    return scan_shot(frames, Settings()).illumination_gain
 
 
-def light_of(images):
-    return estimate_light(measure_frames(to_frames(np.asarray(images).astype(np.uint8))), 24)
+def illumination_of(images):
+    return estimate_illumination_gain(
+        measure_frames(to_frames(np.asarray(images).astype(np.uint8))), 24
+    )
 
 
-def assert_follows(light, gains, tolerance=0.08):
-    """Black frames are copied, so only the darkest frames may have a light of 0."""
-    is_black = ~light.any(axis=1)
+def assert_follows(illumination, gains, tolerance=0.08):
+    """Black frames are copied, so only the darkest frames may have an illumination gain of 0."""
+    is_black = ~illumination.any(axis=1)
     assert gains[is_black].max(initial=0) < 0.2
-    assert light[~is_black] == pytest.approx(gains[~is_black], abs=tolerance)
+    assert illumination[~is_black] == pytest.approx(gains[~is_black], abs=tolerance)
     assert is_black[~gains.any(axis=1)].all()
 
 
-def follow_scenes(frames):
+def follow_frames(frames):
     """Runs the analysis of a shot, and returns its states and the number of searches for faces."""
     searches = []
 
@@ -101,12 +103,12 @@ def follow_scenes(frames):
         return FaceTone()
 
     scan = scan_shot(frames, Settings())
-    shot, scenes = analyze_shot(
-        extract_scenes(frames, scan, {}), scan.reference, Settings(), measure_faces
+    shot, normalized = analyze_shot(
+        normalize_frames(frames, scan, {}), scan.reference, Settings(), measure_faces
     )
     states = [shot]
-    for scene in scenes:
-        states.append(states[-1].follow(scene, Settings(), measure_faces))
+    for frame in normalized:
+        states.append(states[-1].follow(frame, Settings(), measure_faces))
     return states, len(searches)
 
 
@@ -121,32 +123,34 @@ def follow_scenes(frames):
         pytest.param("generated pan", 60, 10, marks=pytest.mark.slow),
     ],
 )
-def test_light_follows_a_change_forwards_and_backwards(name, fps, seconds, change):
+def test_gain_follows_a_change_forwards_and_backwards(name, fps, seconds, change):
     frames, gains = film(name, fps, *plan_change(change, seconds))
-    light = scan_light(frames)
-    assert_follows(light, gains, tolerance=0.085 if seconds == 10 else 0.08)  # the content drifts
-    backwards = estimate_light(measure_frames(reversed(frames)), fps)
-    assert backwards[::-1] == pytest.approx(light, abs=0.07)
+    illumination = scan_illumination(frames)
+    assert_follows(
+        illumination, gains, tolerance=0.085 if seconds == 10 else 0.08
+    )  # the content drifts
+    backwards = estimate_illumination_gain(measure_frames(reversed(frames)), fps)
+    assert backwards[::-1] == pytest.approx(illumination, abs=0.07)
     if change in ("dip", "blue"):  # the light returns
-        assert light[-1] == pytest.approx(light[0], abs=0.04)
+        assert illumination[-1] == pytest.approx(illumination[0], abs=0.04)
 
 
 @pytest.mark.parametrize("path", [SAMPLES / "clip.mp4", Path("benchmarks/cockatoo.mp4")], ids=str)
 def test_ordinary_footage_is_in_full_light(path):
-    assert (light_of([resize(image, (72, 128)) for image in read_frames(path)]) == 1).all()
+    assert (illumination_of([resize(image, (72, 128)) for image in read_frames(path)]) == 1).all()
 
 
 @pytest.mark.parametrize(("gain", "expected"), [(0.8, 1), (0.6, 0.6)])
 def test_only_a_deep_dip_counts(gain, expected):
     frames, _ = film("clip.mp4", 12, (0, 1, 1.5, 2, 3), (1, 1, gain, 1, 1))
-    assert scan_light(frames).min() == pytest.approx(expected, abs=0.03)
+    assert scan_illumination(frames).min() == pytest.approx(expected, abs=0.03)
 
 
 @pytest.mark.parametrize("fps", [12, pytest.param(60, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("seconds", [0.5, 4])
 def test_title_on_black_fades_out_at_any_pace(fps, seconds):
     frames, gains = film("title on black", fps, *plan_change("fade-out", seconds))
-    assert_follows(scan_light(frames), gains)
+    assert_follows(scan_illumination(frames), gains)
 
 
 @pytest.mark.parametrize("fps", [12, pytest.param(60, marks=pytest.mark.slow)])
@@ -155,7 +159,7 @@ def test_flash_exceeds_full_light_and_a_lamp_is_full_light(fps, seconds, full_ga
     """The shot is so long that the bright frames are fewer than a tenth."""
     times = 0, 1.49, 1.495, 1.49 + seconds, 1.495 + seconds, 13
     frames, gains = film("clip.mp4", fps, times, (0.4, 0.4, 1, 1, 0.4, 0.4))
-    assert scan_light(frames) == pytest.approx(gains / full_gain, rel=0.08)
+    assert scan_illumination(frames) == pytest.approx(gains / full_gain, rel=0.08)
 
 
 @pytest.mark.parametrize("fps", RATES)
@@ -163,43 +167,43 @@ def test_flash_exceeds_full_light_and_a_lamp_is_full_light(fps, seconds, full_ga
 def test_flash_at_the_start_of_a_shot_is_not_the_full_light(fps, start):
     times = start - 0.002, start - 0.001, start + 0.15, start + 0.151, 2
     frames, _ = film("clip.mp4", fps, times, (0.45, 1, 1, 0.45, 0.45))
-    assert scan_light(frames)[-1] == pytest.approx(WHITE, rel=0.05)
+    assert scan_illumination(frames)[-1] == pytest.approx(WHITE, rel=0.05)
 
 
 @pytest.mark.parametrize("fade_seconds", [0.01, 0.3])
 def test_short_picture_before_black_is_no_flash(fade_seconds):
     frames, gains = film("clip.mp4", 24, (0, 0.1, 0.1 + fade_seconds, 2), (1, 1, 0, 0))
     scan = scan_shot(frames, Settings())
-    assert_follows(scan.light, gains)
+    assert_follows(scan.illumination_gain, gains)
     assert scan.reference == 0
 
 
 def test_fade_that_hovers_around_black_does_not_flash():
     gains = np.r_[np.linspace(1, 0.16, 30), np.resize([0.08, 0.16], 10), 0]
-    light = light_of(gains[:, None, None, None] * read_footage("clip.mp4")[0])
-    assert light[30:].max() < 0.2
+    illumination = illumination_of(gains[:, None, None, None] * read_footage("clip.mp4")[0])
+    assert illumination[30:].max() < 0.2
 
 
-@pytest.mark.parametrize("level", [0, 18])
-def test_short_picture_between_long_black_is_in_full_light(level):
+@pytest.mark.parametrize("grey_level", [0, 18])
+def test_short_picture_between_long_black_is_in_full_light(grey_level):
     picture = read_footage("clip.mp4")[0]
-    black = [np.full_like(picture, level)] * 60
-    light = light_of([*black, *[picture] * 6, *black])
-    np.testing.assert_array_equal(light[:, 0], np.repeat([0, 1, 0], [60, 6, 60]))
+    black = [np.full_like(picture, grey_level)] * 60
+    illumination = illumination_of([*black, *[picture] * 6, *black])
+    np.testing.assert_array_equal(illumination[:, 0], np.repeat([0, 1, 0], [60, 6, 60]))
 
 
 def test_starry_sky_is_not_black_and_fades():
     stars = np.zeros((360, 640, 3))
     stars[9::40, 7::45] = 200
     gains = np.interp(range(24), (12, 22), (1, 0))[:, None] * WHITE
-    assert_follows(light_of(gains[:, None, None] * stars), gains)
+    assert_follows(illumination_of(gains[:, None, None] * stars), gains)
 
 
 @pytest.mark.parametrize("leader", [3, 36])
 def test_black_leader_stays_black_and_the_stage_of_a_title_is_lit_slowly(leader):
     title = read_footage("title on black")[0]
     scan = scan_shot(to_frames([0 * title] * leader + [title] * 30 + [0 * title] * 4), Settings())
-    assert (scan.light == 1).all()
+    assert (scan.illumination_gain == 1).all()
     expected = np.interp(range(leader + 34), (leader - 1, leader + 23), (0, 1))
     assert scan.opacity == pytest.approx(expected)
 
@@ -207,42 +211,42 @@ def test_black_leader_stays_black_and_the_stage_of_a_title_is_lit_slowly(leader)
 def test_user_keyframe_does_not_flash_while_a_stage_is_lit():
     title = read_footage("title on black")[0]
     frames = to_frames([0 * title] + [title] * 8)
-    scenes = extract_scenes(frames, scan_shot(frames, Settings()), {4: title})
-    assert [scene.opacity for scene in scenes] == pytest.approx(np.minimum(np.arange(9) / 4, 1))
+    normalized = normalize_frames(frames, scan_shot(frames, Settings()), {4: title})
+    assert [frame.opacity for frame in normalized] == pytest.approx(np.minimum(np.arange(9) / 4, 1))
 
 
 @pytest.mark.parametrize("name", ["clip.mp4", "title on black"])
 def test_dark_scene_fades_all_the_way_to_black(name):
     gains = np.interp(range(44), (12, 36), (1, 0))[:, None] * WHITE
-    light = light_of(0.22 * gains[:, None, None] * read_footage(name)[0] + 0.5)
-    assert light[:26] == pytest.approx(gains[:26], abs=0.08)
-    assert (np.diff(light, axis=0) <= 0).all()
-    assert not light[36:].any()
+    illumination = illumination_of(0.22 * gains[:, None, None] * read_footage(name)[0] + 0.5)
+    assert illumination[:26] == pytest.approx(gains[:26], abs=0.08)
+    assert (np.diff(illumination, axis=0) <= 0).all()
+    assert not illumination[36:].any()
 
 
 @pytest.mark.parametrize("change", ["lamp", "fade-in"])
-def test_bars_and_their_subtitles_are_no_part_of_the_light(change):
-    """The bars cover most of the frame, and the fade-in hides them for many frames."""
+def test_letterbox_and_its_subtitles_are_no_part_of_the_gain(change):
+    """The letterbox covers most of the frame, and the fade-in hides it for many frames."""
     frames, gains = film("clip.mp4", 24, *plan_change(change, 2))
     images = np.pad([frame.rgb for frame in frames], ((0, 0), (0, 0), (48, 48), (0, 0)))
     images[:, 16:20, 4:40:2] = 255 * (change == "lamp")
     scan = scan_uncut(to_frames(images), Settings())
     assert scan.active_area == (slice(0, 36), slice(48, 112))
-    assert_follows(scan.light, gains)
+    assert_follows(scan.illumination_gain, gains)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("change", ["fade-out", "lamp", "blue"])
 def test_light_alone_causes_no_search_for_faces_and_no_fit(change):
     frames, _ = film("clip.mp4", 60, *plan_change(change, 2))
-    states, searches = follow_scenes([frame for frame in frames if frame.time <= 3.75])
+    states, searches = follow_frames([frame for frame in frames if frame.time <= 3.75])
     assert states[-1].reference.image is states[0].reference.image
     assert searches <= 4  # one per second
 
 
-def test_light_of_one_color_leaves_the_scene_its_brightness():
+def test_light_of_one_color_leaves_the_normalized_frame_its_brightness():
     frames, _ = film("clip.mp4", 12, (0, 1, 1.1, 4), (WHITE, WHITE, (0, 0, 1), (0, 0, 1)))
-    *_, last = extract_scenes(frames, scan_shot(frames, Settings()), {})
+    *_, last = normalize_frames(frames, scan_shot(frames, Settings()), {})
     assert last.image == pytest.approx(frames[-1].image[..., [2, 2, 2]], rel=0.1, abs=3)
     assert last.restore(last.image) == pytest.approx(frames[-1].image, abs=1)
 
@@ -253,32 +257,32 @@ def test_light_of_one_color_leaves_the_scene_its_brightness():
     ("start", "seconds", "gain", "is_tied"),
     [(3, 0.1, 1, True), (0, 0.8, 1, True), (6, 2, 0.05, True), (0, 1.2, 1, False)],
 )
-def test_club_has_one_light_for_all_channels_unless_white_lasts(fps, start, seconds, gain, is_tied):
+def test_club_has_one_gain_for_all_channels_unless_white_lasts(fps, start, seconds, gain, is_tied):
     times = np.arange(8 * fps) / fps
     gains = 0.15 + 0.85 * np.eye(3)[times.astype(int) % 3]
     gains[(start <= times) & (times < start + seconds)] = gain
     images = np.uint8(gains[:, None, None] * read_footage("clip.mp4")[0])
-    light = estimate_light(measure_frames(to_frames(images)), fps)
-    assert (np.ptp(light, axis=1).max() < 0.01) == is_tied
+    illumination = estimate_illumination_gain(measure_frames(to_frames(images)), fps)
+    assert (np.ptp(illumination, axis=1).max() < 0.01) == is_tied
 
 
 def test_automatic_exposure_is_no_change_of_light():
     """The camera pans to a place that is three times as bright, and keeps the frame's mean."""
     panorama = np.tile(read_footage("clip.mp4")[0], (1, 3, 1)) * np.geomspace(1, 3, 192)[:, None]
     views = (panorama[:, min(2 * index, 128) :][:, :64] for index in range(80))
-    assert (light_of([(90 * view / view.mean()).clip(0, 255) for view in views]) == 1).all()
+    assert (illumination_of([(90 * view / view.mean()).clip(0, 255) for view in views]) == 1).all()
 
 
 def test_shadow_on_a_part_of_the_frame_is_no_change_of_light():
     shadow = np.interp(range(64), (20, 30), (0, 0.8))[:, None]
     images = [read_footage("clip.mp4")[0] * (1 - t * shadow) for t in np.linspace(0, 1, 48)]
-    assert (light_of(images) == 1).all()
+    assert (illumination_of(images) == 1).all()
 
 
 def test_fade_through_white_is_no_change_of_light():
     images = 0.6 * np.array(read_footage("generated pan"))
     whiteness = np.interp(range(len(images)), (30, 42, 54), (0, 1, 0))[:, None, None, None]
-    assert (light_of(images + whiteness * (255 - images)) == 1).all()
+    assert (illumination_of(images + whiteness * (255 - images)) == 1).all()
 
 
 def test_fade_from_white_is_no_dimming():
@@ -286,7 +290,7 @@ def test_fade_from_white_is_no_dimming():
     for frame, weight in zip(frames, np.linspace(0.98, 0, 36), strict=False):
         frame.image[:] = frame.image + weight * (255 - frame.image)
     scan = scan_shot(frames, Settings())
-    assert (scan.light == 1).all()
+    assert (scan.illumination_gain == 1).all()
     assert scan.reference >= 34
 
 
