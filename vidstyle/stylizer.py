@@ -271,8 +271,6 @@ class Stylizer:
                 frame = cast(_CallerFrame, result.frame)
                 finished = finisher.finish(result.image, frame, frame.load_original())
                 yield frame.restore(stack_alpha(finished))
-        if keyframes and not user_keyframes:
-            logger.warning("no keyframe was edited, so none was used; paint over one")
         if unused := [index for index in user_keyframes if not 0 <= index <= frame.index]:
             logger.warning("keyframes %s are outside the video, and were not used", unused)
 
@@ -308,6 +306,7 @@ class Stylizer:
             if index in keyframes:
                 painting = prepare_keyframe(f"keyframe {index}", keyframes[index], original)
                 if painting is None:
+                    logger.warning("skipping keyframe %d, which is not edited; paint on it", index)
                     del keyframes[index]
                 else:
                     keyframes[index] = resize(painting, render.size)

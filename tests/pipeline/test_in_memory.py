@@ -603,7 +603,7 @@ def test_graded_keyframe_is_used_and_an_unedited_one_skipped_as_in_the_command(g
     np.testing.assert_array_equal(results[0], graded)
 
 
-def test_stylizer_warns_if_no_keyframe_was_edited(caplog):
+def test_stylizer_names_a_keyframe_that_it_skips(caplog):
     shifted = np.minimum(FRAMES[0], 250) + 5  # as from another decoder
     list(Stylizer(STYLE, **FAST).video(FRAMES[:1], keyframes={0: shifted}))
-    assert "no keyframe was edited" in caplog.text
+    assert "skipping keyframe 0" in caplog.text

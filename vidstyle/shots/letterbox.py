@@ -2,7 +2,7 @@
 
 The active area is the part of a frame between the bars. A line is a row or a column. Bars are flat,
 and end in a sharp edge. A fade dims all lines alike, and so gives dark scenery no such edge. Beside
-a bright scene, bars may also have several black levels, or a soft edge.
+a bright image, bars may also have several black levels, or a soft edge.
 """
 
 from __future__ import annotations
@@ -26,15 +26,15 @@ _MAX_LETTERBOX_RANGE_GREY_LEVELS = 2
 """Largest difference between the medians of two lines of a letterbox, in 8-bit grey levels, apart
 from ringing."""
 _MAX_RINGING_FRACTION = 1 / 16
-"""Fraction of the scene's grey level at the edge of a letterbox that compression can add to the
+"""Fraction of the image's grey level at the edge of a letterbox that compression can add to the
 bars."""
 _MIN_EDGE_GREY_LEVELS = 9
-"""Smallest step of the median from a letterbox to the scene, in 8-bit grey levels. With 8, some
+"""Smallest step of the median from a letterbox to the image, in 8-bit grey levels. With 8, some
 dim frames of real clips pass as letterboxed."""
 _MIN_BRIGHT_GREY_LEVEL = 2 * MAX_BLACK_LEVEL
-"""Median grey level that a line near the letterbox must reach for the scene to count as bright."""
+"""Median grey level that a line near the letterbox must reach for the image to count as bright."""
 _MAX_SOFT_EDGE_FRACTION = 1 / 16
-"""Fraction of the rows or columns within which a bright scene must reach
+"""Fraction of the rows or columns within which a bright image must reach
 `_MIN_BRIGHT_GREY_LEVEL`."""
 _MIN_ACTIVE_FRACTION = 1 / 8
 """Smallest fraction of the rows or columns that a strip of scenery covers. A thinner strip is
@@ -43,7 +43,7 @@ _MIN_ACTIVE_PX = 16
 """Fewest rows or columns between two letterbox bars, however small the frame is."""
 _BLEED_PX = 2
 """Number of rows or columns at the inner edge of a letterbox bar into which compression can bleed
-the scene."""
+the image."""
 
 LineGreyLevels = tuple[ImageUint8, ImageUint8]
 """The median, upper quartile and highest grey level of each row, (3, H), and of each column,
@@ -86,7 +86,7 @@ def does_letterbox_move(frames: Iterable[LineGreyLevels]) -> bool:
 
 
 def fills_letterbox(lines: LineGreyLevels, area: Region) -> bool:
-    """Returns whether a frame shows the scene in the letterbox around the active `area`."""
+    """Returns whether a frame shows the image in the letterbox around the active `area`."""
     for (medians, _, _), active in zip(lines, area, strict=True):
         bars = np.delete(medians, slice(max(active.start - _BLEED_PX, 0), active.stop + _BLEED_PX))
         if (bars > MAX_BLACK_LEVEL).any():
@@ -105,10 +105,10 @@ def _find_active_lines(grey_levels: ImageUint8) -> slice:
     medians, quartiles, _ = np.maximum(grey_levels, grey_levels[:, ::-1])
     darker_peaks = np.minimum(grey_levels[2], grey_levels[2, ::-1])
     first_lit = int(np.argmax(medians > MAX_BLACK_LEVEL))
-    # The scene beside the bars can count as black too, so the bars end at the sharpest edge.
+    # The image beside the bars can count as black too, so the bars end at the sharpest edge.
     steps = np.diff(medians[: first_lit + _BLEED_PX].astype(int), prepend=medians[0])
     sharpest = int(np.argmax(steps))
-    near_scene = medians[first_lit:][: math.ceil(_MAX_SOFT_EDGE_FRACTION * count)]
+    near_image = medians[first_lit:][: math.ceil(_MAX_SOFT_EDGE_FRACTION * count)]
     # The sharpest edge may lead only from an outer bar to an inner bar of another black.
     beyond = steps[sharpest:first_lit]
     has_inner_bar = len(beyond) > 2 * _BLEED_PX and not np.median(beyond)
@@ -121,11 +121,11 @@ def _find_active_lines(grey_levels: ImageUint8) -> slice:
         grey_level = max(darker_peaks[:inside].max(), quartiles[inside - 1])
         is_flat = np.ptp(medians[:inside]) <= _MAX_LETTERBOX_RANGE_GREY_LEVELS + ringing
         is_crisp = is_flat and steps[thickness] >= _MIN_EDGE_GREY_LEVELS
-        is_beside_bright_scene = (
+        is_beside_bright_image = (
             thickness == first_lit
-            and near_scene.max() >= _MIN_BRIGHT_GREY_LEVEL
+            and near_image.max() >= _MIN_BRIGHT_GREY_LEVEL
             and np.median(steps[:inside]) <= 0  # a dark ceiling brightens from line to line
         )
-        if grey_level <= MAX_BLACK_LEVEL + ringing and (is_crisp or is_beside_bright_scene):
+        if grey_level <= MAX_BLACK_LEVEL + ringing and (is_crisp or is_beside_bright_image):
             return slice(thickness, count - thickness)
     return slice(0, count)

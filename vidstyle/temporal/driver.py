@@ -137,6 +137,7 @@ def stylize_shot(
 
     # 3. Analyse the frames ahead on threads, and group them into keyframe intervals.
     normalized, read_end = _append_end_keyframe(normalized, bounds.end, scan, context)
+    # The first interval ends at the first clear frame: frame 0, except in a fade-in.
     first_length = 0 if checkpoint else max(scan.reference + 1 - first.index, 1)
     method = choose_method(context.settings)
     with closing(_analyze_frames(normalized, shot, checkpoint, method, context)) as analyses:
@@ -231,8 +232,9 @@ def _add_keyframes(
 ) -> Generator[_Planned]:
     """Yields each interval with its stylized keyframe, which depends only on the keyframe before.
 
-    With `ShotContext.runs_ahead`, a thread stylizes the keyframes one interval ahead. The first
-    keyframe stays on the calling thread, so that its intermediate images are shown at once.
+    In a job on files on a CPU (`ShotContext.runs_ahead`), a thread stylizes the keyframes one
+    interval ahead. The first keyframe stays on the calling thread, so that its intermediate images
+    are shown at once.
 
     Args:
         start: the checkpoint before the intervals. None at the start of a shot.
@@ -243,6 +245,7 @@ def _add_keyframes(
     def add_keyframe(optimizer: FrameOptimizer, interval: Interval) -> _Planned:
         nonlocal content, keyframe
         if method.follows_camera and (content or len(interval.frames) > 1):
+            # Mark a static camera, or else make the flow of flat regions follow the camera.
             is_flow_noisy = context.flow_estimator.is_noisy
             interval = interval.follow_camera(content or interval.frames[0].content, is_flow_noisy)
         last = interval.frames[-1]
@@ -308,7 +311,8 @@ def _stylize_interval(
     else:
         states = method.stylize_interval(interval, state, keyframe, optimizer)
 
-    changed = interval.changed
+    changed = interval.changed  # the frames that are neither black nor repeated
+    # Only the long-term loss of Ruder's method keeps a history.
     history = deque(state.history if state else (), method.history_frames)
     for frame in interval.shown:
         if any(frame is other for other in changed):

@@ -4,10 +4,12 @@ The first frame of a shot is stylized like a still image. The other frames come 
 usually `--keyframe-interval` frames. For each interval:
 
 1. The last frame is stylized ahead as a keyframe, starting from the previous keyframe
-   (`stylize_keyframe`). New regions, and people who have moved, restart from the content image.
-2. Each frame, the last included, starts as a blend of three warped references: the previous frame
-   and the keyframes on both sides (`stylize_frame`). The keyframes keep repeated warping from
-   blurring the strokes.
+   (`stylize_keyframe`). New regions, and people who have moved, restart from the content image. So
+   do strokes that a zoom or many warps have degraded, or whose style has changed.
+2. Each frame starts as a blend of warped references: the previous frame and the keyframes on both
+   sides (`stylize_frame`). The keyframes keep repeated warping from blurring the strokes. Their
+   weight moves linearly to the later keyframe, which is warped along the inverted flow. The last
+   frame thus blends only its own keyframe with the previous frame.
 3. Pixels that no reference shows restart from the content image, plus brush texture from the style
    image. These pixels are optimised against a pruned VGG, under the content, style and temporal
    losses (except in the `draft` preset). All other pixels are reused.
