@@ -1,14 +1,17 @@
 """Measures the wall time, CPU time and peak memory of one job, also against an earlier revision.
 
-    python -m benchmarks.cost [--against REVISION] [--runs N] INPUT STYLE -o OUTPUT [FLAGS ...]
+    python -m benchmarks.cost [--against REVISION] [--runs N] [--one-core] INPUT STYLE -o OUTPUT ...
 
-Each run is a process of its own, and replaces OUTPUT. The versions take turns. Linux only.
+Other flags are passed on. Each run is a process of its own, and replaces OUTPUT. The revision
+writes `old-OUTPUT` instead. The versions take turns. With --one-core, they run at the same time on
+one core, so that a machine whose speed varies slows both alike; compare CPU times then. Linux only.
 """
 
 import argparse
 import os
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
@@ -54,19 +57,31 @@ def main() -> None:
     )
     parser.add_argument("--against", metavar="REVISION", help="such as the last release")
     parser.add_argument("--runs", type=int, default=1, help="number of runs of each version")
+    parser.add_argument("--one-core", action="store_true", help="run the versions at once")
+    parser.add_argument("-o", "--output", type=Path, required=True)
     arguments, job = parser.parse_known_args()
-    command = ["-m", "vidstyle", *job, "--overwrite", "--fresh", "--quiet"]
-    with TemporaryDirectory() as directory:
+    if arguments.one_core:  # the jobs inherit both limits
+        os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])
+        os.environ["OMP_NUM_THREADS"] = "1"
+
+    def run(name: str, checkout: Path) -> Cost:
+        output = arguments.output
+        if checkout != ROOT:
+            output = output.with_name(f"old-{output.name}")
+        command = ["-m", "vidstyle", *job, "-o", str(output), "--overwrite", "--fresh", "--quiet"]
+        wall, cpu, memory = cost = measure_python(command, checkout)
+        print(f"{name}: {wall:.0f} s, {cpu:.1f} s of CPU time, {memory:.2f} GB", flush=True)
+        return cost
+
+    pool = ThreadPoolExecutor(2 if arguments.one_core else 1)
+    with TemporaryDirectory() as directory, pool:
         checkouts = prepare_checkouts(arguments.against, Path(directory))
-        costs: dict[str, list[Cost]] = {name: [] for name in checkouts}
-        for name in [*checkouts] * arguments.runs:
-            costs[name].append(measure_python(command, checkouts[name]))
-            wall, cpu, memory = costs[name][-1]
-            print(f"{name}: {wall:.0f} s, {cpu:.0f} s of CPU time, {memory:.2f} GB", flush=True)
+        costs = [[*pool.map(run, checkouts, checkouts.values())] for _ in range(arguments.runs)]
     if arguments.against:
-        before, after = (np.median(runs, axis=0) for runs in costs.values())
+        before, after = np.median(costs, axis=0)
         wall, cpu, memory = after / before
-        print(f"ratios: time {wall:.2f}, CPU time {cpu:.2f}, memory {memory:.2f}")
+        wall_ratio = "" if arguments.one_core else f"time {wall:.2f}, "
+        print(f"ratios: {wall_ratio}CPU time {cpu:.2f}, memory {memory:.2f}")
 
 
 if __name__ == "__main__":
