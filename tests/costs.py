@@ -13,15 +13,17 @@ from vidstyle.temporal.frame_optimizer import FrameOptimizer
 
 def find_renewed_pixels(results):
     """Consumes stylized frames, and returns them with the masks of new strokes by frame index."""
-    optimize = FrameOptimizer.optimize
     renewed = defaultdict(float)
 
-    def optimize_and_record(self, frame, warped, start, plan):
-        mask = start.update if plan is plan_new_pixels else start.reinitialize
-        renewed[frame.source.index] = np.maximum(renewed[frame.source.index], mask)
-        return optimize(self, frame, warped, start, plan)
+    def record(method):
+        def optimize_and_record(self, frame, warped, start, *plan):
+            mask = start.update if plan in [(), (plan_new_pixels,)] else start.reinitialize
+            renewed[frame.source.index] = np.maximum(renewed[frame.source.index], mask)
+            return method(self, frame, warped, start, *plan)
 
-    with patch.object(FrameOptimizer, "optimize", optimize_and_record):
+        return patch.object(FrameOptimizer, method.__name__, optimize_and_record)
+
+    with record(FrameOptimizer.optimize), record(FrameOptimizer.optimize_new_pixels):
         return [*results], dict(renewed)
 
 

@@ -1,12 +1,14 @@
 """The commands of the benchmarks run, and write their sheets."""
 
+import sys
+import threading
 from functools import partial
 
 import numpy as np
 import pytest
 from PIL import Image
 
-from benchmarks import ageing, methods, occlusion
+from benchmarks import ageing, cost, methods, occlusion
 from benchmarks.styles import SAMPLES
 from tests.clips import make_clip
 from tests.helpers import PANORAMA, panning
@@ -70,3 +72,21 @@ def test_methods_counts_all_pixels_as_optimised_without_keyframes():
     keywords = {"keyframe_interval": 1, "iterations": 1, "keyframe_iterations": 1}
     *_, fraction = methods.run_method(panning(2), keywords)
     assert fraction == 1
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs sched_setaffinity")
+def test_cost_runs_both_versions_at_once_on_one_core(monkeypatch, capsys):
+    both_run, outputs, cores = threading.Barrier(2, timeout=30), set(), []
+
+    def measure(command, checkout):
+        outputs.add(command[command.index("-o") + 1])
+        both_run.wait()
+        return cost.Cost(9, 3, 1) if checkout == cost.ROOT else cost.Cost(9, 4, 2)
+
+    monkeypatch.setattr(cost, "measure_python", measure)
+    monkeypatch.setattr(cost, "extract_revision", lambda *_: None)
+    monkeypatch.setattr("os.sched_setaffinity", lambda _, chosen: cores.extend(chosen))
+    monkeypatch.setattr("sys.argv", ["cost", "--against=v1", "--one-core", "a.mp4", "-o", "b.mp4"])
+    cost.main()
+    assert (len(cores), outputs) == (1, {"b.mp4", "old-b.mp4"})
+    assert "ratios: CPU time 0.75, memory 0.50" in capsys.readouterr().out

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import io
 import os
 import signal
@@ -45,6 +46,7 @@ def main() -> int:
 
     exit_code = cli.main()
     signal.signal(signal.SIGINT, signal.SIG_IGN)
+    gc.freeze()  # or Python's shutdown would search torch's objects for half a second
     return exit_code
 
 

@@ -20,6 +20,8 @@ MediaKind = Literal["video", "image", "frames"]
 Size = tuple[int, int]
 """Size of an image, (height, width) in pixels."""
 
+NetworkWidth = Literal["full", "half", "quarter"]
+"""The share of VGG's channels that a network has; see `nst.prune`."""
 BitDepth = Literal[8, 16]
 """Bits per channel of an image array. Video with 10 or 12 bits is held in 16."""
 

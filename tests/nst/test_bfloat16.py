@@ -33,7 +33,7 @@ def pretend_cpu(monkeypatch, has_bfloat16):
 def step_dtypes(bank):
     """Returns the dtypes in which the full and the pruned network compute an optimiser step."""
     image = CONTENT.clone().requires_grad_()
-    networks = bank.network, bank.pruned_network
+    networks = bank.network, bank.get_network("half"), bank.get_network("quarter")
     return {network(image, ["relu1_1"])["relu1_1"].dtype for network in networks}
 
 

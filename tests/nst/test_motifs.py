@@ -54,7 +54,7 @@ def test_video_with_blended_motifs_resumes_exactly():
 def test_later_keyframes_draw_shapes_like_the_first_frame(preset):
     settings = Settings.load([preset, "motifs"])
     first, later = (
-        [(level.steps, level.is_pruned) for level in plan(settings, (1080, 1920)).coarse]
+        [(level.steps, level.width != "full") for level in plan(settings, (1080, 1920)).coarse]
         for plan in (schedule.plan_image, schedule.plan_keyframe)
     )
     assert first == later

@@ -108,7 +108,14 @@ class ColorTransfer:
         after, before = (image.std() + _FLAT_STD for image in (transferred, reference_frame))
         self.contrast_gain = float(after / before)
 
-    def apply(self, image: Tensor, detect_skin: SkinDetector, use_palette: bool = True) -> Tensor:
+    def apply(
+        self,
+        image: Tensor,
+        detect_skin: SkinDetector,
+        use_palette: bool = True,
+        skin: Tensor | None = None,
+        frame_fraction: float = 1,
+    ) -> Tensor:
         """Returns an image in the colours of the style, (1, 3, H, W) in [0, 1].
 
         A linear map matches the mean and covariance of the colours. Weak detail is then amplified,
@@ -119,14 +126,17 @@ class ColorTransfer:
             image: an unstylized frame of the shot, (1, 3, H, W) in [0, 1].
             use_palette: whether colours move towards the palette. Turn this off to compare frames,
                 since the palette amplifies small differences.
+            skin: the result of `detect_skin`, (1, 1, h, w) of any size, if the caller has it.
+            frame_fraction: the longer side of `image` relative to the frame's, for a crop.
         """
         mapped = self._map_preserving_shadows(image)
         small = _to_analysis_size(mapped)
-        target = _boost_detail(small)
+        target = _boost_detail(small, frame_fraction)
         if use_palette:
             target = (target + _apply_lut(self._palette, target)) / 2  # the full LUT flattens faces
         original = _to_analysis_size(image)
-        skin = self._preserve_skin * detect_skin(original)
+        skin = detect_skin(original) if skin is None else resize(skin, size_of(small), "bilinear")
+        skin = self._preserve_skin * skin
         shaded = self._skin_limits.limit_shadows(target, original, detect_skin.face)
         target = torch.lerp(target, shaded, self._preserve_skin)
         target = torch.lerp(target, self._skin_limits.limit_skin(target, original), skin)
@@ -205,14 +215,22 @@ class ShotColors:
         colors.detect_skin.face = face
         return colors
 
-    def apply(self, image: Tensor, blend: StyleBlend, use_palette: bool = True) -> Tensor:
+    def apply(
+        self,
+        image: Tensor,
+        blend: StyleBlend,
+        use_palette: bool = True,
+        skin: Tensor | None = None,
+        frame_fraction: float = 1,
+    ) -> Tensor:
         """Returns an image, (1, 3, H, W) in [0, 1], in the blended colours of the styles.
 
-        The image is unchanged if colour transfer is disabled. For `use_palette`, see
+        The image is unchanged if colour transfer is disabled. For the options, see
         `ColorTransfer.apply`.
         """
         versions = [
-            transfer.apply(image, self.detect_skin, use_palette) for transfer in self.transfers
+            transfer.apply(image, self.detect_skin, use_palette, skin, frame_fraction)
+            for transfer in self.transfers
         ]
         return self._blend(image, versions, blend)
 
@@ -295,13 +313,13 @@ def _apply_lut(table: Tensor, image: Tensor) -> Tensor:
     return functional.grid_sample(table, coordinates, align_corners=True)[:, :, 0]
 
 
-def _boost_detail(image: Tensor) -> Tensor:
+def _boost_detail(image: Tensor, frame_fraction: float = 1) -> Tensor:
     """Doubles weak detail, so that low-contrast objects stay visible among strokes.
 
     A guided filter avoids halos at strong edges. Grain is not amplified.
     """
     luminance = image[0].mean(dim=0).numpy()
-    radius = _DETAIL_RADIUS_FRACTION * max(luminance.shape)
+    radius = _DETAIL_RADIUS_FRACTION * max(luminance.shape) / frame_fraction
     detail = luminance - guided_filter(luminance, luminance, math.ceil(radius), _EDGE_CONTRAST**2)
     denoised = gaussian_blur(detail, _GRAIN_RADIUS_FRACTION * radius)
     return (image + torch.from_numpy(denoised)).clamp(0, 1)

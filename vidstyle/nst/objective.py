@@ -16,8 +16,8 @@ Loss = Callable[[Features], Tensor]
 
 _OUT_OF_RANGE_WEIGHT = 1000.0
 """Weight of the penalty on pixel values outside [0, 1]: their mean squared excess."""
-_PRUNED_CHROMA_WEIGHT = 0.1
-"""Factor on the gradient of the chroma that passes through a pruned network. A pruned network
+_QUARTER_CHROMA_WEIGHT = 0.1
+"""Factor on the gradient of the chroma that passes through the quarter network. That network
 misjudges hues, and would leave specks at the full gradient."""
 
 
@@ -57,7 +57,7 @@ class Objective:
         limited = image.detach().clamp(0, 1)
         clamped = torch.where(limited == image, variable, limited)
         seen = clamped
-        if self._network.is_pruned:
+        if self._network.width == "quarter":
             seen = _damp_chroma_gradient(clamped)
         features = {**self._network(seen, self._layers), "input": clamped}
         terms = {name: weight * term(features) for name, (weight, term) in self._terms.items()}
@@ -76,6 +76,6 @@ class Objective:
 
 
 def _damp_chroma_gradient(image: Tensor) -> Tensor:
-    """Returns the image unchanged, but scales its chroma's gradient by `_PRUNED_CHROMA_WEIGHT`."""
+    """Returns the image unchanged, but scales its chroma's gradient by `_QUARTER_CHROMA_WEIGHT`."""
     chroma = image - image.mean(dim=1, keepdim=True)
-    return image - (1 - _PRUNED_CHROMA_WEIGHT) * (chroma - chroma.detach())
+    return image - (1 - _QUARTER_CHROMA_WEIGHT) * (chroma - chroma.detach())

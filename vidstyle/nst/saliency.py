@@ -18,7 +18,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.nst.faces import FACE_LAYER, detect_faces, normalize_exposure
 from vidstyle.nst.skin import SkinDetector
 from vidstyle.nst.vgg import VGG, Features
-from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import dilate
 from vidstyle.ops.resize import fit_size, resize, size_of
 
@@ -94,7 +94,10 @@ class SaliencyEstimator:
             frame: the frame before colour transfer, (1, 3, H, W) in [0, 1].
         """
         content_weight = self._settings.content_weight
-        frame = resize(frame, self._size)
+        # A first frame is usually the reference frame, whose activations are needed anyway.
+        reference = self._reference_frame
+        shrunk = to_tensor(resize(to_array(frame), size_of(reference)))
+        frame = resize(reference if torch.equal(shrunk, reference) else frame, self._size)
         if not (self._settings.saliency and content_weight):
             zeros = torch.zeros_like(frame[:, :1])
             return Saliency(zeros + content_weight, zeros, zeros, zeros, zeros, zeros)
@@ -123,18 +126,24 @@ class SaliencyEstimator:
 
     def _detect(self, frame: Tensor) -> tuple[Tensor, Tensor]:
         """Returns the saliency of objects, and the mask of faces."""
-        image = normalize_exposure(frame, self._reference_frame)
-        features = self._network(image.to(self._network.device), self._layers)
-        maps = [saliency(features[name], self._energies[name]).cpu() for name in self._layers]
+        reference = self._reference_features
+        is_reference = torch.equal(frame, resize(self._reference_frame, self._size))
+        features = reference if is_reference else self._extract(frame)
+        maps = [
+            saliency(features[name], reference[name].square().mean()).cpu() for name in self._layers
+        ]
         objects = resize(torch.stack(maps).mean(dim=0), self._size, "bilinear")
         faces = detect_faces(features[FACE_LAYER], self._network).cpu()
         return objects, dilate(resize(faces, self._size, "bilinear"), _FACE_DILATION_PX)
 
     @cached_property
-    def _energies(self) -> Features:
-        """The reference frame's mean squared activation per layer, which normalises saliency."""
-        image = normalize_exposure(resize(self._reference_frame, self._size), self._reference_frame)
-        return self._network.measure_energies(image, self._layers)
+    def _reference_features(self) -> Features:
+        """The reference frame's activations, whose mean square normalises the saliency."""
+        return self._extract(resize(self._reference_frame, self._size))
+
+    def _extract(self, frame: Tensor) -> Features:
+        image = normalize_exposure(frame, self._reference_frame)
+        return self._network(image.to(self._network.device), self._layers)
 
 
 def _select_regions(mask: Tensor, seeds: Tensor) -> Tensor:

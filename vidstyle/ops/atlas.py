@@ -35,9 +35,11 @@ class Atlas:
     Args:
         mask: positive at the pixels to pack, (1, 1, h, w) of any size, and not all zero.
         size: (height, width) of the frame, in pixels.
+        max_pixels: the area of the square from which the atlas is the whole frame, if not the
+            frame's area. A frame that is a crop of varying size would give many tensor shapes.
     """
 
-    def __init__(self, mask: torch.Tensor, size: Size) -> None:
+    def __init__(self, mask: torch.Tensor, size: Size, max_pixels: int = 0) -> None:
         self._size = size
         masked = resize(mask[0, 0].numpy(), size, "bilinear") > 0
         bands = np.split(masked, range(_BAND_PX, size[0], _BAND_PX))
@@ -47,7 +49,7 @@ class Atlas:
         while rows * (rows * _ROW_PX - 2 * _MARGIN_PX) + 2 * _MARGIN_PX < len(columns):
             rows += 1
         side = rows * _ROW_PX
-        self._is_whole = not covered.any() or side**2 >= math.prod(size)
+        self._is_whole = not covered.any() or side**2 >= (max_pixels or math.prod(size))
         if self._is_whole:
             return
         # Consecutive rows overlap by their margins. Spare room repeats the first columns.

@@ -5,9 +5,8 @@ from __future__ import annotations
 from typing import NamedTuple
 
 import torch
-from torch.nn import functional
 
-from vidstyle.ops.filters import dilate
+from vidstyle.ops.filters import box_blur, dilate
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.warp import remap_tensor
 from vidstyle.types import FloatArray, Size
@@ -96,6 +95,7 @@ class PatchGrid:
         stride: the distance between the patches, in pixels.
         generator: if given, moves each patch to a random pixel of its grid cell. On a regular grid,
             a flat region gets copies of one patch, which form a lattice of dots.
+        origin: (row, column) of the image's corner in a larger frame, to which the grid is aligned.
 
     Attributes:
         indices: the row-major index of each selected patch in the whole grid, (N,).
@@ -108,8 +108,12 @@ class PatchGrid:
         mask: torch.Tensor,
         stride: int,
         generator: torch.Generator | None = None,
+        origin: tuple[int, int] = (0, 0),
     ) -> None:
-        rows, columns = (torch.arange(0, side + stride, stride) for side in size_of(angles))
+        rows, columns = (
+            torch.arange(-start % stride, side + stride, stride)
+            for start, side in zip(origin, size_of(angles), strict=True)
+        )
         covered = dilate(resize(mask, (len(rows), len(columns)), "bilinear"), 2)
         self.indices = covered.flatten().nonzero()[:, 0]
         centers = torch.cartesian_prod(rows, columns)
@@ -151,5 +155,5 @@ def enlarge(image: torch.Tensor) -> torch.Tensor:
     """
     height, width = size_of(image)
     enlarged = resize(image, (2 * height, 2 * width))
-    blurred = functional.avg_pool2d(enlarged, 3, 1, 1, count_include_pad=False)
+    blurred = box_blur(enlarged, 3)
     return enlarged + (enlarged - blurred) / 2

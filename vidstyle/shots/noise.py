@@ -11,7 +11,7 @@ import numpy as np
 from vidstyle.flow.estimators import farneback
 from vidstyle.ops.filters import high_pass
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.ops.warp import resize_flow, sample
+from vidstyle.ops.warp import flow_to_positions, resize_flow
 from vidstyle.types import FloatArray, Flow, ImageUint8, Size
 
 NOISE_GAP_FRAMES = 2
@@ -32,6 +32,8 @@ _GRAIN_SIGMA_PX = 2
 """Standard deviation, in pixels, of the high-pass filter that extracts a frame's finest detail."""
 _BLOCKS = 8, 8
 """Rows and columns of the grid of blocks in which the noise is measured separately."""
+_MAX_BLOCK_ROWS = 48
+"""Number of pixel rows of a block in which the noise is measured. More rows only take more time."""
 _CALM_QUANTILE = 0.25
 """Quantile of the blocks' residuals that is taken as the noise. Blocks with larger residuals may
 show errors of the flow. At least this fraction of the blocks must also be unclipped."""
@@ -129,7 +131,11 @@ def _measure_residual(image: ImageUint8, other: ImageUint8, flow: Flow) -> float
     Lighting is filtered out, and the result is a low quantile over the blocks of the image. `flow`
     points from `image` into `other`, and may have any size.
     """
-    warped = sample(other, resize_flow(flow, size_of(other)), cv2.INTER_CUBIC)
+    blocks_of_rows = np.array_split(np.arange(len(image)), _BLOCKS[0])
+    rows = np.concatenate([block[:_MAX_BLOCK_ROWS] for block in blocks_of_rows])
+    positions = flow_to_positions(resize_flow(flow, size_of(other)))[rows]
+    warped = cv2.remap(other, positions, None, cv2.INTER_CUBIC, borderMode=cv2.BORDER_REPLICATE)
+    image = image[rows]
     residual = high_pass(image.astype(np.float32) - warped, _LIGHTING_SIGMA_PX)
     brightness = resize(image, _BLOCKS, "area")
     is_unclipped = brightness == brightness.clip(*_CLIPPED_GREY_LEVELS)

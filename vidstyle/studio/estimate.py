@@ -10,9 +10,9 @@ from vidstyle.pipeline.preview import MAX_PREVIEW_STEPS, preview_settings
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import MediaInfo
 
-_PRUNING_SPEEDUP = 2.3
-"""Assumed time to stylize one image with the full network, relative to the pruned network."""
-_LATER_FRAME_COST = 0.02
+_PRUNING_SPEEDUP = 1.5
+"""Assumed time to stylize one image with `--network-width auto`, relative to `pruned`."""
+_LATER_FRAME_COST = 0.025
 """Average time to optimise a later frame of a shot, as a fraction of the first frame's time."""
 _FRAME_HANDLING_COST = 0.055
 """Time to decode, analyse, warp and encode a frame of the preview's size, as a fraction of the

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import numpy as np
 
 from vidstyle.flow.estimators import FlowEstimator, farneback
-from vidstyle.flow.occlusion import SKIN_CONTRAST, has_content_changed
+from vidstyle.flow.occlusion import SKIN_CHANNEL, SKIN_CONTRAST, has_content_changed
 from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.ops.convert import to_array, to_tensor
@@ -24,7 +24,7 @@ from vidstyle.shots.normalization import NormalizedFrame
 from vidstyle.shots.state import ShotState
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
-from vidstyle.types import FloatArray, Flow, Frame, ImageUint8, Size
+from vidstyle.types import FloatArray, Flow, Frame, ImageUint8, Mask, Size
 
 _FLASH_THRESHOLD = 0.02
 """Mean absolute illumination change between two frames, in [0, 1], above which the flow is
@@ -50,6 +50,11 @@ class FrameContent(NamedTuple):
     of the colour transfer."""
     noise: Noise
     """The sensor noise of the shot, scaled to the contrast of `descriptor` and `detail`."""
+
+    @property
+    def skin_colored(self) -> Mask:
+        """Mask of the pixels that have the colour of skin, (h, w) in [0, 1]."""
+        return self.descriptor[..., SKIN_CHANNEL] / np.float32(SKIN_CONTRAST)
 
 
 class FrameAnalysis(NamedTuple):
@@ -166,8 +171,9 @@ def _describe(
         image: the frame at the working resolution, (h, w, 3) in [0, 1].
     """
     tensor = to_tensor(image)
-    transferred = colors.apply(tensor, blend, use_palette=False)
-    channels = [transferred, SKIN_CONTRAST * colors.detect_skin(tensor)]
+    skin = colors.detect_skin(tensor)
+    transferred = colors.apply(tensor, blend, use_palette=False, skin=skin)
+    channels = [transferred, SKIN_CONTRAST * skin]
     if blend.masks is not None or len(blend.weights) > 1:
         channels.append(blend.weight_maps(tensor).transpose(0, 1))
     descriptor = np.dstack([to_array(group, np.float32) for group in channels])

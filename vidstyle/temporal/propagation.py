@@ -11,7 +11,7 @@ usually `--keyframe-interval` frames. For each interval:
    weight moves linearly to the later keyframe, which is warped along the inverted flow. The last
    frame thus blends only its own keyframe with the previous frame.
 3. Pixels that no reference shows restart from the content image, plus brush texture from the style
-   image. These pixels are optimised against a pruned VGG, under the content, style and temporal
+   image. These pixels are optimised against a quarter of VGG, under the content, style and temporal
    losses (except in the `draft` preset). All other pixels are reused.
 4. For the output, `Stylization.render` adds what has changed in the content since the strokes were
    made, such as lighting, and restores the contrast of the strokes. These corrections are not
@@ -38,7 +38,7 @@ import numpy as np
 
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
-from vidstyle.nst.schedule import plan_keyframe, plan_new_pixels
+from vidstyle.nst.schedule import plan_keyframe
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
@@ -96,7 +96,8 @@ def stylize_frame(
     # Warp the previous frame, and blend it with the keyframes by warp confidence.
     references = [*keyframes]
     if previous is not None:
-        reference = warp_reference(frame, previous, frame.backward_flow)
+        pixels = previous.oversample()
+        reference = warp_reference(frame, previous, frame.backward_flow, oversampled=pixels)
         references.append(reference._replace(weight=optimizer.context.settings.temporal_weight))
     warped, confidence = blend_references(references)
 
@@ -108,8 +109,7 @@ def stylize_frame(
     # Restart the masked pixels from the content image plus the style's strokes, and optimise them.
     target = TemporalTarget(warped.image, confidence)
     start = WarmStart(warped.image, update=new, reinitialize=np.ceil(region), targets=[target])
-    optimized = optimizer.optimize(frame, warped, start, plan_new_pixels)
-    return warped.blend(optimized, new)
+    return optimizer.optimize_new_pixels(frame, warped, start)
 
 
 def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimizer) -> Keyframe:

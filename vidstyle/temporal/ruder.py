@@ -22,7 +22,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-import cv2
 import numpy as np
 import torch
 
@@ -84,7 +83,7 @@ def _warp_result(
 
     Both masks are (h, w) in [0, 1]. The flow `backward` leads from `frame` into `result`.
     """
-    reference = warp_reference(frame, result, backward, interpolation=cv2.INTER_LANCZOS4)
+    reference = warp_reference(frame, result, backward)
     # c is 0 where the two flows disagree, and on motion boundaries (eq. 5 and 6).
     consistent = non_occlusion_mask(to_tensor(backward), to_tensor(forward))[0, 0]
     # Our flow is cruder than the paper's, so c is also 0 where the content does not match.

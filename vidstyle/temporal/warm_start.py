@@ -45,7 +45,6 @@ def warp_reference(
     stylization: Stylization,
     flow: Flow,
     validity: Mask | None = None,
-    interpolation: int | None = None,
     oversampled: AnyArray | None = None,
 ) -> Reference:
     """Warps a stylized frame to the current frame, and measures the warp confidence.
@@ -58,9 +57,8 @@ def warp_reference(
         flow: the flow from `frame` into `stylization`, (h, w, 2) in pixels.
         validity: the `Keyframe.validity` mask, (h, w), if `stylization` is a keyframe. The warped
             mask multiplies the confidence.
-        interpolation: the interpolation of `warp_array`.
-        oversampled: the result of `oversample` for `stylization.channels`, which is faster to warp.
-            If given, `interpolation` has no effect.
+        oversampled: the result of `stylization.oversample`, which is several times faster to warp.
+            Omit it for a result that lasts beyond an interval, which needs Lanczos interpolation.
     """
     descriptors = frame.content.descriptor, stylization.descriptor
     noise = frame.content.noise.margin
@@ -70,7 +68,7 @@ def warp_reference(
         confidence = warp_confidence(*descriptors, flow, noise)
     descriptor = sample(stylization.descriptor, flow, cv2.INTER_CUBIC)
     if oversampled is None:
-        channels = warp_array(stylization.channels, flow, interpolation)
+        channels = warp_array(stylization.channels, flow)
     else:
         channels = warp_oversampled(oversampled, flow)
     image, detail = cv2.cvtColor(channels, cv2.COLOR_RGBA2RGB), cv2.extractChannel(channels, 3)
