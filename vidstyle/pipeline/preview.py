@@ -34,7 +34,7 @@ _MIN_CAPTION_WIDTH_PX = 200
 _COLUMNS = 4
 """Largest number of cells in a row of the contact sheet."""
 MAX_PREVIEW_STEPS = 6
-"""Upper limit on `iterations` in a preview that uses the pruned network."""
+"""Upper limit on `iterations` in a preview that uses the quarter network."""
 
 
 def preview(
@@ -101,7 +101,7 @@ def preview(
 
 
 def preview_settings(settings: Settings) -> Settings:
-    """Returns faster settings for a preview: the pruned network, and few optimiser steps.
+    """Returns faster settings for a preview: the quarter network, and few optimiser steps.
 
     The settings are returned unchanged if such a preview would not predict the full result: when
     the network width is set explicitly, or the method uses no colour transfer.
