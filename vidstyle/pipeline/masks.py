@@ -138,8 +138,8 @@ def _track_shots(
 
     def report(frames: Iterator[Frame]) -> Iterator[Frame]:
         for frame in frames:
-            progress.stage("tracking", frame.index, source.info.frames)
             yield frame
+            progress.stage("tracking", frame.index, source.info.frames)
 
     def read_from(index: int) -> Iterator[Frame]:
         return report(source.frames(index))
@@ -148,6 +148,7 @@ def _track_shots(
     shot_starts = []
     for shot in split_shots(source.frames()):
         shot_starts.append(shot.first)
+        progress.stage("tracking", shot.first, source.info.frames)
         for _ in masks.track(report(shot.frames), read_from, select, device, names):
             pass
     return shot_starts
