@@ -155,7 +155,11 @@ def test_killed_job_resumes_with_the_same_masks(
     whole, killed = (Job(video, (), tmp_path / name, settings) for name in ("a.mp4", "b.mp4"))
     track_masks(prepare_job(whole), Progress())
     search_count = len(searches)
-    with patch.object(MaskDirectory, "write", write_and_kill), pytest.raises(KeyboardInterrupt):
+    with (
+        patch.object(MaskDirectory, "write", write_and_kill),
+        pytest.raises(KeyboardInterrupt),
+        find_workspace(prepare_job(killed)),
+    ):
         track_masks(prepare_job(killed), Progress())
     track_masks(prepare_job(killed), Progress())
     expected, resumed = (read_files(tracked_masks_path(job) / "0") for job in (whole, killed))
