@@ -8,11 +8,12 @@ import pytest
 import torch
 
 from benchmarks.styles import SAMPLES
-from tests.helpers import PANORAMA, make_engine, stack_images, to_frames
+from tests.helpers import PANORAMA, make_engine, random_blocks, stack_images, to_frames
 from tests.nst.helpers import stripes
 from tests.scenes import Scene
 from vidstyle import Stylizer
 from vidstyle.media.images import read_style
+from vidstyle.nst.levels import LevelRunner
 from vidstyle.nst.strokes import StrokeSampler
 from vidstyle.nst.vgg import VGG
 from vidstyle.ops import contours
@@ -125,6 +126,24 @@ def test_keyframes_repeat_their_convolution_shapes(monkeypatch):
     early, late = set(shapes[: counts[4]]), set(shapes[counts[4] :])
     assert late
     assert late <= early
+
+
+def test_windows_of_any_size_are_optimized_as_a_square_or_the_whole_frame(monkeypatch):
+    shapes = set()
+    optimize = LevelRunner.optimize_tile
+
+    def record(self, level, image, *arguments):
+        if level.stroke_blend:
+            shapes.add(image.shape[2:])
+        return optimize(self, level, image, *arguments)
+
+    monkeypatch.setattr(LevelRunner, "optimize_tile", record)
+    images = [PANORAMA.copy() for _ in range(6)]
+    for seed, width in enumerate([14, 50, 60, 70], 1):
+        images[seed][:, :width] = random_blocks(seed, (64, width))
+    stack_images(make_engine(flow="none", working_size=160).stylize_shot(to_frames(images)))
+    assert shapes
+    assert shapes <= {(60, 60), (64, 160)}
 
 
 @pytest.mark.parametrize("rows", [40, 70, 100, 200])
