@@ -133,7 +133,7 @@ def test_windows_of_any_size_are_optimized_as_a_square_or_the_whole_frame(monkey
     optimize = LevelRunner.optimize_tile
 
     def record(self, level, image, *arguments):
-        if level.stroke_blend:
+        if level.stroke_blend and not level.patch_blend:
             shapes.add(image.shape[2:])
         return optimize(self, level, image, *arguments)
 
