@@ -5,16 +5,17 @@ from pathlib import Path
 import cv2
 import numpy as np
 import pytest
+import torch
 
 from benchmarks.styles import SAMPLES
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style
-from vidstyle.nst.faces import FACE_LAYER, detect_faces
+from vidstyle.nst.faces import FACE_LAYER, detect_faces, locate_faces
 from vidstyle.nst.saliency import SaliencyEstimator
 from vidstyle.nst.skin import FaceTone, SkinDetector
 from vidstyle.nst.weights import load_vgg
-from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
 
 OTHER_FACE = Path(__file__).with_name("hopper.jpg")
@@ -43,10 +44,10 @@ def test_detects_face_but_not_helmet(network, exposure):
     assert confidence[9:].mean() < 0.02
 
 
-def face_mask(image, network):
+def face_mask(image, network, tone=None):
     settings = Settings.load(working_size=512)
     estimator = SaliencyEstimator(network, image, settings)
-    skin = SkinDetector(image, FaceTone())
+    skin = SkinDetector(image, tone or FaceTone())
     return estimator.estimate(image, skin).faces[0, 0]
 
 
@@ -94,3 +95,23 @@ def test_small_face_keeps_its_features_in_keyframes_and_between():
     )
     assert first > 0.865  # 0.84 if the features are smoothed too
     assert between > 0.92  # 0.90
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("wall", [(215, 190, 150), (150, 165, 180)], ids=["beige", "blue"])
+def test_mask_of_a_close_up_has_no_holes_and_spreads_no_further_on_the_wall(
+    network, monkeypatch, wall
+):
+    def draw_oval(margin):
+        axes = 125 + margin, 170 + margin
+        return cv2.ellipse(np.zeros((384, 384), np.uint8), (192, 185), axes, 0, 0, 360, 1, -1) > 0
+
+    head = resize(resize(read_style(SAMPLES / "face.jpg"), (512, 512))[60:180, 165:285], (384, 384))
+    image = to_tensor(np.where(draw_oval(0)[..., None], head, np.uint8(wall)))
+    tone = FaceTone.measure(to_array(image, np.float32), locate_faces(image, network))
+    mask = face_mask(image, network, tone)
+    monkeypatch.setattr(SaliencyEstimator, "_segment_faces", lambda *_: torch.zeros(1))
+    one_scale = face_mask(image, network)
+    assert one_scale[draw_oval(-15)].min() < 0.3
+    assert mask[draw_oval(-15)].quantile(0.02) > 0.8
+    assert (mask - one_scale)[~draw_oval(3)].max() < 0.1

@@ -17,6 +17,7 @@ from tests.helpers import PANORAMA, make_engine, random_blocks, stack_images, to
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
+from vidstyle.nst.faces import detect_faces
 from vidstyle.nst.levels import OPTIMIZERS
 from vidstyle.nst.terms import TERMS
 from vidstyle.ops.filters import band_pass
@@ -207,15 +208,53 @@ def test_wall_gets_full_strokes_once_the_person_has_left(portrait, rounding):
 
 
 @pytest.mark.slow
-def test_grey_face_that_the_detector_misses_does_not_restart_as_background(
-    film_speaker, monkeypatch
+@pytest.mark.parametrize(
+    ("channels", "missed_cells"),
+    [([0, 1, 2], 4), ([1, 1, 1], 8), ([1, 1, 1], 16)],
+    ids=["half_a_face", "one_grey_face", "both_grey_faces"],
+)
+def test_face_that_the_detector_misses_does_not_restart_as_background(
+    film_speaker, monkeypatch, channels, missed_cells
 ):
-    images = [film_speaker(t)[..., [1, 1, 1]] for t in range(5)]
-    results = stylize(images, "draft")
-    next(results)
-    monkeypatch.setattr("vidstyle.nst.saliency.detect_faces", lambda maps, _: 0 * maps[:, :1])
-    _, renewed = find_renewed_pixels(results)
-    assert not renewed[4][FACE].any()
+    def miss_on_the_left(activations, network):
+        confidence = detect_faces(activations, network)
+        confidence[..., : confidence.shape[3] * missed_cells // 16] = 0
+        return confidence
+
+    images = [np.hstack([film_speaker(t % 4)] * 2)[..., channels] for t in range(5)]
+    results = stylize(images, "draft", keyframe_interval=2, working_size=256)
+    first = next(results).image
+    monkeypatch.setattr("vidstyle.nst.faces.detect_faces", miss_on_the_left)
+    is_face = np.zeros((128, 256), bool)
+    is_face[FACE] = True
+    look = compare_look(images[0], stack_images(results)[-1], first, is_face)
+    assert look.likeness > 0.95
+    assert look.lines < 1.2
+
+
+@pytest.mark.slow
+def test_wooden_wall_between_two_speakers_rests():
+    grain = resize(np.random.default_rng(0).normal(0, 7, (8, 90)), (128, 224))
+    images = np.uint8([grain[..., None] + (190, 145, 110)] * 5)
+    oval = cv2.ellipse(np.zeros((128, 128), np.uint8), (65, 56), (28, 40), 0, 0, 360, 1, -1) > 0
+    for t, image in enumerate(images):
+        for portrait, left in (OTHER_PORTRAIT, t), (TEMPLATE_PORTRAIT, 90 + t):
+            image[:, left : left + 128][oval] = resize(portrait, (128, 128))[oval]
+    video = stack_images(stylize(images, "draft"))
+    assert np.abs(video[-1] - video[0])[30:90, 109:115].mean() < 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("last", [9, 10])
+def test_face_does_not_jump_when_the_shot_ends_just_after_a_keyframe(last):
+    images = [film_portrait(OTHER_PORTRAIT, t - last) for t in range(17)]
+    changes = []
+    for count in last + 1, 17:
+        results = stylize(images[:count], "draft", keyframe_interval=8, content_weight=0.4)
+        video = stack_images(results)
+        changes.append(np.abs(video[last] - np.roll(video[last - 1], 1, axis=1))[FACE].mean())
+    at_the_end, usual = changes
+    assert at_the_end < 1.3 * usual
 
 
 @pytest.mark.slow

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from vidstyle.temporal.restart import choose_restart
+from vidstyle.temporal.restart import People, choose_restart
 
 SIZE = 80, 160
 LEFT, RIGHT = np.s_[10:70, 10:60], np.s_[10:70, 100:150]
@@ -20,11 +20,16 @@ def draw(*regions):
 def choose(**masks):
     """Returns the choice for the given masks, of which `moving` gives the flow. Others are 0."""
     flow = np.dstack([masks.pop("moving", draw()), draw()])
-    names = "new", "untracked", "possible_people", "confirmed_people", "earlier_people"
-    return choose_restart(flow=flow, **dict.fromkeys(names, draw()) | masks)
+    people = People(
+        *(masks.pop(name, draw()) for name in ("possible_people", "confirmed_people", "faces"))
+    )
+    defaults = dict.fromkeys(["new", "untracked", "earlier_people"], draw())
+    return choose_restart(flow=flow, people=people, **defaults | masks)
 
 
-PERSON = dict.fromkeys(["possible_people", "confirmed_people", "earlier_people"], draw(LEFT))
+PERSON = dict.fromkeys(
+    ["possible_people", "confirmed_people", "earlier_people", "faces"], draw(LEFT)
+)
 
 
 def test_only_new_pixels_of_moving_scenery_restart():
@@ -66,3 +71,16 @@ def test_place_that_a_person_has_left_restarts_without_the_temporal_loss():
 
 def test_person_whose_face_is_missed_does_not_restart_as_background():
     assert not choose(**PERSON | {"confirmed_people": draw()}).region.any()
+
+
+def test_resting_wall_within_the_mask_of_two_moving_people_stays():
+    faces = draw(LEFT, np.s_[10:70, 75:125])
+    region = choose(moving=faces, faces=faces, confirmed_people=1 - draw()).region
+    assert region[INSIDE_LEFT].min() == 1
+    assert not region[:, 62:73].any()
+
+
+def test_short_interval_exchanges_valid_strokes_in_part_and_new_pixels_in_full():
+    region = choose(new=draw(RIGHT), moving=draw(LEFT), interval_fraction=0.25, **PERSON).region
+    assert (region[INSIDE_LEFT] == 0.25).all()
+    assert region[18:62, 108:142].min() == 1

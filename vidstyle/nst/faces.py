@@ -6,6 +6,7 @@ copyright restrictions. Animal faces are detected with lower confidence, or not 
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
@@ -16,8 +17,10 @@ from torch import Tensor
 from torch.nn import functional
 
 from vidstyle.nst.vgg import VGG
-from vidstyle.ops.convert import to_tensor
-from vidstyle.ops.resize import blur, fit_size, resize, size_of
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.filters import gaussian_blur
+from vidstyle.ops.resize import blur, fit_size, resize, shrink, size_of
+from vidstyle.types import Size
 
 FACE_LAYER = "relu5_2"
 """The VGG layer whose activations are compared with the face template."""
@@ -28,6 +31,14 @@ _MIN_SIMILARITY = 0.15
 rarely reach this similarity."""
 _FULL_SIMILARITY = 0.3
 """Cosine similarity with the template from which the face confidence is 1."""
+_CELL_PX = 16
+"""Side, in pixels, of the square that one position of `FACE_LAYER` stands for."""
+_COLOR_BINS = 22
+"""Number of bins per RGB channel in the histograms of `segment_faces`."""
+_FACE_COLOR_FRACTIONS = 0.25, 0.5
+"""Two fractions of a colour's pixels that lie on faces, at which `segment_faces` gives 0 and 1."""
+_SEGMENT_SIGMA_PX = 1.5
+"""Sigma, in pixels, of the blur that removes specks from the mask of `segment_faces`."""
 _SEARCH_SIDES_PX = 224, 96
 """Longer sides, in pixels, at which `locate_faces` looks for faces, in this order."""
 _BRIGHTNESS_CELL_FRACTION = 1 / 14
@@ -58,6 +69,62 @@ def detect_faces(activations: Tensor, network: VGG) -> Tensor:
     return ((similarity - _MIN_SIMILARITY) / (_FULL_SIMILARITY - _MIN_SIMILARITY)).clamp(0, 1)
 
 
+def detect_faces_multiscale(
+    image: Tensor, network: VGG, close_up_side_px: int, activations: Tensor | None = None
+) -> Iterator[Tensor]:
+    """Lazily yields two maps of `detect_faces`: at the image's size, and then for close-ups.
+
+    At the image's size, the template matches only the eyes, nose and mouth of a close-up. The
+    second map covers the whole face, but is coarse. Both maps are on the CPU.
+
+    Args:
+        image: the result of `normalize_exposure`, (1, 3, H, W) in [0, 1].
+        close_up_side_px: the longer side to which the image is shrunk for the second map.
+        activations: the image's activations in `FACE_LAYER`, if the caller has them already.
+    """
+
+    def extract(pixels: Tensor) -> Tensor:
+        return network(pixels.to(network.device), [FACE_LAYER])[FACE_LAYER]
+
+    yield detect_faces(extract(image) if activations is None else activations, network).cpu()
+    small = fit_size(size_of(image), close_up_side_px)
+    # Pooling drops an incomplete cell, which would shift so coarse a map off the face.
+    height, width = (_CELL_PX * round(side / _CELL_PX) for side in small)
+    yield detect_faces(extract(resize(image, (height, width))), network).cpu()
+
+
+def enlarge_detections(confidence: Tensor, size: Size) -> Tensor:
+    """Enlarges a map of `detect_faces` to the `size` of the image in which the faces were detected.
+
+    Pooling drops the incomplete cells at the right and the bottom, so a plain resize would shift
+    the map by up to a cell.
+    """
+    height, width = (_CELL_PX * cells for cells in size_of(confidence))
+    covered = resize(confidence, (height, width), "bilinear")
+    return functional.pad(covered, (0, size[1] - width, 0, size[0] - height), "replicate")
+
+
+def segment_faces(image: Tensor, detected: Tensor, background: Tensor) -> Tensor:
+    """Returns a mask of the pixels whose colour occurs on faces rather than in the background.
+
+    A detection spills over the outline of a face, and a wall can have the hue of skin. Histogram
+    back-projection tells the two apart (Swain & Ballard 1991, "Color Indexing"). All masks are
+    (1, 1, H, W) in [0, 1].
+
+    Args:
+        image: the result of `normalize_exposure`, (1, 3, H, W) in [0, 1].
+        detected: a rough mask of the faces.
+        background: a mask of the pixels that show no person.
+    """
+    levels = to_array(image).astype(np.intp) * _COLOR_BINS // 256
+    bins = levels @ _COLOR_BINS ** np.arange(3)
+    inside, outside = (
+        np.bincount(bins.ravel(), mask.numpy().ravel()) for mask in (detected, background)
+    )
+    fractions = gaussian_blur((inside / (inside + outside + 1))[bins], _SEGMENT_SIGMA_PX)
+    return to_tensor(np.interp(fractions, _FACE_COLOR_FRACTIONS, (0, 1)).astype(np.float32))
+
+
 def locate_faces(frame: Tensor, network: VGG) -> Tensor:
     """Returns the confidence that each position of a frame shows a face, (1, 1, h, w) in [0, 1].
 
@@ -70,11 +137,11 @@ def locate_faces(frame: Tensor, network: VGG) -> Tensor:
     )
     relative = frame / (brightness.clamp_min(0) + _BRIGHTNESS_OFFSET)
     image = normalize_exposure(relative, relative)
+    side, close_up_side = _SEARCH_SIDES_PX
     confidences = []
-    for size in dict.fromkeys(fit_size(size_of(frame), side) for side in _SEARCH_SIDES_PX):
-        scaled = resize(image, size)
-        confidences.append(detect_faces(network(scaled, [FACE_LAYER])[FACE_LAYER], network))
-        if confidences[-1].max() == 1:
+    for confidence in detect_faces_multiscale(shrink(image, side), network, close_up_side):
+        confidences.append(confidence)
+        if confidence.max() == 1:
             break
     return max(confidences, key=lambda confidence: float(confidence.max()))
 

@@ -15,11 +15,17 @@ import torch
 from torch import Tensor
 
 from vidstyle.config.settings import Settings
-from vidstyle.nst.faces import FACE_LAYER, detect_faces, normalize_exposure
+from vidstyle.nst.faces import (
+    FACE_LAYER,
+    detect_faces_multiscale,
+    enlarge_detections,
+    normalize_exposure,
+    segment_faces,
+)
 from vidstyle.nst.skin import SkinDetector
 from vidstyle.nst.vgg import VGG, Features
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.filters import dilate
+from vidstyle.ops.filters import dilate, erode
 from vidstyle.ops.resize import fit_size, resize, size_of
 
 _MIN_SALIENCY = 0.2
@@ -37,6 +43,18 @@ _DRAFT_SIDE_PX = 256
 Saliency needs the full network, so a draft saves time on the image size instead."""
 _FACE_DILATION_PX = 8
 """Radius by which the face mask is dilated, in pixels at the resolution of the saliency."""
+_MIN_CLOSE_UP_FRACTION = 0.04
+"""Fraction of a frame that faces must cover for the frame to be searched for a close-up too."""
+_CLOSE_UP_SIDE_PX = 160
+"""Longer side of a frame, in pixels, at which the face of a close-up fits the template."""
+_CLOSE_UP_ERROR_FRACTION = 1 / 24
+"""Distance by which the detection of a close-up can miss the face's outline on either side,
+relative to the frame's longer side."""
+_MIN_SKIN_FRACTION = 0.1
+"""Fraction of the faces that must have the colour of skin, or else count as grey."""
+_SURROUND_PX = 48
+"""Width of the ring around a face in which the background's colours are counted, in pixels at the
+resolution of the saliency. The whole frame would outweigh a small face."""
 _SKIN_DILATION_PX = 2
 """Radius by which the skin mask is dilated, in pixels at the resolution of the saliency."""
 _SKIN_WEIGHT = 0.6
@@ -62,7 +80,20 @@ class Saliency(NamedTuple):
     skin_colored: Tensor
     """Mask of all pixels that have the colour of skin, from `SkinDetector`."""
     confirmed_people: Tensor
-    """Mask of the connected regions of `possible_people` that include a detected face."""
+    """Mask of the connected regions of `possible_people` that include a face."""
+    face_segments: Tensor
+    """Mask of the faces themselves, without the margin of background that `faces` includes."""
+
+
+class _Detections(NamedTuple):
+    """The maps that the network gives for a frame, each (1, 1, n, m) at its own resolution."""
+
+    objects: Tensor
+    """The saliency of objects, in [0.2, 10]."""
+    faces: Tensor
+    """Confidence that a position belongs to a face, in [0, 1]."""
+    close_ups: Tensor
+    """Coarse confidence that a position belongs to a large face, in [0, 1]."""
 
 
 class SaliencyEstimator:
@@ -82,9 +113,11 @@ class SaliencyEstimator:
         if settings.network_width == "pruned":
             self._size = fit_size(self._size, _DRAFT_SIDE_PX)
         self._layers = FACE_LAYER, max(network.convolutions)
-        self._latest: tuple[Tensor, tuple[Tensor, Tensor]] | None = None
+        self._latest: tuple[Tensor, _Detections] | None = None
 
-    def estimate(self, frame: Tensor, detect_skin: SkinDetector) -> Saliency:
+    def estimate(
+        self, frame: Tensor, detect_skin: SkinDetector, tracked_faces: Tensor | None = None
+    ) -> Saliency:
         """Returns the content weight map and the subject masks of a frame.
 
         If saliency is disabled or the content weight is 0, the weight map is uniform and the
@@ -92,6 +125,8 @@ class SaliencyEstimator:
 
         Args:
             frame: the frame before colour transfer, (1, 3, H, W) in [0, 1].
+            tracked_faces: an earlier frame's `face_segments`, warped to the frame, (1, 1, h, w).
+                These pixels count as faces even if the detector misses them.
         """
         content_weight = self._settings.content_weight
         # A first frame is usually the reference frame, whose activations are needed anyway.
@@ -100,13 +135,17 @@ class SaliencyEstimator:
         frame = resize(reference if torch.equal(shrunk, reference) else frame, self._size)
         if not (self._settings.saliency and content_weight):
             zeros = torch.zeros_like(frame[:, :1])
-            return Saliency(zeros + content_weight, zeros, zeros, zeros, zeros, zeros)
+            return Saliency(zeros + content_weight, zeros, zeros, zeros, zeros, zeros, zeros)
         latest = self._latest  # read once, since another thread may replace the attribute
         if latest is None or not torch.equal(latest[0], frame):
             latest = self._latest = frame, self._detect(frame)
-        objects, faces = latest[1]
+        detections = latest[1]
+        objects = resize(detections.objects, self._size, "bilinear")
         skin = detect_skin(frame)
         salient_skin = dilate(skin, _SKIN_DILATION_PX) * objects.clamp(max=1)
+        segments = self._segment_faces(frame, detections, skin, salient_skin, tracked_faces)
+        detected = resize(detections.faces, self._size, "bilinear")
+        faces = dilate(detected, _FACE_DILATION_PX).maximum(segments)
         people_weight = _MAX_SALIENCY * torch.maximum(faces, _SKIN_WEIGHT * salient_skin)
         # A style weight above 1 outweighs objects and skin, but not faces.
         abstraction = self._settings.balance.abstraction
@@ -121,20 +160,62 @@ class SaliencyEstimator:
         faces = self._settings.balance.faces * faces
         protection = protection * (1 + faces) / 2
         return Saliency(
-            abstraction * weight, protection, faces, possible_people, skin, confirmed_people
+            abstraction * weight,
+            protection,
+            faces,
+            possible_people,
+            skin,
+            confirmed_people,
+            segments,
         )
 
-    def _detect(self, frame: Tensor) -> tuple[Tensor, Tensor]:
-        """Returns the saliency of objects, and the mask of faces."""
+    def _segment_faces(
+        self,
+        frame: Tensor,
+        detections: _Detections,
+        skin: Tensor,
+        salient_skin: Tensor,
+        tracked: Tensor | None,
+    ) -> Tensor:
+        """Returns `Saliency.face_segments`: detected and tracked faces, cut to their outline."""
+        detected = enlarge_detections(detections.faces, self._size)
+        error_px = round(_CLOSE_UP_ERROR_FRACTION * max(self._size))
+        close_ups = resize(detections.close_ups, self._size, "bilinear")
+        cores = erode(detected, _FACE_DILATION_PX).maximum(erode(close_ups, error_px))
+        if tracked is not None:
+            cores = cores.maximum(resize(tracked, self._size, "bilinear"))
+        rough = cores.maximum(detected)
+        if rough.max() <= 0.5:
+            return torch.zeros_like(rough)
+        background = (dilate(rough, _SURROUND_PX) - rough) * (1 - salient_skin)
+        image = normalize_exposure(frame, self._reference_frame)
+        # Along the uncertain outline of a detection, only skin counts, unless the face is grey.
+        is_grey = (skin * rough).sum() < _MIN_SKIN_FRACTION * rough.sum()
+        outline = dilate(detected, _FACE_DILATION_PX)
+        if not is_grey:
+            outline = skin * outline.maximum(dilate(close_ups, error_px))
+        reach = cores.maximum(outline)
+        segments = reach * segment_faces(image, rough, background)
+        # Eyes and lips can have the colours of the background, and leave holes.
+        closed = erode(dilate(segments, _FACE_DILATION_PX), _FACE_DILATION_PX)
+        return segments.maximum(cores * closed)
+
+    def _detect(self, frame: Tensor) -> _Detections:
         reference = self._reference_features
         is_reference = torch.equal(frame, resize(self._reference_frame, self._size))
         features = reference if is_reference else self._extract(frame)
         maps = [
             saliency(features[name], reference[name].square().mean()).cpu() for name in self._layers
         ]
-        objects = resize(torch.stack(maps).mean(dim=0), self._size, "bilinear")
-        faces = detect_faces(features[FACE_LAYER], self._network).cpu()
-        return objects, dilate(resize(faces, self._size, "bilinear"), _FACE_DILATION_PX)
+        objects = torch.stack(maps).mean(dim=0)
+        image = normalize_exposure(frame, self._reference_frame)
+        scales = detect_faces_multiscale(
+            image, self._network, _CLOSE_UP_SIDE_PX, features[FACE_LAYER]
+        )
+        faces = next(scales)
+        is_close_up = (faces > 0.5).float().mean() > _MIN_CLOSE_UP_FRACTION
+        close_ups = next(scales) if is_close_up else torch.zeros_like(faces)
+        return _Detections(objects, faces, close_ups)
 
     @cached_property
     def _reference_features(self) -> Features:

@@ -87,6 +87,8 @@ class FrameAnalysis(NamedTuple):
     was estimated too."""
     is_camera_static: bool = False
     """Whether the camera stands still throughout the frame's keyframe interval."""
+    tracked_faces: Mask | None = None
+    """In a keyframe, the previous keyframe's faces that are still in view, (h, w) in [0, 1]."""
 
     @property
     def forward_flow(self) -> Flow:

@@ -250,7 +250,7 @@ def _add_keyframes(
             interval = interval.follow_camera(content or interval.frames[0].content, is_flow_noisy)
         last = interval.frames[-1]
         if content is None or last.given_keyframe is not None:
-            keyframe = Keyframe.without_history(optimizer.stylize(last))
+            keyframe = optimizer.stylize(last)
         elif interval.changed:
             keyframe = method.stylize_keyframe(interval, keyframe, optimizer)
         content = last.content

@@ -123,21 +123,21 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     up from keyframe to keyframe, into wiry lines.
     """
     # 1. Warp the previous keyframe to this frame, and find what the warp does not show.
-    frame = interval.changed[-1]
-    warped, confidence, magnification, flow = advance_keyframe(start, interval.changed)
+    (warped, magnification, confidence, faces), flow = advance_keyframe(start, interval.changed)
+    frame = interval.changed[-1]._replace(tracked_faces=faces)
     new = find_new_pixels(frame, warped, confidence)
     if not frame.is_camera_static:
         warped = warped.relight(frame.content, 1 - new)
 
     # 2. Choose the pixels that restart from the content image.
-    possible_people, confirmed_people = optimizer.find_people(frame)
+    people = optimizer.find_people(frame)
     restart = choose_restart(
         new,
         flow,
         untracked=find_untracked_pixels(interval.frames),
-        possible_people=possible_people,
-        confirmed_people=confirmed_people,
+        people=people,
         earlier_people=warped.confirmed_people,
+        interval_fraction=len(interval.frames) / optimizer.context.settings.keyframe_interval,
     )
 
     # 3. Optimise those pixels. The temporal loss pulls them towards strokes that are still valid.
@@ -151,6 +151,7 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
         warped.blend(optimized, restart.region),
         log_magnification=magnification * (1 - restart.region),
         validity=1 - restart.deferred,
+        faces=people.faces,
     )
 
 

@@ -16,6 +16,17 @@ _PEOPLE_MARGIN_PX = 4
 and of the background are shrunk by this distance first, so that neither grows into the other."""
 
 
+class People(NamedTuple):
+    """The people in a frame. All masks are (h, w) in [0, 1]."""
+
+    possible: Mask
+    """The pixels that may show a person."""
+    confirmed: Mask
+    """The people whose face has been detected or tracked, with some background around them."""
+    faces: Mask
+    """The detected and tracked faces, without any background."""
+
+
 class Restart(NamedTuple):
     """The result of `choose_restart`. All masks are (h, w) in [0, 1]."""
 
@@ -31,9 +42,9 @@ def choose_restart(
     new: Mask,
     flow: Flow,
     untracked: Mask,
-    possible_people: Mask,
-    confirmed_people: Mask,
+    people: People,
     earlier_people: Mask,
+    interval_fraction: float = 1.0,
 ) -> Restart:
     """Chooses what restarts in a keyframe: new pixels, moving people, and the places they left.
 
@@ -43,17 +54,18 @@ def choose_restart(
         new: the pixels that the warped previous keyframe does not show.
         flow: the flow into the previous keyframe, (h, w, 2) in pixels, exactly 0 at resting pixels.
         untracked: the pixels that the flow cannot follow through the last few frames.
-        possible_people: the pixels that may show a person.
-        confirmed_people: the people whose face has been detected.
         earlier_people: the pixels whose warped strokes were made for a confirmed person.
+        interval_fraction: the frames since the previous keyframe, over the keyframe interval.
     """
-    # A patchwork of old and new strokes would mark a face, so moving people restart as a whole.
-    changed = np.maximum(new, flow.any(axis=2))
-    interior = 1 - grow_mask(1 - confirmed_people, _PEOPLE_MARGIN_PX)
+    # A patchwork of old and new strokes would mark a face, so a moving face restarts as a whole.
+    # The rest of a person's mask can be a wall in the colour of skin, and has to change itself.
+    changed = np.maximum(new, flow.any(axis=2)) > 0.5
+    eligible = people.confirmed * (changed | (people.faces > 0.5))
+    interior = 1 - grow_mask(1 - eligible, _PEOPLE_MARGIN_PX)
     moved = interior * fill_outlines(interior * changed > 0.5)
 
     # The background beside a face got as few strokes as the face, and restarts once it is clear.
-    vacated = earlier_people * (1 - grow_mask(possible_people, _PEOPLE_MARGIN_PX))
+    vacated = earlier_people * (1 - grow_mask(people.possible, _PEOPLE_MARGIN_PX))
     outdated = np.maximum(new, clean_mask(vacated))
     mostly_outdated = (2 * outdated - 1).clip(0)  # a mostly valid pixel is not worth a restart
     region = np.maximum(mostly_outdated, clean_mask(moved))
@@ -61,4 +73,7 @@ def choose_restart(
     # On untracked pixels, a keyframe's strokes would flash for a single frame.
     deferred = new * untracked * (1 - moved)
     region = np.minimum(region, clean_mask(region - deferred))
+
+    # A shot's last interval can be short, and must not exchange valid strokes faster than others.
+    region = np.minimum(region, np.maximum(2 * new - 1, interval_fraction))
     return Restart(region, outdated, deferred)
