@@ -126,7 +126,7 @@ class SaliencyEstimator:
         Args:
             frame: the frame before colour transfer, (1, 3, H, W) in [0, 1].
             tracked_faces: an earlier frame's `face_segments`, warped to the frame, (1, 1, h, w).
-                These pixels count as faces even if the detector misses them.
+                These pixels need no new detection.
         """
         content_weight = self._settings.content_weight
         # A first frame is usually the reference frame, whose activations are needed anyway.
@@ -143,7 +143,12 @@ class SaliencyEstimator:
         objects = resize(detections.objects, self._size, "bilinear")
         skin = detect_skin(frame)
         salient_skin = dilate(skin, _SKIN_DILATION_PX) * objects.clamp(max=1)
-        segments = self._segment_faces(frame, detections, skin, salient_skin, tracked_faces)
+        tracked = torch.zeros_like(skin) if tracked_faces is None else tracked_faces
+        tracked = resize(tracked, self._size, "bilinear")
+        segments = self._segment_faces(frame, detections, skin, salient_skin, tracked)
+        # Only on a plain surface, which may be a wall, must a tracked face prove its colours again.
+        segments = segments.maximum(tracked * (objects >= 1))
+        # The margin around a detection covers the shift that `enlarge_detections` avoids.
         detected = resize(detections.faces, self._size, "bilinear")
         faces = dilate(detected, _FACE_DILATION_PX).maximum(segments)
         people_weight = _MAX_SALIENCY * torch.maximum(faces, _SKIN_WEIGHT * salient_skin)
@@ -175,27 +180,30 @@ class SaliencyEstimator:
         detections: _Detections,
         skin: Tensor,
         salient_skin: Tensor,
-        tracked: Tensor | None,
+        tracked: Tensor,
     ) -> Tensor:
         """Returns `Saliency.face_segments`: detected and tracked faces, cut to their outline."""
         detected = enlarge_detections(detections.faces, self._size)
         error_px = round(_CLOSE_UP_ERROR_FRACTION * max(self._size))
         close_ups = resize(detections.close_ups, self._size, "bilinear")
+
+        # A detection is certain only in its core.
         cores = erode(detected, _FACE_DILATION_PX).maximum(erode(close_ups, error_px))
-        if tracked is not None:
-            cores = cores.maximum(resize(tracked, self._size, "bilinear"))
+        cores = cores.maximum(tracked)
         rough = cores.maximum(detected)
         if rough.max() <= 0.5:
             return torch.zeros_like(rough)
-        background = (dilate(rough, _SURROUND_PX) - rough) * (1 - salient_skin)
-        image = normalize_exposure(frame, self._reference_frame)
+
         # Along the uncertain outline of a detection, only skin counts, unless the face is grey.
-        is_grey = (skin * rough).sum() < _MIN_SKIN_FRACTION * rough.sum()
-        outline = dilate(detected, _FACE_DILATION_PX)
-        if not is_grey:
+        outline = dilate(detected, _FACE_DILATION_PX).maximum(close_ups)
+        if (skin * rough).sum() >= _MIN_SKIN_FRACTION * rough.sum():
             outline = skin * outline.maximum(dilate(close_ups, error_px))
-        reach = cores.maximum(outline)
-        segments = reach * segment_faces(image, rough, background)
+
+        # Keep what has the colours of the faces rather than of the ring around the faces.
+        ring = (dilate(rough, _SURROUND_PX) - rough) * (1 - salient_skin)
+        image = normalize_exposure(frame, self._reference_frame)
+        segments = cores.maximum(outline) * segment_faces(image, rough, ring)
+
         # Eyes and lips can have the colours of the background, and leave holes.
         closed = erode(dilate(segments, _FACE_DILATION_PX), _FACE_DILATION_PX)
         return segments.maximum(cores * closed)

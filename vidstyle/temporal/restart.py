@@ -24,7 +24,7 @@ class People(NamedTuple):
     confirmed: Mask
     """The people whose face has been detected or tracked, with some background around them."""
     faces: Mask
-    """The detected and tracked faces, without any background."""
+    """The detected and tracked faces, cut to their outline: `Saliency.face_segments`."""
 
 
 class Restart(NamedTuple):
