@@ -103,10 +103,11 @@ def main() -> None:
     parser.add_argument("--against", metavar="REVISION", help="such as the last release")
     parser.add_argument("--frames", type=int, default=145, help="most frames to stylize")
     parser.add_argument("--preset", default="balanced")
+    parser.add_argument("--keyframe-interval", type=int, help="1 optimises all pixels")
     parser.add_argument("-o", dest="output", type=Path, default=Path("ageing.png"))
     arguments = parser.parse_args()
 
-    interval = Settings.load(arguments.preset).keyframe_interval
+    interval = arguments.keyframe_interval or Settings.load(arguments.preset).keyframe_interval
     count = sum(1 for _ in islice(read_clip(arguments.clip), arguments.frames))
     if count <= 2 * interval:
         parser.error(f"CLIP and --frames must give more than {2 * interval} frames, not {count}")
@@ -122,6 +123,7 @@ def main() -> None:
         checkouts = prepare_checkouts(arguments.against, Path(directory))
         video = Path(directory, "take.mkv")
         job = [str(arguments.clip), str(arguments.style), "-o", str(video)]
+        job += ["--keyframe-interval", str(interval)]
         flags = f"--preset {arguments.preset} --end {last + 1}f --codec ffv1 --overwrite --quiet"
         for name, checkout in checkouts.items():
             measure_python(["-m", "vidstyle", *job, *flags.split()], checkout)

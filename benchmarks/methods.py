@@ -26,6 +26,7 @@ STATIC_PART = SourceSettings(size=256, end="12f")
 METHODS = {
     "default": {},
     "draft": {"preset": "draft"},
+    "all-pixels": {"keyframe_interval": 1},
     "ruder": {"preset": "ruder"},
     "independent": {"temporal_weight": 0},
 }

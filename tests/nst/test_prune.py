@@ -108,7 +108,7 @@ def test_preset_uses_the_full_network_even_in_a_preview(preset):
         (plan_image, {"network_width": "pruned"}, "quarter quarter quarter quarter"),
         (plan_keyframe, {}, "full full quarter quarter half"),
         (plan_keyframe, {"network_width": "full"}, "full full full full full"),
-        (plan_all_pixels, {}, "full full full full"),
+        (plan_all_pixels, {}, "full full quarter half"),
         (plan_new_pixels, {}, "quarter"),
     ],
 )

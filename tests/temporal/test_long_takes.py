@@ -233,6 +233,18 @@ def test_face_that_the_detector_misses_does_not_restart_as_background(
 
 
 @pytest.mark.slow
+def test_grey_face_behind_a_cup_stays_a_face(film_speaker, monkeypatch):
+    images = [film_speaker(t % 2)[..., [1, 1, 1]] for t in range(9)]
+    for image in images[1:]:
+        image[58:120, 25:105] = random_blocks(0, (62, 80))[..., :1]
+    results = stylize(images, "draft", keyframe_interval=2)
+    next(results)
+    monkeypatch.setattr("vidstyle.nst.faces.detect_faces", lambda maps, _: 0 * maps[:, :1])
+    *_, last = results
+    assert last.checkpoint.state.keyframe.faces[40:50, 50:78].mean() > 0.9
+
+
+@pytest.mark.slow
 def test_wooden_wall_between_two_speakers_rests():
     grain = resize(np.random.default_rng(0).normal(0, 7, (8, 90)), (128, 224))
     images = np.uint8([grain[..., None] + (190, 145, 110)] * 5)

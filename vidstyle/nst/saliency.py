@@ -197,7 +197,8 @@ class SaliencyEstimator:
         # Along the uncertain outline of a detection, only skin counts, unless the face is grey.
         outline = dilate(detected, _FACE_DILATION_PX).maximum(close_ups)
         if (skin * rough).sum() >= _MIN_SKIN_FRACTION * rough.sum():
-            outline = skin * outline.maximum(dilate(close_ups, error_px))
+            outline = outline.maximum(dilate(close_ups, error_px))
+            outline = skin * (2 * outline).clamp(max=1)  # a forehead is detected only weakly
 
         # Keep what has the colours of the faces rather than of the ring around the faces.
         ring = (dilate(rough, _SURROUND_PX) - rough) * (1 - salient_skin)

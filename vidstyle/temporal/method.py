@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
-from vidstyle.config.settings import TemporalSettings
-from vidstyle.temporal import propagation, ruder
+from vidstyle.config.settings import Settings
+from vidstyle.temporal import anchor, propagation, ruder
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
 from vidstyle.temporal.state import Keyframe, PropagationState
@@ -33,12 +33,13 @@ class VideoMethod(NamedTuple):
     """Number of earlier frames that the method finds in `PropagationState.history`."""
 
 
-def choose_method(settings: TemporalSettings) -> VideoMethod:
+def choose_method(settings: Settings) -> VideoMethod:
     """Returns Ruder's method for a keyframe interval of 1, and otherwise the default method."""
     if settings.keyframe_interval == 1:
+        # Without refinement, as in the paper, a frame has only earlier results to go by.
         return VideoMethod(
-            lambda *_: None,
-            ruder.stylize_interval,
+            anchor.advance_anchor if settings.refine else lambda *_: None,
+            anchor.stylize_interval if settings.refine else ruder.stylize_interval,
             follows_camera=False,
             estimates_forward_flow=True,
             keeps_floats=True,

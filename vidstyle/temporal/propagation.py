@@ -51,6 +51,7 @@ from vidstyle.temporal.warm_start import (
     find_new_pixels,
     warp_reference,
 )
+from vidstyle.types import Mask
 
 _KEYFRAME_WEIGHT = 1.5
 """Combined weight of the two keyframes in the blend that starts a frame. The previous frame has the
@@ -113,18 +114,34 @@ def stylize_frame(
 
 
 def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimizer) -> Keyframe:
-    """Stylizes the keyframe at the end of an interval, starting from the previous keyframe.
+    """Stylizes the keyframe at the end of an interval, starting from the previous keyframe."""
+    untracked = find_untracked_pixels(interval.frames)
+    fraction = len(interval.frames) / optimizer.context.settings.keyframe_interval
+    return renew_keyframe(interval.changed, start, optimizer, untracked, fraction)
 
-    The previous keyframe, `start`, is warped across the interval. New regions are optimised from
-    coarse to fine, like a still image, and therefore get large strokes. New regions that the flow
-    cannot track are left out, and marked in `Keyframe.validity`.
 
-    Only pixels that restart from the content image are optimised. Steps on old strokes would add
-    up from keyframe to keyframe, into wiry lines.
+def renew_keyframe(
+    frames: Sequence[FrameAnalysis],
+    start: Keyframe,
+    optimizer: FrameOptimizer,
+    untracked: Mask,
+    interval_fraction: float = 1.0,
+) -> Keyframe:
+    """Warps a keyframe, `start`, to the last of the following `frames`, and stylizes what is new.
+
+    New regions are optimised from coarse to fine, like a still image, and therefore get large
+    strokes. Only pixels that restart from the content image are optimised. Steps on old strokes
+    would add up from keyframe to keyframe, into wiry lines.
+
+    Args:
+        untracked: the pixels that the flow cannot track, (h, w) in [0, 1]. New regions are left out
+            there, and marked in `Keyframe.validity`.
+        interval_fraction: the frames since `start`, over the keyframe interval.
     """
     # 1. Warp the previous keyframe to this frame, and find what the warp does not show.
-    (warped, magnification, confidence, faces), flow = advance_keyframe(start, interval.changed)
-    frame = interval.changed[-1]._replace(tracked_faces=faces)
+    advanced, flow = advance_keyframe(start, frames)
+    warped, confidence = advanced.stylization, advanced.validity
+    frame = frames[-1]._replace(tracked_faces=advanced.faces)
     new = find_new_pixels(frame, warped, confidence)
     if not frame.is_camera_static:
         warped = warped.relight(frame.content, 1 - new)
@@ -132,12 +149,7 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     # 2. Choose the pixels that restart from the content image.
     people = optimizer.find_people(frame)
     restart = choose_restart(
-        new,
-        flow,
-        untracked=find_untracked_pixels(interval.frames),
-        people=people,
-        earlier_people=warped.confirmed_people,
-        interval_fraction=len(interval.frames) / optimizer.context.settings.keyframe_interval,
+        new, flow, untracked, people, warped.confirmed_people, interval_fraction
     )
 
     # 3. Optimise those pixels. The temporal loss pulls them towards strokes that are still valid.
@@ -149,7 +161,7 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     optimized = optimizer.optimize(frame, warped, warm_start, plan_keyframe)
     return Keyframe(
         warped.blend(optimized, restart.region),
-        log_magnification=magnification * (1 - restart.region),
+        log_magnification=advanced.log_magnification * (1 - restart.region),
         validity=1 - restart.deferred,
         faces=people.faces,
     )

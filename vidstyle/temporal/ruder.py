@@ -10,7 +10,8 @@ where ωⱼ is the warped result of j frames before, cⱼ weights each pixel, an
 mean(c · (x − ω)²). The sum is over j = 1, which alone gives eq. 8, and `--long-term-frames`. The
 losses are in `nst.losses`, and α, β and γ in `nst.schedule`. There is no multi-pass algorithm.
 
-`--keyframe-interval 1` selects this module. `--preset ruder` also turns off vidstyle's additions,
+`--keyframe-interval 1` calls `stylize_frame` through `temporal.anchor`, which steadies ω₁.
+`--preset ruder` runs this module alone, and also turns off vidstyle's other additions,
 such as colour transfer and patch replacement. That leaves `--keyframe-iterations` steps of L-BFGS
 against the unpruned network, at the output size. As in the default, `temporal.driver` has the
 first frame stylized by `propagation.approach_keyframe`, and copies repeated frames. The frames that
@@ -20,7 +21,7 @@ lead up to a painted keyframe, or to the end of a loop, also go through
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import numpy as np
 import torch
@@ -32,7 +33,7 @@ from vidstyle.ops.convert import to_tensor
 from vidstyle.temporal.analysis import FrameAnalysis, estimate_flows
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
-from vidstyle.temporal.state import PropagationState, Stylization
+from vidstyle.temporal.state import PastFrame, PropagationState, Stylization
 from vidstyle.temporal.warm_start import warp_reference
 from vidstyle.types import Flow, Mask
 
@@ -51,20 +52,38 @@ def stylize_interval(
     (frame,) = interval.changed
 
     # Start from the warped previous result (section 4.1), or where that is wrong, from the content.
-    previous, new, mask = _warp_result(
-        frame, state.previous, frame.backward_flow, frame.forward_flow
-    )
+    previous, new = _warp_result(frame, state.previous, frame.backward_flow)
+    stylized = stylize_frame(frame, previous, new, state.history, optimizer)
+    yield state._replace(previous=stylized, keyframe=None)
 
+
+def stylize_frame(
+    frame: FrameAnalysis,
+    previous: Stylization,
+    new: Mask,
+    history: Sequence[PastFrame],
+    optimizer: FrameOptimizer,
+) -> Stylization:
+    """Optimises all pixels of frame i under the content, style and temporal losses.
+
+    Args:
+        previous: the result of frame i − 1, warped to frame i.
+        new: the pixels where `previous` shows other content, (h, w) in [0, 1].
+        history: the earlier frames, of which `history[-j]` is frame i − j.
+    """
     # Warp each result i − j that exists, by the flow between frames i and i − j (eq. 9).
-    images, masks = [previous.image], [mask]
+    images = [previous.image]
+    masks = [_mask_occlusions(new, frame.backward_flow, frame.forward_flow)]
     for distance in optimizer.context.settings.long_term_distances:
-        if distance <= len(state.history):
-            content, result = state.history[-distance]
+        if distance <= len(history):
+            content, result = history[-distance]
             index = frame.source.index - distance
-            flows = estimate_flows(optimizer.context.flow_estimator, frame, index, content)
-            warped, _, mask = _warp_result(frame, result, *flows)
+            backward, forward = estimate_flows(
+                optimizer.context.flow_estimator, frame, index, content
+            )
+            warped, mismatch = _warp_result(frame, result, backward)
             images.append(warped.image)
-            masks.append(mask)
+            masks.append(_mask_occlusions(mismatch, backward, forward))
 
     # Tie each pixel only to the nearest result that shows the pixel (eq. 10).
     weights = long_term_weights(torch.stack(masks)).numpy()
@@ -72,20 +91,18 @@ def stylize_interval(
 
     # Minimise the content, style and temporal losses (eq. 7 and 9).
     start = WarmStart(previous.image, update=np.ones_like(new), reinitialize=new, targets=targets)
-    stylized = optimizer.optimize(frame, previous, start, plan_all_pixels)
-    yield state._replace(previous=stylized, keyframe=None)
+    return optimizer.optimize(frame, previous, start, plan_all_pixels)
 
 
-def _warp_result(
-    frame: FrameAnalysis, result: Stylization, backward: Flow, forward: Flow
-) -> tuple[Stylization, Mask, torch.Tensor]:
-    """Returns a warped result ω, the pixels where ω shows other content, and the occlusion mask c.
+def _warp_result(frame: FrameAnalysis, result: Stylization, flow: Flow) -> tuple[Stylization, Mask]:
+    """Returns a warped result ω, and the pixels where ω shows other content, (h, w) in [0, 1]."""
+    reference = warp_reference(frame, result, flow)
+    return reference.warped, disocclusion_mask(reference.confidence)
 
-    Both masks are (h, w) in [0, 1]. The flow `backward` leads from `frame` into `result`.
-    """
-    reference = warp_reference(frame, result, backward)
+
+def _mask_occlusions(mismatch: Mask, backward: Flow, forward: Flow) -> torch.Tensor:
+    """Returns the occlusion mask c, (h, w) in [0, 1], given the mask of `_warp_result`."""
     # c is 0 where the two flows disagree, and on motion boundaries (eq. 5 and 6).
     consistent = non_occlusion_mask(to_tensor(backward), to_tensor(forward))[0, 0]
     # Our flow is cruder than the paper's, so c is also 0 where the content does not match.
-    new = disocclusion_mask(reference.confidence)
-    return reference.warped, new, consistent * torch.from_numpy(1 - new)
+    return consistent * torch.from_numpy(1 - mismatch)
