@@ -22,6 +22,7 @@ from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator
 from vidstyle.media.arrays import ImageLike, load_style
 from vidstyle.media.borders import crop_border
 from vidstyle.media.images import MAX_INIT_PIXELS, read_style
+from vidstyle.nst.analogy import Analogy
 from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.faces import locate_faces
 from vidstyle.nst.image_stylizer import ImageStylizer
@@ -50,6 +51,8 @@ frames, which are too flat to take colours from."""
 _CACHED_STYLIZERS = 4
 """Number of a shot's colour transfers whose `ImageStylizer` is kept. The keyframe thread can be at
 another colour transfer than the frames."""
+_CACHED_ANALOGIES = 3
+"""Number of user keyframes whose search index is kept: a frame's two, and the keyframe thread's."""
 _MPS_CACHE_FRAMES = 50
 """Number of frames after which the cache of an MPS device is emptied. The cache keeps a compiled
 graph for every tensor shape, without a limit (pytorch/pytorch#181485)."""
@@ -111,6 +114,7 @@ class Engine:
             self._measure_faces,
             self._fit_colors,
             lru_cache(_CACHED_STYLIZERS)(self._create_image_stylizer),
+            lru_cache(_CACHED_ANALOGIES)(lambda painting: Analogy(*painting)),
             self.flow_estimator,
             schedule or StyleSchedule(settings, len(self.styles)),
             user_keyframes or {},

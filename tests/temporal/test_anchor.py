@@ -55,14 +55,14 @@ def test_face_and_wall_look_as_in_the_first_frame(preset):
     assert 0 < late < 1.2 * early
 
 
-@pytest.mark.parametrize("half_pixels_per_frame", [1, 2])
-def test_slow_pan_leaves_no_streaks_at_the_entering_edge(half_pixels_per_frame):
-    """The frames 11 and 23 are the last before the anchor is renewed."""
-    photo = resize(read_style(SAMPLES / "photo.jpg"), (240, 360))[100:228]
-    lefts = half_pixels_per_frame * np.arange(24)
-    images = [resize(photo[:, left : left + 224], (64, 112)) for left in lefts]
+@pytest.mark.parametrize(("speed_px", "last"), [(0.1, 59), (0.5, 23), (1, 23)])
+def test_slow_pan_leaves_no_streaks_at_the_entering_edge(speed_px, last):
+    """The frames that are measured are the last before a renewal of the anchor."""
+    photo = resize(read_style(SAMPLES / "photo.jpg"), (1200, 1800))[500:1140]
+    lefts = round(10 * speed_px) * np.arange(last + 1)
+    images = [resize(photo[:, left : left + 1120], (64, 112)) for left in lefts]
     video = stack_images(stylize(images, "draft", keyframe_interval=1))
-    for t in 11, 23:
+    for t in last - 12, last:
         (still,) = stack_images(stylize([images[t]], "draft"))
         edge, expected = (np.diff(image[:, -5:], axis=1).std() for image in (video[t], still))
         assert edge > 0.5 * expected

@@ -16,13 +16,28 @@ from vidstyle.shots.faces import FaceMeasurer, ShotFaces
 from vidstyle.shots.noise import Noise, measure_noise
 from vidstyle.shots.normalization import NormalizedFrame
 from vidstyle.shots.scan import MAX_HELD_FRAMES
-from vidstyle.types import FloatArray, to_float
+from vidstyle.types import FloatArray, ImageArray, to_float
 
 _NOISE_FRAMES = 27
 """Number of frames, from the reference frame on, in which a shot's noise is first measured."""
 _MAX_FRAME_SECONDS = 0.125
 """Longest time step between two frames. A frame that is shown for longer counts as this long, so
 that no adaptation of the colours becomes a jump."""
+
+
+class Painting(NamedTuple):
+    """A user keyframe, which was painted by hand, with the frame under the paint."""
+
+    image: FloatArray
+    """The normalised user keyframe, (H, W, 3) roughly in [0, 1]."""
+    frame: ImageArray
+    """The normalised input frame, (H, W, 3)."""
+    guide: FloatArray
+    """The `FrameContent.guide` of the input frame."""
+
+    def __hash__(self) -> int:
+        """Returns a hash of the identity, by which a painting's search index is cached."""
+        return id(self)
 
 
 class ShotState(NamedTuple):
@@ -38,8 +53,8 @@ class ShotState(NamedTuple):
     """The latest normalised frame at the working resolution, (h, w, 3) in [0, 1]."""
     time: float
     """Presentation time of the latest frame, in seconds."""
-    is_painted: bool = False
-    """Whether the shot has had a user keyframe: a frame that the user painted by hand."""
+    paintings: tuple[Painting, ...] = ()
+    """The shot's latest user keyframes, oldest first. Only two are kept, which bounds memory."""
 
     def follow(
         self, frame: NormalizedFrame, settings: Settings, measure_faces: FaceMeasurer

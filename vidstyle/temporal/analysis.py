@@ -21,7 +21,7 @@ from vidstyle.ops.warp import invert_flow, sample
 from vidstyle.progress import timed
 from vidstyle.shots.noise import Noise
 from vidstyle.shots.normalization import NormalizedFrame
-from vidstyle.shots.state import ShotState
+from vidstyle.shots.state import Painting, ShotState
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
 from vidstyle.types import FloatArray, Flow, Frame, ImageUint8, Mask, Size
@@ -56,6 +56,11 @@ class FrameContent(NamedTuple):
         """Mask of the pixels that have the colour of skin, (h, w) in [0, 1]."""
         return self.descriptor[..., SKIN_CHANNEL] / np.float32(SKIN_CONTRAST)
 
+    @property
+    def guide(self) -> FloatArray:
+        """`image` and the weights of the styles, (h, w, C − 1), by which paint is looked up."""
+        return np.dstack([self.image, self.descriptor[..., SKIN_CHANNEL + 1 :]])
+
 
 class FrameAnalysis(NamedTuple):
     """A frame with all that is measured before stylization: content and optical flow.
@@ -89,6 +94,8 @@ class FrameAnalysis(NamedTuple):
     """Whether the camera stands still throughout the frame's keyframe interval."""
     tracked_faces: Mask | None = None
     """In a keyframe, the previous keyframe's faces that are still in view, (h, w) in [0, 1]."""
+    painting_weight: float = 1.0
+    """Weight of the last of `shot.paintings`, which rises to 1 while that painting lies ahead."""
 
     @property
     def forward_flow(self) -> Flow:
@@ -135,12 +142,14 @@ def create_describer(
         user_keyframe = None
         if frame.index in context.user_keyframes:
             user_keyframe = frame.extract_keyframe(context.user_keyframes[frame.index])
-            shot = shot._replace(is_painted=True)
         blend = blend.transform(partial(crop, tile=frame.active_area))
         blend = blend.transform(lambda masks: resize(masks, size, "bilinear"))
         with_face = colors.with_face(shot.faces.tone)
         noise = noise.amplify(frame.noise_gain)
         content = _describe(frame.rgb, shot.image, blend, with_face, noise)
+        if user_keyframe is not None:
+            painting = Painting(user_keyframe, frame.image, content.guide)
+            shot = shot._replace(paintings=(*shot.paintings[-1:], painting))
         may_repeat = user_keyframe is None
         if previous and may_repeat and (frame.is_black or not _differ(content, previous)):
             # Later frames are compared with the last changed frame, so slow motion adds up.

@@ -18,14 +18,17 @@ import numpy as np
 
 from vidstyle.flow.camera import is_camera_static
 from vidstyle.flow.occlusion import clean_mask
+from vidstyle.ops.filters import grow_mask
 from vidstyle.ops.warp import compose_flows, out_of_view_mask, sample
 from vidstyle.temporal import ruder
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
+from vidstyle.temporal.paintings import copy_paint
 from vidstyle.temporal.propagation import renew_keyframe
 from vidstyle.temporal.state import Keyframe, PropagationState
 from vidstyle.temporal.warm_start import find_new_pixels, warp_reference
+from vidstyle.types import AnyArray
 
 _ANCHOR_WEIGHT = 0.3
 """Weight of the anchor in a frame's warm start, where the anchor matches the frame. The warped
@@ -46,6 +49,9 @@ def advance_anchor(interval: Interval, anchor: Keyframe, optimizer: FrameOptimiz
     if anchor.age_frames + 1 < _RENEWAL_FRAMES:
         return anchor._replace(flow=flow, age_frames=anchor.age_frames + 1)
     frame = _mark_static_camera(frame, anchor)._replace(backward_flow=flow)
+    if not frame.is_camera_static:  # even a strip too thin to count as new would stretch the border
+        is_entering = out_of_view_mask(flow, tolerance=0).astype(np.float32)
+        anchor = anchor._replace(validity=1 - _keep_border(grow_mask(is_entering, _BORDER_PX)))
     return renew_keyframe([frame], anchor, optimizer, untracked=np.zeros_like(anchor.validity))
 
 
@@ -66,16 +72,23 @@ def stylize_interval(
     warped = previous.warped.blend(long_term.warped, _ANCHOR_WEIGHT * is_valid)
 
     # A slow pan brings in too little per frame to count as new, and would stretch the border.
-    is_entering = out_of_view_mask(long_term.flow)
-    is_entering[_BORDER_PX:-_BORDER_PX, _BORDER_PX:-_BORDER_PX] = False
+    is_entering = _keep_border(out_of_view_mask(long_term.flow))
     new = find_new_pixels(frame, warped, previous.confidence * ~is_entering)
     new = np.minimum(new, clean_mask(new))  # isolated pixels are not worth a restart
+    warped, new = copy_paint(frame, warped, new, optimizer.context)
     frame = frame._replace(tracked_faces=is_valid * sample(anchor.faces, long_term.flow))
     optimized = ruder.stylize_frame(frame, warped, new, state.history, optimizer)
 
     # Only restarted pixels depict this frame. Elsewhere, slow changes must add up to be noticed.
     record = warped.blend(optimized, new)
     yield state._replace(previous=record._replace(image=optimized.image), keyframe=anchor)
+
+
+def _keep_border(mask: AnyArray) -> AnyArray:
+    """Returns a mask, (h, w), with 0 at all pixels further than `_BORDER_PX` from the border."""
+    result = mask.copy()
+    result[_BORDER_PX:-_BORDER_PX, _BORDER_PX:-_BORDER_PX] = 0
+    return result
 
 
 def _mark_static_camera(frame: FrameAnalysis, anchor: Keyframe) -> FrameAnalysis:

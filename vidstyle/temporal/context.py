@@ -7,11 +7,13 @@ from dataclasses import dataclass
 
 from vidstyle.config.settings import Settings
 from vidstyle.flow.estimators import FlowEstimator
+from vidstyle.nst.analogy import Analogy
 from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.skin import FaceTone
 from vidstyle.progress import StepCallback
 from vidstyle.shots.faces import FaceMeasurer
+from vidstyle.shots.state import Painting
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import FloatArray, ImageArray
 
@@ -27,6 +29,8 @@ class ShotContext:
     """Fits the colour transfer to a reference frame, (h, w, 3) in [0, 1]."""
     get_stylizer: Callable[[ShotColors], ImageStylizer]
     """Returns the cached image optimiser that works with a fitted colour transfer."""
+    get_analogy: Callable[[Painting], Analogy]
+    """Returns the cached search index of a user keyframe."""
     flow_estimator: FlowEstimator
     """Estimates the optical flow from a frame into another frame."""
     schedule: StyleSchedule

@@ -115,16 +115,23 @@ def split_into_intervals(
             length = len(pending)
         if first_length and read_end:  # the shot needs a keyframe of its own to blend from
             length = min(length, len(pending) - 1)
-        yield _create_interval(pending[:length], read_end if length == len(pending) else None)
+        end = read_end if length == len(pending) else None
+        yield _create_interval(pending[:length], end, is_first=first_length > 0)
         first_length, pending = 0, pending[length:]
 
 
 def _create_interval(
-    frames: list[FrameAnalysis], read_end: Callable[[], FloatArray] | None
+    frames: list[FrameAnalysis], read_end: Callable[[], FloatArray] | None, is_first: bool
 ) -> Interval:
     """Returns the interval of these frames, which ends in an `EndKeyframe` if `read_end` is set."""
-    if frames[-1].shot.is_painted:  # the frames before a user keyframe blend into the painting
-        frames = [frame._replace(shot=frame.shot._replace(is_painted=True)) for frame in frames]
+    if frames[-1].given_keyframe is not None:  # the frames before a painting blend into it
+        frames = [
+            frame._replace(
+                shot=frame.shot._replace(paintings=frames[-1].shot.paintings),
+                painting_weight=1 if is_first else count / len(frames),
+            )
+            for count, frame in enumerate(frames, 1)
+        ]
     if read_end is None:
         return Interval(frames)
     end = frames[-1]._replace(given_keyframe=read_end())

@@ -43,6 +43,7 @@ from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
 from vidstyle.temporal.keyframes import advance_keyframe, find_untracked_pixels, warp_keyframes
+from vidstyle.temporal.paintings import copy_paint
 from vidstyle.temporal.restart import choose_restart
 from vidstyle.temporal.state import Keyframe, PropagationState, Stylization
 from vidstyle.temporal.warm_start import (
@@ -105,7 +106,7 @@ def stylize_frame(
     # Mask what no reference shows: disocclusions, and changed detail such as text.
     new = find_new_pixels(frame, warped, confidence)
     region = clean_mask(new)  # isolated pixels are not worth optimising
-    new = np.minimum(new, region)
+    warped, new = copy_paint(frame, warped, np.minimum(new, region), optimizer.context)
 
     # Restart the masked pixels from the content image plus the style's strokes, and optimise them.
     target = TemporalTarget(warped.image, confidence)
@@ -151,16 +152,17 @@ def renew_keyframe(
     restart = choose_restart(
         new, flow, untracked, people, warped.confirmed_people, interval_fraction
     )
+    warped, region = copy_paint(frame, warped, restart.region, optimizer.context)
 
     # 3. Optimise those pixels. The temporal loss pulls them towards strokes that are still valid.
     image = warped.render(frame.content)
     weight = _MAX_RESTART_TEMPORAL_WEIGHT / max(optimizer.context.settings.temporal_weight, 1)
     target = TemporalTarget(image, weight * confidence * (1 - restart.outdated))
-    mask = np.ceil(restart.region)
+    mask = np.ceil(region)
     warm_start = WarmStart(image, update=mask, reinitialize=mask, targets=[target])
     optimized = optimizer.optimize(frame, warped, warm_start, plan_keyframe)
     return Keyframe(
-        warped.blend(optimized, restart.region),
+        warped.blend(optimized, region),
         log_magnification=advanced.log_magnification * (1 - restart.region),
         validity=1 - restart.deferred,
         faces=people.faces,

@@ -1,0 +1,205 @@
+"""Paints a frame as the user has painted another frame, by copying patches of that painting.
+
+A painting and its frame correspond pixel by pixel. For each patch of a new frame, the most similar
+patch of the painted frame is searched, and the paint there is copied (Hertzmann et al. 2001, "Image
+Analogies"; Jamriška et al. 2019, "Stylizing Video by Example").
+
+The search runs at the working resolution, (h, w), on a grid of nodes. The paint is copied at the
+render size, (H, W).
+"""
+
+from __future__ import annotations
+
+import math
+
+import cv2
+import numpy as np
+import torch
+
+from vidstyle.ops.filters import gaussian_blur, grow_mask
+from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.types import AnyArray, BoolMask, FloatArray, ImageArray, Mask, to_float
+
+_NODE_SPACING_PX = 3
+"""Distance between the nodes at which patches are matched, in working-resolution pixels."""
+_WEIGHTS_BY_SPACING_PX = {1: 1.0, 3: 0.7, 8: 0.4}
+"""A patch's key has 3 × 3 colour samples at each of these spacings, in working-resolution pixels,
+with these weights. The wide samples tell a cheek from a wall of the same colour."""
+_POSITION_WEIGHT = 1.2
+"""Weight in a patch's key of the patch's position, as a fraction of the frame's longer side."""
+_KEY_COMPONENTS = 24
+"""Number of principal components in which keys are compared."""
+_PCA_SAMPLES = 4096
+"""Approximate number of keys from which the principal components are estimated."""
+_TREE_PARAMETERS = {"algorithm": 1, "trees": 2}
+"""FLANN's parameters for two randomised k-d trees."""
+_SEARCH_PARAMETERS = {"checks": 32}
+"""FLANN's limit on the leaves that a search visits."""
+_CHUNK_SIDES_NODES = 2, 4, 8
+"""Sides, in nodes, of the square chunks of paint that are copied in one piece if they fit."""
+_CHUNK_DISTANCE_FACTOR = 1.2
+"""Factor by which a chunk's squared key distance may exceed the best match's. With more, ink lines
+stray. With less, textured paint turns into grain."""
+_CHUNK_DISTANCE_OFFSET = 0.015
+"""Squared key distance that a chunk may add in any case, so that flat regions get whole strokes."""
+_COLOR_RIDGE = 1e-4
+"""Ridge regularisation of the linear map from the frame to the painting, in squared RGB units."""
+_ERROR_SIGMA_PX = 2
+"""Sigma of the blur on the signed colour error of the matches, in working-resolution pixels."""
+_POOLING_SIGMA_PX = 8
+"""Sigma of the window that pools the magnitude of the colour error, in working-resolution pixels.
+With less, an object would be a patchwork of paint and of optimised pixels."""
+_RELATIVE_MISMATCHES = 0.13, 0.24
+"""Two colour errors, relative to the frame's contrast, at which the confidence is 1 and 0."""
+_MIN_CONTRAST = 0.1
+"""Lower bound on the frame's standard deviation for `_RELATIVE_MISMATCHES`, in RGB units."""
+_THUMBNAIL_SIDE_PX = 48
+"""Longer side, in pixels, at which a painting is searched for drawings."""
+_SIMILAR_FRACTION = 0.1
+"""Fraction of the frame with whose paint a pixel is compared. A drawing covers under half of it."""
+_DRAWING_DEVIATIONS = 3
+"""Multiple of the median deviation, among similar pixels, beyond which paint is a drawing."""
+_MIN_DRAWING_CONTRAST = 0.05
+"""Deviation that a drawing must have besides, in RGB units."""
+_DRAWING_DISTANCE = 0.4
+"""Key distance that a drawing adds to a match, so that a plain wall takes its paint elsewhere."""
+
+
+class Analogy:
+    """A painting, with a search index of the patches of the frame that was painted over.
+
+    A guide, (h, w, 3 + K) in [0, 1], holds a frame's RGB colours at the working resolution, and the
+    weights of K ≥ 0 styles.
+
+    Args:
+        painting: the user's image, (H, W, 3) roughly in [0, 1].
+        frame: the frame under the painting, (H, W, 3).
+        guide: the guide of `frame`.
+    """
+
+    def __init__(self, painting: FloatArray, frame: ImageArray, guide: FloatArray) -> None:
+        self._guide = guide
+        self._size = size_of(guide)
+        self._contrast = max(float(guide[..., :3].std()), _MIN_CONTRAST)
+        # Only what a colour map cannot explain is copied, so a frame keeps its own thin details.
+        self._color_map = _regress_colors(guide[..., :3], resize(painting, self._size, "area"))
+        self._residual = painting - cv2.transform(to_float(frame), self._color_map)
+
+        self._positions = np.argwhere(np.ones(self._size))
+        keys = _cut_keys(guide, self._positions)
+        _, axes = np.linalg.eigh(np.cov(keys[:: len(keys) // _PCA_SAMPLES | 1].T))
+        self._axes = axes[:, -_KEY_COMPONENTS:].astype(np.float32)
+        penalties = _DRAWING_DISTANCE * _find_drawings(guide[..., :3], self._residual)
+        self._keys = np.dstack([(keys @ self._axes).reshape(*self._size, -1), penalties])
+        cv2.setRNGSeed(0)  # a resumed job must build the same trees
+        self._trees = cv2.flann.Index(self._keys.reshape(len(keys), -1), _TREE_PARAMETERS)
+
+    def paint(self, frame: ImageArray, guide: FloatArray, mask: Mask) -> tuple[FloatArray, Mask]:
+        """Paints a part of another frame, (H, W, 3), given the frame's guide.
+
+        Args:
+            mask: positive at the pixels to paint, (h, w), and not all zero.
+
+        Returns:
+            The paint, (H, W, 3) roughly in [0, 1], and the confidence that the painting shows what
+            the frame shows, (h, w) in [0, 1]. Both are valid only within the mask.
+        """
+        is_near = grow_mask((mask > 0).astype(np.uint8), 2 * _NODE_SPACING_PX) > 0
+        offsets = self._match_nodes(guide, is_near[::_NODE_SPACING_PX, ::_NODE_SPACING_PX])
+        image = cv2.transform(to_float(frame), self._color_map)
+        is_painted = resize(grow_mask(mask, 1), size_of(frame), "bilinear") > 0
+        image[is_painted] += self._copy_patches(self._residual, offsets, is_painted)
+
+        # Misplaced edges cancel out in the blur, whereas colours that the painting lacks do not.
+        error = np.zeros_like(guide)
+        error[mask > 0] = self._copy_patches(self._guide, offsets, mask > 0) - guide[mask > 0]
+        magnitude = np.abs(gaussian_blur(error[..., :3], _ERROR_SIGMA_PX)).mean(axis=2)
+        coverage = gaussian_blur((mask > 0).astype(np.float32), _POOLING_SIGMA_PX)
+        mismatch = gaussian_blur(magnitude, _POOLING_SIGMA_PX) / (coverage + 1e-6)
+        confidence = np.interp(mismatch / self._contrast, _RELATIVE_MISMATCHES, (1, 0))
+        other_style = error[..., 3:].clip(0).sum(axis=2).clip(0, 1)
+        confidence *= 1 - other_style
+        return np.asarray(image, np.float32), confidence.astype(np.float32)
+
+    def _match_nodes(self, guide: FloatArray, is_needed: BoolMask) -> AnyArray:
+        """Returns the offset from each needed node to its match, (n, m, 2) as (rows, columns).
+
+        Nodes share the offset of the largest chunk that fits nearly as well as their best match
+        (Sýkora et al. 2019, "StyleBlit").
+        """
+        nodes = np.argwhere(is_needed)
+        positions = _NODE_SPACING_PX * nodes
+        keys = np.pad(_cut_keys(guide, positions) @ self._axes, ((0, 0), (0, 1)))  # no penalty
+        indices, distances = self._trees.knnSearch(keys, 1, params=_SEARCH_PARAMETERS)
+        max_distances = _CHUNK_DISTANCE_FACTOR * distances + _CHUNK_DISTANCE_OFFSET
+
+        offsets = np.zeros((*is_needed.shape, 2), int)
+        offsets[is_needed] = chosen = self._positions[indices[:, 0]] - positions
+        for side in _CHUNK_SIDES_NODES:
+            shared = _gather(offsets, nodes // side * side + side // 2)
+            errors = np.square(_gather(self._keys, positions + shared) - keys)
+            chosen = np.where(errors.sum(axis=1, keepdims=True) <= max_distances, shared, chosen)
+        offsets[is_needed] = chosen
+        return offsets
+
+    def _copy_patches(self, source: FloatArray, offsets: AnyArray, mask: BoolMask) -> FloatArray:
+        """Returns the N pixels of a mask, (N, C), each blended from the patches of four nodes.
+
+        `source`, (H, W, C), and `mask`, (H, W), have the same size, which can be any.
+        """
+        scale = np.divide(size_of(source), self._size, dtype=np.float32)
+        offsets = (scale * offsets).round().astype(np.int32)
+        pixels = np.argwhere(mask).astype(np.int32)
+        fractions, cells = np.modf(pixels.astype(np.float32) / (_NODE_SPACING_PX * scale))
+        nodes = cells.astype(np.int32)
+        ramps = np.square(np.sin(np.pi / 2 * fractions))  # a linear ramp would blur the paint more
+        result = np.zeros((len(pixels), source.shape[2]), np.float32)
+        for corner in np.array([(0, 0), (0, 1), (1, 0), (1, 1)], np.int32):
+            vertical, horizontal = np.where(corner, ramps, 1 - ramps).T
+            patches = _gather(source, pixels + _gather(offsets, nodes + corner))
+            result += (vertical * horizontal)[:, None] * patches
+        return result
+
+
+def _cut_keys(guide: FloatArray, positions: AnyArray) -> FloatArray:
+    """Returns the keys by which patches are compared, (N, D), for N (row, column) positions."""
+    parts = [_POSITION_WEIGHT * positions / max(size_of(guide)), _gather(guide, positions)[:, 3:]]
+    neighbors = np.argwhere(np.ones((3, 3))) - 1
+    for spacing, weight in _WEIGHTS_BY_SPACING_PX.items():
+        blurred = gaussian_blur(guide[..., :3], spacing / 2)
+        samples = _gather(blurred, positions[:, None] + spacing * neighbors)
+        parts.append(weight * samples.reshape(len(positions), -1))
+    return np.hstack(parts, dtype=np.float32)
+
+
+def _gather(image: AnyArray, positions: AnyArray) -> AnyArray:
+    """Reads an image, (H, W, C), at (row, column) positions, (..., 2), and repeats the border."""
+    height, width, channels = image.shape
+    rows, columns = positions[..., 0].clip(0, height - 1), positions[..., 1].clip(0, width - 1)
+    return np.take(image.reshape(-1, channels), rows * width + columns, axis=0)
+
+
+def _regress_colors(frame: FloatArray, painting: FloatArray) -> AnyArray:
+    """Returns the matrix, (3, 3), that best maps a frame's colour differences to a painting's."""
+    covariance = np.cov(np.dstack([frame, painting]).reshape(-1, 6).T)
+    return np.linalg.solve(covariance[:3, :3] + _COLOR_RIDGE * np.eye(3), covariance[:3, 3:]).T
+
+
+def _find_drawings(frame: FloatArray, paint: FloatArray) -> Mask:
+    """Returns a mask, (h, w), of paint that is unlike the paint of similar pixels, such as a hat.
+
+    Args:
+        frame: the frame under the paint, (h, w, 3) in [0, 1].
+        paint: what the painting adds to the frame, (H, W, 3) in RGB units.
+    """
+    size = fit_size(size_of(frame), _THUMBNAIL_SIDE_PX)
+    colors, paints = (torch.tensor(resize(x, size, "area")).view(-1, 3) for x in (frame, paint))
+    count = math.ceil(_SIMILAR_FRACTION * len(colors))
+    # In a flat frame, all pixels are equally similar, and the first rows must not win the tie.
+    order = torch.randperm(len(colors), generator=torch.Generator().manual_seed(0))
+    similar = order[torch.cdist(colors, colors[order]).topk(count, largest=False).indices]
+    usual = paints[similar].median(dim=1).values
+    spread = (paints[similar] - usual[:, None]).norm(dim=2).median(dim=1).values
+    is_drawing = (paints - usual).norm(dim=1) > _DRAWING_DEVIATIONS * spread + _MIN_DRAWING_CONTRAST
+    mask = resize(is_drawing.view(size).float().numpy(), size_of(frame), "bilinear")
+    return grow_mask(np.ceil(mask), _NODE_SPACING_PX)  # a patch reaches as far as the next node
