@@ -22,6 +22,10 @@ from vidstyle.types import AnyArray, BoolMask, FloatArray, ImageArray, Mask, to_
 
 _NODE_SPACING_PX = 3
 """Distance between the nodes at which patches are matched, in working-resolution pixels."""
+_PATCH_RADIUS_PX = 5
+"""Distance from its node to which a patch of paint reaches, in working-resolution pixels."""
+_NEIGHBORS = np.argwhere(np.ones((3, 3))).astype(np.int32) - 1
+"""The (row, column) steps to a position itself and to its eight neighbours, (9, 2)."""
 _WEIGHTS_BY_SPACING_PX = {1: 1.0, 3: 0.7, 8: 0.4}
 """A patch's key has 3 × 3 colour samples at each of these spacings, in working-resolution pixels,
 with these weights. The wide samples tell a cheek from a wall of the same colour."""
@@ -104,7 +108,7 @@ class Analogy:
             The paint, (H, W, 3) roughly in [0, 1], and the confidence that the painting shows what
             the frame shows, (h, w) in [0, 1]. Both are valid only within the mask.
         """
-        is_near = grow_mask((mask > 0).astype(np.uint8), 2 * _NODE_SPACING_PX) > 0
+        is_near = grow_mask((mask > 0).astype(np.uint8), _PATCH_RADIUS_PX + 2) > 0
         offsets = self._match_nodes(guide, is_near[::_NODE_SPACING_PX, ::_NODE_SPACING_PX])
         image = cv2.transform(to_float(frame), self._color_map)
         is_painted = resize(grow_mask(mask, 1), size_of(frame), "bilinear") > 0
@@ -137,37 +141,42 @@ class Analogy:
         offsets[is_needed] = chosen = self._positions[indices[:, 0]] - positions
         for side in _CHUNK_SIDES_NODES:
             shared = _gather(offsets, nodes // side * side + side // 2)
-            errors = np.square(_gather(self._keys, positions + shared) - keys)
-            chosen = np.where(errors.sum(axis=1, keepdims=True) <= max_distances, shared, chosen)
+            matches = positions + shared
+            errors = np.square(_gather(self._keys, matches) - keys).sum(axis=1)
+            is_inside = ((matches >= 0) & (matches < self._size)).all(axis=1)
+            fits = is_inside & (errors <= max_distances[:, 0])
+            chosen[fits] = shared[fits]
         offsets[is_needed] = chosen
         return offsets
 
     def _copy_patches(self, source: FloatArray, offsets: AnyArray, mask: BoolMask) -> FloatArray:
-        """Returns the N pixels of a mask, (N, C), each blended from the patches of four nodes.
+        """Returns the N pixels of a mask, (N, C), each blended from the patches of nine nodes.
 
         `source`, (H, W, C), and `mask`, (H, W), have the same size, which can be any.
         """
         scale = np.divide(size_of(source), self._size, dtype=np.float32)
         offsets = (scale * offsets).round().astype(np.int32)
         pixels = np.argwhere(mask).astype(np.int32)
-        fractions, cells = np.modf(pixels.astype(np.float32) / (_NODE_SPACING_PX * scale))
-        nodes = cells.astype(np.int32)
-        ramps = np.square(np.sin(np.pi / 2 * fractions))  # a linear ramp would blur the paint more
+        positions = pixels.astype(np.float32) / (_NODE_SPACING_PX * scale)
+        nodes = positions.round().astype(np.int32)
+        fractions = positions - positions.round()
+        # Three Hann windows that are one node apart sum to 1.
+        windows = {
+            step: (1 + np.cos(2 * np.pi / 3 * (fractions - step))) / 3 for step in (-1, 0, 1)
+        }
         result = np.zeros((len(pixels), source.shape[2]), np.float32)
-        for corner in np.array([(0, 0), (0, 1), (1, 0), (1, 1)], np.int32):
-            vertical, horizontal = np.where(corner, ramps, 1 - ramps).T
-            patches = _gather(source, pixels + _gather(offsets, nodes + corner))
-            result += (vertical * horizontal)[:, None] * patches
+        for step in _NEIGHBORS:
+            patches = _gather(source, pixels + _gather(offsets, nodes + step))
+            result += windows[step[0]][:, :1] * windows[step[1]][:, 1:] * patches
         return result
 
 
 def _cut_keys(guide: FloatArray, positions: AnyArray) -> FloatArray:
     """Returns the keys by which patches are compared, (N, D), for N (row, column) positions."""
     parts = [_POSITION_WEIGHT * positions / max(size_of(guide)), _gather(guide, positions)[:, 3:]]
-    neighbors = np.argwhere(np.ones((3, 3))) - 1
     for spacing, weight in _WEIGHTS_BY_SPACING_PX.items():
         blurred = gaussian_blur(guide[..., :3], spacing / 2)
-        samples = _gather(blurred, positions[:, None] + spacing * neighbors)
+        samples = _gather(blurred, positions[:, None] + spacing * _NEIGHBORS)
         parts.append(weight * samples.reshape(len(positions), -1))
     return np.hstack(parts, dtype=np.float32)
 
@@ -202,4 +211,4 @@ def _find_drawings(frame: FloatArray, paint: FloatArray) -> Mask:
     spread = (paints[similar] - usual[:, None]).norm(dim=2).median(dim=1).values
     is_drawing = (paints - usual).norm(dim=1) > _DRAWING_DEVIATIONS * spread + _MIN_DRAWING_CONTRAST
     mask = resize(is_drawing.view(size).float().numpy(), size_of(frame), "bilinear")
-    return grow_mask(np.ceil(mask), _NODE_SPACING_PX)  # a patch reaches as far as the next node
+    return grow_mask(np.ceil(mask), _PATCH_RADIUS_PX)
