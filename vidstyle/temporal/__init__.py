@@ -6,7 +6,8 @@ The methods:
 
 - `propagation`: the default, which uses keyframes and optimises only the pixels that are new.
 - `ruder`: the method of Ruder et al. 2016, which optimises every pixel of every frame.
-- `method`: chooses between the two, and lists their differences.
+- `anchor`: keeps `ruder` from drifting when each frame gets only a few steps.
+- `method`: chooses a method, and lists the differences.
 - `driver`: the entry point, `stylize_shot`, which runs either method over a shot.
 
 The steps of the methods:
@@ -16,6 +17,7 @@ The steps of the methods:
 - `keyframes`: warps keyframes across several frames.
 - `restart`: chooses the pixels of a keyframe that get new strokes.
 - `warm_start`: warps and blends stylized frames into the initial image of a frame.
+- `paintings`: fills new pixels from the keyframes that the user has painted.
 - `frame_optimizer`: runs the image optimiser of `nst` on a frame.
 - `detail`: finds and corrects changes of thin structures, such as text.
 - `sharpness`: restores the contrast that warping and blending remove.

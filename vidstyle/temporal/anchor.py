@@ -75,7 +75,7 @@ def stylize_interval(
     is_entering = _keep_border(out_of_view_mask(long_term.flow))
     new = find_new_pixels(frame, warped, previous.confidence * ~is_entering)
     new = np.minimum(new, clean_mask(new))  # isolated pixels are not worth a restart
-    warped, new = copy_paint(frame, warped, new, optimizer.context)
+    warped, new = copy_paint(frame, warped, new, optimizer.context, previous.confidence)
     frame = frame._replace(tracked_faces=is_valid * sample(anchor.faces, long_term.flow))
     optimized = ruder.stylize_frame(frame, warped, new, state.history, optimizer)
 

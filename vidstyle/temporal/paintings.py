@@ -13,10 +13,18 @@ from vidstyle.temporal.sharpness import measure_variance
 from vidstyle.temporal.state import Stylization
 from vidstyle.types import Mask
 
+_WARPED_WEIGHT = 0.4
+"""Weight that the warped paint keeps in a new pixel, at a warp confidence of 1. The weight acts as
+a temporal loss, since patches that are matched anew in each frame would flicker."""
+
 
 @timed("optimisation")
 def copy_paint(
-    frame: FrameAnalysis, warped: Stylization, new: Mask, context: ShotContext
+    frame: FrameAnalysis,
+    warped: Stylization,
+    new: Mask,
+    context: ShotContext,
+    warp_confidence: Mask | None = None,
 ) -> tuple[Stylization, Mask]:
     """Fills the new pixels of a warped stylization from the shot's paintings, if it has any.
 
@@ -24,6 +32,8 @@ def copy_paint(
 
     Args:
         new: the pixels that need new strokes, (h, w) in [0, 1].
+        warp_confidence: the confidence of `warped`, (h, w) in [0, 1], if that includes the previous
+            frame.
 
     Returns:
         The stylization with the paint, and the part of `new` that no painting shows, which is left
@@ -41,6 +51,8 @@ def copy_paint(
         older_weight = (1 - weight) * older_confidence * (rest > 0)
         paint = paint.blend(older_paint, older_weight / (weight + older_weight + 1e-6))
         confidence = np.maximum(confidence, older_confidence)
+    if warp_confidence is not None:
+        paint = paint.blend(warped, _WARPED_WEIGHT * warp_confidence)
 
     # The optimiser's result will cover the paint with the opacity `remaining`.
     remaining = new * (1 - confidence)

@@ -17,6 +17,8 @@ usually `--keyframe-interval` frames. For each interval:
    made, such as lighting, and restores the contrast of the strokes. These corrections are not
    carried to the next frame.
 
+In a shot with a painted keyframe, `temporal.paintings` first fills the new pixels that it shows.
+
 `--temporal-weight` scales both the temporal loss and the previous frame's weight in the blend.
 In keyframes, a value above 1 does not raise the loss further.
 
@@ -106,7 +108,8 @@ def stylize_frame(
     # Mask what no reference shows: disocclusions, and changed detail such as text.
     new = find_new_pixels(frame, warped, confidence)
     region = clean_mask(new)  # isolated pixels are not worth optimising
-    warped, new = copy_paint(frame, warped, np.minimum(new, region), optimizer.context)
+    new = np.minimum(new, region)
+    warped, new = copy_paint(frame, warped, new, optimizer.context, confidence)
 
     # Restart the masked pixels from the content image plus the style's strokes, and optimise them.
     target = TemporalTarget(warped.image, confidence)

@@ -1,0 +1,122 @@
+"""What a painted keyframe shows keeps its paint, even where the flow loses track.
+
+The painter swaps two colour channels and inks dark lines, so the right picture is always known.
+"""
+
+import numpy as np
+import pytest
+
+from tests.helpers import PANORAMA, make_engine, random_blocks, stack_images, to_frames
+from tests.temporal.test_long_takes import FACE, OTHER_PORTRAIT, film_portrait
+from vidstyle import Stylizer
+from vidstyle.nst.analogy import Analogy
+from vidstyle.ops.filters import band_pass, gaussian_blur
+from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.temporal.driver import Checkpoint, SegmentBounds
+
+GREEN, BLUE = [1, 0, 2], [2, 1, 0]
+SHIFTS = [0, 75, 5, 70, 200, 80, 10]
+"""Jumps of a head that no flow can follow. At 200, the head is out of view."""
+JUMPS = [film_portrait(OTHER_PORTRAIT, shift, width=192) for shift in SHIFTS]
+
+
+def paint(image, channels=GREEN):
+    ink = (-band_pass(image.mean(axis=2), 0.8, 1.6) / 2 - 1).clip(0, 1)
+    return np.uint8(image[..., channels] * (1 - ink[..., None]))
+
+
+def measure_face_error(video, index, channels=GREEN, gain=1):
+    """Returns the mean error of a frame's face, in grey levels, which forgives single strokes."""
+    error = gaussian_blur(np.float32(video[index]) - gain * paint(JUMPS[index], channels), 1.5)
+    return np.abs(np.roll(error, -SHIFTS[index], axis=1)[FACE]).mean()
+
+
+def propagate(images, keyframes, styles=(PANORAMA,), mask=(), **settings):
+    settings = {"preset": "draft", "cuts": "none", "keyframe_interval": 3} | settings
+    return [*Stylizer([*styles], **settings).video(images, keyframes=keyframes, mask=mask)]
+
+
+@pytest.mark.parametrize("index", [0, pytest.param(6, marks=pytest.mark.slow)])
+def test_face_keeps_its_paint_on_and_between_keyframes_and_when_it_returns(index):
+    video = propagate(JUMPS, {index: paint(JUMPS[index])})
+    assert max(measure_face_error(video, t) for t in (0, 1, 2, 3, 5, 6)) < 7.5
+
+
+@pytest.mark.slow
+def test_face_stays_green_if_all_pixels_are_optimized():
+    last = propagate(JUMPS[:3], {0: paint(JUMPS[0])}, keyframe_interval=1)[-1]
+    red, green, _ = np.roll(last, -SHIFTS[2], axis=1)[FACE].T
+    assert (green > red).mean() > 0.9
+
+
+@pytest.mark.slow
+def test_paint_blends_from_one_painting_into_the_next():
+    video = propagate(JUMPS, {0: paint(JUMPS[0]), 3: paint(JUMPS[3], BLUE)})
+    assert measure_face_error(video, 1) < measure_face_error(video, 1, BLUE)
+    assert measure_face_error(video, 2) > measure_face_error(video, 2, BLUE)
+    assert measure_face_error(video, 6, BLUE) < 7.5
+
+
+@pytest.mark.slow
+def test_earlier_painting_gives_what_the_latest_painting_lacks():
+    video = propagate(JUMPS, {t: paint(JUMPS[t]) for t in (0, 4)})
+    assert measure_face_error(video, 6) < 7.5
+
+
+@pytest.mark.slow
+def test_paint_dims_with_the_light():
+    images = [*JUMPS[:3], JUMPS[3] // 2]
+    assert measure_face_error(propagate(images, {0: paint(JUMPS[0])}), 3, gain=0.5) < 7.5
+
+
+@pytest.mark.slow
+def test_paint_stays_within_a_mask():
+    mask = np.indices((128, 192))[0] < 100
+    video = propagate(JUMPS[:4], {0: paint(JUMPS[0])}, mask=mask)
+    assert measure_face_error(video, 3) < 7.5
+    np.testing.assert_array_equal(video[3][116:], JUMPS[3][116:])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("cause", ["cut", "mask"])
+def test_paint_ends_at_a_cut_and_where_another_style_begins(cause):
+    styles = [random_blocks(seed)[..., [0, 0, 0]] for seed in (0, 1)]
+    settings = {"cuts": "2f"} if cause == "cut" else {"mask": [np.indices((4, 128, 192))[0] < 2]}
+    video = propagate(JUMPS[:4], {0: paint(JUMPS[0])}, styles, **settings)
+    assert measure_face_error(video, 1) < 7.5
+    assert np.ptp(video[3], axis=2).mean() < 3
+
+
+@pytest.mark.slow
+def test_object_that_no_painting_shows_gets_the_strokes_of_the_style(monkeypatch):
+    images = [JUMPS[0].copy() for _ in range(3)]
+    images[1][20:90, 120:180] = 20, 60, 240
+    _, result, _ = propagate(images, {0: paint(images[0])})
+    monkeypatch.setattr("vidstyle.temporal.propagation.copy_paint", lambda *args: args[1:3])
+    _, expected, _ = propagate(images, {0: paint(images[0])})
+    assert np.abs(np.float32(result) - expected)[28:82, 128:172].mean() < 3
+
+
+@pytest.mark.parametrize("painter", [np.copy, paint])
+@pytest.mark.parametrize("grain", [0, 3])
+def test_drawing_on_a_plain_wall_is_not_copied(painter, grain):
+    noise = np.random.default_rng(0).normal(0, grain, (2, 128, 192, 1))
+    first, later = np.uint8(np.add(noise, [JUMPS[1], JUMPS[4]]).clip(0, 255))
+    painting = painter(first)
+    painting[30:50, 70:100] = 255, 0, 0  # beside the head, which then uncovers more of the wall
+    analogy = Analogy(painting / np.float32(255), first, first / np.float32(255))
+    image, _ = analogy.paint(later, later / np.float32(255), np.ones((128, 192), np.float32))
+    assert (image[..., 0] - image[..., 2])[:, 102:].max() < 0.1
+
+
+@pytest.mark.slow
+def test_checkpoints_hold_two_paintings_and_resume_exactly():
+    frames = to_frames(JUMPS)
+    options = {"user_keyframes": {t: paint(JUMPS[t]) for t in (0, 2, 4)}}
+    engine = make_engine(keyframe_interval=2)
+    results = [*engine.stylize_shot(frames, **options, runs_ahead=True)]
+    assert [len(result.checkpoint.shot.paintings) for result in results[::2]] == [1, 2, 2, 2]
+    arrays = {name: np.array(value) for name, value in to_arrays(results[2].checkpoint).items()}
+    bounds = SegmentBounds(from_arrays(Checkpoint, arrays), frames)
+    resumed = engine.stylize_shot(frames[3:], **options, bounds=bounds)
+    np.testing.assert_array_equal(stack_images(resumed), stack_images(results[3:]))
