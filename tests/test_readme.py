@@ -68,6 +68,7 @@ INPUTS = {
     "frames/1.png": lambda path: write_rgb(path, moving(1)),
     "keyframes/frame_000000.png": lambda path: write_rgb(path, 255 - moving(0)),
     "mask.png": lambda path: write_rgb(path, moving(0)),
+    "painted/frame_000000_styled.png": lambda path: write_rgb(path, 255 - moving(0)),
     "photo.jpg": lambda path: write_rgb(path, moving(0)),
     "sample_media/clip.mp4": lambda path: make_clip(path, read_frames(ROOT / path)[:1]),
     "sample_media/styles/auvers.jpg": copy_sample,

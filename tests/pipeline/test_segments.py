@@ -21,7 +21,7 @@ from tests.pipeline.helpers import (
 )
 from tests.scenes import Scene
 from vidstyle import stylize
-from vidstyle.config.settings import TemporalSettings
+from vidstyle.config.settings import Settings
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.cluster import plan_segments
 from vidstyle.pipeline.encoder import ChunkEncoder
@@ -105,7 +105,7 @@ def changes(frames):
     ],
 )
 def test_segments_are_equal_and_not_too_short(length, temporal, starts):
-    assert split_evenly(range(10, 10 + length), 4, TemporalSettings(**temporal)) == starts
+    assert split_evenly(range(10, 10 + length), 4, Settings.load(**temporal)) == starts
 
 
 @pytest.mark.slow

@@ -11,6 +11,7 @@ render size, (H, W).
 from __future__ import annotations
 
 import math
+from typing import Any
 
 import cv2
 import numpy as np
@@ -35,9 +36,9 @@ _KEY_COMPONENTS = 24
 """Number of principal components in which keys are compared."""
 _PCA_SAMPLES = 4096
 """Approximate number of keys from which the principal components are estimated."""
-_TREE_PARAMETERS = {"algorithm": 1, "trees": 2}
+_TREE_PARAMETERS: dict[str, Any] = {"algorithm": 1, "trees": 2}
 """FLANN's parameters for two randomised k-d trees."""
-_SEARCH_PARAMETERS = {"checks": 32}
+_SEARCH_PARAMETERS: dict[str, Any] = {"checks": 32}
 """FLANN's limit on the leaves that a search visits."""
 _CHUNK_SIDES_NODES = 2, 4, 8
 """Sides, in nodes, of the square chunks of paint that are copied in one piece if they fit."""
@@ -110,7 +111,7 @@ class Analogy:
         """
         is_near = grow_mask((mask > 0).astype(np.uint8), _PATCH_RADIUS_PX + 2) > 0
         offsets = self._match_nodes(guide, is_near[::_NODE_SPACING_PX, ::_NODE_SPACING_PX])
-        image = cv2.transform(to_float(frame), self._color_map)
+        image: AnyArray = cv2.transform(to_float(frame), self._color_map)
         is_painted = resize(grow_mask(mask, 1), size_of(frame), "bilinear") > 0
         image[is_painted] += self._copy_patches(self._residual, offsets, is_painted)
 
@@ -123,7 +124,7 @@ class Analogy:
         confidence = np.interp(mismatch / self._contrast, _RELATIVE_MISMATCHES, (1, 0))
         other_style = error[..., 3:].clip(0).sum(axis=2).clip(0, 1)
         confidence *= 1 - other_style
-        return np.asarray(image, np.float32), confidence.astype(np.float32)
+        return image, confidence.astype(np.float32)
 
     def _match_nodes(self, guide: FloatArray, is_needed: BoolMask) -> AnyArray:
         """Returns the offset from each needed node to its match, (n, m, 2) as (rows, columns).
@@ -138,7 +139,7 @@ class Analogy:
         max_distances = _CHUNK_DISTANCE_FACTOR * distances + _CHUNK_DISTANCE_OFFSET
 
         offsets = np.zeros((*is_needed.shape, 2), int)
-        offsets[is_needed] = chosen = self._positions[indices[:, 0]] - positions
+        offsets[is_needed] = chosen = self._positions[indices[:, 0].astype(int)] - positions
         for side in _CHUNK_SIDES_NODES:
             shared = _gather(offsets, nodes // side * side + side // 2)
             matches = positions + shared

@@ -14,7 +14,7 @@ from dataclasses import replace
 from itertools import dropwhile, islice, pairwise
 from typing import NamedTuple
 
-from vidstyle.config.settings import TemporalSettings
+from vidstyle.config.settings import Settings
 from vidstyle.errors import MediaError
 from vidstyle.media.source import Source
 from vidstyle.ops.resize import resize
@@ -135,7 +135,7 @@ def find_gaps(workspace: Workspace, frames: range) -> list[range]:
     return gaps
 
 
-def split_evenly(frames: range, count: int, settings: TemporalSettings) -> list[int]:
+def split_evenly(frames: range, count: int, settings: Settings) -> list[int]:
     """Returns the frame indices at which to split `frames` into up to `count` equal segments.
 
     There are fewer segments if they would be too short. An empty list means no split.

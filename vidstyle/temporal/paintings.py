@@ -11,7 +11,7 @@ from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.sharpness import measure_variance
 from vidstyle.temporal.state import Stylization
-from vidstyle.types import Mask
+from vidstyle.types import AnyArray, Mask
 
 _WARPED_WEIGHT = 0.4
 """Weight that the warped paint keeps in a new pixel, at a warp confidence of 1. The weight acts as
@@ -48,7 +48,7 @@ def copy_paint(
         confidence = weight
     elif (rest := new * (1 - weight)).any():
         older_paint, older_confidence = _paint(frame, warped, rest, context.get_analogy(*earlier))
-        older_weight = (1 - weight) * older_confidence * (rest > 0)
+        older_weight: AnyArray = (1 - weight) * older_confidence * (rest > 0)
         paint = paint.blend(older_paint, older_weight / (weight + older_weight + 1e-6))
         confidence = np.maximum(confidence, older_confidence)
     if warp_confidence is not None:
