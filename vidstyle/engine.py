@@ -35,6 +35,7 @@ from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.progress import StepCallback, ignore_progress
 from vidstyle.shots.illumination import measure_contrast
 from vidstyle.shots.scan import ShotScan, scan_uncut
+from vidstyle.shots.state import Painting
 from vidstyle.temporal import driver
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.driver import WHOLE_SHOT, SegmentBounds, StylizedFrame
@@ -114,7 +115,7 @@ class Engine:
             self._measure_faces,
             self._fit_colors,
             lru_cache(_CACHED_STYLIZERS)(self._create_image_stylizer),
-            lru_cache(_CACHED_ANALOGIES)(lambda painting: Analogy(*painting)),
+            lru_cache(_CACHED_ANALOGIES)(self._create_analogy),
             self.flow_estimator,
             schedule or StyleSchedule(settings, len(self.styles)),
             user_keyframes or {},
@@ -233,6 +234,10 @@ class Engine:
         if not self.settings.color_transfer:
             return FaceTone()
         return FaceTone.measure(frame, locate_faces(to_tensor(frame), self._cpu_network))
+
+    def _create_analogy(self, painting: Painting) -> Analogy:
+        faces = locate_faces(to_tensor(painting.guide[..., :3]), self._cpu_network)
+        return Analogy(*painting, faces[0, 0].numpy())
 
     def _fit_colors(self, reference_frame: FloatArray, face: FaceTone) -> ShotColors:
         return ShotColors(self._style_bank.images, self.settings, to_tensor(reference_frame), face)

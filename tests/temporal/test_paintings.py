@@ -13,6 +13,7 @@ from vidstyle.nst.analogy import Analogy
 from vidstyle.ops.filters import band_pass, gaussian_blur
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
+from vidstyle.types import to_float
 
 GREEN, BLUE = [1, 0, 2], [2, 1, 0]
 SHIFTS = [0, 75, 5, 70, 200, 80, 10]
@@ -51,10 +52,11 @@ def test_face_stays_green_if_all_pixels_are_optimized():
 
 @pytest.mark.slow
 def test_paint_blends_from_one_painting_into_the_next():
-    video = propagate(JUMPS, {0: paint(JUMPS[0]), 3: paint(JUMPS[3], BLUE)})
+    """Frames 1 and 5 have the head where neither painting has it, so no warp brings any paint."""
+    video = propagate([*JUMPS, JUMPS[1]], {0: paint(JUMPS[0]), 6: paint(JUMPS[6], BLUE)})
     assert measure_face_error(video, 1) < measure_face_error(video, 1, BLUE)
-    assert measure_face_error(video, 2) > measure_face_error(video, 2, BLUE)
-    assert measure_face_error(video, 6, BLUE) < 7.5
+    assert measure_face_error(video, 5) > measure_face_error(video, 5, BLUE)
+    assert measure_face_error(video[6:], 1, BLUE) < 7.5
 
 
 @pytest.mark.slow
@@ -97,6 +99,24 @@ def test_object_that_no_painting_shows_gets_the_strokes_of_the_style(monkeypatch
     assert np.abs(np.float32(result) - expected)[28:82, 128:172].mean() < 3
 
 
+def repaint(painting, frame, later, is_camera_static=False):
+    """Returns a later frame that is painted as a whole by analogy, in [0, 255]."""
+    ones = np.ones((128, 192), np.float32)
+    analogy = Analogy(to_float(painting), frame, to_float(frame), faces=0 * ones)
+    image, _ = analogy.paint(later, to_float(later), ones, is_camera_static)
+    return 255 * image
+
+
+def test_drawing_returns_before_a_static_camera_and_tints_nothing_else():
+    painting = JUMPS[0].copy()
+    painting[4:22, 50:80] = 255, 0, 0
+    later = JUMPS[0].copy()
+    later[70:80, 55:75] = 200, 60, 90
+    image = repaint(painting, JUMPS[0], later, is_camera_static=True)
+    assert np.abs(image - painting)[:40].max() < 2
+    assert np.abs(image - later)[40:].max() < 2
+
+
 @pytest.mark.parametrize("painter", [np.copy, paint])
 @pytest.mark.parametrize("grain", [0, 3])
 def test_drawing_on_a_plain_wall_is_not_copied(painter, grain):
@@ -104,8 +124,7 @@ def test_drawing_on_a_plain_wall_is_not_copied(painter, grain):
     first, later = np.uint8(np.add(noise, [JUMPS[1], JUMPS[4]]).clip(0, 255))
     painting = painter(first)
     painting[30:50, 70:100] = 255, 0, 0  # beside the head, which then uncovers more of the wall
-    analogy = Analogy(painting / np.float32(255), first, first / np.float32(255))
-    image, _ = analogy.paint(later, later / np.float32(255), np.ones((128, 192), np.float32))
+    image = repaint(painting, first, later) / 255
     assert (image[..., 0] - image[..., 2])[:, 102:].max() < 0.1
 
 

@@ -80,26 +80,33 @@ class Analogy:
         painting: the user's image, (H, W, 3) roughly in [0, 1].
         frame: the frame under the painting, (H, W, 3).
         guide: the guide of `frame`.
+        faces: a rough mask of the faces in `frame`, (n, m) in [0, 1] of any size.
     """
 
-    def __init__(self, painting: FloatArray, frame: ImageArray, guide: FloatArray) -> None:
+    def __init__(
+        self, painting: FloatArray, frame: ImageArray, guide: FloatArray, faces: Mask
+    ) -> None:
         self._guide = guide
         self._size = size_of(guide)
         self._contrast = max(float(guide[..., :3].std()), _MIN_CONTRAST)
+        colors, paint = guide[..., :3], resize(painting, self._size, "area")
+        drawings = _find_drawings(colors, paint - colors, faces)
         # Only what a colour map cannot explain is copied, so a frame keeps its own thin details.
-        self._color_map = _regress_colors(guide[..., :3], resize(painting, self._size, "area"))
+        self._color_map = _regress_colors(colors, paint, weights=1 - drawings + 1e-6)
         self._residual = painting - cv2.transform(to_float(frame), self._color_map)
 
         self._positions = np.argwhere(np.ones(self._size))
         keys = _cut_keys(guide, self._positions)
         _, axes = np.linalg.eigh(np.cov(keys[:: len(keys) // _PCA_SAMPLES | 1].T))
         self._axes = axes[:, -_KEY_COMPONENTS:].astype(np.float32)
-        penalties = _DRAWING_DISTANCE * _find_drawings(guide[..., :3], self._residual)
+        penalties = _DRAWING_DISTANCE * drawings
         self._keys = np.dstack([(keys @ self._axes).reshape(*self._size, -1), penalties])
         cv2.setRNGSeed(0)  # a resumed job must build the same trees
         self._trees = cv2.flann.Index(self._keys.reshape(len(keys), -1), _TREE_PARAMETERS)
 
-    def paint(self, frame: ImageArray, guide: FloatArray, mask: Mask) -> tuple[FloatArray, Mask]:
+    def paint(
+        self, frame: ImageArray, guide: FloatArray, mask: Mask, is_camera_static: bool = False
+    ) -> tuple[FloatArray, Mask]:
         """Paints a part of another frame, (H, W, 3), given the frame's guide.
 
         Args:
@@ -110,7 +117,8 @@ class Analogy:
             the frame shows, (h, w) in [0, 1]. Both are valid only within the mask.
         """
         is_near = grow_mask((mask > 0).astype(np.uint8), _PATCH_RADIUS_PX + 2) > 0
-        offsets = self._match_nodes(guide, is_near[::_NODE_SPACING_PX, ::_NODE_SPACING_PX])
+        is_needed = is_near[::_NODE_SPACING_PX, ::_NODE_SPACING_PX]
+        offsets = self._match_nodes(guide, is_needed, is_camera_static)
         image: AnyArray = cv2.transform(to_float(frame), self._color_map)
         is_painted = resize(grow_mask(mask, 1), size_of(frame), "bilinear") > 0
         image[is_painted] += self._copy_patches(self._residual, offsets, is_painted)
@@ -126,7 +134,9 @@ class Analogy:
         confidence *= 1 - other_style
         return image, confidence.astype(np.float32)
 
-    def _match_nodes(self, guide: FloatArray, is_needed: BoolMask) -> AnyArray:
+    def _match_nodes(
+        self, guide: FloatArray, is_needed: BoolMask, is_camera_static: bool
+    ) -> AnyArray:
         """Returns the offset from each needed node to its match, (n, m, 2) as (rows, columns).
 
         Nodes share the offset of the largest chunk that fits nearly as well as their best match
@@ -147,6 +157,9 @@ class Analogy:
             is_inside = ((matches >= 0) & (matches < self._size)).all(axis=1)
             fits = is_inside & (errors <= max_distances[:, 0])
             chosen[fits] = shared[fits]
+        if is_camera_static:  # an unchanged place gets its own paint back, even a drawing
+            changes = np.square(_gather(self._keys, positions) - keys)[:, :-1].sum(axis=1)
+            chosen[changes <= _CHUNK_DISTANCE_OFFSET] = 0
         offsets[is_needed] = chosen
         return offsets
 
@@ -189,27 +202,43 @@ def _gather(image: AnyArray, positions: AnyArray) -> AnyArray:
     return np.take(image.reshape(-1, channels), rows * width + columns, axis=0)
 
 
-def _regress_colors(frame: FloatArray, painting: FloatArray) -> AnyArray:
+def _regress_colors(frame: FloatArray, painting: FloatArray, weights: AnyArray) -> AnyArray:
     """Returns the matrix, (3, 3), that best maps a frame's colour differences to a painting's."""
-    covariance = np.cov(np.dstack([frame, painting]).reshape(-1, 6).T)
-    return np.linalg.solve(covariance[:3, :3] + _COLOR_RIDGE * np.eye(3), covariance[:3, 3:]).T
+    covariance = np.cov(np.dstack([frame, painting]).reshape(-1, 6).T, aweights=weights.ravel())
+    ridge = _COLOR_RIDGE * np.eye(3)  # on both sides, so that rare hues stay as they are
+    return np.linalg.solve(covariance[:3, :3] + ridge, covariance[:3, 3:] + ridge).T
 
 
-def _find_drawings(frame: FloatArray, paint: FloatArray) -> Mask:
+def _find_drawings(frame: FloatArray, paint: FloatArray, faces: Mask) -> Mask:
     """Returns a mask, (h, w), of paint that is unlike the paint of similar pixels, such as a hat.
 
     Args:
         frame: the frame under the paint, (h, w, 3) in [0, 1].
-        paint: what the painting adds to the frame, (H, W, 3) in RGB units.
+        paint: what the painting adds to the frame, (h, w, 3) in RGB units.
+        faces: a mask of any size. Faces are compared only with faces, since a face that alone has
+            been painted is no drawing.
     """
     size = fit_size(size_of(frame), _THUMBNAIL_SIDE_PX)
     colors, paints = (torch.tensor(resize(x, size, "area")).view(-1, 3) for x in (frame, paint))
+    is_face = torch.tensor(resize(faces, size, "bilinear") > 0.5).flatten()
     count = math.ceil(_SIMILAR_FRACTION * len(colors))
-    # In a flat frame, all pixels are equally similar, and the first rows must not win the tie.
-    order = torch.randperm(len(colors), generator=torch.Generator().manual_seed(0))
-    similar = order[torch.cdist(colors, colors[order]).topk(count, largest=False).indices]
-    usual = paints[similar].median(dim=1).values
-    spread = (paints[similar] - usual[:, None]).norm(dim=2).median(dim=1).values
-    is_drawing = (paints - usual).norm(dim=1) > _DRAWING_DEVIATIONS * spread + _MIN_DRAWING_CONTRAST
+    is_drawing = torch.zeros_like(is_face)
+    for group in filter(torch.any, (is_face, ~is_face)):
+        is_drawing[group] = _find_outliers(colors[group], paints[group], count)
     mask = resize(is_drawing.view(size).float().numpy(), size_of(frame), "bilinear")
     return grow_mask(np.ceil(mask), _PATCH_RADIUS_PX)
+
+
+def _find_outliers(colors: torch.Tensor, paints: torch.Tensor, count: int) -> torch.Tensor:
+    """Returns whose paint, (N, 3), is unlike the paint on the `count` nearest colours, (N, 3)."""
+    # In a flat frame, all pixels are equally similar, and the first rows must not win the tie.
+    order = torch.randperm(len(colors), generator=torch.Generator().manual_seed(0))
+    nearest = torch.cdist(colors, colors[order]).topk(
+        min(count, len(colors) // 2 + 1), largest=False
+    )
+    similar = paints[order[nearest.indices]]
+    usual = similar.median(dim=1).values
+    spread = (similar - usual[:, None]).norm(dim=2).median(dim=1).values
+    return torch.gt(
+        (paints - usual).norm(dim=1), _DRAWING_DEVIATIONS * spread + _MIN_DRAWING_CONTRAST
+    )

@@ -123,7 +123,11 @@ def split_into_intervals(
 def _create_interval(
     frames: list[FrameAnalysis], read_end: Callable[[], FloatArray] | None, is_first: bool
 ) -> Interval:
-    """Returns the interval of these frames, which ends in an `EndKeyframe` if `read_end` is set."""
+    """Returns the interval of these frames, which ends in an `EndKeyframe` if `read_end` is set.
+
+    Args:
+        is_first: whether the interval begins a shot, and so has no earlier look to blend from.
+    """
     if frames[-1].given_keyframe is not None:  # the frames before a painting blend into it
         frames = [
             frame._replace(

@@ -34,7 +34,7 @@ class VideoMethod(NamedTuple):
 
 
 def choose_method(settings: Settings) -> VideoMethod:
-    """Returns Ruder's method for a keyframe interval of 1, and otherwise the default method."""
+    """Returns Ruder's method, usually with an anchor, for an interval of 1, or else the default."""
     if settings.keyframe_interval == 1:
         # Without refinement, as in the paper, a frame has only earlier results to go by.
         return VideoMethod(

@@ -32,8 +32,8 @@ def copy_paint(
 
     Args:
         new: the pixels that need new strokes, (h, w) in [0, 1].
-        warp_confidence: the confidence of `warped`, (h, w) in [0, 1], if that includes the previous
-            frame.
+        warp_confidence: the confidence of `warped`, (h, w) in [0, 1]. None in a keyframe, whose
+            new pixels keep none of the warped paint.
 
     Returns:
         The stylization with the paint, and the part of `new` that no painting shows, which is left
@@ -65,7 +65,9 @@ def _paint(
 ) -> tuple[Stylization, Mask]:
     """Returns the results of `Analogy.paint`, with the image as a stylization like `warped`."""
     content, dtype = frame.content, warped.image.dtype
-    paint, confidence = analogy.paint(frame.source.image, content.guide, mask)
+    paint, confidence = analogy.paint(
+        frame.source.image, content.guide, mask, frame.is_camera_static
+    )
     paint = paint.clip(0)  # a painting in dim light can exceed white
     image = cv2.convertScaleAbs(paint, alpha=255) if dtype == np.uint8 else 255 * paint
     no_people = np.zeros_like(mask)
