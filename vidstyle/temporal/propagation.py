@@ -62,6 +62,9 @@ weight `temporal_weight`."""
 _GIVEN_KEYFRAME_DOMINANCE = 15
 """Combined weight of the two keyframes in `approach_keyframe`, as a multiple of the previous
 frame's weight. High, so that the frames reach a given keyframe without lag."""
+_MAX_LANCZOS_SCALE = 2
+"""Multiple of the working resolution up to which the previous frame is warped by Lanczos
+interpolation. The faster oversampling would soften the single-pixel strokes of a small frame."""
 _MAX_RESTART_TEMPORAL_WEIGHT = 0.3
 """Weight of the temporal loss in a keyframe, for a `temporal_weight` of 1 or more. A stronger loss
 would restore the old strokes, whose sharpening would then add up from keyframe to keyframe."""
@@ -100,7 +103,8 @@ def stylize_frame(
     # Warp the previous frame, and blend it with the keyframes by warp confidence.
     references = [*keyframes]
     if previous is not None:
-        pixels = previous.oversample()
+        is_small = len(previous.image) <= _MAX_LANCZOS_SCALE * len(frame.backward_flow)
+        pixels = None if is_small else previous.oversample()
         reference = warp_reference(frame, previous, frame.backward_flow, oversampled=pixels)
         references.append(reference._replace(weight=optimizer.context.settings.temporal_weight))
     warped, confidence = blend_references(references)
