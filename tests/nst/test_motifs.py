@@ -63,7 +63,7 @@ def test_later_keyframes_draw_shapes_like_the_first_frame(preset):
 
 def test_frames_without_keyframes_keep_their_step_count():
     levels = schedule.plan_all_pixels(Settings.load("motifs", keyframe_iterations=2), (360, 640))
-    assert {level.steps for level in levels.coarse} == {2}
+    assert [level.steps for level in levels.coarse + levels.fine] == [2, 2, 0, 2]
 
 
 @pytest.mark.parametrize("plan", [schedule.plan_image, schedule.plan_all_pixels])

@@ -7,7 +7,7 @@ from benchmarks.ageing import compare_look
 from benchmarks.styles import SAMPLES
 from tests.helpers import make_engine, panning, stack_images
 from tests.nst.helpers import content_error
-from tests.temporal.test_long_takes import FACE, OTHER_PORTRAIT, STYLE, film_portrait, stylize
+from tests.temporal.portraits import FACE, OTHER_PORTRAIT, STYLE, film_portrait, stylize
 from vidstyle.media.images import read_style
 from vidstyle.nst.losses import gram, gram_loss
 from vidstyle.nst.terms import TERMS

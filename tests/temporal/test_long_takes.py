@@ -4,7 +4,6 @@ Short keyframe intervals make a few frames accumulate artefacts like a long take
 """
 
 from functools import partial
-from pathlib import Path
 
 import cv2
 import numpy as np
@@ -14,6 +13,14 @@ from benchmarks.ageing import compare_look
 from benchmarks.styles import SAMPLES
 from tests.costs import find_renewed_pixels
 from tests.helpers import PANORAMA, make_engine, random_blocks, stack_images, to_frames
+from tests.temporal.portraits import (
+    FACE,
+    OTHER_PORTRAIT,
+    STYLE,
+    TEMPLATE_PORTRAIT,
+    film_portrait,
+    stylize,
+)
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
@@ -25,38 +32,10 @@ from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 
-TEMPLATE_PORTRAIT = resize(read_style(SAMPLES / "face.jpg"), (512, 512))[20:230, 120:330]
-"""The photo from which the face detector's template is cut."""
-OTHER_PORTRAIT = read_style(Path(__file__).parents[1] / "nst" / "hopper.jpg")[13:219, 28:234]
-"""A face that the detector has not seen, with the eyes and the mouth in the same places."""
-STYLE = read_style(SAMPLES / "styles" / "auvers.jpg")
-FACE = np.s_[30:84, 46:82]
-"""The face in a frame of `film_speaker`, at a scale of 1."""
-
 
 @pytest.fixture(params=[OTHER_PORTRAIT, TEMPLATE_PORTRAIT], ids=["other", "template"])
 def film_speaker(request):
     return partial(film_portrait, request.param)
-
-
-def film_portrait(portrait, shift, is_mouth_open=False, scale=1, width=128):
-    """Returns a head, moved `shift` pixels to the right, before a grey wall of 128 × `width`."""
-    head = resize(portrait, (128 * scale, 128 * scale)).copy()
-    if is_mouth_open:
-        mouth = scale * np.array([(63, 77), (7, 4)])
-        cv2.ellipse(head, *mouth.tolist(), 0, 0, 360, (50, 10, 10), -1, cv2.LINE_AA)
-    y, x = np.indices(head.shape[:2]) / scale
-    outline = (20 * (1 - np.hypot((x - 65) / 33, (y - 52) / 44))).clip(0, 1)
-    matrix = np.float32([[1, 0, scale * shift], [0, 1, 0]])
-    layer = cv2.warpAffine(np.dstack([head, outline]), matrix, (width * scale, 128 * scale))
-    wall = np.full_like(layer[..., :3], (150, 165, 180))
-    wall[108 * scale :] = 20, 30, 50  # without a dark floor, the face would get all the contrast
-    return np.uint8(wall + layer[..., 3:] * (layer[..., :3] - wall))
-
-
-def stylize(images, preset="balanced", user_keyframes=None, **settings):
-    engine = Engine([STYLE], Settings.load(preset, **{"keyframe_interval": 4} | settings))
-    return engine.stylize_shot(to_frames(images), user_keyframes=user_keyframes)
 
 
 def measure_strokes(image, region):

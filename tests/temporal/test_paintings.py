@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from tests.helpers import PANORAMA, make_engine, random_blocks, stack_images, to_frames
-from tests.temporal.test_long_takes import FACE, OTHER_PORTRAIT, film_portrait
+from tests.temporal.portraits import FACE, OTHER_PORTRAIT, film_portrait
 from vidstyle import Stylizer
 from vidstyle.nst.analogy import Analogy
 from vidstyle.ops.filters import band_pass, gaussian_blur
