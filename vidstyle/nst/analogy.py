@@ -65,7 +65,7 @@ _SIMILAR_FRACTION = 0.1
 _DRAWING_DEVIATIONS = 3
 """Multiple of the median deviation, among similar pixels, beyond which paint is a drawing."""
 _MIN_DRAWING_CONTRAST = 0.05
-"""Deviation that a drawing must have besides, in RGB units."""
+"""Offset on the deviation beyond which paint counts as a drawing, in RGB units."""
 _DRAWING_DISTANCE = 0.4
 """Key distance that a drawing adds to a match, so that a plain wall takes its paint elsewhere."""
 
@@ -230,7 +230,7 @@ def _find_drawings(frame: FloatArray, paint: FloatArray, faces: Mask) -> Mask:
 
 
 def _find_outliers(colors: torch.Tensor, paints: torch.Tensor, count: int) -> torch.Tensor:
-    """Returns whose paint, (N, 3), is unlike the paint on the `count` nearest colours, (N, 3)."""
+    """Returns a mask, (N,), of the paints, (N, 3), unlike those on the `count` nearest colours."""
     # In a flat frame, all pixels are equally similar, and the first rows must not win the tie.
     order = torch.randperm(len(colors), generator=torch.Generator().manual_seed(0))
     nearest = torch.cdist(colors, colors[order]).topk(

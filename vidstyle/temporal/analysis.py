@@ -93,7 +93,7 @@ class FrameAnalysis(NamedTuple):
     is_camera_static: bool = False
     """Whether the camera stands still throughout the frame's keyframe interval."""
     tracked_faces: Mask | None = None
-    """In a keyframe, the previous keyframe's faces that are still in view, (h, w) in [0, 1]."""
+    """Mask of an earlier keyframe's faces that this frame still shows, (h, w) in [0, 1]."""
     painting_weight: float = 1.0
     """Weight of the last of `shot.paintings`, which rises to 1 while that painting lies ahead."""
 

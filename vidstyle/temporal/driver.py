@@ -84,7 +84,7 @@ class EndKeyframe(NamedTuple):
 
 
 class SegmentBounds(NamedTuple):
-    """What precedes and follows the frames to stylize. The defaults suit a whole shot."""
+    """The context before and after the frames to stylize. The defaults suit a whole shot."""
 
     checkpoint: Checkpoint | None = None
     """The checkpoint of the keyframe just before the frames, from which to resume."""
