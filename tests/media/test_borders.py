@@ -119,7 +119,7 @@ def test_painted_keyframe_is_never_cropped(framed):
     assert measure_style_width(framed, keyframes="keys") == 360
 
 
-@pytest.mark.parametrize("grain_grey_levels", [4, 8, 20])
+@pytest.mark.parametrize("grain_grey_levels", [4, 8, 20, 27])
 @pytest.mark.parametrize("contrast", [0, 0.25])
 def test_grainy_field_is_cropped_only_if_it_shows_a_picture(grain_grey_levels, contrast):
     image = np.full((320, 400, 3), (30.0, 40, 120))
@@ -134,3 +134,13 @@ def test_fine_hatching_is_no_colour_field(period_px):
     is_line = np.indices((240, 300)).sum(axis=0) % period_px < period_px / 2
     hatching = Image.fromarray(np.where(is_line, 20, 190).astype(np.uint8)).convert("RGB")
     assert len(crop_border(np.asarray(ImageOps.expand(hatching, 40, "white")), "a.png")) <= 240
+
+
+@pytest.mark.parametrize("period_px", [3, 4, 5])
+@pytest.mark.parametrize("direction", [(1, 1), (1, -1), (1, 0), (0, 1)])
+@pytest.mark.parametrize(("dark", "is_cropped"), [(120, True), (140, True), (160, False)])
+def test_grey_hatching_is_cropped_unless_faint_like_canvas(period_px, direction, dark, is_cropped):
+    is_line = np.tensordot(direction, np.indices((240, 300)), 1) % period_px < period_px / 2
+    hatching = Image.fromarray(np.where(is_line, dark, 175).astype(np.uint8)).convert("RGB")
+    height = len(crop_border(np.asarray(ImageOps.expand(hatching, 40, "white")), "a.png"))
+    assert height <= 240 if is_cropped else height == 320

@@ -28,7 +28,9 @@ _MIN_DETAIL_FRACTION = 0.15
 _GRAIN_SIGMA_PX = 1.5
 """Standard deviation, in pixels, of the blur that removes the grain of a colour field."""
 _MAX_GRAIN_GREY_LEVELS = 30
-"""Largest standard deviation of grain, in 8-bit grey levels. Fine hatching has more contrast."""
+"""Largest standard deviation of grain, in 8-bit grey levels. Stippling has more contrast."""
+_MAX_PERIOD_PX = 8
+"""Longest period of fine hatching, in pixels. Coarser hatching survives the blur against grain."""
 _MIN_BORDER_FRACTION = 0.02
 """Smallest fraction of an image's area that is worth cropping."""
 _MIN_ARTWORK_FRACTION = 0.15
@@ -65,14 +67,19 @@ def crop_border(style: ImageArray, name: object) -> ImageArray:
     margins = rows.start, columns.start, height - rows.stop, width - columns.stop
     if np.count_nonzero(margins) < 2:
         return style
-    has_detail = (
-        cv2.absdiff(artwork[1:, 1:], artwork[:-1, :-1]).max(axis=2) > _MIN_DETAIL_GREY_LEVELS
-    )
-    is_flat = has_detail.mean() < _MIN_DETAIL_FRACTION or _is_color_field(artwork)
-    if is_flat:
+    if not _has_detail(artwork) or _is_color_field(artwork):
         return style
     logger.warning("%s: cropping a plain border; --no-crop-style keeps it", name)
     return artwork.copy()
+
+
+def _has_detail(artwork: ImageArray) -> bool:
+    """Returns whether an artwork has more detail than flat shapes have."""
+    for image in artwork, artwork[::-1]:  # hatching can be constant along one diagonal
+        differences = cv2.absdiff(image[1:, 1:], image[:-1, :-1]).max(axis=2)
+        if np.mean(differences > _MIN_DETAIL_GREY_LEVELS) >= _MIN_DETAIL_FRACTION:
+            return True
+    return False
 
 
 def _is_color_field(artwork: ImageArray) -> bool:
@@ -80,8 +87,21 @@ def _is_color_field(artwork: ImageArray) -> bool:
     _, grain = cv2.meanStdDev(artwork)
     _, shading = cv2.meanStdDev(gaussian_blur(artwork, _GRAIN_SIGMA_PX))
     return (
-        grain.max() < _MAX_GRAIN_GREY_LEVELS and shading.max() < _BORDER_TOLERANCE_GREY_LEVELS / 2
+        grain.max() < _MAX_GRAIN_GREY_LEVELS
+        and shading.max() < _BORDER_TOLERANCE_GREY_LEVELS / 2
+        and _measure_periodic_contrast(artwork) < _BORDER_TOLERANCE_GREY_LEVELS
     )
+
+
+def _measure_periodic_contrast(artwork: ImageArray) -> float:
+    """Returns the standard deviation, in 8-bit grey levels, of an artwork's repeating pattern.
+
+    Hatching can have the contrast of grain, but only hatching has peaks in its autocovariance.
+    """
+    template = artwork[:-_MAX_PERIOD_PX, :-_MAX_PERIOD_PX]
+    autocovariance = cv2.matchTemplate(artwork, template, cv2.TM_CCOEFF) / template.size
+    autocovariance[:2, :2] = 0  # grain correlates with itself, and with adjacent pixels
+    return float(np.sqrt(autocovariance.max()))
 
 
 def _find_artwork(image: ImageArray) -> Region | None:
