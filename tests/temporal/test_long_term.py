@@ -153,5 +153,5 @@ def test_bad_distance_gets_one_line(distance):
 def test_setting_is_ignored_with_keyframes(interval, caplog):
     stylizer = Stylizer(STYLE, **fast_keywords(keyframe_interval=interval, long_term_frames=[2]))
     next(stylizer.video(frame.image for frame in panning(2)))
-    warning = "ignoring --long-term-frames (no --keyframe-interval 1)"
+    warning = "ignoring --long-term-frames: remove it, or use --keyframe-interval 1"
     assert (warning in caplog.messages) == (interval == 2)

@@ -56,8 +56,36 @@ def find_flags(text):
 )
 def test_one_warning_names_all_ignored_flags(command, ignored, caplog):
     assert cli.main([*command.split(), "--style-weight", "0"]) == 0
-    warnings = [find_flags(message) for message in caplog.messages if "ignoring" in message]
+    without_advice = [re.sub(": [^;]+", "", message) for message in caplog.messages]
+    warnings = [find_flags(message) for message in without_advice if "ignoring" in message]
     assert warnings == [find_flags(ignored)] * bool(ignored)
+
+
+@pytest.mark.parametrize(
+    ("flags", "advice"),
+    [
+        ("--long-term-frames 2", "use --keyframe-interval 1"),
+        ("--long-term-frames 2 --preset ruder --temporal-weight 0", "use --temporal-weight 1"),
+        (
+            "--long-term-frames 2 --temporal-weight 0",
+            "use --keyframe-interval 1 and --temporal-weight 1",
+        ),
+        ("--motifs --no-patches", "use --patches"),
+        ("--preserve-skin 0 --no-color-transfer", "use --color-transfer"),
+    ],
+)
+def test_following_the_advice_ends_the_warning(flags, advice, caplog):
+    command = f"photos -o out.mp4 -y --style-weight 0 {flags}".split()
+    assert cli.main(command) == 0
+    assert f"ignoring {flags.split()[0]}: remove it, or {advice}" in caplog.messages
+    caplog.clear()
+    assert cli.main([*command, *re.findall(r"--\S+|\d", advice)]) == 0
+    assert "ignoring" not in caplog.text
+
+
+def test_flags_with_the_same_advice_share_a_sentence(caplog):
+    stylize("a.png", [], "out.png", style_weight=0, start=1, end=2)
+    assert caplog.messages == ["ignoring --start, --end: remove them, or use a video as the input"]
 
 
 def test_keywords_that_ask_for_nothing_get_no_warning(caplog):
@@ -72,7 +100,10 @@ def test_stylizer_warns_once(caplog):
     stylizer = Stylizer("b.png", **keywords)
     stylizer("a.png")
     stylizer("a.png")
-    assert caplog.messages == ["ignoring --mask-invert (no mask), --flow (no video input)"]
+    assert caplog.messages == [
+        "ignoring --mask-invert: remove it, or use --mask or --select; "
+        "ignoring --flow: remove it, or use a video as the input"
+    ]
 
 
 def test_flow_files_do_not_make_a_photo_lose_its_letterbox():
