@@ -5,8 +5,11 @@ import re
 import runpy
 import shlex
 import shutil
+import subprocess
+from fractions import Fraction
 from pathlib import Path
 
+import av
 import cv2
 import numpy as np
 import pytest
@@ -132,6 +135,42 @@ def test_every_command_on_a_page_runs(page, inputs, tmp_path, monkeypatch, sam, 
         Path("fast.toml").write_text(FAST_SETTINGS)
         assert cli.main([*argv, *FAST_FLAGS]) == 0, argv
         check_outputs([*argv, *FAST_FLAGS])
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not shutil.which("ffmpeg"), reason="needs the ffmpeg command")
+@pytest.mark.parametrize("rate", ["24", "30000/1001", "60"])
+@pytest.mark.parametrize("mask_input", ["-i mask.mp4", "-framerate 25 -i masks/%04d.png"])
+def test_recipe_puts_the_subject_on_a_transparent_background(
+    rate, mask_input, tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    masks = np.zeros((5, 48, 64, 3), np.uint8)
+    Path("masks").mkdir()
+    for number, mask in enumerate(masks, 1):
+        mask[16:32, 8 * number : 8 * number + 16] = 255
+        write_rgb(f"masks/{number:04d}.png", mask)
+    make_clip(Path("mask.mp4"), [*masks], rate=Fraction(rate))
+    make_clip(Path("clip.mp4"), len(masks), rate=Fraction(rate), audio="aac")
+    write_style(Path("style.jpg"))
+    Path("fast.toml").write_text(FAST_SETTINGS)
+
+    page = (ROOT / "docs" / "recipes.md").read_text(encoding="utf-8")
+    recipe = page.partition("### A transparent background")[2]
+    assert mask_input in recipe
+    stylize, merge = re.search("```bash\n(.*)\n(.*)", recipe).groups()
+    assert cli.main([*shlex.split(stylize)[1:], *FAST_FLAGS]) == 0
+    merge = merge.replace("-i mask.mp4", mask_input.replace("25", rate))
+    subprocess.run(shlex.split(merge), check=True)
+
+    with av.open("subject.mov") as result:
+        assert result.streams.audio
+        frames = [*result.decode(video=0)]
+    assert [frame.pts * frame.time_base * Fraction(rate) for frame in frames] == [0, 1, 2, 3, 4]
+    pixels = np.stack([frame.to_ndarray(format="rgba") for frame in frames]).astype(float)
+    np.testing.assert_allclose(pixels[..., 3], masks[..., 0], atol=2)
+    error = np.abs(pixels[..., :3] - read_frames(Path("stylized.mov")))
+    assert error.mean() < MIN_CHANGE_GREY_LEVELS
 
 
 @pytest.mark.slow  # needs the extra `dev`
