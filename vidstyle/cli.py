@@ -129,7 +129,11 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     )
     add_boolean("--batch", help="stylize every video and image in the directory INPUT")
     add_list = partial(add, action="append", default=[])
-    add_list("--preset", metavar="NAME", help=f"settings, applied in order: {', '.join(presets())}")
+    add_list(
+        "--preset",
+        metavar="NAME",
+        help=f"named settings; repeat the flag to combine them: {', '.join(presets())}",
+    )
     add_list("--config", metavar="FILE", help="TOML settings file, in the format of a preset")
     add_setting_flags(parser, None if full_help else _SHORT_HELP_FLAGS)
     add_boolean("--fresh", help="discard the frames of an earlier run instead of resuming")
@@ -469,7 +473,7 @@ def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
     default = "balanced" if any(map(Path.is_dir, arguments.styles)) else _PREVIEW_PRESETS
     choices = product(*(names.split(",") for names in arguments.preset or [default]))
     variants = {" --preset ".join(names): settings_of(arguments, names) for names in choices}
-    sheet = Path(arguments.output or f"{arguments.source.stem}.preview.png")
+    sheet = to_path(arguments.output or f"{arguments.source.stem}.preview.png")
     if arguments.output and arguments.overwrite and sheet.is_symlink():  # as for any named output
         check_not_stream(sheet)
         sheet = Path(os.path.realpath(sheet))

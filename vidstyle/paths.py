@@ -49,13 +49,24 @@ def to_path(name: PathLike, keyword: str | None = None) -> Path:
         UsageError: `name` is neither a string nor a path object.
     """
     if is_path(name):
-        return Path(expand_path(name))
+        return resolve_missing_parents(Path(expand_path(name)))
     given = type(name).__name__
     if keyword:
         raise UsageError(f"{keyword}: must be a path, not {given}")
     raise UsageError(
         f"stylize takes paths, got {given}; for images in memory, use vidstyle.Stylizer"
     )
+
+
+def resolve_missing_parents(path: Path) -> Path:
+    """Resolves `missing/..` in a path, and returns any other path unchanged.
+
+    A check finds no file at `missing/../file`, but a job that creates `missing` then reaches one.
+    """
+    for prefix in path, *path.parents:
+        if prefix.name == os.pardir and not os.path.exists(prefix):
+            return Path(os.path.realpath(prefix), path.relative_to(prefix))
+    return path
 
 
 def advise_directory(file: Path) -> str:

@@ -3,11 +3,14 @@
 import hashlib
 import json
 import os
+import re
 import shutil
 import sys
+from contextlib import chdir
 from pathlib import Path
 
 import pytest
+from PIL import Image
 
 from tests.clips import make_clip
 from tests.pipeline.helpers import Recorder, make_symlink, read_files, read_stack
@@ -274,3 +277,59 @@ def test_job_starts_after_a_kill_just_after_locking_on_a_file_system_without_loc
     WORKSPACE.mkdir()
     (WORKSPACE / "lock").write_text("12\nlaptop\n")
     assert run().exists()
+
+
+def test_directory_named_tilde_in_a_batch_is_not_the_home_directory(monkeypatch):
+    for variable in "HOME", "USERPROFILE":
+        monkeypatch.setenv(variable, str(Path("other").absolute()))
+    Path("in/~").mkdir(parents=True)
+    shutil.copy("clip.mp4", "in/~")
+    assert stylize_batch("in", [], ".", style_weight=0) == [Path("~/clip.mp4")]
+    with chdir("in"):
+        assert stylize_batch(".", [], "out", style_weight=0) == [Path("out/~/clip.mp4")]
+
+
+def test_input_of_a_batch_cannot_name_other_outputs_by_a_pattern():
+    Path("in").mkdir()
+    Image.new("RGB", (32, 32)).save("in/%d.png")
+    write_precious(Path("out/0.png"))
+    with pytest.raises(BatchError):
+        stylize_batch("in", [], "out", style_weight=0, overwrite=True)
+    assert read_tree("out") == {Path("out/0.png"): b"precious"}
+
+
+@pytest.mark.parametrize(
+    "flags",
+    [
+        "-o missing/../out.mp4",
+        "-o missing/../other/0000001.png --end 1f",
+        "-o missing/../other/0000001.png --preview",
+        "-o other/missing/..",
+        "--export-keyframes missing/../other",
+    ],
+)
+def test_path_through_a_missing_directory_is_checked_too(flags, capsys):
+    write_precious(WORKSPACE / "thesis/a.tex")
+    before = read_tree(".")
+    command = ["clip.mp4"] if "--export" in flags else COMMAND
+    assert cli.main([*command, *flags.split()]) == 2
+    assert re.search("--overwrite|not a workspace", capsys.readouterr().err)
+    assert read_tree(".") == before
+
+
+def test_workspace_through_a_missing_directory_is_checked_too():
+    run("missing/../out.mp4", workspace="absent/../disk", keep_workspace=True)
+    assert len(read_stack(Path("out.mp4"))) == 2
+    (workspace,) = Path("disk").iterdir()
+    shutil.rmtree(workspace)
+    write_precious(workspace / "thesis/a.tex")
+    with pytest.raises(UsageError, match="not a workspace"):
+        run(workspace="gone/../disk", overwrite=True)
+    assert (workspace / "thesis/a.tex").exists()
+
+
+def test_deeply_nested_manifest_counts_as_damaged():
+    run(keep_workspace=True)
+    (WORKSPACE / "job.json").write_text(100_000 * "[")
+    with pytest.raises(WorkspaceError, match="damaged"):
+        run(overwrite=True)

@@ -172,7 +172,7 @@ def written_paths(output: Path, source: Path) -> list[Path]:
 
     The list has `output` itself and, for a directory or a numbered sequence, the frame files.
     """
-    target = Path(os.path.realpath(output))  # `new/..` exists only once `new` has been created
+    target = Path(os.path.realpath(output))
     if not target.is_dir():
         return [output, *existing_frames(target)]
     names = {file.name for file in existing_frames(target / _FRAME_PATTERN)}

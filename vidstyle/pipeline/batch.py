@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import traceback
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
@@ -15,7 +16,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.errors import BatchError, MediaError, UsageError, VidstyleError
 from vidstyle.media.encode import check_no_overlap, output_kind, output_path
 from vidstyle.media.images import READABLE_SUFFIXES, is_animated, read_image_size
-from vidstyle.media.sequences import check_not_stream, frame_files, list_images
+from vidstyle.media.sequences import check_not_stream, frame_files, is_sequence, list_images
 from vidstyle.media.source import VIDEO_SUFFIXES
 from vidstyle.paths import PathLike, identify_file, to_path
 from vidstyle.pipeline.job import Job
@@ -58,7 +59,11 @@ def stylize_batch(
     output_directory = output_path(output_directory)
     progress = to_progress(progress)
     sources = _list_inputs(to_path(directory), output_directory)
-    jobs = [Job.create(source, style, output, settings) for output, source in sources.items()]
+    # A leading `./` keeps a subdirectory named `~` from expanding to the home directory.
+    jobs = [
+        Job.create(os.path.join(".", source), style, os.path.join(".", output), settings)
+        for output, source in sources.items()
+    ]
     check_styles(jobs[0])
     inputs = {path for job in jobs for path in job.inputs}
     check_no_overlap({path for job in jobs for path in job.outputs}, inputs)
@@ -98,6 +103,10 @@ def stylize_batch(
         with record_failure(job):
             if job.output.is_symlink():  # the user has named only the directory
                 raise UsageError(f"{job.output} is a link; delete it, or stylize this input alone")
+            if is_sequence(job.output):
+                raise UsageError(
+                    f"{job.output} would be a frame pattern; rename the input without %"
+                )
             if fresh:
                 Workspace(job.workspace_directory).clear()
     pending = [job for job in pending if job.source not in failures]

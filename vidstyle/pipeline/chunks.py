@@ -70,7 +70,7 @@ def _read_record(file: Path) -> ChunkRecord | None:
         text = read_file(file).decode()
         fields = json.loads(text)
         record = ChunkRecord(dict(fields["settings"]), dict(fields["digests"]))
-    except (ValueError, TypeError, KeyError):
+    except (ValueError, TypeError, KeyError, RecursionError):
         return None
     return record if record.to_json() == text else None
 

@@ -15,7 +15,7 @@ from vidstyle.media.encode import output_path
 from vidstyle.media.images import shorten_name
 from vidstyle.media.sequences import written_paths
 from vidstyle.media.source import Source, open_source
-from vidstyle.paths import PathLike, is_path, to_path
+from vidstyle.paths import PathLike, is_path, resolve_missing_parents, to_path
 from vidstyle.pipeline.workspace import Workspace
 
 
@@ -78,7 +78,8 @@ class Job:
             # Outputs of the same name in different directories must not share a workspace.
             output = Path(os.path.normcase(os.path.realpath(self.output)))
             digest = hashlib.sha256(bytes(output)).hexdigest()
-            stem = self.settings.workspace.absolute() / f"{digest[:8]}-{output.name}"
+            directory = resolve_missing_parents(self.settings.workspace)
+            stem = directory.absolute() / f"{digest[:8]}-{output.name}"
         return stem.parent / f"{shorten_name(stem.name)}.vidstyle"
 
     @property

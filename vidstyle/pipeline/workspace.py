@@ -83,7 +83,7 @@ def read_manifest(directory: Path) -> dict[str, Any]:
         WorkspaceError: the file cannot be read, or is not a JSON object.
     """
     file = directory / "job.json"
-    with suppress(ValueError):
+    with suppress(ValueError, RecursionError):
         manifest = json.loads(read_file(file)) if file.exists() else {}
         if isinstance(manifest, dict):
             return manifest
