@@ -607,3 +607,10 @@ def test_stylizer_names_a_keyframe_that_it_skips(caplog):
     shifted = np.minimum(FRAMES[0], 250) + 5  # as from another decoder
     list(Stylizer(STYLE, **FAST).video(FRAMES[:1], keyframes={0: shifted}))
     assert "skipping keyframe 0" in caplog.text
+
+
+@pytest.mark.slow
+def test_tiny_mask_can_select_between_two_styles():
+    """Bicubic enlargement overshoots, which gave a style a negative weight."""
+    mask = np.array(5 * [[1.0, 1, 1, 0, 0, 0]])
+    assert Stylizer([STYLE, PHOTO], **FAST)(PHOTO, mask=mask).std() > 10
