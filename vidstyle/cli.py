@@ -138,13 +138,13 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     add_setting_flags(parser, None if full_help else _SHORT_HELP_FLAGS)
     add_boolean("--fresh", help="discard the frames of an earlier run instead of resuming")
     add_boolean(
-        "--keep-workspace", help="keep the stylized frames, to change --strength or --codec quickly"
+        "--keep-workspace", help="keep the stylized frames, so that encoding them again is quick"
     )
     add(
         "--workers",
         metavar="N",
         type=int,
-        help="stylize N shots or parts of shots in parallel, with Ray",
+        help="stylize N segments of a video in parallel (needs Ray)",
     )
     add_boolean("-q", "--quiet", help="print errors only")
     add_boolean(
