@@ -48,7 +48,6 @@ class Poses(NamedTuple):
         """
         height, width = size_of(angles)
         probabilities = resize(weights, (height, width), "bilinear").flatten()
-        probabilities = probabilities.clamp_min(0)  # an enlarged mask can overshoot
         count = min(count, height * width // 4)  # adjacent patches are nearly equal
         indices = torch.multinomial(probabilities, count, replacement=True, generator=generator)
         return cls.along(angles, torch.stack([indices // width, indices % width], dim=1))

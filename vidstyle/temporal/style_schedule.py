@@ -69,6 +69,7 @@ class StyleSchedule:
         if not self._readers:
             return StyleBlend(self._weights)
         masks = np.stack([read(frame) for read in self._readers])
+        masks = masks.clip(0, 1)  # an enlarged mask overshoots, and no weight may be negative
         if self._settings.mask_invert:
             masks = 1 - masks
         if self._settings.mask_feather:
