@@ -144,7 +144,7 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
         "--workers",
         metavar="N",
         type=int,
-        help="stylize N segments of a video in parallel (needs Ray)",
+        help="stylize N video segments in parallel (needs Ray)",
     )
     add_boolean("-q", "--quiet", help="print errors only")
     add_boolean(
