@@ -37,11 +37,9 @@ from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import write_image
 from vidstyle.media.source import open_source
-from vidstyle.nst.faces import locate_faces
-from vidstyle.nst.weights import load_vgg
-from vidstyle.ops.convert import to_tensor
+from vidstyle.nst.people import find_people
 from vidstyle.ops.filters import band_pass
-from vidstyle.ops.resize import resize, size_of
+from vidstyle.types import to_float
 
 DETAIL_SIGMAS_PX = 0.5, 2
 """Standard deviations of the band-pass filter that extracts strokes and artefacts, in pixels."""
@@ -79,8 +77,7 @@ def compare_look(
 
 def describe_frame(source: np.ndarray, result: np.ndarray, still: np.ndarray) -> str:
     """Returns the figures of a frame's faces and of the rest of the frame, as a line of text."""
-    confidence = locate_faces(to_tensor(source), load_vgg())
-    is_face = resize(confidence, size_of(source), "bilinear")[0, 0].numpy() > 0.5
+    is_face = find_people(to_float(source)).faces > 0.5
     face, rest = (compare_look(source, result, still, region) for region in (is_face, ~is_face))
     return (
         f"face: likeness {face.likeness:.2f}, lines {face.lines:.2f}, strokes {face.strokes:.2f}; "

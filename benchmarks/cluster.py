@@ -20,7 +20,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from vidstyle.nst.weights import weights_file
+from vidstyle.nst.weights import download_dinov2, weights_file
 from vidstyle.pipeline.workspace import Workspace
 
 SAMPLES = Path(__file__).parents[1] / "sample_media"
@@ -114,7 +114,8 @@ def run_job(nodes: list[str], arguments: list[object], output: Path, victim: str
 
 
 def main(arguments: list[object]) -> None:
-    weights_file()  # downloads the model while there is a network
+    weights_file()  # downloads the models while there is a network
+    download_dinov2()
     print(f"{len(ADDRESSES)} nodes share this machine's {os.cpu_count()} cores", flush=True)
     with TemporaryDirectory() as name, isolated_network() as nodes:
         start_ray(nodes, Path(name))

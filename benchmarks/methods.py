@@ -45,16 +45,16 @@ def run_method(frames: list[Frame], keywords: dict) -> tuple[list[np.ndarray], f
         is_optimized[frame.source.index] = True
         return stylize(self, frame)
 
-    def record_optimize(self, frame, warped, start, plan):
+    def record_optimize(self, frame, warped, start, plan, people):
         schedule = plan(self.context.settings, frame.size)
         if any(level.steps for level in schedule.coarse + schedule.fine):
             is_optimized[frame.source.index] |= start.update > 0
-        return optimize(self, frame, warped, start, plan)
+        return optimize(self, frame, warped, start, plan, people)
 
-    def record_new_pixels(self, frame, warped, start):
+    def record_new_pixels(self, frame, warped, start, skin_finder):
         if self.context.settings.frame_iterations:
             is_optimized[frame.source.index] |= start.update > 0
-        return optimize_new_pixels(self, frame, warped, start)
+        return optimize_new_pixels(self, frame, warped, start, skin_finder)
 
     stylizer = Stylizer(SAMPLES / "styles" / "auvers.jpg", model="vgg16", **keywords)
     with patch.multiple(

@@ -58,24 +58,25 @@ def configure_hub(patch: pytest.MonkeyPatch, cache: str, offline: bool) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def offline_hub(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, bool]]:
-    """Goes offline, with a temporary cache that has only the default model, VGG-16.
+    """Goes offline, with a temporary cache that has only the default models, VGG-16 and DINOv2.
 
-    That comes from the user's cache, into which it is downloaded once (0.6 GB).
-    If that is impossible, only the tests that load the model fail.
+    Both come from the user's cache, into which they are downloaded once (0.7 GB).
+    If that is impossible, only the tests that load a model fail.
     Yields the user's cache directory and offline mode.
     """
     from huggingface_hub import constants
     from safetensors.torch import save_file
 
     from vidstyle.errors import WeightsError
-    from vidstyle.nst.weights import HUB_FILE, HUB_MODELS, _read_state, weights_file
+    from vidstyle.nst.weights import _read_state, download_dinov2, weights_file
 
     cache = tmp_path_factory.mktemp("hub")
-    repository, revision = HUB_MODELS["vgg16"]
-    directory = cache / f"models--{repository.replace('/', '--')}" / "snapshots" / revision
-    directory.mkdir(parents=True)
-    with suppress(WeightsError):
-        save_file(_read_state(weights_file()), directory / HUB_FILE)
+    for download, prefix in (weights_file, "features."), (download_dinov2, ""):
+        with suppress(WeightsError):
+            source = download()
+            target = cache.joinpath(*source.parts[-4:])
+            target.parent.mkdir(parents=True)
+            save_file(_read_state(source, prefix), target)
     user_configuration = constants.HF_HUB_CACHE, constants.HF_HUB_OFFLINE
     with pytest.MonkeyPatch.context() as patch:
         configure_hub(patch, str(cache), offline=True)

@@ -16,10 +16,11 @@ def find_renewed_pixels(results):
     renewed = defaultdict(float)
 
     def record(method):
-        def optimize_and_record(self, frame, warped, start, *plan):
-            mask = start.update if plan in [(), (plan_new_pixels,)] else start.reinitialize
+        def optimize_and_record(self, frame, warped, start, *options):
+            is_between = method.__name__ == "optimize_new_pixels" or options[0] is plan_new_pixels
+            mask = start.update if is_between else start.reinitialize
             renewed[frame.source.index] = np.maximum(renewed[frame.source.index], mask)
-            return method(self, frame, warped, start, *plan)
+            return method(self, frame, warped, start, *options)
 
         return patch.object(FrameOptimizer, method.__name__, optimize_and_record)
 

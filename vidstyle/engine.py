@@ -24,12 +24,11 @@ from vidstyle.media.borders import crop_border
 from vidstyle.media.images import MAX_INIT_PIXELS, read_style
 from vidstyle.nst.analogy import Analogy
 from vidstyle.nst.color_transfer import ShotColors
-from vidstyle.nst.faces import locate_faces
 from vidstyle.nst.image_stylizer import ImageStylizer
-from vidstyle.nst.skin import FaceTone
+from vidstyle.nst.people import PROBE_BLOCKS, choose_detector, find_people
+from vidstyle.nst.skin import NO_FACE, FaceTone
 from vidstyle.nst.style_bank import StyleBank
-from vidstyle.nst.vgg import VGG
-from vidstyle.nst.weights import load_vgg
+from vidstyle.nst.weights import load_dinov2, load_vgg
 from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.progress import StepCallback, ignore_progress
@@ -40,7 +39,7 @@ from vidstyle.temporal import driver
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.driver import WHOLE_SHOT, SegmentBounds, StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
-from vidstyle.types import FloatArray, Frame, ImageArray
+from vidstyle.types import FloatArray, Frame, ImageArray, Mask, PeopleDetector
 
 logger = logging.getLogger(__name__)
 
@@ -64,9 +63,16 @@ class Engine:
 
     Args:
         styles: any number of style images, each (H, W, 3).
+        people_detector: the detector of a job's other frames. By default, the best one available.
     """
 
-    def __init__(self, styles: Sequence[ImageArray], settings: Settings) -> None:
+    def __init__(
+        self,
+        styles: Sequence[ImageArray],
+        settings: Settings,
+        people_detector: PeopleDetector | None = None,
+    ) -> None:
+        self._given_detector = people_detector
         self.styles = styles
         self.settings = settings
         for number, style in enumerate(styles, 1):
@@ -110,8 +116,10 @@ class Engine:
         if not (settings.style_weight or user_keyframes or settings.init != "content"):
             yield from (StylizedFrame(frame, frame.image) for frame in frames)
             return
+        self.load_networks()
         context = ShotContext(
             settings,
+            self._people_detector,
             self._measure_faces,
             self._fit_colors,
             lru_cache(_CACHED_STYLIZERS)(self._create_image_stylizer),
@@ -123,7 +131,6 @@ class Engine:
             runs_ahead and self.device.type == "cpu",  # MPS must not be used from two threads
         )
         with suggest_cpu(self.device):
-            self.load_networks()
             shots: Iterable[Iterable[Frame]] = [frames]
             if not settings.temporal_weight:
                 shots, scan, bounds = ([frame] for frame in frames), None, WHOLE_SHOT
@@ -149,7 +156,10 @@ class Engine:
 
     def load_networks(self) -> None:
         """Loads the networks on the calling thread, where Ctrl-C stops a download."""
-        _ = self._style_bank, self._cpu_network
+        with suggest_cpu(self.device):
+            _ = self._style_bank
+        if self._people_detector == "dinov2":
+            load_dinov2(max(PROBE_BLOCKS))
 
     def prepare_styles(
         self, names: Sequence[str], keyframes: Collection[ImageLike], frames: Iterable[Frame]
@@ -206,7 +216,7 @@ class Engine:
 
     def __getstate__(self) -> dict[str, object]:
         """Returns the state to pickle or copy, without the device, networks and style features."""
-        names = "styles", "settings", "init_image"
+        names = "styles", "settings", "init_image", "_given_detector"
         return {name: getattr(self, name) for name in names}
 
     @cached_property
@@ -225,22 +235,23 @@ class Engine:
         logger.info("device: %s", self.device)
         return StyleBank(styles, self.settings, load_vgg(self.settings.model, self.device))
 
-    @cached_property
-    def _cpu_network(self) -> VGG:
-        """The network for `_measure_faces`, which runs in a thread that must not use a GPU."""
-        return load_vgg(self.settings.model)
+    @property
+    def _people_detector(self) -> PeopleDetector:
+        return self._given_detector or choose_detector(self.settings)
+
+    def _find_faces(self, frame: FloatArray) -> Mask:
+        return find_people(frame, self._people_detector, is_coarse=True).faces
 
     def _measure_faces(self, frame: FloatArray) -> FaceTone:
-        if not self.settings.color_transfer:
-            return FaceTone()
-        return FaceTone.measure(frame, locate_faces(to_tensor(frame), self._cpu_network))
+        if not (self.settings.color_transfer and self.settings.preserve_skin):
+            return NO_FACE
+        return FaceTone.measure(frame, self._find_faces(frame))
 
     def _create_analogy(self, painting: Painting) -> Analogy:
-        faces = locate_faces(to_tensor(painting.guide[..., :3]), self._cpu_network)
-        return Analogy(*painting, faces[0, 0].numpy())
+        return Analogy(*painting, self._find_faces(painting.guide[..., :3]))
 
-    def _fit_colors(self, reference_frame: FloatArray, face: FaceTone) -> ShotColors:
-        return ShotColors(self._style_bank.images, self.settings, to_tensor(reference_frame), face)
+    def _fit_colors(self, reference_frame: FloatArray) -> ShotColors:
+        return ShotColors(self._style_bank.images, self.settings, to_tensor(reference_frame))
 
     def _create_image_stylizer(self, colors: ShotColors) -> ImageStylizer:
         init_image = None if self.init_image is None else to_tensor(self.init_image)

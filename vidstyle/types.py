@@ -20,6 +20,8 @@ MediaKind = Literal["video", "image", "frames"]
 Size = tuple[int, int]
 """Size of an image, (height, width) in pixels."""
 
+PeopleDetector = Literal["dinov2", "hue", "none"]
+"""How people are found: by a model, by the hue of skin if the model is missing, or not at all."""
 NetworkWidth = Literal["full", "half", "quarter"]
 """The share of VGG's channels that a network has; see `nst.prune`."""
 BitDepth = Literal[8, 16]

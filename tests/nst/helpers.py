@@ -7,7 +7,6 @@ from vidstyle.nst.color_transfer import ColorTransfer, ShotColors
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.nst.losses import relative_error
-from vidstyle.nst.skin import FaceTone, SkinDetector
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.nst.weights import load_vgg
 
@@ -29,7 +28,7 @@ SINGLE_STYLE = StyleBlend((1.0,))
 def make_stylizer(*styles, reference_frame=CONTENT, **keywords):
     settings = Settings.load(**{"iterations": 4} | keywords)
     bank = StyleBank(styles, settings, load_vgg())
-    return ImageStylizer(bank, settings, ShotColors(styles, settings, reference_frame, FaceTone()))
+    return ImageStylizer(bank, settings, ShotColors(styles, settings, reference_frame))
 
 
 def content_error(network, image, other, layer):
@@ -37,10 +36,9 @@ def content_error(network, image, other, layer):
     return float(relative_error(network(image, [layer])[layer], network(other, [layer])[layer]))
 
 
-def transfer_colors(style, frame):
+def transfer_colors(style, frame, skin=None):
     """Returns a frame after the colour transfer that is fitted to it, without a known face."""
-    skin = SkinDetector(frame, FaceTone())
-    return ColorTransfer(style, frame, skin, preserve_skin=1).apply(frame, skin)
+    return ColorTransfer(style, frame, preserve_skin=1).apply(frame, skin=skin)
 
 
 def stripes(size):

@@ -28,12 +28,12 @@ from vidstyle.nst.color_transfer import ColorTransfer
 from vidstyle.nst.inputs import StyleBlend, TemporalTarget, WarmStart
 from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest_neighbors, relative_error
 from vidstyle.nst.optimizers import OPTIMIZERS
+from vidstyle.nst.people import find_people
 from vidstyle.nst.saliency import saliency
 from vidstyle.nst.schedule import plan_keyframe
-from vidstyle.nst.skin import FaceTone, SkinDetector
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.color import match_colors
-from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.ops.tiling import feather_weights, split_into_tiles
 
@@ -134,7 +134,7 @@ def test_region_is_assigned_style_pixels_of_similar_color():
     style = torch.full((1, 3, 32, 32), 0.2)
     style[..., :8, :] = 0.8
     frame = torch.linspace(1, 0, 32).view(32, 1).expand(1, 3, 32, 32)
-    transfer = ColorTransfer(style, frame, SkinDetector(frame, FaceTone()), preserve_skin=1)
+    transfer = ColorTransfer(style, frame, preserve_skin=1)
     sky = torch.zeros(1, 1, 32, 32)
     sky[..., :4, :] = 1
     for region, bright_fraction in ((sky, 1.0), (torch.ones_like(sky), 0.25)):
@@ -182,7 +182,9 @@ def test_skin_in_a_bright_room_keeps_its_color_and_shading(tone):
     shading = torch.linspace(0.75, 1, 32)
     frame[..., 24:56, 64:96] = torch.tensor(tone).view(3, 1, 1) / 255 * shading
     style = to_tensor(read_style(SAMPLES / "styles" / "starry-night.jpg"))
-    result = transfer_colors(style, frame)
+    skin = torch.zeros_like(frame[:, :1])
+    skin[..., 24:56, 64:96] = 1
+    result = transfer_colors(style, frame, skin)
     shadow, light = result[0, :, 40, [68, 91]].T
     red, green, blue = light
     assert min(red, green) > blue > 0.45 * green  # not a saturated olive
@@ -194,7 +196,8 @@ def test_skin_in_a_bright_room_keeps_its_color_and_shading(tone):
 def test_face_stays_warm_in_a_style_with_few_warm_colors():
     face = to_tensor(resize(read_style(Path(__file__).with_name("hopper.jpg")), (128, 128)))
     style = to_tensor(read_style(SAMPLES / "styles" / "starry-night.jpg"))
-    result = make_stylizer(style, reference_frame=face).stylize(face, SINGLE_STYLE)
+    people = find_people(to_array(face, "float32"))
+    result = make_stylizer(style, reference_frame=face).stylize(face, SINGLE_STYLE, people)
     red, green, _ = result[0, :, 44:64, 54:76].mean(dim=(1, 2))
     assert red > 1.15 * green  # in olive, they are equal
 
@@ -202,7 +205,8 @@ def test_face_stays_warm_in_a_style_with_few_warm_colors():
 def test_skin_colored_scenery_takes_the_colors_of_the_style():
     sand = torch.tensor([0.8, 0.6, 0.45]).view(3, 1, 1) * (0.7 + 0.3 * CONTENT[:, :1])
     style = to_tensor(read_style(SAMPLES / "styles" / "starry-night.jpg"))
-    red, _, blue = transfer_colors(style, sand).mean(dim=(0, 2, 3))
+    skin = to_tensor(find_people(to_array(sand, "float32")).skin)
+    red, _, blue = transfer_colors(style, sand, skin).mean(dim=(0, 2, 3))
     assert blue > red
 
 
@@ -212,13 +216,16 @@ def test_warm_start_leaves_no_colored_specks_on_a_face():
     face = to_tensor(resize(read_style(SAMPLES / "face.jpg"), (128, 128)))
     style = to_tensor(read_style(SAMPLES / "styles" / "great-wave.jpg"))
     stylizer = make_stylizer(style, reference_frame=face)
-    first = stylizer.stylize(face, SINGLE_STYLE)
+    people = find_people(to_array(face, "float32"))
+    first = stylizer.stylize(face, SINGLE_STYLE, people)
     ones = torch.ones_like(face[:, :1])
     start = WarmStart(first, update=ones, reinitialize=0 * ones)
     targets = [TemporalTarget(first, ones)]
     schedule = plan_keyframe(stylizer.settings, (128, 128))
     change = (
-        stylizer.stylize_warm_start(schedule, face, start._replace(targets=targets), SINGLE_STYLE)
+        stylizer.stylize_warm_start(
+            schedule, face, start._replace(targets=targets), SINGLE_STYLE, people
+        )
         - first
     )
     chroma_change = change - change.mean(dim=1, keepdim=True)

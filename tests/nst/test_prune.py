@@ -16,7 +16,6 @@ from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend, WarmStart
 from vidstyle.nst.losses import gram, gram_loss
 from vidstyle.nst.schedule import plan_all_pixels, plan_image, plan_keyframe, plan_new_pixels
-from vidstyle.nst.skin import FaceTone
 from vidstyle.nst.strokes import measure_flatness
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.convert import to_tensor
@@ -29,7 +28,7 @@ BLEND = StyleBlend((1.0,))
 
 
 def make_engine(network, style, settings):
-    colors = ShotColors([style], settings, PHOTO, FaceTone())
+    colors = ShotColors([style], settings, PHOTO)
     return ImageStylizer(StyleBank([style], settings, network), settings, colors)
 
 

@@ -16,6 +16,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.nst.inputs import StyleBlend
+from vidstyle.nst.people import find_people
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
@@ -55,13 +56,11 @@ def measure_lab(image):
     return cv2.cvtColor(image / np.float32(255), cv2.COLOR_RGB2Lab).mean(axis=(0, 1))
 
 
-def fit_colors(style, image):
-    engine, reference = Engine([read_sample_style(style)], Settings()), image / np.float32(255)
-    return engine._fit_colors(reference, engine._measure_faces(reference))
-
-
 def transfer_colors(style, image):
-    return to_array(fit_colors(style, image).apply(to_tensor(image), StyleBlend((1.0,))))
+    engine, reference = Engine([read_sample_style(style)], Settings()), image / np.float32(255)
+    face, skin = engine._measure_faces(reference), to_tensor(find_people(reference).skin)
+    colors = engine._fit_colors(reference)
+    return to_array(colors.apply(to_tensor(image), StyleBlend((1.0,)), face, skin))
 
 
 def assert_tone_is_kept(source, result, face=FACE):
@@ -130,11 +129,12 @@ def test_face_before_an_orange_wall_stays_warm_and_the_wall_takes_the_style(tone
     assert measure_lab(result[:, :30])[1] < 5  # no redness is left
 
 
-def test_grey_footage_keeps_its_tone_without_counting_as_skin():
+def test_grey_footage_keeps_its_tone_and_only_the_person_counts_as_skin():
     portrait = make_portrait(MONK_TONES[7]).mean(axis=2, keepdims=True).repeat(3, axis=2)
     portrait = portrait.astype(np.uint8)
-    colors = fit_colors("composition", portrait)
-    assert not colors.detect_skin(to_tensor(portrait)).any()
+    skin = find_people(portrait / np.float32(255)).skin
+    assert skin[FACE].min() == 1
+    assert not skin[:, :30].any()
     assert_tone_is_kept(portrait, transfer_colors("composition", portrait))
 
 

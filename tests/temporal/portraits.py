@@ -12,10 +12,10 @@ from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.ops.resize import resize
 
-TEMPLATE_PORTRAIT = resize(read_style(SAMPLES / "face.jpg"), (512, 512))[20:230, 120:330]
-"""The photo from which the face detector's template is cut."""
+CALIBRATION_PORTRAIT = resize(read_style(SAMPLES / "face.jpg"), (512, 512))[20:230, 120:330]
+"""The photo on which the pruned networks are calibrated."""
 OTHER_PORTRAIT = read_style(Path(__file__).parents[1] / "nst" / "hopper.jpg")[13:219, 28:234]
-"""A face that the detector has not seen, with the eyes and the mouth in the same places."""
+"""A face that the pruning has not seen, with the eyes and the mouth in the same places."""
 STYLE = read_style(SAMPLES / "styles" / "auvers.jpg")
 FACE = np.s_[30:84, 46:82]
 """The face in a frame of `film_portrait`, at a scale of 1."""

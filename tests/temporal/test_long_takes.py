@@ -14,18 +14,18 @@ from benchmarks.styles import SAMPLES
 from tests.costs import find_renewed_pixels
 from tests.helpers import PANORAMA, make_engine, random_blocks, stack_images, to_frames
 from tests.temporal.portraits import (
+    CALIBRATION_PORTRAIT,
     FACE,
     OTHER_PORTRAIT,
     STYLE,
-    TEMPLATE_PORTRAIT,
     film_portrait,
     stylize,
 )
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
-from vidstyle.nst.faces import detect_faces
 from vidstyle.nst.levels import OPTIMIZERS
+from vidstyle.nst.people import People, find_people
 from vidstyle.nst.terms import TERMS
 from vidstyle.ops.filters import band_pass
 from vidstyle.ops.resize import resize
@@ -33,7 +33,7 @@ from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 
 
-@pytest.fixture(params=[OTHER_PORTRAIT, TEMPLATE_PORTRAIT], ids=["other", "template"])
+@pytest.fixture(params=[OTHER_PORTRAIT, CALIBRATION_PORTRAIT], ids=["other", "calibration"])
 def film_speaker(request):
     return partial(film_portrait, request.param)
 
@@ -176,7 +176,7 @@ def test_object_that_passes_before_a_face_gets_strokes(film_speaker):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("portrait", "rounding"), [(TEMPLATE_PORTRAIT, 0), (OTHER_PORTRAIT, 1)])
+@pytest.mark.parametrize(("portrait", "rounding"), [(CALIBRATION_PORTRAIT, 0), (OTHER_PORTRAIT, 1)])
 def test_wall_gets_full_strokes_once_the_person_has_left(portrait, rounding):
     images = [film_portrait(portrait, 3 * t, width=224) for t in range(29)]
     video = stack_images(stylize(images))
@@ -195,15 +195,15 @@ def test_wall_gets_full_strokes_once_the_person_has_left(portrait, rounding):
 def test_face_that_the_detector_misses_does_not_restart_as_background(
     film_speaker, monkeypatch, channels, missed_cells
 ):
-    def miss_on_the_left(activations, network):
-        confidence = detect_faces(activations, network)
-        confidence[..., : confidence.shape[3] * missed_cells // 16] = 0
-        return confidence
+    def miss_on_the_left(*arguments):
+        masks = np.array(find_people(*arguments))
+        masks[..., : 16 * missed_cells] = 0
+        return People(*masks)
 
     images = [np.hstack([film_speaker(t % 4)] * 2)[..., channels] for t in range(5)]
     results = stylize(images, "draft", keyframe_interval=2, working_size=256)
     first = next(results).image
-    monkeypatch.setattr("vidstyle.nst.faces.detect_faces", miss_on_the_left)
+    monkeypatch.setattr("vidstyle.temporal.frame_optimizer.find_people", miss_on_the_left)
     is_face = np.zeros((128, 256), bool)
     is_face[FACE] = True
     look = compare_look(images[0], stack_images(results)[-1], first, is_face)
@@ -212,15 +212,12 @@ def test_face_that_the_detector_misses_does_not_restart_as_background(
 
 
 @pytest.mark.slow
-def test_grey_face_behind_a_cup_stays_a_face(film_speaker, monkeypatch):
+def test_grey_face_behind_a_cup_stays_protected(film_speaker):
     images = [film_speaker(t % 2)[..., [1, 1, 1]] for t in range(9)]
     for image in images[1:]:
         image[58:120, 25:105] = random_blocks(0, (62, 80))[..., :1]
-    results = stylize(images, "draft", keyframe_interval=2)
-    next(results)
-    monkeypatch.setattr("vidstyle.nst.faces.detect_faces", lambda maps, _: 0 * maps[:, :1])
-    *_, last = results
-    assert last.checkpoint.state.keyframe.faces[40:50, 50:78].mean() > 0.9
+    *_, last = stylize(images, "draft", keyframe_interval=2)
+    assert last.checkpoint.state.keyframe.stylization.skin[40:50, 50:78].mean() > 0.9
 
 
 @pytest.mark.slow
@@ -229,7 +226,7 @@ def test_wooden_wall_between_two_speakers_rests():
     images = np.uint8([grain[..., None] + (190, 145, 110)] * 5)
     oval = cv2.ellipse(np.zeros((128, 128), np.uint8), (65, 56), (28, 40), 0, 0, 360, 1, -1) > 0
     for t, image in enumerate(images):
-        for portrait, left in (OTHER_PORTRAIT, t), (TEMPLATE_PORTRAIT, 90 + t):
+        for portrait, left in (OTHER_PORTRAIT, t), (CALIBRATION_PORTRAIT, 90 + t):
             image[:, left : left + 128][oval] = resize(portrait, (128, 128))[oval]
     video = stack_images(stylize(images, "draft"))
     assert np.abs(video[-1] - video[0])[30:90, 109:115].mean() < 1

@@ -21,7 +21,8 @@ Additions to the method of Gatys et al.:
 
 - `color_transfer`: gives the content image the style's colours before optimisation.
 - `patches`, `strokes`: copy small and large patches of the style into the image.
-- `saliency`, `faces`, `skin`: find the subjects that are protected from distortion.
+- `people`, `dinov2`: find faces and skin.
+- `saliency`, `skin`: protect the shape of subjects, and the tone of skin.
 
 The network and the styles:
 

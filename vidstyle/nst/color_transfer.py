@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from copy import copy
 
 import numpy as np
 import torch
@@ -18,7 +17,7 @@ from torch.nn import functional
 
 from vidstyle.config.settings import Settings
 from vidstyle.nst.inputs import StyleBlend
-from vidstyle.nst.skin import FaceTone, SkinDetector, SkinLimits
+from vidstyle.nst.skin import NO_FACE, FaceTone, SkinLimits
 from vidstyle.ops.color import Gamut, apply_color_map, fit_color_map
 from vidstyle.ops.filters import gaussian_blur, guided_filter
 from vidstyle.ops.resize import fit_size, resize, shrink, size_of
@@ -70,7 +69,6 @@ class ColorTransfer:
     Args:
         style: the style image.
         reference_frame: the unstylized frame that stands for the colours of the shot.
-        skin: the skin detector for the reference frame.
         preserve_skin: how much of its own hue and tone skin keeps, in [0, 1].
 
     Attributes:
@@ -79,13 +77,7 @@ class ColorTransfer:
         full_gamut: the range of the style's colours, including the rare colours that skin may need.
     """
 
-    def __init__(
-        self,
-        style: Tensor,
-        reference_frame: Tensor,
-        skin: SkinDetector,
-        preserve_skin: float,
-    ) -> None:
+    def __init__(self, style: Tensor, reference_frame: Tensor, preserve_skin: float) -> None:
         self._preserve_skin = preserve_skin
         self._style = style
         self._gamut = Gamut(style)
@@ -101,7 +93,7 @@ class ColorTransfer:
         style_depth = self._mean_luminance - _black_point(style)
         self._shadow_gain = min(style_depth / max(shadow_depth, 1e-3), 1.0)
         self._skin_limits = SkinLimits(reference_frame, style)
-        transferred = self.apply(reference_frame, skin)
+        transferred = self.apply(reference_frame)
         self._style_assignment = SinkhornTransport(
             _thumbnail_pixels(transferred), _thumbnail_pixels(style), _COLOR_SIGMA
         )
@@ -111,9 +103,9 @@ class ColorTransfer:
     def apply(
         self,
         image: Tensor,
-        detect_skin: SkinDetector,
-        use_palette: bool = True,
+        face: FaceTone = NO_FACE,
         skin: Tensor | None = None,
+        use_palette: bool = True,
         frame_fraction: float = 1,
     ) -> Tensor:
         """Returns an image in the colours of the style, (1, 3, H, W) in [0, 1].
@@ -124,9 +116,10 @@ class ColorTransfer:
 
         Args:
             image: an unstylized frame of the shot, (1, 3, H, W) in [0, 1].
+            face: the tone of the shot's faces. Darker pixels stay darker than the faces.
+            skin: the mask of skin, (1, 1, h, w) of any size, or None to protect no skin.
             use_palette: whether colours move towards the palette. Turn this off to compare frames,
                 since the palette amplifies small differences.
-            skin: the result of `detect_skin`, (1, 1, h, w) of any size, if the caller has it.
             frame_fraction: the longer side of `image` relative to the frame's, for a crop.
         """
         mapped = self._map_preserving_shadows(image)
@@ -135,14 +128,16 @@ class ColorTransfer:
         if use_palette:
             target = (target + _apply_lut(self._palette, target)) / 2  # the full LUT flattens faces
         original = _to_analysis_size(image)
-        skin = detect_skin(original) if skin is None else resize(skin, size_of(small), "bilinear")
-        skin = self._preserve_skin * skin
-        shaded = self._skin_limits.limit_shadows(target, original, detect_skin.face)
+        shaded = self._skin_limits.limit_shadows(target, original, face)
         target = torch.lerp(target, shaded, self._preserve_skin)
-        target = torch.lerp(target, self._skin_limits.limit_skin(target, original), skin)
-        result = mapped + resize(target - small, size_of(image))
-        skin = resize(skin, size_of(image), "bilinear")
-        result = torch.lerp(self._gamut.clamp(result), self.full_gamut.clamp(result), skin)
+        if skin is None or not skin.any():
+            result = self._gamut.clamp(mapped + resize(target - small, size_of(image)))
+        else:
+            skin = self._preserve_skin * resize(skin, size_of(small), "bilinear")
+            target = torch.lerp(target, self._skin_limits.limit_skin(target, original), skin)
+            result = mapped + resize(target - small, size_of(image))
+            skin = resize(skin, size_of(image), "bilinear")
+            result = torch.lerp(self._gamut.clamp(result), self.full_gamut.clamp(result), skin)
         return (result + self._offset).clamp(0, 1)
 
     def style_weights(self, content: Tensor, mask: Tensor) -> Tensor:
@@ -182,45 +177,31 @@ class ShotColors:
         styles: the style images, each (1, 3, H, W) in [0, 1].
         reference_frame: the unstylized frame that stands for the colours of the shot, (1, 3, h, w)
             in [0, 1], on the CPU.
-        face: the skin tone of the shot's faces, for `SkinDetector`.
 
     Attributes:
-        detect_skin: the shot's `SkinDetector`.
         transfers: the `ColorTransfer` of each style. Empty if colour transfer is disabled.
         contrast_gain: the highest `ColorTransfer.contrast_gain` of all styles, and at least 1.
     """
 
     def __init__(
-        self,
-        styles: Sequence[Tensor],
-        settings: Settings,
-        reference_frame: Tensor,
-        face: FaceTone,
+        self, styles: Sequence[Tensor], settings: Settings, reference_frame: Tensor
     ) -> None:
         self.reference_frame = reference_frame
-        self.detect_skin = SkinDetector(reference_frame, face)
         self._amount = settings.balance.style
         self.transfers = []
         if settings.color_transfer and self._amount:
             self.transfers = [
-                ColorTransfer(style, reference_frame, self.detect_skin, settings.preserve_skin)
-                for style in styles
+                ColorTransfer(style, reference_frame, settings.preserve_skin) for style in styles
             ]
         self.contrast_gain = max([1.0, *(transfer.contrast_gain for transfer in self.transfers)])
-
-    def with_face(self, face: FaceTone) -> ShotColors:
-        """Returns a copy that protects another skin tone. Nothing is fitted again."""
-        colors = copy(self)
-        colors.detect_skin = copy(self.detect_skin)
-        colors.detect_skin.face = face
-        return colors
 
     def apply(
         self,
         image: Tensor,
         blend: StyleBlend,
-        use_palette: bool = True,
+        face: FaceTone = NO_FACE,
         skin: Tensor | None = None,
+        use_palette: bool = True,
         frame_fraction: float = 1,
     ) -> Tensor:
         """Returns an image, (1, 3, H, W) in [0, 1], in the blended colours of the styles.
@@ -229,7 +210,7 @@ class ShotColors:
         `ColorTransfer.apply`.
         """
         versions = [
-            transfer.apply(image, self.detect_skin, use_palette, skin, frame_fraction)
+            transfer.apply(image, face, skin, use_palette, frame_fraction)
             for transfer in self.transfers
         ]
         return self._blend(image, versions, blend)

@@ -1,6 +1,6 @@
-"""Estimates a per-pixel content weight from deep VGG activations.
+"""Estimates a per-pixel content weight from deep VGG activations and the masks of people.
 
-Faces and salient objects get a high content weight, so that they keep their shape while the
+People and salient objects get a high content weight, so that they keep their shape while the
 background is stylized more freely. Saliency is a factor on the weight of the content loss.
 """
 
@@ -9,23 +9,14 @@ from __future__ import annotations
 from functools import cached_property
 from typing import NamedTuple
 
-import cv2
-import numpy as np
 import torch
 from torch import Tensor
 
 from vidstyle.config.settings import Settings
-from vidstyle.nst.faces import (
-    FACE_LAYER,
-    detect_faces_multiscale,
-    enlarge_detections,
-    normalize_exposure,
-    segment_faces,
-)
-from vidstyle.nst.skin import SkinDetector
+from vidstyle.nst.people import People
 from vidstyle.nst.vgg import VGG, Features
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.filters import dilate, erode
+from vidstyle.ops.filters import dilate
 from vidstyle.ops.resize import fit_size, resize, size_of
 
 _MIN_SALIENCY = 0.2
@@ -41,29 +32,24 @@ exponent separates objects more sharply from the background."""
 _DRAFT_SIDE_PX = 256
 """Largest longer side, in pixels, at which saliency is estimated with `--network-width pruned`.
 Saliency needs the full network, so a draft saves time on the image size instead."""
-_FACE_DILATION_PX = 8
-"""Radius by which the face mask is dilated, in pixels at the resolution of the saliency."""
-_MIN_CLOSE_UP_FRACTION = 0.04
-"""Fraction of a frame that faces must cover for the frame to be searched for a close-up too."""
-_CLOSE_UP_SIDE_PX = 160
-"""Longer side of a frame, in pixels, at which the face of a close-up fits the template."""
-_CLOSE_UP_ERROR_FRACTION = 1 / 24
-"""Distance by which the detection of a close-up can miss the face's outline on either side,
-relative to the frame's longer side."""
-_MIN_SKIN_FRACTION = 0.1
-"""Fraction of the faces that must have the colour of skin, or else count as grey."""
-_SURROUND_PX = 48
-"""Width of the ring around a face in which the background's colours are counted, in pixels at the
-resolution of the saliency. The whole frame would outweigh a small face."""
-_SKIN_DILATION_PX = 2
-"""Radius by which the skin mask is dilated, in pixels at the resolution of the saliency."""
+_OBJECT_LAYER = "relu5_2"
+"""The VGG layer whose saliency is averaged with the saliency of the network's last layer."""
+_PEOPLE_MARGIN_PX = 2
+"""Radius by which faces and skin are dilated to protect their outline, in pixels at the resolution
+of the saliency."""
 _SKIN_WEIGHT = 0.6
-"""Saliency of skin on a salient object, as a fraction of a face's saliency. Skin counts because the
-face template misses small faces, and hands."""
+"""Saliency of skin, as a fraction of a face's saliency."""
+_PHOTO_MEAN = 0.45
+"""Mean of the pixels of a typical photo, in [0, 1]."""
+_PHOTO_STD = 0.25
+"""Standard deviation of the pixels of a typical photo, for pixels in [0, 1]."""
+_MIN_STD = 0.04
+"""Lower bound on a frame's standard deviation when the exposure is normalised, in RGB units. The
+bound limits the gain on a frame of one flat colour."""
 
 
 class Saliency(NamedTuple):
-    """Maps of the subjects of a frame: faces, people and salient objects.
+    """Maps of the subjects of a frame: faces, skin and salient objects.
 
     All maps are (1, 1, h, w), and all but `content_weight` are in [0, 1].
     """
@@ -75,29 +61,12 @@ class Saliency(NamedTuple):
     near 1 on faces, up to a quarter on salient objects, and near 0 elsewhere."""
     faces: Tensor
     """Confidence that a pixel belongs to a face, lowered if `content_weight` is below 1."""
-    possible_people: Tensor
-    """Mask of faces, and of salient objects in the colour of skin, which can be wood or fur."""
-    skin_colored: Tensor
-    """Mask of all pixels that have the colour of skin, from `SkinDetector`."""
-    confirmed_people: Tensor
-    """Mask of the connected regions of `possible_people` that include a face."""
-    face_segments: Tensor
-    """Mask of the faces themselves, without the margin of background that `faces` includes."""
-
-
-class _Detections(NamedTuple):
-    """The maps that the network gives for a frame, each (1, 1, n, m) at its own resolution."""
-
-    objects: Tensor
-    """The saliency of objects, in [0.2, 10]."""
-    faces: Tensor
-    """Confidence that a position belongs to a face, in [0, 1]."""
-    close_ups: Tensor
-    """Coarse confidence that a position belongs to a large face, in [0, 1]."""
+    skin: Tensor
+    """Mask of all bare skin, including the faces."""
 
 
 class SaliencyEstimator:
-    """Finds faces and salient objects in the frames of a shot, before colour transfer.
+    """Weights the people and the salient objects in the frames of a shot.
 
     Args:
         network: the full network, not a pruned version.
@@ -112,119 +81,47 @@ class SaliencyEstimator:
         self._size = fit_size(size_of(reference_frame), settings.working_size)
         if settings.network_width == "pruned":
             self._size = fit_size(self._size, _DRAFT_SIDE_PX)
-        self._layers = FACE_LAYER, max(network.convolutions)
-        self._latest: tuple[Tensor, _Detections] | None = None
+        self._layers = _OBJECT_LAYER, max(network.convolutions)
 
-    def estimate(
-        self, frame: Tensor, detect_skin: SkinDetector, tracked_faces: Tensor | None = None
-    ) -> Saliency:
+    def estimate(self, frame: Tensor, people: People) -> Saliency:
         """Returns the content weight map and the subject masks of a frame.
 
         If saliency is disabled or the content weight is 0, the weight map is uniform and the
-        subject masks are 0. A repeated call for the same frame does not run the network again.
+        subject masks are 0.
 
         Args:
             frame: the frame before colour transfer, (1, 3, H, W) in [0, 1].
-            tracked_faces: an earlier frame's `face_segments`, warped to the frame, (1, 1, h, w).
-                These pixels need no new detection.
         """
         content_weight = self._settings.content_weight
         # A first frame is usually the reference frame, whose activations are needed anyway.
         reference = self._reference_frame
         shrunk = to_tensor(resize(to_array(frame), size_of(reference)))
         frame = resize(reference if torch.equal(shrunk, reference) else frame, self._size)
-        if not (self._settings.saliency and content_weight):
+        if not self._settings.keeps_subjects:
             zeros = torch.zeros_like(frame[:, :1])
-            return Saliency(zeros + content_weight, zeros, zeros, zeros, zeros, zeros, zeros)
-        latest = self._latest  # read once, since another thread may replace the attribute
-        if latest is None or not torch.equal(latest[0], frame):
-            latest = self._latest = frame, self._detect(frame)
-        detections = latest[1]
-        objects = resize(detections.objects, self._size, "bilinear")
-        skin = detect_skin(frame)
-        salient_skin = dilate(skin, _SKIN_DILATION_PX) * objects.clamp(max=1)
-        tracked = torch.zeros_like(skin) if tracked_faces is None else tracked_faces
-        tracked = resize(tracked, self._size, "bilinear")
-        segments = self._segment_faces(frame, detections, skin, salient_skin, tracked)
-        # Only on a plain surface, which may be a wall, must a tracked face prove its colours again.
-        segments = segments.maximum(tracked * (objects >= 1))
-        # The margin around a detection covers the shift that `enlarge_detections` avoids.
-        detected = resize(detections.faces, self._size, "bilinear")
-        faces = dilate(detected, _FACE_DILATION_PX).maximum(segments)
-        people_weight = _MAX_SALIENCY * torch.maximum(faces, _SKIN_WEIGHT * salient_skin)
+            return Saliency(zeros + content_weight, zeros, zeros, zeros)
+        objects = resize(self._find_objects(frame), self._size, "bilinear")
+        faces, skin = (resize(to_tensor(mask), self._size, "bilinear") for mask in people)
+        faces = dilate(faces, _PEOPLE_MARGIN_PX)
+        skin_weight = _MAX_SALIENCY * _SKIN_WEIGHT * dilate(skin, _PEOPLE_MARGIN_PX)
         # A style weight above 1 outweighs objects and skin, but not faces.
         abstraction = self._settings.balance.abstraction
-        subjects = (
-            torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), people_weight) / abstraction
-        )
+        subjects = torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), skin_weight) / abstraction
         weight = content_weight * torch.maximum(subjects, _MAX_SALIENCY * faces)
         protection = 1 - 1 / (1 + (weight / _MAX_OBJECT_SALIENCY) ** 2)
-        # Weak detections are dropped.
-        possible_people = (people_weight / _MAX_OBJECT_SALIENCY - 1).clamp(0, 1)
-        confirmed_people = _select_regions(possible_people, seeds=faces)
         faces = self._settings.balance.faces * faces
         protection = protection * (1 + faces) / 2
-        return Saliency(
-            abstraction * weight,
-            protection,
-            faces,
-            possible_people,
-            skin,
-            confirmed_people,
-            segments,
-        )
+        return Saliency(abstraction * weight, protection, faces, skin)
 
-    def _segment_faces(
-        self,
-        frame: Tensor,
-        detections: _Detections,
-        skin: Tensor,
-        salient_skin: Tensor,
-        tracked: Tensor,
-    ) -> Tensor:
-        """Returns `Saliency.face_segments`: detected and tracked faces, cut to their outline."""
-        detected = enlarge_detections(detections.faces, self._size)
-        error_px = round(_CLOSE_UP_ERROR_FRACTION * max(self._size))
-        close_ups = resize(detections.close_ups, self._size, "bilinear")
-
-        # A detection is certain only in its core.
-        cores = erode(detected, _FACE_DILATION_PX).maximum(erode(close_ups, error_px))
-        cores = cores.maximum(tracked)
-        rough = cores.maximum(detected)
-        if rough.max() <= 0.5:
-            return torch.zeros_like(rough)
-
-        # Along the uncertain outline of a detection, only skin counts, unless the face is grey.
-        outline = dilate(detected, _FACE_DILATION_PX).maximum(close_ups)
-        if (skin * rough).sum() >= _MIN_SKIN_FRACTION * rough.sum():
-            outline = outline.maximum(dilate(close_ups, error_px))
-            outline = skin * (2 * outline).clamp(max=1)  # a forehead is detected only weakly
-
-        # Keep what has the colours of the faces rather than of the ring around the faces.
-        ring = (dilate(rough, _SURROUND_PX) - rough) * (1 - salient_skin)
-        image = normalize_exposure(frame, self._reference_frame)
-        segments = cores.maximum(outline) * segment_faces(image, rough, ring)
-
-        # Eyes and lips can have the colours of the background, and leave holes.
-        closed = erode(dilate(segments, _FACE_DILATION_PX), _FACE_DILATION_PX)
-        return segments.maximum(cores * closed)
-
-    def _detect(self, frame: Tensor) -> _Detections:
+    def _find_objects(self, frame: Tensor) -> Tensor:
+        """Returns the saliency of objects, (1, 1, n, m) in [0.2, 10], at the layers' resolution."""
         reference = self._reference_features
         is_reference = torch.equal(frame, resize(self._reference_frame, self._size))
         features = reference if is_reference else self._extract(frame)
         maps = [
             saliency(features[name], reference[name].square().mean()).cpu() for name in self._layers
         ]
-        objects = torch.stack(maps).mean(dim=0)
-        image = normalize_exposure(frame, self._reference_frame)
-        scales = detect_faces_multiscale(
-            image, self._network, _CLOSE_UP_SIDE_PX, features[FACE_LAYER]
-        )
-        faces = next(scales)
-        is_close_up = (faces > 0.5).float().mean() > _MIN_CLOSE_UP_FRACTION
-        close_ups = next(scales) if is_close_up else torch.zeros_like(faces)
-        return _Detections(objects, faces, close_ups)
+        return torch.stack(maps).mean(dim=0)
 
     @cached_property
     def _reference_features(self) -> Features:
@@ -232,18 +129,11 @@ class SaliencyEstimator:
         return self._extract(resize(self._reference_frame, self._size))
 
     def _extract(self, frame: Tensor) -> Features:
-        image = normalize_exposure(frame, self._reference_frame)
+        """Returns a frame's activations, at the exposure and the contrast of a typical photo."""
+        reference = self._reference_frame
+        standardized = (frame - reference.mean()) / reference.std().clamp_min(_MIN_STD)
+        image = (_PHOTO_MEAN + _PHOTO_STD * standardized).clamp(0, 1)
         return self._network(image.to(self._network.device), self._layers)
-
-
-def _select_regions(mask: Tensor, seeds: Tensor) -> Tensor:
-    """Returns 1 in the connected regions of a mask that include a seed, and 0 elsewhere.
-
-    Both arguments are (1, 1, h, w) in [0, 1], and are thresholded at one half.
-    """
-    _, labels = cv2.connectedComponents((mask[0, 0] > 0.5).byte().numpy())
-    seeded = labels[seeds[0, 0].numpy() > 0.5]
-    return to_tensor(np.isin(labels, seeded[seeded > 0]).astype(np.float32))
 
 
 def saliency(activations: Tensor, energy: Tensor) -> Tensor:

@@ -1,12 +1,7 @@
-"""Detects skin by its colour, and keeps its tone through colour transfer and optimisation.
-
-Colour needs no tracking, and finds hands and small faces too. Two models are combined: a generic
-range of hues, and the colour of the faces that are detected in the shot.
-"""
+"""Keeps the tone of skin through colour transfer and optimisation, and knows the hue of skin."""
 
 from __future__ import annotations
 
-import math
 from typing import NamedTuple
 
 import cv2
@@ -14,10 +9,9 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.filters import gaussian_blur
+from vidstyle.ops.filters import gaussian_blur, shrink_mask
 from vidstyle.ops.resize import blur, resize, size_of
-from vidstyle.types import FloatArray
+from vidstyle.types import FloatArray, Mask, to_float
 
 _HUE_DEGREES = 20.0
 """HSV hue of skin. It is nearly the same for every tone."""
@@ -25,24 +19,14 @@ _HUE_RADIUS_DEGREES = 28.0
 """Distance from `_HUE_DEGREES` at which the likelihood of skin has fallen to 1/e."""
 _SATURATIONS = (0.06, 0.25, 0.7, 0.95)
 """HSV saturations at which the likelihood starts to rise, reaches 1, starts to fall and is 0."""
-_SCENERY_FRACTIONS = (0.3, 0.7)
-"""Two fractions of the reference frame that have skin hues but match no detected face. The generic
-model has full weight below the first fraction, and none above the second. Otherwise sand, fur or
-wood that fills the frame would be protected from the style."""
-_FACE_SCORES = 0.05, 0.3
-"""Two face scores, at which `FaceTone.confidence` is 0 and 1. The score is the fourth
-power of the detector's confidence, times the match with the hue of skin. A cat scores about
-0.01."""
+_FACE_OUTLINE_FRACTION = 1 / 64
+"""Width of the outline that does not count towards a face's tone, relative to the frame's longer
+side. The outline includes hair, and all of a speck, such as an animal's eye."""
 _FACE_TRANSITION_SECONDS = 1.0
 """Time in which the protection of a face begins or ends. With less, dark regions would jump in a
 bright style."""
-_FACE_CHROMA_TOLERANCE = 0.6
-"""Distance from a face's relative chroma, as a fraction of that chroma, at which a pixel stops
-counting as the same skin. At 1, grey would count."""
-_FACE_BRIGHTNESS_TOLERANCE = 3.0
-"""Factor by which shadows and highlights on skin may differ from a face's median brightness."""
 _HOLE_FRACTION = 1 / 20
-"""Diameter of the holes in the mask that are closed, relative to the frame's shorter side.
+"""Diameter of the holes that `match_skin_hue` closes, relative to the frame's shorter side.
 Highlights on dark skin are nearly grey, and would otherwise become pale blotches."""
 _MAX_BRIGHTNESS_GAIN = 1.12
 """Largest factor by which the colour transfer may brighten skin in a normally exposed shot. An
@@ -75,24 +59,16 @@ class FaceTone(NamedTuple):
     """Confidence that the shot shows a face, in [0, 1]."""
     grey_level: float = 1.0
     """Lower quartile of the faces' brightness, in [0, 1]. The darker of two faces thus decides."""
-    color: FloatArray = np.ones(3, np.float32)
-    """Median RGB colour of the faces, (3,) in [0, 1]."""
 
     @classmethod
-    def measure(cls, frame: FloatArray, faces: Tensor) -> FaceTone:
-        """Measures the faces in a frame, (h, w, 3) in [0, 1], given the map of `locate_faces`."""
-        if not faces.max() > 0:
+    def measure(cls, frame: FloatArray, faces: Mask) -> FaceTone:
+        """Measures the faces in a frame, (h, w, 3) in [0, 1], given the faces' mask, (h, w)."""
+        cores = shrink_mask(faces, round(_FACE_OUTLINE_FRACTION * max(faces.shape)))
+        confidence = float(cores.max())
+        if not confidence:
             return cls()
-        rgb = frame.clip(0, 1)
-        confidence = to_array(resize(faces, size_of(rgb), "bilinear"), np.float32)[..., 0]
-        # Only the core of a detection is certain to be on the face.
-        scores = confidence**4 * _match_skin_hue(rgb)
-        pixels = rgb[scores >= scores.max() / 2]
-        return cls(
-            float(np.interp(scores.max(), _FACE_SCORES, (0, 1))),
-            float(np.quantile(pixels.mean(axis=1), 0.25)),
-            np.median(pixels, axis=0),
-        )
+        brightness = frame[cores >= confidence / 2].mean(axis=1)
+        return cls(confidence, float(np.quantile(brightness, 0.25)))
 
     def approach(self, target: FaceTone, seconds: float) -> FaceTone:
         """Returns the tone after moving towards `target` for this many seconds.
@@ -104,44 +80,11 @@ class FaceTone(NamedTuple):
         target_weight = step * target.confidence
         fraction = target_weight / (target_weight + self.confidence + 1e-9)
         grey_level = self.grey_level + fraction * (target.grey_level - self.grey_level)
-        color = self.color + np.float32(fraction) * (target.color - self.color)
-        return FaceTone(float(confidence), grey_level, color)
+        return FaceTone(float(confidence), grey_level)
 
 
-class SkinDetector:
-    """Finds skin in the frames of a shot.
-
-    Args:
-        reference_frame: (1, 3, h, w) in [0, 1].
-        face: the tone of the shot's faces, which is also an attribute. The attribute may be
-            replaced as the faces change.
-    """
-
-    def __init__(self, reference_frame: Tensor, face: FaceTone) -> None:
-        rgb = to_array(reference_frame, np.float32).clip(0, 1)
-        self.face = face
-        self._fitted_color = face.color
-        scenery_fraction = np.mean(_match_skin_range(rgb) * (1 - self._match_face(rgb)))
-        self._generic_weight = float(np.interp(scenery_fraction, _SCENERY_FRACTIONS, (1, 0)))
-
-    def __call__(self, image: Tensor) -> Tensor:
-        """Returns the likelihood of skin, (1, 1, H, W) in [0, 1], for (1, 3, H, W) in [0, 1]."""
-        rgb = to_array(image, np.float32).clip(0, 1)
-        likelihood = np.maximum(
-            self._generic_weight * _match_skin_range(rgb), self._match_face(rgb)
-        )
-        diameter = round(_HOLE_FRACTION * min(size_of(rgb))) | 1
-        disc = cv2.getStructuringElement(cv2.MORPH_ELLIPSE, (diameter, diameter))
-        grey_levels = cv2.convertScaleAbs(likelihood, alpha=255)  # morphology is faster in 8 bits
-        return to_tensor(cv2.morphologyEx(grey_levels, cv2.MORPH_CLOSE, disc))
-
-    def _match_face(self, rgb: FloatArray) -> FloatArray | float:
-        """Returns the likelihood of skin, (H, W), according to the colour of the detected faces."""
-        confidence, _, color = self.face
-        is_grey = np.ptp(color) <= _SATURATIONS[0] * color.max()  # would match any grey footage
-        if is_grey or not confidence:
-            return 0.0
-        return confidence * _match_face_color(rgb, color, self._fitted_color)
+NO_FACE = FaceTone()
+"""The tone of a shot without a face."""
 
 
 class SkinLimits:
@@ -210,45 +153,22 @@ def restore_skin_tone(stylized: Tensor, content: Tensor, skin: Tensor) -> Tensor
     return (stylized + resize(skin * mean_difference, size_of(stylized), "bilinear")).clamp(0, 1)
 
 
-def _match_skin_hue(rgb: FloatArray) -> FloatArray:
-    """Returns how near the hue of each pixel of (H, W, 3) is to the hue of skin, in [0, 1]."""
-    hue = cv2.cvtColor(rgb, cv2.COLOR_RGB2HSV)[..., 0]
-    hue_distance = (hue - _HUE_DEGREES + 180) % 360 - 180
-    return np.exp(-np.square(np.square(hue_distance / _HUE_RADIUS_DEGREES)))
+def match_skin_hue(frame: FloatArray) -> Mask:
+    """Returns a mask, (H, W) in [0, 1], of the pixels that have the colour of skin of any tone.
 
-
-def _match_skin_range(rgb: FloatArray) -> FloatArray:
-    """Returns how likely each pixel is to show skin of any tone, (H, W) in [0, 1].
-
-    The likelihood follows from hue and saturation, which light and dark skin share, and needs no
-    detected face.
+    Light and dark skin share their hue and saturation, but so do wood, sand and fur. Unlike
+    `find_people`, this mask is fast and steady enough to compare consecutive frames.
 
     Args:
-        rgb: an unstylized image, (H, W, 3) in [0, 1].
+        frame: an unstylized image, (H, W, 3) in [0, 1].
     """
-    _, saturation, value = cv2.split(cv2.cvtColor(rgb, cv2.COLOR_RGB2HSV))
+    hue, saturation, value = cv2.split(cv2.cvtColor(frame.clip(0, 1), cv2.COLOR_RGB2HSV))
     saturation *= value / (value + 0.1)  # the saturation of nearly black pixels is noise
-    likelihood = _match_skin_hue(rgb) * np.interp(saturation, _SATURATIONS, (0, 1, 1, 0))
-    return gaussian_blur(likelihood.astype(np.float32), 1)
-
-
-def _match_face_color(
-    rgb: FloatArray, face_color: FloatArray, earlier_color: FloatArray
-) -> FloatArray:
-    """Returns how similar each pixel of (H, W, 3) is to a face's RGB colour, in [0, 1].
-
-    The tolerance grows with the chroma of `face_color` or of `earlier_color`, whichever is larger:
-    a cooler white balance makes a face greyer, but no more uniform.
-    """
-    rgb = gaussian_blur(rgb, 1) + np.float32(0.02)  # black pixels have no chroma of their own
-    colors = np.stack([face_color, earlier_color]) + np.float32(0.02)
-    channel_mean = np.full((1, 3), 1 / 3)
-    brightness = cv2.transform(rgb, channel_mean)
-    face_chromas = colors / colors.mean(axis=1, keepdims=True) - 1
-    chroma = rgb / brightness[..., None] - 1
-    squared_distance = cv2.transform(np.square(chroma - face_chromas[0]), channel_mean)
-    squared_tolerance = _FACE_CHROMA_TOLERANCE**2 * np.square(face_chromas).mean(1).max() + 1e-6
-    chroma_error = squared_distance / squared_tolerance
-    log_ratio = np.log(brightness / colors[0].mean())
-    brightness_error = np.square(log_ratio / math.log(_FACE_BRIGHTNESS_TOLERANCE))
-    return np.exp(-np.square(chroma_error) - np.square(brightness_error), dtype=np.float32)
+    hue_distance = (hue - _HUE_DEGREES + 180) % 360 - 180
+    hue_match = np.exp(-np.square(np.square(hue_distance / _HUE_RADIUS_DEGREES)))
+    saturation_match = np.interp(saturation, _SATURATIONS, (0, 1, 1, 0))
+    likelihood = gaussian_blur((hue_match * saturation_match).astype(np.float32), 1)
+    diameter = round(_HOLE_FRACTION * min(size_of(frame))) | 1
+    disc = cv2.getStructuringElement(cv2.MORPH_ELLIPSE, (diameter, diameter))
+    grey_levels = cv2.convertScaleAbs(likelihood, alpha=255)  # morphology is faster in 8 bits
+    return to_float(cv2.morphologyEx(grey_levels, cv2.MORPH_CLOSE, disc))

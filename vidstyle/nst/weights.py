@@ -1,9 +1,11 @@
-"""Locates, downloads and reads VGG weights."""
+"""Locates, downloads and reads the weights of VGG and DINOv2."""
 
 from __future__ import annotations
 
 import logging
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from copy import deepcopy
 from functools import cache
 from pathlib import Path
@@ -18,6 +20,7 @@ from torch import Tensor
 from vidstyle.config.settings import MODELS, VGG_LAYERS
 from vidstyle.device import default_torch_state
 from vidstyle.errors import OutOfMemoryError, WeightsError, is_out_of_memory
+from vidstyle.nst.dinov2 import DINOv2
 from vidstyle.nst.vgg import VGG, Convolutions, block_of
 from vidstyle.paths import PathLike, hash_file, identify_file, stamp_file, to_path
 
@@ -28,12 +31,14 @@ HUB_MODELS = {
     "vgg16": ("timm/vgg16.tv_in1k", "b8d8aa2dd860af9233c8c67385a8097fd6c35d3f"),
 }
 """Hugging Face repository and revision of torchvision's weights, for each model name."""
+HUB_DINOV2 = "facebook/dinov2-small", "ed25f3a31f01632728cabb09d1542f84ab7b0056"
+"""Hugging Face repository and revision of DINOv2-S."""
 HUB_FILE = "model.safetensors"
-"""Name of the weights file in each repository of `HUB_MODELS`."""
+"""Name of the weights file in each repository of `HUB_MODELS` and `HUB_DINOV2`."""
 
-_CHECKSUMS = {HUB_MODELS["vgg16"][1]: 63181254397}
-"""Revision, which names a download's directory → the sum of the CRC-32 of the convolutions'
-tensors. Hashing the whole file in every run would take a second."""
+_CHECKSUMS = {HUB_MODELS["vgg16"][1]: 63181254397, HUB_DINOV2[1]: 475397869187}
+"""Revision, which names a download's directory → the sum of the CRC-32 of the tensors that are
+read. Hashing the whole file of VGG in every run would take a second."""
 _NAMES = {"vgg19": "VGG-19", "vgg16": "VGG-16"}
 """The spelling of each model's name in messages."""
 _LAYERS = {
@@ -75,6 +80,23 @@ def resolve_model(model: PathLike) -> Any:
     return _prefer_vgg19() if model == "prefer-vgg19" else model
 
 
+@cache
+def load_dinov2(depth: int) -> DINOv2:
+    """Loads the first `depth` blocks of DINOv2-S on the CPU. Callers share the network.
+
+    Raises:
+        WeightsError: the weights are damaged, or cannot be downloaded.
+    """
+    path = download_dinov2()
+    with _report_damage(path):
+        return DINOv2(_read_state(path, prefix=""), depth)
+
+
+def normalize_imagenet(image: Tensor) -> Tensor:
+    """Standardises an image, (N, 3, H, W) in [0, 1] on the CPU, with the ImageNet statistics."""
+    return (image - IMAGENET_MEAN[:, None, None]) / IMAGENET_STD[:, None, None]
+
+
 # Downloading --------------------------------------------------------------------------------------
 
 
@@ -98,13 +120,23 @@ def _prefer_vgg19() -> str:
 
 def _download(model: str) -> Path:
     """Returns the file of a model in the Hugging Face cache, and downloads it if necessary."""
-    repository, revision = HUB_MODELS[model]
+    return _download_weights(_NAMES[model], *HUB_MODELS[model], "give a file with --model")
+
+
+def download_dinov2() -> Path:
+    """Returns the file of DINOv2-S in the Hugging Face cache. Raises WeightsError on failure."""
+    alternative = "copy the model from another machine's Hugging Face cache"
+    return _download_weights("DINOv2", *HUB_DINOV2, alternative)
+
+
+def _download_weights(name: str, repository: str, revision: str, alternative: str) -> Path:
+    """Calls `download_file`, and turns a failure into a WeightsError that offers `alternative`."""
     try:
         return download_file(repository, HUB_FILE, revision)
     except Exception as error:  # errors can come from several libraries
         raise WeightsError(
-            f"cannot download {_NAMES[model]} ({repository}): {describe_failure(error)}; "
-            f"{advise_on_download()}, or give a file with --model"
+            f"cannot download {name} ({repository}): {describe_failure(error)}; "
+            f"{advise_on_download()}, or {alternative}"
         ) from error
 
 
@@ -171,11 +203,8 @@ def _load_file(path: Path, device: torch.device, *_version: object) -> VGG:
 
     `_version` is only a part of the cache key, so that a changed file is read again.
     """
-    try:
+    with _report_damage(path):
         state = _read_state(path)
-        checksum = _CHECKSUMS.get(path.parent.name)
-        if checksum and checksum != sum(crc32(values.numpy().data) for values in state.values()):
-            raise ValueError("wrong checksum")
         model = "vgg19" if "features.34.weight" in state else "vgg16"
         convolutions: Convolutions = {}
         for index, layer in enumerate(_LAYERS[model]):
@@ -183,6 +212,15 @@ def _load_file(path: Path, device: torch.device, *_version: object) -> VGG:
             key = f"features.{2 * index + block_of(layer) - 1}"
             convolutions[layer] = state[f"{key}.weight"].float(), state[f"{key}.bias"].float()
         convolutions["relu1_1"] = _fold_normalization(*convolutions["relu1_1"], model)
+    logger.info("model: %s from %s", _NAMES[model], path)
+    return VGG(convolutions, device)
+
+
+@contextmanager
+def _report_damage(path: Path) -> Iterator[None]:
+    """Turns an error of the block, which loads a download or a `--model`, into a WeightsError."""
+    try:
+        yield
     except Exception as error:  # damaged files raise errors of many kinds
         check_resources(path, error)
         if path.match("models--*/snapshots/*/*"):  # the layout of the Hugging Face cache
@@ -193,8 +231,6 @@ def _load_file(path: Path, device: torch.device, *_version: object) -> VGG:
             f"--model: {path} is damaged, or not the weights of VGG-19 or VGG-16 "
             "(.safetensors, .pth); give another file"
         ) from error
-    logger.info("model: %s from %s", _NAMES[model], path)
-    return VGG(convolutions, device)
 
 
 def check_resources(path: Path, error: Exception) -> None:
@@ -215,13 +251,22 @@ def check_resources(path: Path, error: Exception) -> None:
         raise WeightsError(f"cannot read {path}: {cause.strerror}; check its permissions") from None
 
 
-def _read_state(path: Path) -> dict[str, Tensor]:
-    """Reads a state dict. In a safetensors file, skips the classifier: 0.5 GB."""
+def _read_state(path: Path, prefix: str = "features.") -> dict[str, Tensor]:
+    """Reads a state dict. Raises ValueError if a download has the wrong checksum.
+
+    Args:
+        prefix: the start of the keys to read from a safetensors file. The default skips VGG's
+            classifier: 0.5 GB.
+    """
     if path.suffix != ".safetensors":
         return torch.load(path, map_location="cpu", weights_only=True)
     with safe_open(path, "pt") as file:
         keys = file.keys()
-        return {key: file.get_tensor(key) for key in keys if key.startswith("features.")}
+        state = {key: file.get_tensor(key) for key in keys if key.startswith(prefix)}
+    checksum = _CHECKSUMS.get(path.parent.name)
+    if checksum and checksum != sum(crc32(values.numpy().data) for values in state.values()):
+        raise ValueError("wrong checksum")
+    return state
 
 
 def _fold_normalization(weight: Tensor, bias: Tensor, model: str) -> tuple[Tensor, Tensor]:

@@ -15,6 +15,7 @@ import signal
 import sys
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from dataclasses import replace
 from functools import lru_cache
 from logging.handlers import BufferingHandler
 from typing import Any, NamedTuple, TypeVar
@@ -93,6 +94,7 @@ class _Submission:
         try:
             self.job = prepare_job(job, has_workers=True)
             job = self.job.override(model=model)
+            job = replace(job, people_detector=job.resolve_detector())
             self._order = _WorkOrder(job, uuid4(), keep_workspace, os.getcwd(), threads)
             self.frame_count = check_inputs(job).frames
             self._chunks = ChunkStore(job, job.open_source(), keep_workspace)

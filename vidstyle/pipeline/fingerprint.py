@@ -15,7 +15,7 @@ from vidstyle.paths import PathLike
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.user_keyframes import find_keyframe_files
-from vidstyle.pipeline.workspace import BIT_DEPTH_KEY, VERSION_KEY, Workspace
+from vidstyle.pipeline.workspace import BIT_DEPTH_KEY, DETECTOR_KEY, VERSION_KEY, Workspace
 
 _HASHED_WEIGHTS_BYTES = 2**20
 """Number of bytes at the start of the weights file that are hashed for the job's fingerprint.
@@ -61,6 +61,7 @@ def compute_fingerprint(job: PreparedJob) -> dict[str, str]:
         "input": hash_files([job.source]),
         "style": hash_files(job.styles),
         VERSION_KEY: __version__,
+        DETECTOR_KEY: job.resolve_detector(),
         **values,
     }
 

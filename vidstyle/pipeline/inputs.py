@@ -57,7 +57,7 @@ class JobInputs:
             for index, keyframe in keyframes.items()
         }
         styles = [read_style(path) for path in job.styles]
-        engine = Engine(styles or [*self._keyframes.values()], settings)
+        engine = Engine(styles or [*self._keyframes.values()], settings, job.people_detector)
         if settings.flow not in FLOW_ESTIMATORS:
             engine.flow_estimator = FlowEstimator.from_files(Path(settings.flow), self._read_flow)
         names = [path.name for path in job.styles]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,9 @@ from vidstyle.media.source import RenderFormat, Source, choose_render_format
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.stamps import InputStamps
 from vidstyle.pipeline.workspace import Workspace
+from vidstyle.types import PeopleDetector
+
+logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -22,6 +26,14 @@ class PreparedJob(Job):
     """The size and bit depth of the stylized frames."""
     stamps: InputStamps = field(compare=False)
     """The state of each file that must not change while the job runs."""
+    people_detector: PeopleDetector | None = None
+    """The detector that an earlier run or the head of a cluster has chosen, or None."""
+
+    def resolve_detector(self) -> PeopleDetector:
+        """Returns `people_detector`, or else this machine's choice, which may need a download."""
+        from vidstyle.nst.people import choose_detector  # loads torch
+
+        return self.people_detector or choose_detector(self.settings)
 
     def open_sources(self) -> tuple[Source, Source]:
         """Returns the job's input as two sources: in the render format, and in the output's."""
@@ -37,7 +49,8 @@ def prepare_job(job: Job, has_workers: bool = False, fresh: bool = False) -> Pre
     """Returns a job that is ready to run. A job that is already prepared is returned as it is.
 
     The job stylizes in the bit depth of its output. A resumed job keeps the bit depth of its saved
-    frames instead, since the output's format may change between two runs.
+    frames instead, since the output's format may change between two runs. A resumed job also keeps
+    its detector of people, even if a better one has become available.
 
     Args:
         has_workers: whether workers run the job, each of which reads the styles anew too.
@@ -56,12 +69,19 @@ def prepare_job(job: Job, has_workers: bool = False, fresh: bool = False) -> Pre
     stamps = InputStamps(
         file for path in paths if path for file in frame_files(Path(path)).values()
     )
-    saved_depth = None if fresh else Workspace(job.workspace_directory).read_bit_depth()
+    workspace = Workspace(job.workspace_directory)
+    saved_depth, detector = (None, None) if fresh else workspace.read_choices()
+    if detector == "hue":
+        logger.warning(
+            "%s: finding people by the hue of skin alone, as when this job began; "
+            "to use DINOv2, start again with --fresh and a connection",
+            workspace.directory,
+        )
     bit_depth = saved_depth or find_bit_depth(job.output, settings)
     source = job.open_source()
     is_still, has_keyframes = source.info.kind == "image", bool(settings.keyframes)
     render = choose_render_format(source.input_size, settings, is_still, has_keyframes, bit_depth)
-    return PreparedJob(**vars(job), render_format=render, stamps=stamps)
+    return PreparedJob(**vars(job), render_format=render, stamps=stamps, people_detector=detector)
 
 
 def prepare_preview(job: Job, max_side: int) -> PreparedJob:

@@ -37,7 +37,7 @@ from contextlib import contextmanager, suppress
 from io import BytesIO
 from pathlib import Path
 from secrets import token_hex
-from typing import Any, Self
+from typing import Any, Self, get_args
 
 import cv2
 import numpy as np
@@ -47,7 +47,7 @@ from PIL.PngImagePlugin import PngImageFile
 from vidstyle.errors import MediaError, UsageError, VidstyleError, WorkspaceError
 from vidstyle.media.images import atomic_write, write_with_opencv
 from vidstyle.paths import delete_directory, delete_spent_file, flush_to_disk, walk_tree
-from vidstyle.types import BitDepth, ImageArray
+from vidstyle.types import BitDepth, ImageArray, PeopleDetector
 
 logger = logging.getLogger(__name__)
 
@@ -61,6 +61,8 @@ VERSION_KEY = "version of vidstyle"
 """Name under which a job's fingerprint holds the version of vidstyle."""
 BIT_DEPTH_KEY = "bit depth"
 """Name under which `job.json` holds the most bits per channel that the stylized frames have."""
+DETECTOR_KEY = "detector of people"
+"""Name under which a job's fingerprint holds the `PeopleDetector` of the stylized frames."""
 MASKS_DIRECTORY = "masks"
 """Name of the subdirectory of a workspace that holds the tracked masks."""
 _INDEX_PATTERN = "[0-9]{7}"
@@ -281,13 +283,15 @@ class Workspace:
         # List the frames first: a frame is deleted only after its chunk has been recorded.
         return self.saved_frames().union(*self.encoded_chunks())
 
-    def read_bit_depth(self) -> BitDepth | None:
-        """Returns the most bits per channel of the finished frames, or None if there are none."""
+    def read_choices(self) -> tuple[BitDepth | None, PeopleDetector | None]:
+        """Returns the bit depth and the detector of the finished frames, each None if unknown."""
         self.check_ownership()  # the workspace is not locked yet
-        saved = read_manifest(self.directory).get(BIT_DEPTH_KEY)
-        if saved is None or not self.finished_frames():
-            return None
-        return 8 if saved == "8" else 16
+        saved = read_manifest(self.directory)
+        if BIT_DEPTH_KEY not in saved or not self.finished_frames():
+            return None, None
+        bit_depth: BitDepth = 8 if saved[BIT_DEPTH_KEY] == "8" else 16
+        detector = saved.get(DETECTOR_KEY)
+        return bit_depth, detector if detector in get_args(PeopleDetector) else None
 
     def save_frame(self, index: int, image: ImageArray) -> None:
         """Saves a stylized frame, (H, W, 3), as an uncompressed PNG."""

@@ -13,6 +13,7 @@ from vidstyle.flow.estimators import FlowEstimator, farneback
 from vidstyle.flow.occlusion import SKIN_CHANNEL, SKIN_CONTRAST, has_content_changed
 from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.inputs import StyleBlend
+from vidstyle.nst.skin import FaceTone, match_skin_hue
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize, size_of
@@ -44,17 +45,12 @@ class FrameContent(NamedTuple):
     image, since colour transfer can hide edges and amplify noise."""
     descriptor: FloatArray
     """The content descriptor by which frames are compared, (h, w, C): the colour-transferred RGB
-    image, a skin channel and, with masks or several styles, the weight of each style."""
+    image, the hue of skin and, with masks or several styles, the weight of each style."""
     detail: Detail
     """The frame's high-pass filtered luma at the render size, (H, W), scaled by the contrast gain
     of the colour transfer."""
     noise: Noise
     """The sensor noise of the shot, scaled to the contrast of `descriptor` and `detail`."""
-
-    @property
-    def skin_colored(self) -> Mask:
-        """Mask of the pixels that have the colour of skin, (h, w) in [0, 1]."""
-        return self.descriptor[..., SKIN_CHANNEL] / np.float32(SKIN_CONTRAST)
 
     @property
     def guide(self) -> FloatArray:
@@ -73,8 +69,7 @@ class FrameAnalysis(NamedTuple):
     shot: ShotState
     """The measurements of the shot after this frame."""
     colors: ShotColors
-    """The colour transfer, fitted to the shot's current reference frame. The transfer is shared by
-    many frames, so pass the frame's skin tone to `ShotColors.with_face`."""
+    """The colour transfer, fitted to the shot's current reference frame."""
     blend: StyleBlend
     """The frame's style weights, and any style masks at the working resolution."""
     given_keyframe: FloatArray | None
@@ -92,8 +87,6 @@ class FrameAnalysis(NamedTuple):
     was estimated too."""
     is_camera_static: bool = False
     """Whether the camera stands still throughout the frame's keyframe interval."""
-    tracked_faces: Mask | None = None
-    """Mask of an earlier keyframe's faces that this frame still shows, (h, w) in [0, 1]."""
     painting_weight: float = 1.0
     """Weight of the last of `shot.paintings`, which rises to 1 while that painting lies ahead."""
 
@@ -130,7 +123,7 @@ def create_describer(
     """
     size = size_of(shot.reference.image)
     zero_flow = np.zeros((*size, 2), np.float32)
-    colors = context.fit_colors(shot.reference.image, shot.faces.fitted)
+    colors = context.fit_colors(shot.reference.image)
 
     def describe(window: list[NormalizedFrame], blend: StyleBlend) -> Described:
         nonlocal shot, colors, previous
@@ -138,15 +131,14 @@ def create_describer(
         noise = shot.noise.follow(frame.index, [later.filmed for later in window], size)
         shot = shot.follow(frame, context.settings, context.measure_faces)._replace(noise=noise)
         if shot.reference.image is not earlier.reference.image:
-            colors = context.fit_colors(shot.reference.image, shot.faces.fitted)
+            colors = context.fit_colors(shot.reference.image)
         user_keyframe = None
         if frame.index in context.user_keyframes:
             user_keyframe = frame.extract_keyframe(context.user_keyframes[frame.index])
         blend = blend.transform(partial(crop, tile=frame.active_area))
         blend = blend.transform(lambda masks: resize(masks, size, "bilinear"))
-        with_face = colors.with_face(shot.faces.tone)
         noise = noise.amplify(frame.noise_gain)
-        content = _describe(frame.rgb, shot.image, blend, with_face, noise)
+        content = _describe(frame.rgb, shot.image, blend, colors, shot.faces.tone, noise)
         if user_keyframe is not None:
             painting = Painting(user_keyframe, frame.image, content.guide)
             shot = shot._replace(paintings=(*shot.paintings[-1:], painting))
@@ -173,7 +165,12 @@ def create_describer(
 
 @timed("colour transfer")
 def _describe(
-    large: ImageUint8, image: FloatArray, blend: StyleBlend, colors: ShotColors, noise: Noise
+    large: ImageUint8,
+    image: FloatArray,
+    blend: StyleBlend,
+    colors: ShotColors,
+    face: FaceTone,
+    noise: Noise,
 ) -> FrameContent:
     """Computes the content descriptor and the detail of a frame.
 
@@ -182,9 +179,9 @@ def _describe(
         image: the frame at the working resolution, (h, w, 3) in [0, 1].
     """
     tensor = to_tensor(image)
-    skin = colors.detect_skin(tensor)
-    transferred = colors.apply(tensor, blend, use_palette=False, skin=skin)
-    channels = [transferred, SKIN_CONTRAST * skin]
+    # The detector's masks stay out of the descriptor, where their flicker would count as change.
+    transferred = colors.apply(tensor, blend, face, use_palette=False)
+    channels = [transferred, SKIN_CONTRAST * to_tensor(match_skin_hue(image))]
     if blend.masks is not None or len(blend.weights) > 1:
         channels.append(blend.weight_maps(tensor).transpose(0, 1))
     descriptor = np.dstack([to_array(group, np.float32) for group in channels])

@@ -19,7 +19,7 @@ import numpy as np
 from vidstyle.flow.camera import is_camera_static
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.ops.filters import grow_mask
-from vidstyle.ops.warp import compose_flows, out_of_view_mask, sample
+from vidstyle.ops.warp import compose_flows, out_of_view_mask
 from vidstyle.temporal import ruder
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
@@ -76,7 +76,6 @@ def stylize_interval(
     new = find_new_pixels(frame, warped, previous.confidence * ~is_entering)
     new = np.minimum(new, clean_mask(new))  # isolated pixels are not worth a restart
     warped, new = copy_paint(frame, warped, new, optimizer.context, previous.confidence)
-    frame = frame._replace(tracked_faces=is_valid * sample(anchor.faces, long_term.flow))
     optimized = ruder.stylize_frame(frame, warped, new, state.history, optimizer)
 
     # Only restarted pixels depict this frame. Elsewhere, slow changes must add up to be noticed.

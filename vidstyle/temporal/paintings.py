@@ -70,7 +70,6 @@ def _paint(
     )
     paint = paint.clip(0)  # a painting in dim light can exceed white
     image = cv2.convertScaleAbs(paint, alpha=255) if dtype == np.uint8 else 255 * paint
-    no_people = np.zeros_like(mask)
-    variance = measure_variance(image, no_people)
+    variance = measure_variance(image, np.zeros_like(mask))
     detail = content.detail.astype(dtype)
-    return Stylization(image, detail, content.descriptor, variance, no_people), confidence
+    return Stylization(image, detail, content.descriptor, variance, warped.skin), confidence

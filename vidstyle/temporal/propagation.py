@@ -45,6 +45,7 @@ from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
 from vidstyle.temporal.keyframes import advance_keyframe, find_untracked_pixels, warp_keyframes
+from vidstyle.temporal.new_skin import NewSkinFinder
 from vidstyle.temporal.paintings import copy_paint
 from vidstyle.temporal.restart import choose_restart
 from vidstyle.temporal.state import Keyframe, PropagationState, Stylization
@@ -82,9 +83,10 @@ def stylize_interval(
         The state after each frame of `interval.changed`.
     """
     start, previous = state.keyframe, state.previous
+    skin_finder = NewSkinFinder(optimizer.context.people_detector)
     with closing(warp_keyframes(interval.changed, start, end, _KEYFRAME_WEIGHT)) as references:
         for frame, keyframes in references:
-            previous = stylize_frame(frame, previous, keyframes, optimizer)
+            previous = stylize_frame(frame, previous, keyframes, optimizer, skin_finder)
             yield state._replace(previous=previous, keyframe=end)
 
 
@@ -93,6 +95,7 @@ def stylize_frame(
     previous: Stylization | None,
     keyframes: Sequence[Reference],
     optimizer: FrameOptimizer,
+    skin_finder: NewSkinFinder,
 ) -> Stylization:
     """Stylizes a frame by blending warped stylized frames, and optimising what they do not show.
 
@@ -118,7 +121,7 @@ def stylize_frame(
     # Restart the masked pixels from the content image plus the style's strokes, and optimise them.
     target = TemporalTarget(warped.image, confidence)
     start = WarmStart(warped.image, update=new, reinitialize=np.ceil(region), targets=[target])
-    return optimizer.optimize_new_pixels(frame, warped, start)
+    return optimizer.optimize_new_pixels(frame, warped, start, skin_finder)
 
 
 def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimizer) -> Keyframe:
@@ -149,16 +152,17 @@ def renew_keyframe(
     # 1. Warp the previous keyframe to this frame, and find what the warp does not show.
     advanced, flow = advance_keyframe(start, frames)
     warped, confidence = advanced.stylization, advanced.validity
-    frame = frames[-1]._replace(tracked_faces=advanced.faces)
+    frame = frames[-1]
     new = find_new_pixels(frame, warped, confidence)
     if not frame.is_camera_static:
         warped = warped.relight(frame.content, 1 - new)
 
     # 2. Choose the pixels that restart from the content image.
     people = optimizer.find_people(frame)
-    restart = choose_restart(
-        new, flow, untracked, people, warped.confirmed_people, interval_fraction
-    )
+    skin, earlier_skin = people.skin, warped.skin
+    if frame.shot.paintings or not optimizer.context.settings.keeps_subjects:
+        skin = earlier_skin = np.zeros_like(new)  # people keep their strokes, like the scenery
+    restart = choose_restart(new, flow, untracked, skin, earlier_skin, interval_fraction)
     warped, region = copy_paint(frame, warped, restart.region, optimizer.context)
 
     # 3. Optimise those pixels. The temporal loss pulls them towards strokes that are still valid.
@@ -167,12 +171,11 @@ def renew_keyframe(
     target = TemporalTarget(image, weight * confidence * (1 - restart.outdated))
     mask = np.ceil(region)
     warm_start = WarmStart(image, update=mask, reinitialize=mask, targets=[target])
-    optimized = optimizer.optimize(frame, warped, warm_start, plan_keyframe)
+    optimized = optimizer.optimize(frame, warped, warm_start, plan_keyframe, people)
     return Keyframe(
         warped.blend(optimized, region),
         log_magnification=advanced.log_magnification * (1 - restart.region),
         validity=1 - restart.deferred,
-        faces=people.faces,
     )
 
 
@@ -195,8 +198,9 @@ def approach_keyframe(
     start = Keyframe.without_history(previous) if previous else None
     state = state or PropagationState(end.stylization, end)
     weight = _GIVEN_KEYFRAME_DOMINANCE * optimizer.context.settings.temporal_weight
+    skin_finder = NewSkinFinder(optimizer.context.people_detector)
     with closing(warp_keyframes(interval.changed, start, end, weight)) as references:
         for frame, keyframes in islice(references, len(interval.changed) - 1):
-            previous = stylize_frame(frame, previous, keyframes, optimizer)
+            previous = stylize_frame(frame, previous, keyframes, optimizer, skin_finder)
             yield state._replace(previous=previous, keyframe=end)
     yield state._replace(previous=end.stylization, keyframe=end)

@@ -8,23 +8,12 @@ import numpy as np
 
 from vidstyle.flow.camera import fill_outlines
 from vidstyle.flow.occlusion import clean_mask
-from vidstyle.ops.filters import grow_mask
+from vidstyle.ops.filters import grow_mask, shrink_mask
 from vidstyle.types import Flow, Mask
 
 _PEOPLE_MARGIN_PX = 4
 """Distance by which `clean_mask` grows a mask, in working-resolution pixels. The masks of people
 and of the background are shrunk by this distance first, so that neither grows into the other."""
-
-
-class People(NamedTuple):
-    """The people in a frame. All masks are (h, w) in [0, 1]."""
-
-    possible: Mask
-    """The pixels that may show a person."""
-    confirmed: Mask
-    """The people whose face has been detected or tracked, with some background around them."""
-    faces: Mask
-    """The detected and tracked faces, cut to their outline: `Saliency.face_segments`."""
 
 
 class Restart(NamedTuple):
@@ -42,8 +31,8 @@ def choose_restart(
     new: Mask,
     flow: Flow,
     untracked: Mask,
-    people: People,
-    earlier_people: Mask,
+    skin: Mask,
+    earlier_skin: Mask,
     interval_fraction: float = 1.0,
 ) -> Restart:
     """Chooses what restarts in a keyframe: new pixels, moving people, and the places they left.
@@ -54,18 +43,17 @@ def choose_restart(
         new: the pixels that the warped previous keyframe does not show.
         flow: the flow into the previous keyframe, (h, w, 2) in pixels, exactly 0 at resting pixels.
         untracked: the pixels that the flow cannot follow through the last few frames.
-        earlier_people: the pixels whose warped strokes were made for a confirmed person.
+        skin: the keyframe's faces and other skin.
+        earlier_skin: the pixels whose warped strokes were made for skin.
         interval_fraction: the frames since the previous keyframe, over the keyframe interval.
     """
     # A patchwork of old and new strokes would mark a face, so a moving face restarts as a whole.
-    # The rest of a person's mask can be a wall in the colour of skin, and has to change itself.
     changed = np.maximum(new, flow.any(axis=2)) > 0.5
-    eligible = people.confirmed * (changed | (people.faces > 0.5))
-    interior = 1 - grow_mask(1 - eligible, _PEOPLE_MARGIN_PX)
+    interior = shrink_mask(skin, _PEOPLE_MARGIN_PX)
     moved = interior * fill_outlines(interior * changed > 0.5)
 
     # The background beside a face got as few strokes as the face, and restarts once it is clear.
-    vacated = earlier_people * (1 - grow_mask(people.possible, _PEOPLE_MARGIN_PX))
+    vacated = earlier_skin * (1 - grow_mask(skin, _PEOPLE_MARGIN_PX))
     outdated = np.maximum(new, clean_mask(vacated))
     mostly_outdated = (2 * outdated - 1).clip(0)  # a mostly valid pixel is not worth a restart
     region = np.maximum(mostly_outdated, clean_mask(moved))

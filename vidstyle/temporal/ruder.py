@@ -91,7 +91,7 @@ def stylize_frame(
 
     # Minimise the content, style and temporal losses (eq. 7 and 9).
     start = WarmStart(previous.image, update=np.ones_like(new), reinitialize=new, targets=targets)
-    return optimizer.optimize(frame, previous, start, plan_all_pixels)
+    return optimizer.optimize(frame, previous, start, plan_all_pixels, optimizer.find_people(frame))
 
 
 def _warp_result(frame: FrameAnalysis, result: Stylization, flow: Flow) -> tuple[Stylization, Mask]:

@@ -31,17 +31,17 @@ _FLAT_VARIANCES = 1.0, 0.1
 squared 8-bit grey levels. The offset keeps rounding errors in flat regions from being amplified."""
 
 
-def measure_variance(image: AnyArray, confirmed_people: Mask) -> FloatArray:
+def measure_variance(image: AnyArray, skin: Mask) -> FloatArray:
     """Returns the local variance of the fine and coarse bands, (h, w, 2) in squared grey levels.
 
     Args:
         image: an RGB image, (H, W, 3) in [0, 255].
-        confirmed_people: a mask, (h, w) in [0, 1], outside which the coarse band's variance is 0.
+        skin: a mask, (h, w) in [0, 1], outside which the coarse band's variance is 0.
     """
-    variance = np.zeros((*size_of(confirmed_people), 2), np.float32)
-    for index, band in enumerate(_extract_bands(image, bool(confirmed_people.any()))):
-        variance[..., index] = resize(np.square(band), size_of(confirmed_people), "area")
-    variance[..., 1] *= confirmed_people
+    variance = np.zeros((*size_of(skin), 2), np.float32)
+    for index, band in enumerate(_extract_bands(image, bool(skin.any()))):
+        variance[..., index] = resize(np.square(band), size_of(skin), "area")
+    variance[..., 1] *= skin
     return variance
 
 

@@ -72,11 +72,8 @@ def warp_reference(
     else:
         channels = warp_oversampled(oversampled, flow)
     image, detail = cv2.cvtColor(channels, cv2.COLOR_RGBA2RGB), cv2.extractChannel(channels, 3)
-    variance, confirmed_people = (
-        sample(stylization.variance, flow),
-        sample(stylization.confirmed_people, flow),
-    )
-    warped = Stylization(image, detail, descriptor, variance, confirmed_people)
+    variance, skin = sample(stylization.variance, flow), sample(stylization.skin, flow)
+    warped = Stylization(image, detail, descriptor, variance, skin)
     if validity is not None:
         confidence *= sample(validity, flow)
     return Reference(warped, confidence, flow)

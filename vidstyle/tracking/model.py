@@ -12,12 +12,11 @@ import torch
 
 from vidstyle.errors import WeightsError
 from vidstyle.nst.weights import (
-    IMAGENET_MEAN,
-    IMAGENET_STD,
     advise_on_download,
     check_resources,
     describe_failure,
     download_file,
+    normalize_imagenet,
 )
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
@@ -49,8 +48,7 @@ def preprocess(image: ImageUint8, size: Size, device: torch.device) -> torch.Ten
 
     The image is stretched to `size`, and normalised with the ImageNet statistics.
     """
-    resized = to_tensor(resize(image, size))
-    return ((resized - IMAGENET_MEAN[:, None, None]) / IMAGENET_STD[:, None, None]).to(device)
+    return normalize_imagenet(to_tensor(resize(image, size))).to(device)
 
 
 @cache

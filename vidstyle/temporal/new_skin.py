@@ -1,0 +1,63 @@
+"""Finds the skin among the new pixels of the frames between two keyframes.
+
+`find_people` is too slow for every frame. Two cheap estimates usually agree: the mask that was
+warped along with the strokes, and the hue of skin. The detector only breaks a tie.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+
+from vidstyle.flow.occlusion import extract_skin_hue
+from vidstyle.nst.people import find_people
+from vidstyle.ops.filters import grow_mask, shrink_mask
+from vidstyle.progress import timed
+from vidstyle.temporal.analysis import FrameContent
+from vidstyle.temporal.state import Stylization
+from vidstyle.types import Mask, PeopleDetector
+
+_MAX_DOUBTFUL_FRACTION = 0.003
+"""Fraction of a frame in which the warped mask and the hue may disagree without a detection."""
+_FALSE_ALARM_FACTOR = 2
+"""Factor by which the disagreement must grow after a detection that found no new skin. A brown
+animal would otherwise be searched in every frame."""
+_REACH_FRACTION = 1 / 16
+"""Distance from the warped mask within which the hue of skin counts as skin, relative to the
+frame's longer side."""
+_OUTLINE_PX = 4
+"""Width of the warped mask's outline, which may lie on uncovered background, in
+working-resolution pixels."""
+
+
+class NewSkinFinder:
+    """Finds skin in the consecutive frames of one keyframe interval."""
+
+    def __init__(self, detector: PeopleDetector) -> None:
+        self._detector = detector
+        self._max_doubt = _MAX_DOUBTFUL_FRACTION
+
+    @timed("optimisation")
+    def find(self, content: FrameContent, warped: Stylization, new: Mask) -> Mask:
+        """Returns a frame's mask of skin, (h, w) in [0, 1], which is valid in the new pixels.
+
+        Args:
+            warped: the warm start, a stylization that has been warped to the frame.
+            new: the pixels that get new strokes, (h, w) in [0, 1].
+        """
+        hue = extract_skin_hue(content.descriptor)
+        interior = shrink_mask(warped.skin, _OUTLINE_PX)
+        nearby = grow_mask(warped.skin, round(_REACH_FRACTION * max(new.shape)))
+        # Beside a person, a hue that was not there before is a limb that has outrun the flow.
+        reached = nearby * (extract_skin_hue(warped.descriptor) < 0.5)
+        unexpected = hue * (1 - np.maximum(warped.skin, reached))
+        missing = interior * (1 - hue)
+        doubt = float(np.mean(new * np.maximum(unexpected, missing)))
+        if doubt <= self._max_doubt:
+            return np.maximum(interior, hue * nearby)
+
+        detected = find_people(content.image, self._detector, is_coarse=True)
+        # A coarse mask spills over limbs, and so needs the support of one of the other estimates.
+        confirmed = detected.skin * np.maximum(hue, interior)
+        is_false_alarm = np.mean(new * confirmed) < _MAX_DOUBTFUL_FRACTION / _FALSE_ALARM_FACTOR
+        self._max_doubt = _FALSE_ALARM_FACTOR * doubt if is_false_alarm else _MAX_DOUBTFUL_FRACTION
+        return np.maximum.reduce([detected.faces, confirmed, hue * reached])
