@@ -24,7 +24,7 @@ from vidstyle.nst.dinov2 import CHANNELS, PATCH_PX
 from vidstyle.nst.skin import match_skin_hue
 from vidstyle.nst.weights import download_dinov2, load_dinov2, normalize_imagenet
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.filters import joint_bilateral_filter
+from vidstyle.ops.filters import grow_mask, joint_bilateral_filter
 from vidstyle.ops.resize import divide_size, resize, size_of
 from vidstyle.types import FloatArray, Mask, PeopleDetector, Size
 
@@ -53,8 +53,16 @@ _EDGE_COLOR_SIGMA = 0.025
 """Difference of two colours, in square roots of RGB units, at which an edge separates them."""
 _EDGE_BRIGHTNESS_WEIGHT = 1 / 3
 """Weight of brightness against chroma in an edge. Low, since shading is not the outline of skin."""
-_PROBABILITIES = 0.25, 0.45
-"""Two probabilities of the probe, at which a mask is 0 and 1."""
+_HUE_ODDS = 2.0
+"""Factor on the odds of skin where a pixel has the hue of skin. A thin arm fills little of a cell,
+and would be no likelier than the wall beside a body."""
+_MASK_PROBABILITIES = 0.25, 0.45
+"""Two probabilities of a pixel, at which a mask is 0 and 1."""
+_PERSON_PROBABILITIES = 0.5, 0.7
+"""Two values of the highest probability near a pixel, at which a person is absent and present. This
+hysteresis keeps a faint arm, and drops the equally faint ear of a dog."""
+_PERSON_RADIUS_FRACTION = 1 / 6
+"""Distance within which a certain detection confirms faint ones, relative to the longer side."""
 
 
 class People(NamedTuple):
@@ -96,10 +104,15 @@ def find_people(
     image = prepare_image(frame, patch_px / _COARSE_SCALE if is_coarse else patch_px)
     logits = functional.conv2d(extract_features(image), **_load_probe())
     cells = to_array(functional.pixel_shuffle(logits, CELLS_PER_PATCH).sigmoid(), np.float32)
-    probabilities = resize(_align_with_edges(cells, image), size, "bilinear")
-    low, high = _PROBABILITIES
-    faces, skin = ((probabilities - low) / (high - low)).clip(0, 1).transpose(2, 0, 1).copy()
-    return People(faces, np.maximum(skin, faces))
+    small = resize(image, divide_size(size_of(image), _EDGE_CELL_PX))
+    faces, skin = np.moveaxis(_align_with_edges(cells, small), 2, 0)
+
+    peaks = grow_mask(skin, round(_PERSON_RADIUS_FRACTION * max(skin.shape)))
+    is_person = _to_mask(peaks, _PERSON_PROBABILITIES, size)
+    weighted = skin * _HUE_ODDS ** match_skin_hue(small)
+    skin = np.maximum(faces, weighted / (weighted + 1 - skin))
+    masks = (_to_mask(plane, _MASK_PROBABILITIES, size) for plane in (faces, skin))
+    return People(*(is_person * mask for mask in masks))
 
 
 def choose_detector(settings: Settings) -> PeopleDetector:
@@ -129,11 +142,16 @@ def extract_features(image: FloatArray) -> Tensor:
 
 def _align_with_edges(probabilities: FloatArray, image: FloatArray) -> FloatArray:
     """Enlarges the probe's result, (n, m, 2), so that outlines follow the edges of an image."""
-    size = divide_size(size_of(image), _EDGE_CELL_PX)
-    colors = np.sqrt(resize(image, size))  # dark skin has weak edges
+    colors = np.sqrt(image)  # dark skin has weak edges
     guide = colors - (1 - _EDGE_BRIGHTNESS_WEIGHT) * colors.mean(axis=2, keepdims=True)
-    enlarged = resize(probabilities, size, "bilinear")
+    enlarged = resize(probabilities, size_of(image), "bilinear")
     return joint_bilateral_filter(enlarged, guide, _EDGE_OFFSETS_CELLS, _EDGE_COLOR_SIGMA, passes=2)
+
+
+def _to_mask(probabilities: Mask, limits: tuple[float, float], size: Size) -> Mask:
+    """Returns a mask of `size` that rises from 0 to 1 between two probabilities."""
+    low, high = limits
+    return ((resize(probabilities, size, "bilinear") - low) / (high - low)).clip(0, 1)
 
 
 @cache

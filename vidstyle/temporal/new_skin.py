@@ -13,7 +13,6 @@ from vidstyle.nst.people import find_people
 from vidstyle.ops.filters import grow_mask, shrink_mask
 from vidstyle.progress import timed
 from vidstyle.temporal.analysis import FrameContent
-from vidstyle.temporal.state import Stylization
 from vidstyle.types import Mask, PeopleDetector
 
 _MAX_DOUBTFUL_FRACTION = 0.003
@@ -21,9 +20,10 @@ _MAX_DOUBTFUL_FRACTION = 0.003
 _FALSE_ALARM_FACTOR = 2
 """Factor by which the disagreement must grow after a detection that found no new skin. A brown
 animal would otherwise be searched in every frame."""
-_REACH_FRACTION = 1 / 16
-"""Distance from the warped mask within which the hue of skin counts as skin, relative to the
-frame's longer side."""
+_REACH_FRACTION = 1 / 8
+"""Distance by which a limb can outrun the flow, relative to the frame's longer side."""
+_LIMB_RADIUS_FRACTION = 1 / 48
+"""Half the width of the limbs that a coarse detection misses, relative to the longer side."""
 _OUTLINE_PX = 4
 """Width of the warped mask's outline, which may lie on uncovered background, in
 working-resolution pixels."""
@@ -37,27 +37,30 @@ class NewSkinFinder:
         self._max_doubt = _MAX_DOUBTFUL_FRACTION
 
     @timed("optimisation")
-    def find(self, content: FrameContent, warped: Stylization, new: Mask) -> Mask:
+    def find(self, content: FrameContent, warped_skin: Mask, new: Mask) -> Mask:
         """Returns a frame's mask of skin, (h, w) in [0, 1], which is valid in the new pixels.
 
         Args:
-            warped: the warm start, a stylization that has been warped to the frame.
+            warped_skin: the `Stylization.skin` of the frame's warm start, (h, w) in [0, 1].
             new: the pixels that get new strokes, (h, w) in [0, 1].
         """
         hue = extract_skin_hue(content.descriptor)
-        interior = shrink_mask(warped.skin, _OUTLINE_PX)
-        nearby = grow_mask(warped.skin, round(_REACH_FRACTION * max(new.shape)))
-        # Beside a person, a hue that was not there before is a limb that has outrun the flow.
-        reached = nearby * (extract_skin_hue(warped.descriptor) < 0.5)
-        unexpected = hue * (1 - np.maximum(warped.skin, reached))
+        interior = shrink_mask(warped_skin, _OUTLINE_PX)
+        reach_px = round(_REACH_FRACTION * max(new.shape))
+        limb_px = round(_LIMB_RADIUS_FRACTION * max(new.shape))
+        # Near a person, a thin shape in the hue of skin is a limb. A wide shape may be wood.
+        is_wide = grow_mask(shrink_mask(hue * (1 - warped_skin), limb_px), 2 * limb_px)
+        limbs = hue * (1 - is_wide) * grow_mask(warped_skin, reach_px)
+        estimate = np.maximum.reduce([interior, limbs, hue * warped_skin])
+        unexpected = (hue - estimate).clip(0)
         missing = interior * (1 - hue)
         doubt = float(np.mean(new * np.maximum(unexpected, missing)))
         if doubt <= self._max_doubt:
-            return np.maximum(interior, hue * nearby)
+            return estimate
 
         detected = find_people(content.image, self._detector, is_coarse=True)
         # A coarse mask spills over limbs, and so needs the support of one of the other estimates.
         confirmed = detected.skin * np.maximum(hue, interior)
         is_false_alarm = np.mean(new * confirmed) < _MAX_DOUBTFUL_FRACTION / _FALSE_ALARM_FACTOR
         self._max_doubt = _FALSE_ALARM_FACTOR * doubt if is_false_alarm else _MAX_DOUBTFUL_FRACTION
-        return np.maximum.reduce([detected.faces, confirmed, hue * reached])
+        return np.maximum.reduce([detected.faces, confirmed, limbs])
