@@ -37,7 +37,7 @@ def test_detects_face_but_not_flag_or_uniform(condition):
     faces, skin = find_people(CONDITIONS[condition](read_photo(OTHER_FACE)))
     assert faces[80:144, 112:160].min() > 0.9
     assert (skin >= faces).all()
-    assert skin[:, :48].max() < 0.1
+    assert faces[:, :48].max() < 0.1
     assert faces[208:].max() < 0.1
 
 

@@ -58,6 +58,14 @@ def make_take(path: Path, frames: int) -> Path:
     return make_clip(path, images, codec="ffv1", pix_fmt="bgr0")
 
 
+def make_wooden_take(path: Path, frames: int) -> Path:
+    """Writes a lossless 48×32 pan over a wall that has the hue of skin, but is not skin."""
+    grain = np.random.default_rng(0).normal(0, 12, (1, 48 + frames, 1)).repeat(32, axis=0)
+    wall = np.add(grain, (190, 145, 110)).astype(np.uint8)
+    images = [wall[:, t : t + 48].copy() for t in range(frames)]
+    return make_clip(path, images, codec="ffv1", pix_fmt="bgr0")
+
+
 def make_style(path: Path, seed: int = 3) -> Path:
     return write_png(path, procedural_image(40, 40, seed)[:, :, ::-1])
 

@@ -22,6 +22,7 @@ from tests.pipeline.helpers import (
     make_style,
     make_take,
     make_video,
+    make_wooden_take,
     read_files,
     write_png,
 )
@@ -97,6 +98,19 @@ def test_failed_submission_is_raised(tmp_path: Path, monkeypatch: pytest.MonkeyP
     with pytest.raises(ZeroDivisionError):
         stylize(style, style, tmp_path / "out.png", workers=2, **FAST_KEYWORDS)
     assert list(tmp_path.iterdir()) == [style]
+
+
+@pytest.mark.usefixtures("cluster")
+def test_workers_that_have_dinov2_follow_a_head_that_has_not(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    inputs = make_wooden_take(tmp_path / "take.mkv", 2), make_style(tmp_path / "style.png")
+    with_model = read_files(stylize(*inputs, tmp_path / "model", **FAST_KEYWORDS))
+    monkeypatch.setattr("vidstyle.nst.people._prefer_dinov2", lambda: "hue")
+    with_hue = read_files(stylize(*inputs, tmp_path / "hue", **FAST_KEYWORDS))
+    on_workers = read_files(stylize(*inputs, tmp_path / "out", workers=2, **FAST_KEYWORDS))
+    assert on_workers == with_hue != with_model
+    assert "a worker failed" not in caplog.text
 
 
 @pytest.mark.usefixtures("cluster")

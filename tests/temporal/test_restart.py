@@ -3,7 +3,8 @@
 import numpy as np
 import pytest
 
-from vidstyle.temporal.restart import People, choose_restart
+from vidstyle.nst.people import People
+from vidstyle.temporal.restart import choose_restart, surround_mask
 
 SIZE = 80, 160
 LEFT, RIGHT = np.s_[10:70, 10:60], np.s_[10:70, 100:150]
@@ -20,20 +21,15 @@ def draw(*regions):
 def choose(**masks):
     """Returns the choice for the given masks, of which `moving` gives the flow. Others are 0."""
     flow = np.dstack([masks.pop("moving", draw()), draw()])
-    people = People(
-        *(masks.pop(name, draw()) for name in ("possible_people", "confirmed_people", "faces"))
-    )
-    defaults = dict.fromkeys(["new", "untracked", "earlier_people"], draw())
-    return choose_restart(flow=flow, people=people, **defaults | masks)
+    defaults = dict.fromkeys(["new", "untracked", "skin", "surround"], draw())
+    return choose_restart(flow=flow, **defaults | masks)
 
 
-PERSON = dict.fromkeys(
-    ["possible_people", "confirmed_people", "earlier_people", "faces"], draw(LEFT)
-)
+PERSON = {"skin": draw(LEFT), "surround": surround_mask(People(draw(LEFT), draw(LEFT)))}
 
 
 def test_only_new_pixels_of_moving_scenery_restart():
-    restart = choose(new=draw(LEFT), moving=1 - draw(), possible_people=draw(RIGHT))
+    restart = choose(new=draw(LEFT), moving=1 - draw())
     assert restart.region[INSIDE_LEFT].min() == 1
     assert not (restart.region * (1 - draw(LEFT))).any()
     np.testing.assert_array_equal(restart.outdated, draw(LEFT))
@@ -64,18 +60,18 @@ def test_person_whose_outline_moves_restarts_as_a_whole_under_the_temporal_loss(
 
 
 def test_place_that_a_person_has_left_restarts_without_the_temporal_loss():
-    restart = choose(earlier_people=draw(LEFT), possible_people=draw(RIGHT))
+    restart = choose(surround=draw(LEFT), skin=draw(RIGHT))
     assert restart.region[INSIDE_LEFT].min() == restart.outdated[INSIDE_LEFT].min() == 1
     assert not restart.region[RIGHT].any()
 
 
 def test_person_whose_face_is_missed_does_not_restart_as_background():
-    assert not choose(**PERSON | {"confirmed_people": draw()}).region.any()
+    assert not choose(**PERSON | {"skin": draw()}).region[INSIDE_LEFT].any()
 
 
-def test_resting_wall_within_the_mask_of_two_moving_people_stays():
+def test_resting_wall_between_two_moving_people_stays():
     faces = draw(LEFT, np.s_[10:70, 75:125])
-    region = choose(moving=faces, faces=faces, confirmed_people=1 - draw()).region
+    region = choose(moving=faces, skin=faces).region
     assert region[INSIDE_LEFT].min() == 1
     assert not region[:, 62:73].any()
 

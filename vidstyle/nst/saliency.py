@@ -34,7 +34,7 @@ _DRAFT_SIDE_PX = 256
 Saliency needs the full network, so a draft saves time on the image size instead."""
 _OBJECT_LAYER = "relu5_2"
 """The VGG layer whose saliency is averaged with the saliency of the network's last layer."""
-_PEOPLE_MARGIN_PX = 2
+PEOPLE_MARGIN_PX = 2
 """Radius by which faces and skin are dilated to protect their outline, in pixels at the resolution
 of the saliency."""
 _SKIN_WEIGHT = 0.6
@@ -102,8 +102,8 @@ class SaliencyEstimator:
             return Saliency(zeros + content_weight, zeros, zeros, zeros)
         objects = resize(self._find_objects(frame), self._size, "bilinear")
         faces, skin = (resize(to_tensor(mask), self._size, "bilinear") for mask in people)
-        faces = dilate(faces, _PEOPLE_MARGIN_PX)
-        skin_weight = _MAX_SALIENCY * _SKIN_WEIGHT * dilate(skin, _PEOPLE_MARGIN_PX)
+        faces = dilate(faces, PEOPLE_MARGIN_PX)
+        skin_weight = _MAX_SALIENCY * _SKIN_WEIGHT * dilate(skin, PEOPLE_MARGIN_PX)
         # A style weight above 1 outweighs objects and skin, but not faces.
         abstraction = self._settings.balance.abstraction
         subjects = torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), skin_weight) / abstraction

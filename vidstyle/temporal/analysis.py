@@ -25,7 +25,7 @@ from vidstyle.shots.normalization import NormalizedFrame
 from vidstyle.shots.state import Painting, ShotState
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
-from vidstyle.types import FloatArray, Flow, Frame, ImageUint8, Mask, Size
+from vidstyle.types import FloatArray, Flow, Frame, ImageUint8, Size
 
 _FLASH_THRESHOLD = 0.02
 """Mean absolute illumination change between two frames, in [0, 1], above which the flow is

@@ -41,13 +41,14 @@ import numpy as np
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
 from vidstyle.nst.schedule import plan_keyframe
+from vidstyle.ops.filters import blend_images
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
 from vidstyle.temporal.keyframes import advance_keyframe, find_untracked_pixels, warp_keyframes
 from vidstyle.temporal.new_skin import NewSkinFinder
 from vidstyle.temporal.paintings import copy_paint
-from vidstyle.temporal.restart import choose_restart
+from vidstyle.temporal.restart import choose_restart, surround_mask
 from vidstyle.temporal.state import Keyframe, PropagationState, Stylization
 from vidstyle.temporal.warm_start import (
     Reference,
@@ -159,10 +160,10 @@ def renew_keyframe(
 
     # 2. Choose the pixels that restart from the content image.
     people = optimizer.find_people(frame)
-    skin, earlier_skin = people.skin, warped.skin
+    skin, surround = people.skin, advanced.surround
     if frame.shot.paintings or not optimizer.context.settings.keeps_subjects:
-        skin = earlier_skin = np.zeros_like(new)  # people keep their strokes, like the scenery
-    restart = choose_restart(new, flow, untracked, skin, earlier_skin, interval_fraction)
+        skin = surround = np.zeros_like(new)  # people keep their strokes, like the scenery
+    restart = choose_restart(new, flow, untracked, skin, surround, interval_fraction)
     warped, region = copy_paint(frame, warped, restart.region, optimizer.context)
 
     # 3. Optimise those pixels. The temporal loss pulls them towards strokes that are still valid.
@@ -176,6 +177,7 @@ def renew_keyframe(
         warped.blend(optimized, region),
         log_magnification=advanced.log_magnification * (1 - restart.region),
         validity=1 - restart.deferred,
+        surround=blend_images(surround, surround_mask(people), region),
     )
 
 

@@ -8,12 +8,16 @@ import numpy as np
 
 from vidstyle.flow.camera import fill_outlines
 from vidstyle.flow.occlusion import clean_mask
-from vidstyle.ops.filters import grow_mask, shrink_mask
+from vidstyle.nst.people import People
+from vidstyle.nst.saliency import PEOPLE_MARGIN_PX
+from vidstyle.ops.filters import grow_mask
 from vidstyle.types import Flow, Mask
 
-_PEOPLE_MARGIN_PX = 4
-"""Distance by which `clean_mask` grows a mask, in working-resolution pixels. The masks of people
-and of the background are shrunk by this distance first, so that neither grows into the other."""
+_SURROUND_PX = 10
+"""Distance from skin within which a person drags the background's strokes along, or spills into the
+mask, in working-resolution pixels."""
+_GROWTH_PX = 4
+"""Distance by which `clean_mask` grows a mask, in working-resolution pixels."""
 
 
 class Restart(NamedTuple):
@@ -27,12 +31,20 @@ class Restart(NamedTuple):
     """The new pixels that the keyframe leaves to `propagation.stylize_frame`."""
 
 
+def surround_mask(people: People) -> Mask:
+    """Returns the pixels that need new strokes once the people have left, (h, w) in [0, 1].
+
+    Faces are left out, so that a face keeps its strokes if a later keyframe misses the face.
+    """
+    return grow_mask(people.skin, _SURROUND_PX) * (1 - grow_mask(people.faces, _GROWTH_PX))
+
+
 def choose_restart(
     new: Mask,
     flow: Flow,
     untracked: Mask,
     skin: Mask,
-    earlier_skin: Mask,
+    surround: Mask,
     interval_fraction: float = 1.0,
 ) -> Restart:
     """Chooses what restarts in a keyframe: new pixels, moving people, and the places they left.
@@ -44,19 +56,19 @@ def choose_restart(
         flow: the flow into the previous keyframe, (h, w, 2) in pixels, exactly 0 at resting pixels.
         untracked: the pixels that the flow cannot follow through the last few frames.
         skin: the keyframe's faces and other skin.
-        earlier_skin: the pixels whose warped strokes were made for skin.
+        surround: the previous keyframe's `Keyframe.surround`, warped to this keyframe.
         interval_fraction: the frames since the previous keyframe, over the keyframe interval.
     """
     # A patchwork of old and new strokes would mark a face, so a moving face restarts as a whole.
     changed = np.maximum(new, flow.any(axis=2)) > 0.5
-    interior = shrink_mask(skin, _PEOPLE_MARGIN_PX)
-    moved = interior * fill_outlines(interior * changed > 0.5)
+    moved = skin * fill_outlines(skin * changed > 0.5)
 
-    # The background beside a face got as few strokes as the face, and restarts once it is clear.
-    vacated = earlier_skin * (1 - grow_mask(skin, _PEOPLE_MARGIN_PX))
+    # A person would leave a trail of weak or repeated strokes on the background.
+    vacated = surround * (1 - grow_mask(skin, _SURROUND_PX + _GROWTH_PX))
     outdated = np.maximum(new, clean_mask(vacated))
     mostly_outdated = (2 * outdated - 1).clip(0)  # a mostly valid pixel is not worth a restart
-    region = np.maximum(mostly_outdated, clean_mask(moved))
+    moved_people = clean_mask(moved) * grow_mask(skin, PEOPLE_MARGIN_PX)
+    region = np.maximum(mostly_outdated, moved_people)
 
     # On untracked pixels, a keyframe's strokes would flash for a single frame.
     deferred = new * untracked * (1 - moved)

@@ -1,0 +1,115 @@
+"""Tests of jobs for which DINOv2 is missing, damaged or not needed."""
+
+import pytest
+
+from benchmarks.styles import SAMPLES
+from tests.conftest import configure_hub
+from tests.pipeline.helpers import (
+    Interrupted,
+    Recorder,
+    fast_flags,
+    fast_keywords,
+    make_style,
+    make_wooden_take,
+    read_files,
+    read_stack,
+)
+from vidstyle import cli, stylize
+from vidstyle.errors import WeightsError
+from vidstyle.nst import people, weights
+
+
+@pytest.fixture
+def restart(tmp_path, monkeypatch):
+    """Returns a function that acts like a new process, offline, with or without cached models."""
+    full_cache = weights.download_dinov2().parents[3]
+
+    def switch(has_models):
+        configure_hub(monkeypatch, str(full_cache if has_models else tmp_path), offline=True)
+        people._prefer_dinov2.cache_clear()
+        weights.load_dinov2.cache_clear()
+
+    yield switch
+    switch(has_models=True)
+
+
+@pytest.fixture
+def run(tmp_path):
+    """Returns a function that stylizes a wooden wall into a directory, with `--model FILE`."""
+    source = make_wooden_take(tmp_path / "in.mkv", 5)
+    keywords = fast_keywords(model=weights.weights_file(), keyframe_interval=2)
+    return lambda name, **options: stylize(
+        source, SAMPLES / "style.jpg", tmp_path / name, **keywords, **options
+    )
+
+
+def test_job_without_dinov2_warns_once_and_protects_the_hue_of_skin(run, restart, caplog):
+    red, _, blue = read_stack(run("model")).mean(axis=(1, 2)).T
+    assert (blue > red).all()
+    restart(has_models=False)
+    red, _, blue = read_stack(run("hue")).mean(axis=(1, 2)).T
+    assert (red > blue).all()
+    (warning,) = caplog.messages
+    assert "by the hue of skin alone" in warning
+    assert "cannot download DINOv2 (facebook/dinov2-small)" in warning
+
+
+@pytest.mark.slow
+def test_job_that_began_without_dinov2_is_finished_without(run, restart, caplog):
+    restart(has_models=False)
+    expected = read_files(run("whole"))
+    with pytest.raises(Interrupted):
+        run("resumed", progress=Recorder(stop_after=2))
+    restart(has_models=True)
+    caplog.clear()
+    assert read_files(run("resumed", keep_workspace=True)) == expected
+    (warning,) = caplog.messages
+    assert "--fresh" in warning
+    assert read_files(run("resumed", fresh=True, overwrite=True)) != expected
+
+
+@pytest.mark.slow
+def test_job_that_began_with_dinov2_waits_for_the_model(run, restart):
+    with pytest.raises(Interrupted):
+        run("resumed", progress=Recorder(stop_after=2))
+    restart(has_models=False)
+    with pytest.raises(WeightsError, match="cannot download DINOv2"):
+        run("resumed")
+    restart(has_models=True)
+    progress = Recorder()
+    assert read_files(run("resumed", progress=progress)) == read_files(run("whole"))
+    assert progress.started[0][1] > 0
+
+
+@pytest.mark.parametrize("damage", ["truncated", "zeros"])
+def test_damaged_dinov2_gets_one_line(damage, restart, tmp_path, capsys):
+    intact, flags = weights.download_dinov2(), fast_flags(model=weights.weights_file())
+    data = bytearray(intact.read_bytes())
+    data[10**7 : None if damage == "truncated" else 10**7 + 4096] = bytes(4096)
+    file = tmp_path.joinpath(*intact.parts[-4:])
+    file.parent.mkdir(parents=True)
+    file.write_bytes(data)
+    restart(has_models=False)
+    style = str(make_style(tmp_path / "style.png"))
+    assert cli.main([style, style, "-o", str(tmp_path / "out.png"), "-q", *flags]) == 1
+    (line,) = capsys.readouterr().err.splitlines()
+    assert f"damaged; delete {file.parents[2]} to download it again" in line
+
+
+@pytest.mark.parametrize(
+    ("keywords", "needs_dinov2"),
+    [
+        ({"preset": "gatys"}, False),
+        ({"preset": "ruder"}, False),
+        ({"saliency": False, "preserve_skin": 0}, False),
+        ({"saliency": False}, True),
+        ({"preset": "film"}, True),
+    ],
+    ids=str,
+)
+def test_only_settings_that_protect_people_ask_for_dinov2(
+    run, restart, caplog, keywords, needs_dinov2
+):
+    restart(has_models=False)
+    run("out", end="2f", **keywords)
+    assert ("DINOv2" in caplog.text) == needs_dinov2
