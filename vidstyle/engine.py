@@ -72,7 +72,7 @@ class Engine:
         settings: Settings,
         people_detector: PeopleDetector | None = None,
     ) -> None:
-        self._given_detector = people_detector
+        self._detector = people_detector
         self.styles = styles
         self.settings = settings
         for number, style in enumerate(styles, 1):
@@ -119,7 +119,7 @@ class Engine:
         self.load_networks()
         context = ShotContext(
             settings,
-            self._people_detector,
+            self._get_detector(),
             self._measure_faces,
             self._fit_colors,
             lru_cache(_CACHED_STYLIZERS)(self._create_image_stylizer),
@@ -158,7 +158,7 @@ class Engine:
         """Loads the networks on the calling thread, where Ctrl-C stops a download."""
         with suggest_cpu(self.device):
             _ = self._style_bank
-        if self._people_detector == "dinov2":
+        if self._get_detector() == "dinov2":
             load_dinov2(max(PROBE_BLOCKS))
 
     def prepare_styles(
@@ -216,7 +216,7 @@ class Engine:
 
     def __getstate__(self) -> dict[str, object]:
         """Returns the state to pickle or copy, without the device, networks and style features."""
-        names = "styles", "settings", "init_image", "_given_detector"
+        names = "styles", "settings", "init_image", "_detector"
         return {name: getattr(self, name) for name in names}
 
     @cached_property
@@ -235,12 +235,13 @@ class Engine:
         logger.info("device: %s", self.device)
         return StyleBank(styles, self.settings, load_vgg(self.settings.model, self.device))
 
-    @property
-    def _people_detector(self) -> PeopleDetector:
-        return self._given_detector or choose_detector(self.settings)
+    def _get_detector(self) -> PeopleDetector:
+        """Returns the detector of people, which is chosen once, and holds for later copies too."""
+        self._detector = self._detector or choose_detector(self.settings)
+        return self._detector
 
     def _find_faces(self, frame: FloatArray) -> Mask:
-        return find_people(frame, self._people_detector, is_coarse=True).faces
+        return find_people(frame, self._get_detector(), is_coarse=True).faces
 
     def _measure_faces(self, frame: FloatArray) -> FaceTone:
         if not (self.settings.color_transfer and self.settings.preserve_skin):
@@ -250,8 +251,8 @@ class Engine:
     def _create_analogy(self, painting: Painting) -> Analogy:
         return Analogy(*painting, self._find_faces(painting.guide[..., :3]))
 
-    def _fit_colors(self, reference_frame: FloatArray) -> ShotColors:
-        return ShotColors(self._style_bank.images, self.settings, to_tensor(reference_frame))
+    def _fit_colors(self, reference_frame: FloatArray, face: FaceTone) -> ShotColors:
+        return ShotColors(self._style_bank.images, self.settings, to_tensor(reference_frame), face)
 
     def _create_image_stylizer(self, colors: ShotColors) -> ImageStylizer:
         init_image = None if self.init_image is None else to_tensor(self.init_image)

@@ -11,6 +11,7 @@ import pytest
 from benchmarks.styles import SAMPLES
 from tests.helpers import stack_images, to_frames
 from tests.pipeline.helpers import FAST_KEYWORDS, fast_settings
+from tests.temporal.portraits import CALIBRATION_PORTRAIT, film_portrait
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
@@ -59,7 +60,7 @@ def measure_lab(image):
 def transfer_colors(style, image):
     engine, reference = Engine([read_sample_style(style)], Settings()), image / np.float32(255)
     face, skin = engine._measure_faces(reference), to_tensor(find_people(reference).skin)
-    colors = engine._fit_colors(reference)
+    colors = engine._fit_colors(reference, face)
     return to_array(colors.apply(to_tensor(image), StyleBlend((1.0,)), face, skin))
 
 
@@ -203,6 +204,17 @@ def test_face_that_enters_is_protected():
     empty[30:84, 40:90] = 110, 60, 20
     result = stylize_slowly("composition", [empty] * 5 + [portrait] * 16)[-1]
     assert_tone_is_kept(portrait, result.astype(np.uint8))
+
+
+@pytest.mark.slow
+def test_shadow_that_passes_over_a_face_keeps_the_hue():
+    portrait = film_portrait(CALIBRATION_PORTRAIT, 0)
+    shadow = np.exp(-np.square((np.arange(SIDE)[:, None] - 64) / 30))
+    images = [np.uint8(portrait * (1 - depth * shadow)) for depth in (0, 0.1, 0.2, 0.3, 0.15, 0)]
+    engine = Engine([read_sample_style("starry-night")], fast_settings(follow_light=False))
+    colors = stack_images(engine.stylize_shot(to_frames(images)))[:, *FACE].mean(axis=(1, 2))
+    assert colors[3].mean() < 0.9 * colors[0].mean()
+    assert np.ptp(colors / colors.sum(axis=1, keepdims=True), axis=0).max() < 0.02
 
 
 def test_close_up_stays_warm():

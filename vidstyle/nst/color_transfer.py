@@ -70,6 +70,7 @@ class ColorTransfer:
         style: the style image.
         reference_frame: the unstylized frame that stands for the colours of the shot.
         preserve_skin: how much of its own hue and tone skin keeps, in [0, 1].
+        face: the tone of the faces in the reference frame.
 
     Attributes:
         contrast_gain: the factor by which the mapping scales the standard deviation of the
@@ -77,7 +78,9 @@ class ColorTransfer:
         full_gamut: the range of the style's colours, including the rare colours that skin may need.
     """
 
-    def __init__(self, style: Tensor, reference_frame: Tensor, preserve_skin: float) -> None:
+    def __init__(
+        self, style: Tensor, reference_frame: Tensor, preserve_skin: float, face: FaceTone = NO_FACE
+    ) -> None:
         self._preserve_skin = preserve_skin
         self._style = style
         self._gamut = Gamut(style)
@@ -93,7 +96,7 @@ class ColorTransfer:
         style_depth = self._mean_luminance - _black_point(style)
         self._shadow_gain = min(style_depth / max(shadow_depth, 1e-3), 1.0)
         self._skin_limits = SkinLimits(reference_frame, style)
-        transferred = self.apply(reference_frame)
+        transferred = self.apply(reference_frame, face)
         self._style_assignment = SinkhornTransport(
             _thumbnail_pixels(transferred), _thumbnail_pixels(style), _COLOR_SIGMA
         )
@@ -177,6 +180,7 @@ class ShotColors:
         styles: the style images, each (1, 3, H, W) in [0, 1].
         reference_frame: the unstylized frame that stands for the colours of the shot, (1, 3, h, w)
             in [0, 1], on the CPU.
+        face: the tone of the faces in the reference frame.
 
     Attributes:
         transfers: the `ColorTransfer` of each style. Empty if colour transfer is disabled.
@@ -184,14 +188,20 @@ class ShotColors:
     """
 
     def __init__(
-        self, styles: Sequence[Tensor], settings: Settings, reference_frame: Tensor
+        self,
+        styles: Sequence[Tensor],
+        settings: Settings,
+        reference_frame: Tensor,
+        face: FaceTone = NO_FACE,
     ) -> None:
         self.reference_frame = reference_frame
+        self.reference_face = face
         self._amount = settings.balance.style
         self.transfers = []
         if settings.color_transfer and self._amount:
             self.transfers = [
-                ColorTransfer(style, reference_frame, settings.preserve_skin) for style in styles
+                ColorTransfer(style, reference_frame, settings.preserve_skin, face)
+                for style in styles
             ]
         self.contrast_gain = max([1.0, *(transfer.contrast_gain for transfer in self.transfers)])
 

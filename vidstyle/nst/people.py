@@ -165,6 +165,10 @@ def _prefer_dinov2() -> PeopleDetector:
     try:
         download_dinov2()
     except WeightsError as error:
-        logger.warning("finding people by the hue of skin alone, which misses faces: %s", error)
+        logger.warning(
+            "%s; until vidstyle is started again, people are found by the hue of skin alone, "
+            "so faces get rougher strokes, and wood and sand take less of the style",
+            error,
+        )
         return "hue"
     return "dinov2"

@@ -52,9 +52,9 @@ identify these weights, which expect BGR in [0, 255]."""
 with default_torch_state():  # this module is imported on first use
     _CAFFE_MEAN = torch.tensor([123.68, 116.779, 103.939]) / 255
     """Mean colour that is subtracted from the input of the Caffe weights, as RGB in [0, 1]."""
-    IMAGENET_MEAN = torch.tensor([0.485, 0.456, 0.406])
+    _IMAGENET_MEAN = torch.tensor([0.485, 0.456, 0.406])
     """Mean of ImageNet's R, G and B in [0, 1], for normalising a network's input."""
-    IMAGENET_STD = torch.tensor([0.229, 0.224, 0.225])
+    _IMAGENET_STD = torch.tensor([0.229, 0.224, 0.225])
     """Standard deviation of ImageNet's R, G and B in [0, 1], for normalising a network's input."""
 
 
@@ -94,7 +94,7 @@ def load_dinov2(depth: int) -> DINOv2:
 
 def normalize_imagenet(image: Tensor) -> Tensor:
     """Standardises an image, (N, 3, H, W) in [0, 1] on the CPU, with the ImageNet statistics."""
-    return (image - IMAGENET_MEAN[:, None, None]) / IMAGENET_STD[:, None, None]
+    return (image - _IMAGENET_MEAN[:, None, None]) / _IMAGENET_STD[:, None, None]
 
 
 # Downloading --------------------------------------------------------------------------------------
@@ -125,7 +125,7 @@ def _download(model: str) -> Path:
 
 def download_dinov2() -> Path:
     """Returns the file of DINOv2-S in the Hugging Face cache. Raises WeightsError on failure."""
-    alternative = "copy the model from another machine's Hugging Face cache"
+    alternative = 'copy the model from another machine (see "Models" in docs/recipes.md)'
     return _download_weights("DINOv2", *HUB_DINOV2, alternative)
 
 
@@ -278,6 +278,6 @@ def _fold_normalization(weight: Tensor, bias: Tensor, model: str) -> tuple[Tenso
         scaled = 255 * weight.flip(1)
         mean = _CAFFE_MEAN
     else:
-        scaled = weight / IMAGENET_STD[:, None, None]
-        mean = IMAGENET_MEAN
+        scaled = weight / _IMAGENET_STD[:, None, None]
+        mean = _IMAGENET_MEAN
     return scaled, bias - scaled.sum(dim=(2, 3)) @ mean

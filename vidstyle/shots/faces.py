@@ -26,6 +26,9 @@ class ShotFaces(NamedTuple):
     """The tone that is protected in the latest frame."""
     measured: FaceTone
     """The tone that a search has found, which `tone` approaches."""
+    fitted: FaceTone
+    """The value of `tone` when the shot's reference frame last changed. The colour transfer is
+    fitted with this value, so that a change of `tone` needs no new fit."""
     seconds_since_search: float = 0.0
     """Time from the latest search for faces to the latest frame."""
 
@@ -45,4 +48,4 @@ class ShotFaces(NamedTuple):
             found, waited = measure(image), 0.0
             if is_new_content or found.confidence >= _MIN_CONFIDENCE_RATIO * measured.confidence:
                 measured = found
-        return ShotFaces(self.tone.approach(measured, seconds), measured, waited)
+        return ShotFaces(self.tone.approach(measured, seconds), measured, self.fitted, waited)

@@ -73,6 +73,8 @@ class ShotState(NamedTuple):
             # An adaptation of the colours has begun or ended.
             is_new_content = reference.is_adapting != self.reference.is_adapting
             faces = faces.follow(image, seconds, is_new_content, measure_faces)
+        if reference.image is not self.reference.image:
+            faces = faces._replace(fitted=faces.tone)
         return self._replace(reference=reference, faces=faces, image=image, time=time)
 
 
@@ -100,7 +102,7 @@ def analyze_shot(
     face = measure_faces(small)
     state = ShotState(
         ColorReference.start(small),
-        ShotFaces(face, face),
+        ShotFaces(face, face, face),
         measure_noise([frame.filmed for frame in start[position:]], size_of(small)),
         small,
         float(first.time),

@@ -123,7 +123,7 @@ def create_describer(
     """
     size = size_of(shot.reference.image)
     zero_flow = np.zeros((*size, 2), np.float32)
-    colors = context.fit_colors(shot.reference.image)
+    colors = context.fit_colors(shot.reference.image, shot.faces.fitted)
 
     def describe(window: list[NormalizedFrame], blend: StyleBlend) -> Described:
         nonlocal shot, colors, previous
@@ -131,7 +131,7 @@ def create_describer(
         noise = shot.noise.follow(frame.index, [later.filmed for later in window], size)
         shot = shot.follow(frame, context.settings, context.measure_faces)._replace(noise=noise)
         if shot.reference.image is not earlier.reference.image:
-            colors = context.fit_colors(shot.reference.image)
+            colors = context.fit_colors(shot.reference.image, shot.faces.fitted)
         user_keyframe = None
         if frame.index in context.user_keyframes:
             user_keyframe = frame.extract_keyframe(context.user_keyframes[frame.index])

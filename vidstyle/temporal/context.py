@@ -10,6 +10,7 @@ from vidstyle.flow.estimators import FlowEstimator
 from vidstyle.nst.analogy import Analogy
 from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.image_stylizer import ImageStylizer
+from vidstyle.nst.skin import FaceTone
 from vidstyle.progress import StepCallback
 from vidstyle.shots.faces import FaceMeasurer
 from vidstyle.shots.state import Painting
@@ -26,7 +27,7 @@ class ShotContext:
     """The method by which `find_people` finds faces and skin in this job."""
     measure_faces: FaceMeasurer
     """Measures the skin tone of the faces in a frame, (h, w, 3) in [0, 1]."""
-    fit_colors: Callable[[FloatArray], ShotColors]
+    fit_colors: Callable[[FloatArray, FaceTone], ShotColors]
     """Fits the colour transfer to a reference frame, (h, w, 3) in [0, 1]."""
     get_stylizer: Callable[[ShotColors], ImageStylizer]
     """Returns the cached image optimiser that works with a fitted colour transfer."""
