@@ -17,8 +17,8 @@ _SURROUND_PX = 10
 """Distance from skin within which a person drags the background's strokes along, or spills into the
 mask, in working-resolution pixels."""
 _GROWTH_PX = 4
-"""Distance by which `clean_mask` grows a mask, in working-resolution pixels. The surround keeps this
-distance from what must not restart."""
+"""Distance by which `clean_mask` grows a mask, in working-resolution pixels. The surround keeps
+this distance from what must not restart."""
 
 
 class Restart(NamedTuple):
