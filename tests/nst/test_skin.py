@@ -11,7 +11,7 @@ import pytest
 from benchmarks.styles import SAMPLES
 from tests.helpers import stack_images, to_frames
 from tests.pipeline.helpers import FAST_KEYWORDS, fast_settings
-from tests.temporal.portraits import CALIBRATION_PORTRAIT, film_portrait
+from tests.temporal.portraits import CALIBRATION_PORTRAIT
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
@@ -208,7 +208,7 @@ def test_face_that_enters_is_protected():
 
 @pytest.mark.slow
 def test_shadow_that_passes_over_a_face_keeps_the_hue():
-    portrait = film_portrait(CALIBRATION_PORTRAIT, 0)
+    portrait = resize(CALIBRATION_PORTRAIT, (SIDE, SIDE))
     shadow = np.exp(-np.square((np.arange(SIDE)[:, None] - 64) / 30))
     images = [np.uint8(portrait * (1 - depth * shadow)) for depth in (0, 0.1, 0.2, 0.3, 0.15, 0)]
     engine = Engine([read_sample_style("starry-night")], fast_settings(follow_light=False))
