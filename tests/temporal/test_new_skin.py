@@ -5,7 +5,7 @@ from unittest.mock import Mock
 import numpy as np
 import pytest
 
-from tests.temporal.test_restart import INSIDE_LEFT, LEFT, RIGHT, draw
+from tests.temporal.masks import INSIDE_LEFT, LEFT, RIGHT, draw
 from vidstyle.flow.occlusion import SKIN_CONTRAST
 from vidstyle.nst.people import People
 from vidstyle.temporal.new_skin import NewSkinFinder

@@ -3,19 +3,9 @@
 import numpy as np
 import pytest
 
+from tests.temporal.masks import INSIDE_LEFT, LEFT, RIGHT, draw
 from vidstyle.nst.people import People
 from vidstyle.temporal.restart import choose_restart, surround_mask
-
-SIZE = 80, 160
-LEFT, RIGHT = np.s_[10:70, 10:60], np.s_[10:70, 100:150]
-INSIDE_LEFT = np.s_[18:62, 18:52]
-
-
-def draw(*regions):
-    mask = np.zeros(SIZE, np.float32)
-    for region in regions:
-        mask[region] = 1
-    return mask
 
 
 def choose(**masks):
