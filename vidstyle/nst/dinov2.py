@@ -38,7 +38,7 @@ class DINOv2(nn.Module):
         positions = state["embeddings.position_embeddings"]
         self._class_token = state["embeddings.cls_token"] + positions[:, :1]
         side = math.isqrt(positions.shape[1] - 1)
-        self._positions = positions[:, 1:].mT.unflatten(2, (side, side))
+        self._positions = positions[:, 1:].mT.reshape(1, CHANNELS, side, side)
         self._blocks = nn.ModuleList(_build_block(state, index) for index in range(depth))
         self.eval().requires_grad_(False)
 

@@ -102,7 +102,8 @@ def find_people(
         return nobody._replace(skin=match_skin_hue(frame)) if detector == "hue" else nobody
     patch_px = max(math.sqrt(math.prod(size) / _MAX_PATCHES), _MIN_PATCH_PX)
     image = prepare_image(frame, patch_px / _COARSE_SCALE if is_coarse else patch_px)
-    logits = functional.conv2d(extract_features(image), **_load_probe())
+    probe = _load_probe()
+    logits = functional.conv2d(extract_features(image), probe["weight"], probe["bias"])
     cells = to_array(functional.pixel_shuffle(logits, CELLS_PER_PATCH).sigmoid(), np.float32)
     small = resize(image, divide_size(size_of(image), _EDGE_CELL_PX))
     faces, skin = np.moveaxis(_align_with_edges(cells, small), 2, 0)
