@@ -21,7 +21,7 @@ Size = tuple[int, int]
 """Size of an image, (height, width) in pixels."""
 
 PeopleDetector = Literal["dinov2", "hue", "none"]
-"""How people are found: by a model, by the hue of skin if the model is missing, or not at all."""
+"""The method that finds people: a model, the hue of skin if the model is missing, or none."""
 NetworkWidth = Literal["full", "half", "quarter"]
 """The share of VGG's channels that a network has; see `nst.prune`."""
 BitDepth = Literal[8, 16]

@@ -17,6 +17,7 @@ from PIL import Image
 import vidstyle
 from tests.pipeline.helpers import fast_keywords, make_symlink, read_stack, write_png
 from tests.scenes import procedural_image
+from tests.temporal.portraits import OTHER_PORTRAIT
 from vidstyle import (
     BatchError,
     Stylizer,
@@ -36,6 +37,7 @@ from vidstyle.config.settings import (
     TemporalSettings,
 )
 from vidstyle.nst import weights
+from vidstyle.ops.resize import resize
 from vidstyle.pipeline.preview import preview
 from vidstyle.shots.cuts import split_shots
 
@@ -295,6 +297,8 @@ def write_inputs(info):
         frames = [FRAMES[0], FRAMES[3], FRAMES[0]]
     if name == "keep_bars":
         frames = [np.pad(FRAMES[0], ((8, 8), (0, 0), (0, 0)))]
+    if name == "preserve_skin":
+        frames = [resize(OTHER_PORTRAIT, (64, 64))]
     if name == "follow_light":
         frames = [0 * FRAMES[0]]
     Path("in").mkdir()

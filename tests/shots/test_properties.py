@@ -68,7 +68,7 @@ def transfer_colors(engine, monkeypatch):
     monkeypatch.setattr(driver, "_add_keyframes", lambda intervals, *_, **__: intervals)
     monkeypatch.setattr(driver, "_render_intervals", render)
     # These two take most of the time, and the shots have no faces and are shown without a palette.
-    monkeypatch.setattr("vidstyle.engine.locate_faces", lambda *_: torch.zeros(1))
+    monkeypatch.setattr("vidstyle.engine.choose_detector", lambda _: "none")
     grey = torch.full((1, 3, 2, 2, 2), 0.5)
     monkeypatch.setattr("vidstyle.nst.color_transfer._fit_palette", lambda *_: grey)
     return run

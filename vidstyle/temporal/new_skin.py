@@ -24,6 +24,9 @@ _REACH_FRACTION = 1 / 8
 """Distance by which a limb can outrun the flow, relative to the frame's longer side."""
 _LIMB_RADIUS_FRACTION = 1 / 48
 """Half the width of the limbs that a coarse detection misses, relative to the longer side."""
+_HIGHLIGHT_FRACTION = 1 / 16
+"""Largest distance from the hue of skin, relative to the frame's longer side, at which another
+colour on a person counts as a highlight. The detector can take a highlight for an object."""
 _OUTLINE_PX = 4
 """Width of the warped mask's outline, which may lie on uncovered background, in
 working-resolution pixels."""
@@ -53,7 +56,8 @@ class NewSkinFinder:
         limbs = hue * (1 - is_wide) * grow_mask(warped_skin, reach_px)
         estimate = np.maximum.reduce([interior, limbs, hue * warped_skin])
         unexpected = (hue - estimate).clip(0)
-        missing = interior * (1 - hue)
+        highlights = interior * grow_mask(hue, round(_HIGHLIGHT_FRACTION * max(new.shape)))
+        missing = interior - highlights
         doubt = float(np.mean(new * np.maximum(unexpected, missing)))
         if doubt <= self._max_doubt:
             return estimate
@@ -63,4 +67,4 @@ class NewSkinFinder:
         confirmed = detected.skin * np.maximum(hue, interior)
         is_false_alarm = np.mean(new * confirmed) < _MAX_DOUBTFUL_FRACTION / _FALSE_ALARM_FACTOR
         self._max_doubt = _FALSE_ALARM_FACTOR * doubt if is_false_alarm else _MAX_DOUBTFUL_FRACTION
-        return np.maximum.reduce([detected.faces, confirmed, limbs])
+        return np.maximum.reduce([detected.faces, confirmed, limbs, highlights * (1 - hue)])
