@@ -56,8 +56,8 @@ def transfer_colors(engine, monkeypatch):
 
     def render(intervals, *_):
         for frame in (frame for interval in intervals for frame in interval.frames):
-            colors = frame.colors.with_face(frame.shot.faces.tone)
-            image = colors.apply(to_tensor(frame.content.image), frame.blend, False)
+            content = to_tensor(frame.content.image)
+            image = frame.colors.apply(content, frame.blend, use_palette=False)
             yield StylizedFrame(frame.source.original, frame.source.restore(to_array(image)))
 
     def run(images):

@@ -56,8 +56,9 @@ class NewSkinFinder:
         limbs = hue * (1 - is_wide) * grow_mask(warped_skin, reach_px)
         estimate = np.maximum.reduce([interior, limbs, hue * warped_skin])
         unexpected = (hue - estimate).clip(0)
-        highlights = interior * grow_mask(hue, round(_HIGHLIGHT_FRACTION * max(new.shape)))
-        missing = interior - highlights
+        highlight_px = round(_HIGHLIGHT_FRACTION * max(new.shape))
+        agreed = interior * (grow_mask(hue, highlight_px) > 0.5)
+        missing = interior - agreed
         doubt = float(np.mean(new * np.maximum(unexpected, missing)))
         if doubt <= self._max_doubt:
             return estimate
@@ -67,4 +68,4 @@ class NewSkinFinder:
         confirmed = detected.skin * np.maximum(hue, interior)
         is_false_alarm = np.mean(new * confirmed) < _MAX_DOUBTFUL_FRACTION / _FALSE_ALARM_FACTOR
         self._max_doubt = _FALSE_ALARM_FACTOR * doubt if is_false_alarm else _MAX_DOUBTFUL_FRACTION
-        return np.maximum.reduce([detected.faces, confirmed, limbs, highlights * (1 - hue)])
+        return np.maximum.reduce([detected.faces, confirmed, limbs, agreed])
