@@ -49,7 +49,8 @@ def test_flat_style_adds_no_strokes():
 
 
 @pytest.mark.slow
-def test_smooth_subject_between_keyframes_gets_strokes_unless_it_is_skin():
+def test_smooth_subject_between_keyframes_gets_strokes_unless_it_is_skin(monkeypatch):
+    monkeypatch.setattr("vidstyle.engine.choose_detector", lambda _: "hue")  # the subject is a box
     details = []
     for color in (60, 110, 200), (200, 150, 120):
         images = [PANORAMA[:, :96].copy() for _ in range(3)]
