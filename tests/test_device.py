@@ -191,7 +191,9 @@ def stylize_video(device, loss):
     )
     scene = Scene(size=(64, 96))
     frames = [Frame(t, Fraction(t, 24), scene.frame(t).astype(np.uint16) * 257) for t in range(3)]
-    results = Engine([procedural_image(40, 40, seed=3)], settings).stylize_shot(frames)
+    # The scene shows nobody, so the hue supplies a mask of skin.
+    engine = Engine([procedural_image(40, 40, seed=3)], settings, people_detector="hue")
+    results = engine.stylize_shot(frames)
     return np.stack([frame.image for frame in results]).astype(int)
 
 
