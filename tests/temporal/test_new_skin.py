@@ -54,3 +54,9 @@ def test_brown_animal_is_searched_again_only_when_its_area_doubles(detect, last_
     hues = [draw(np.s_[10:70, :width]) for width in (20, 25, last_width)]
     assert not np.any(follow(hues, draw()))
     assert detect.call_count == detections
+
+
+def test_person_before_a_wooden_wall_is_searched_once(detect):
+    detect.return_value = People(draw(), draw(LEFT))
+    follow([1 - draw()] * 3, draw(LEFT))
+    assert detect.call_count == 1

@@ -18,7 +18,7 @@ from vidstyle.types import Mask, PeopleDetector
 _MAX_DOUBTFUL_FRACTION = 0.003
 """Fraction of a frame in which the warped mask and the hue may disagree without a detection."""
 _FALSE_ALARM_FACTOR = 2
-"""Factor by which the disagreement must grow after a detection that found no new skin. A brown
+"""Factor by which the disagreement must grow after a detection that corrected nothing. A brown
 animal would otherwise be searched in every frame."""
 _REACH_FRACTION = 1 / 8
 """Distance by which a limb can outrun the flow, relative to the frame's longer side."""
@@ -66,6 +66,8 @@ class NewSkinFinder:
         detected = find_people(content.image, self._detector, is_coarse=True)
         # A coarse mask spills over limbs, and so needs the support of one of the other estimates.
         confirmed = detected.skin * np.maximum(hue, interior)
-        is_false_alarm = np.mean(new * confirmed) < _MAX_DOUBTFUL_FRACTION / _FALSE_ALARM_FACTOR
+        skin: Mask = np.maximum.reduce([detected.faces, confirmed, limbs, agreed])
+        correction = np.mean(new * np.abs(skin - estimate))
+        is_false_alarm = correction < _MAX_DOUBTFUL_FRACTION / _FALSE_ALARM_FACTOR
         self._max_doubt = _FALSE_ALARM_FACTOR * doubt if is_false_alarm else _MAX_DOUBTFUL_FRACTION
-        return np.maximum.reduce([detected.faces, confirmed, limbs, agreed])
+        return skin
