@@ -6,6 +6,7 @@ background is stylized more freely. Saliency is a factor on the weight of the co
 
 from __future__ import annotations
 
+import math
 from functools import cached_property
 from typing import NamedTuple
 
@@ -17,7 +18,7 @@ from vidstyle.nst.people import People
 from vidstyle.nst.vgg import VGG, Features
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import dilate
-from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.ops.resize import blur, fit_size, resize, size_of
 
 _MIN_SALIENCY = 0.2
 """Lowest saliency, which featureless regions such as a sky get."""
@@ -37,6 +38,8 @@ _OBJECT_LAYER = "relu5_2"
 PEOPLE_MARGIN_PX = 2
 """Radius by which faces and skin are dilated to protect their outline, in pixels at the resolution
 of the saliency."""
+_HEAD_FRACTION = 1 / 8
+"""Distance from a face within which skin is stylized like the face, relative to the longer side."""
 _SKIN_WEIGHT = 0.6
 """Saliency of skin, as a fraction of a face's saliency."""
 _PHOTO_MEAN = 0.45
@@ -60,7 +63,8 @@ class Saliency(NamedTuple):
     """Protection from large strokes and patches. With the default content weight, the protection is
     near 1 on faces, up to a quarter on salient objects, and near 0 elsewhere."""
     faces: Tensor
-    """Confidence that a pixel belongs to a face, lowered if `content_weight` is below 1."""
+    """Confidence that a pixel belongs to a face or to the skin beside a face, such as a neck.
+    Lowered if `content_weight` is below 1."""
     skin: Tensor
     """Mask of all bare skin, including the faces."""
 
@@ -102,7 +106,10 @@ class SaliencyEstimator:
             return Saliency(zeros + content_weight, zeros, zeros, zeros)
         objects = resize(self._find_objects(frame), self._size, "bilinear")
         faces, skin = (resize(to_tensor(mask), self._size, "bilinear") for mask in people)
-        faces = dilate(faces, PEOPLE_MARGIN_PX)
+        # The flow mixes a face with the neck, or with a passing hand, so their strokes must match.
+        head_px = math.ceil(_HEAD_FRACTION * max(self._size))
+        reach = blur(dilate(faces, head_px), head_px / 2)
+        faces = torch.maximum(dilate(faces, PEOPLE_MARGIN_PX), skin * reach.clamp(0, 1))
         skin_weight = _MAX_SALIENCY * _SKIN_WEIGHT * dilate(skin, PEOPLE_MARGIN_PX)
         # A style weight above 1 outweighs objects and skin, but not faces.
         abstraction = self._settings.balance.abstraction
