@@ -94,7 +94,7 @@ def test_temporal_loss_keeps_the_strokes_beside_new_pixels():
 
 @pytest.mark.slow
 def test_temporal_loss_lowers_the_warping_error_of_real_footage(monkeypatch):
-    """Without keyframes, every step changes all pixels, so only this loss holds the strokes."""
+    """Every step changes all pixels, so only this loss holds the strokes."""
     frames = [*islice(open_source(SAMPLES / "cockatoo.mp4").downscale(64).frames(), 6)]
     stylizer = Stylizer(STYLE, keyframe_interval=1, keyframe_iterations=6)
     errors = []

@@ -278,7 +278,7 @@ PREREQUISITES = {
     "content_layers": {"iterations": 8},
     "seed": {"init": "noise"},
     "keyframe_iterations": {"keyframe_interval": 1},
-    "long_term_frames": {"keyframe_interval": 1},
+    "long_term_frames": {"keyframe_interval": 1, "refine": False},
     "coarse_to_fine": {"size": 128, "working_size": 128},
 }
 """Settings without which another has no effect."""

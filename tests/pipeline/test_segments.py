@@ -100,12 +100,27 @@ def changes(frames):
         (400, {}, [110, 210, 310]),
         (150, {}, [85]),
         (143, {}, []),
-        (400, {"keyframe_interval": 1}, []),
+        (72, {"keyframe_interval": 1}, [46]),
+        (71, {"keyframe_interval": 1}, []),
+        (400, {"keyframe_interval": 1, "refine": False}, []),
         (3, {"keyframe_interval": 1, "temporal_weight": 0}, [11, 12]),
     ],
 )
 def test_segments_are_equal_and_not_too_short(length, temporal, starts):
     assert split_evenly(range(10, 10 + length), 4, Settings.load(**temporal)) == starts
+
+
+@pytest.mark.slow
+def test_shot_is_split_without_a_jump_when_all_pixels_are_optimized(style, tmp_path):
+    take = make_take(tmp_path / "take.mkv", 72)
+    settings = fast_settings(keyframe_interval=1, init="noise")
+    job = Job.create(take, style, tmp_path / "out", settings)
+    segments = plan(job, workers=2)
+    assert [segment.frames for segment in segments] == [range(36, 72), range(36)]
+    run_segments(job, segments)
+    assert run(job).steps == []
+    steps = changes(read_stack(job.output))
+    assert steps[35] <= np.delete(steps, 35).max()
 
 
 @pytest.mark.slow

@@ -143,7 +143,8 @@ def split_evenly(frames: range, count: int, settings: Settings) -> list[int]:
     if settings.temporal_weight:
         if not choose_method(settings).can_split_shots:
             return []
-        min_length = max(_MIN_SEGMENT_INTERVALS * settings.keyframe_interval, 2 * END_BLEND_FRAMES)
+        interval_frames = settings.video_mode.interval_frames
+        min_length = max(_MIN_SEGMENT_INTERVALS * interval_frames, 2 * END_BLEND_FRAMES)
     else:
         min_length = 1
     count = min(count, len(frames) // min_length)

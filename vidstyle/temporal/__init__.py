@@ -4,9 +4,8 @@ Read `propagation` first. It holds the default method, and its docstring lists t
 
 The methods:
 
-- `propagation`: the default, which uses keyframes and optimises only the pixels that are new.
-- `ruder`: the method of Ruder et al. 2016, which optimises every pixel of every frame.
-- `anchor`: keeps `ruder` from drifting when each frame gets only a few steps.
+- `propagation`: the default, which uses keyframes, and optimises the new pixels or all pixels.
+- `ruder`: the method of Ruder et al. 2016, as published: all pixels, and no keyframes.
 - `method`: chooses a method, and lists the differences.
 - `driver`: the entry point, `stylize_shot`, which runs either method over a shot.
 

@@ -210,7 +210,8 @@ def _analyze_frames(
         pool.submit(add_flow, context.flow_estimator, method.estimates_forward_flow, described)
 
     windows = ((window, context.schedule.at(window[0].original)) for window in _look_ahead(frames))
-    submitted = parallel_map(submit, windows, context.settings.keyframe_interval, threads=1)
+    interval_frames = context.settings.video_mode.interval_frames
+    submitted = parallel_map(submit, windows, interval_frames, threads=1)
     with pool, closing(submitted):
         for _ in submitted:
             yield next(pool.results())

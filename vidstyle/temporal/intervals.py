@@ -88,7 +88,7 @@ def split_into_intervals(
     """Groups the frames of a shot into keyframe intervals.
 
     An interval ends at the next user keyframe, if that lies within the lookahead, or else after
-    `keyframe_interval` frames.
+    `VideoMode.interval_frames` frames.
 
     Args:
         first_length: the number of frames of a shot's first interval, usually 1, or 0 if a
@@ -97,7 +97,7 @@ def split_into_intervals(
             normalised stylization. The last `END_BLEND_FRAMES` frames are then kept in one
             interval.
     """
-    max_length = context.settings.keyframe_interval
+    max_length = context.settings.video_mode.interval_frames
     lookahead = max(max_length, _USER_KEYFRAME_LOOKAHEAD_FRAMES) if context.user_keyframes else 0
     reserve = END_BLEND_FRAMES if read_end else 0
     pending: list[FrameAnalysis] = []

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 from vidstyle.config.settings import Settings
-from vidstyle.temporal import anchor, propagation, ruder
+from vidstyle.temporal import propagation, ruder
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
 from vidstyle.temporal.state import Keyframe, PropagationState
@@ -34,12 +34,11 @@ class VideoMethod(NamedTuple):
 
 
 def choose_method(settings: Settings) -> VideoMethod:
-    """Returns Ruder's method, usually with an anchor, for an interval of 1, or else the default."""
-    if settings.keyframe_interval == 1:
-        # Without refinement, as in the paper, a frame has only earlier results to go by.
+    """Returns the method that `Settings.video_mode` asks for."""
+    if settings.video_mode.name == "published":
         return VideoMethod(
-            anchor.advance_anchor if settings.refine else lambda *_: None,
-            anchor.stylize_interval if settings.refine else ruder.stylize_interval,
+            lambda *_: None,
+            ruder.stylize_interval,
             follows_camera=False,
             estimates_forward_flow=True,
             keeps_floats=True,

@@ -13,6 +13,8 @@ usually `--keyframe-interval` frames. For each interval:
 3. Pixels that no reference shows restart from the content image, plus brush texture from the style
    image. These pixels are optimised against a quarter of VGG, under the content, style and temporal
    losses (except in the `draft` preset). All other pixels are reused.
+   With `--keyframe-interval 1`, all pixels are optimised instead, against half of VGG, and the
+   previous frame has two thirds of the weight in the blend.
 4. For the output, `Stylization.render` adds what has changed in the content since the strokes were
    made, such as lighting, and restores the contrast of the strokes. These corrections are not
    carried to the next frame.
@@ -40,7 +42,7 @@ import numpy as np
 
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
-from vidstyle.nst.schedule import plan_keyframe
+from vidstyle.nst.schedule import plan_all_pixels, plan_keyframe
 from vidstyle.ops.filters import blend_images
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
@@ -56,11 +58,13 @@ from vidstyle.temporal.warm_start import (
     find_new_pixels,
     warp_reference,
 )
-from vidstyle.types import Mask
 
 _KEYFRAME_WEIGHT = 1.5
 """Combined weight of the two keyframes in the blend that starts a frame. The previous frame has the
 weight `temporal_weight`."""
+_ALL_PIXELS_KEYFRAME_WEIGHT = 0.5
+"""`_KEYFRAME_WEIGHT` when all pixels are optimised, which leaves the previous frame two thirds.
+Without keyframes, the steps of consecutive frames would add up, until the strokes are wiry."""
 _GIVEN_KEYFRAME_DOMINANCE = 15
 """Combined weight of the two keyframes in `approach_keyframe`, as a multiple of the previous
 frame's weight. High, so that the frames reach a given keyframe without lag."""
@@ -85,7 +89,9 @@ def stylize_interval(
     """
     start, previous = state.keyframe, state.previous
     skin_finder = NewSkinFinder(optimizer.context.people_detector)
-    with closing(warp_keyframes(interval.changed, start, end, _KEYFRAME_WEIGHT)) as references:
+    optimizes_all = optimizer.context.settings.video_mode.name == "all pixels"
+    weight = _ALL_PIXELS_KEYFRAME_WEIGHT if optimizes_all else _KEYFRAME_WEIGHT
+    with closing(warp_keyframes(interval.changed, start, end, weight)) as references:
         for frame, keyframes in references:
             previous = stylize_frame(frame, previous, keyframes, optimizer, skin_finder)
             yield state._replace(previous=previous, keyframe=end)
@@ -98,7 +104,7 @@ def stylize_frame(
     optimizer: FrameOptimizer,
     skin_finder: NewSkinFinder,
 ) -> Stylization:
-    """Stylizes a frame by blending warped stylized frames, and optimising what they do not show.
+    """Stylizes a frame by blending warped stylized frames, and optimising new or all pixels.
 
     Args:
         previous: the previous stylized frame, not yet warped. None at the start of a shot.
@@ -119,6 +125,15 @@ def stylize_frame(
     new = np.minimum(new, region)
     warped, new = copy_paint(frame, warped, new, optimizer.context, confidence)
 
+    if optimizer.context.settings.video_mode.name == "all pixels":
+        # Restart the masked pixels, and tie the others to the blend by the temporal loss.
+        target = TemporalTarget(warped.image, 1 - new)
+        start = WarmStart(warped.image, np.ones_like(new), reinitialize=new, targets=[target])
+        people = optimizer.find_people(frame)
+        optimized = optimizer.optimize(frame, warped, start, plan_all_pixels, people)
+        # Only restarted pixels depict this frame. Elsewhere, slow changes must add up to be found.
+        return warped.blend(optimized, new)._replace(image=optimized.image)
+
     # Restart the masked pixels from the content image plus the style's strokes, and optimise them.
     target = TemporalTarget(warped.image, confidence)
     start = WarmStart(warped.image, update=new, reinitialize=np.ceil(region), targets=[target])
@@ -126,34 +141,17 @@ def stylize_frame(
 
 
 def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimizer) -> Keyframe:
-    """Stylizes the keyframe at the end of an interval, starting from the previous keyframe."""
-    untracked = find_untracked_pixels(interval.frames)
-    fraction = len(interval.frames) / optimizer.context.settings.keyframe_interval
-    return renew_keyframe(interval.changed, start, optimizer, untracked, fraction)
-
-
-def renew_keyframe(
-    frames: Sequence[FrameAnalysis],
-    start: Keyframe,
-    optimizer: FrameOptimizer,
-    untracked: Mask,
-    interval_fraction: float = 1.0,
-) -> Keyframe:
-    """Warps a keyframe, `start`, to the last of the following `frames`, and stylizes what is new.
+    """Stylizes the keyframe at the end of an interval, starting from the previous keyframe.
 
     New regions are optimised from coarse to fine, like a still image, and therefore get large
     strokes. Only pixels that restart from the content image are optimised. Steps on old strokes
-    would add up from keyframe to keyframe, into wiry lines.
-
-    Args:
-        untracked: the pixels that the flow cannot track, (h, w) in [0, 1]. New regions are left out
-            there, and marked in `Keyframe.validity`.
-        interval_fraction: the frames since `start`, over the keyframe interval.
+    would add up from keyframe to keyframe, into wiry lines. New regions that the flow cannot track
+    are left out, and marked in `Keyframe.validity`.
     """
     # 1. Warp the previous keyframe to this frame, and find what the warp does not show.
-    advanced, flow = advance_keyframe(start, frames)
+    advanced, flow = advance_keyframe(start, interval.changed)
     warped, confidence = advanced.stylization, advanced.validity
-    frame = frames[-1]
+    frame = interval.changed[-1]
     new = find_new_pixels(frame, warped, confidence)
     if not frame.is_camera_static:
         warped = warped.relight(frame.content, 1 - new)
@@ -163,6 +161,8 @@ def renew_keyframe(
     skin, surround = people.skin, advanced.surround
     if frame.shot.paintings or not optimizer.context.settings.keeps_subjects:
         skin = surround = np.zeros_like(new)  # people keep their strokes, like the scenery
+    untracked = find_untracked_pixels(interval.frames)
+    interval_fraction = len(interval.frames) / optimizer.context.settings.video_mode.interval_frames
     restart = choose_restart(new, flow, untracked, skin, surround, interval_fraction)
     warped, region = copy_paint(frame, warped, restart.region, optimizer.context)
 

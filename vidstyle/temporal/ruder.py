@@ -10,8 +10,7 @@ where ωⱼ is the warped result of j frames before, cⱼ weights each pixel, an
 mean(c · (x − ω)²). The sum is over j = 1, which alone gives eq. 8, and `--long-term-frames`. The
 losses are in `nst.losses`, and α, β and γ in `nst.schedule`. There is no multi-pass algorithm.
 
-`--keyframe-interval 1` calls `stylize_frame` through `temporal.anchor`, which steadies ω₁.
-`--preset ruder` runs this module alone, and also turns off vidstyle's other additions,
+`--preset ruder` selects this module, and also turns off vidstyle's other additions,
 such as colour transfer and patch replacement. That leaves `--keyframe-iterations` steps of L-BFGS
 against the unpruned network, at the output size. As in the default, `temporal.driver` has the
 first frame stylized by `propagation.approach_keyframe`, and copies repeated frames. The frames that
@@ -21,7 +20,7 @@ lead up to a painted keyframe, or to the end of a loop, also go through
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 import numpy as np
 import torch
@@ -33,7 +32,7 @@ from vidstyle.ops.convert import to_tensor
 from vidstyle.temporal.analysis import FrameAnalysis, estimate_flows
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
-from vidstyle.temporal.state import PastFrame, PropagationState, Stylization
+from vidstyle.temporal.state import PropagationState, Stylization
 from vidstyle.temporal.warm_start import warp_reference
 from vidstyle.types import Flow, Mask
 
@@ -53,30 +52,13 @@ def stylize_interval(
 
     # Start from the warped previous result (section 4.1), or where that is wrong, from the content.
     previous, new = _warp_result(frame, state.previous, frame.backward_flow)
-    stylized = stylize_frame(frame, previous, new, state.history, optimizer)
-    yield state._replace(previous=stylized, keyframe=None)
 
-
-def stylize_frame(
-    frame: FrameAnalysis,
-    previous: Stylization,
-    new: Mask,
-    history: Sequence[PastFrame],
-    optimizer: FrameOptimizer,
-) -> Stylization:
-    """Optimises all pixels of frame i under the content, style and temporal losses.
-
-    Args:
-        previous: the result of frame i − 1, warped to frame i.
-        new: the pixels where `previous` shows other content, (h, w) in [0, 1].
-        history: the earlier frames, of which `history[-j]` is frame i − j.
-    """
     # Warp each result i − j that exists, by the flow between frames i and i − j (eq. 9).
     images = [previous.image]
     masks = [_mask_occlusions(new, frame.backward_flow, frame.forward_flow)]
     for distance in optimizer.context.settings.long_term_distances:
-        if distance <= len(history):
-            content, result = history[-distance]
+        if distance <= len(state.history):
+            content, result = state.history[-distance]
             index = frame.source.index - distance
             backward, forward = estimate_flows(
                 optimizer.context.flow_estimator, frame, index, content
@@ -91,7 +73,9 @@ def stylize_frame(
 
     # Minimise the content, style and temporal losses (eq. 7 and 9).
     start = WarmStart(previous.image, update=np.ones_like(new), reinitialize=new, targets=targets)
-    return optimizer.optimize(frame, previous, start, plan_all_pixels, optimizer.find_people(frame))
+    people = optimizer.find_people(frame)
+    stylized = optimizer.optimize(frame, previous, start, plan_all_pixels, people)
+    yield state._replace(previous=stylized, keyframe=None)
 
 
 def _warp_result(frame: FrameAnalysis, result: Stylization, flow: Flow) -> tuple[Stylization, Mask]:
