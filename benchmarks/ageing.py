@@ -104,7 +104,8 @@ def main() -> None:
     parser.add_argument("-o", dest="output", type=Path, default=Path("ageing.png"))
     arguments = parser.parse_args()
 
-    interval = arguments.keyframe_interval or Settings.load(arguments.preset).keyframe_interval
+    setting = arguments.keyframe_interval or Settings.load(arguments.preset).keyframe_interval
+    interval = Settings.load(arguments.preset, keyframe_interval=setting).video_mode.interval_frames
     count = sum(1 for _ in islice(read_clip(arguments.clip), arguments.frames))
     if count <= 2 * interval:
         parser.error(f"CLIP and --frames must give more than {2 * interval} frames, not {count}")
@@ -120,7 +121,7 @@ def main() -> None:
         checkouts = prepare_checkouts(arguments.against, Path(directory))
         video = Path(directory, "take.mkv")
         job = [str(arguments.clip), str(arguments.style), "-o", str(video)]
-        job += ["--keyframe-interval", str(interval)]
+        job += ["--keyframe-interval", str(setting)]
         flags = f"--preset {arguments.preset} --end {last + 1}f --codec ffv1 --overwrite --quiet"
         for name, checkout in checkouts.items():
             measure_python(["-m", "vidstyle", *job, *flags.split()], checkout)

@@ -149,3 +149,13 @@ def test_fade_between_styles_has_no_pulse(fps):
     steps = np.abs(np.diff(video, axis=0)).mean(axis=(1, 2, 3))
     whole_change = np.abs(video[-1] - video[0]).mean()
     assert steps.max() < 0.15 * whole_change
+
+
+def test_still_shot_rests_between_two_equal_paintings():
+    (frame,) = panning(1)
+    painting = frame.image.copy()
+    painting[20:40, 30:60] = 255, 0, 200
+    results = make_engine(keyframe_interval=1).stylize_shot(
+        to_frames([frame.image] * 3), user_keyframes={0: painting, 2: painting}
+    )
+    np.testing.assert_array_equal(stack_images(results), [painting] * 3)

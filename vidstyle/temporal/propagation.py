@@ -13,8 +13,8 @@ usually `--keyframe-interval` frames. For each interval:
 3. Pixels that no reference shows restart from the content image, plus brush texture from the style
    image. These pixels are optimised against a quarter of VGG, under the content, style and temporal
    losses (except in the `draft` preset). All other pixels are reused.
-   With `--keyframe-interval 1`, all pixels are optimised instead, against half of VGG, and the
-   previous frame has two thirds of the weight in the blend.
+   With `--keyframe-interval 1`, all pixels are optimised instead, and the previous frame has
+   two thirds of the weight in the blend.
 4. For the output, `Stylization.render` adds what has changed in the content since the strokes were
    made, such as lighting, and restores the contrast of the strokes. These corrections are not
    carried to the next frame.
@@ -93,7 +93,9 @@ def stylize_interval(
     weight = _ALL_PIXELS_KEYFRAME_WEIGHT if optimizes_all else _KEYFRAME_WEIGHT
     with closing(warp_keyframes(interval.changed, start, end, weight)) as references:
         for frame, keyframes in references:
-            previous = stylize_frame(frame, previous, keyframes, optimizer, skin_finder)
+            previous = stylize_frame(
+                frame, previous, keyframes, optimizer, skin_finder, optimizes_all
+            )
             yield state._replace(previous=previous, keyframe=end)
 
 
@@ -103,12 +105,14 @@ def stylize_frame(
     keyframes: Sequence[Reference],
     optimizer: FrameOptimizer,
     skin_finder: NewSkinFinder,
+    optimizes_all: bool = False,
 ) -> Stylization:
     """Stylizes a frame by blending warped stylized frames, and optimising new or all pixels.
 
     Args:
         previous: the previous stylized frame, not yet warped. None at the start of a shot.
         keyframes: the keyframes, already warped to `frame` and weighted by `warp_keyframes`.
+        optimizes_all: whether all pixels are optimised, and not only the new pixels.
     """
     # Warp the previous frame, and blend it with the keyframes by warp confidence.
     references = [*keyframes]
@@ -125,7 +129,7 @@ def stylize_frame(
     new = np.minimum(new, region)
     warped, new = copy_paint(frame, warped, new, optimizer.context, confidence)
 
-    if optimizer.context.settings.video_mode.name == "all pixels":
+    if optimizes_all:
         # Restart the masked pixels, and tie the others to the blend by the temporal loss.
         target = TemporalTarget(warped.image, 1 - new)
         start = WarmStart(warped.image, np.ones_like(new), reinitialize=new, targets=[target])
@@ -189,6 +193,7 @@ def approach_keyframe(
     The last frame is either a given keyframe (hand-painted, or the start of a loop or of the next
     segment), or the shot's first clear frame, which is stylized like a still image.
     That keyframe, `end`, is shown unblended. `stylize_frame` blends the other frames towards `end`.
+    Only new pixels are optimised, since steps on the other pixels would end in a jump at `end`.
 
     Args:
         state: the state after the previous interval. None at the start of a shot.
