@@ -79,7 +79,7 @@ def test_following_the_advice_ends_the_warning(flags, advice, caplog):
     assert cli.main(command) == 0
     assert f"ignoring {flags.split()[0]}: remove it, or {advice}" in caplog.messages
     caplog.clear()
-    assert cli.main([*command, *re.findall(r"--\S+|\d", advice)]) == 0
+    assert cli.main([*command, *re.findall(r"--\S+|\d|ruder", advice)]) == 0
     assert "ignoring" not in caplog.text
 
 
