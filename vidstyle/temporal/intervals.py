@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import logging
+import sys
 from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import NamedTuple
@@ -10,13 +12,15 @@ from vidstyle.flow.camera import is_camera_static, stabilize_flows
 from vidstyle.progress import timed
 from vidstyle.temporal.analysis import FrameAnalysis, FrameContent
 from vidstyle.temporal.context import ShotContext
-from vidstyle.types import FloatArray
+from vidstyle.types import FloatArray, Frame
+
+logger = logging.getLogger(__name__)
 
 END_BLEND_FRAMES = 12
 """Number of frames, including the `EndKeyframe`, that are reserved for blending into that keyframe.
 The blend is shorter only in a short shot, or after a user keyframe."""
-_USER_KEYFRAME_LOOKAHEAD_FRAMES = 64
-"""Number of frames that are held in memory to find the next user keyframe."""
+_PAINTING_REACH_FRAMES = 128
+"""Number of frames before a painting that blend into the painting. They are held in memory."""
 
 
 class Interval(NamedTuple):
@@ -87,7 +91,7 @@ def split_into_intervals(
 ) -> Iterator[Interval]:
     """Groups the frames of a shot into keyframe intervals.
 
-    An interval ends at the next user keyframe, if that lies within the lookahead, or else after
+    An interval ends at the next user keyframe, if that lies within reach, or else after
     `VideoMode.interval_frames` frames.
 
     Args:
@@ -98,17 +102,22 @@ def split_into_intervals(
             interval.
     """
     max_length = context.settings.video_mode.interval_frames
-    lookahead = max(max_length, _USER_KEYFRAME_LOOKAHEAD_FRAMES) if context.user_keyframes else 0
     reserve = END_BLEND_FRAMES if read_end else 0
     pending: list[FrameAnalysis] = []
-    while True:
+    while pending := pending or [*islice(analyses, 1)]:
+        start = pending[0].source.index
+        ahead = (index - start for index in context.user_keyframes if index >= start)
+        distance = min(ahead, default=sys.maxsize)
         length = min(first_length or max_length, max_length)
-        pending += islice(analyses, max(length, lookahead) + reserve - len(pending))
-        if not pending:
-            return
-        is_user_keyframe = [frame.given_keyframe is not None for frame in pending[:lookahead]]
-        if any(is_user_keyframe):
-            length = 1 + is_user_keyframe.index(True)
+        if distance > _PAINTING_REACH_FRAMES:
+            needed = length = min(length, distance - _PAINTING_REACH_FRAMES)
+        else:
+            needed = max(length, distance + 1)
+        pending += islice(analyses, max(needed + reserve - len(pending), 0))
+        if distance < min(needed, len(pending)):  # the painting may belong to a later shot
+            length = distance + 1
+            if not first_length and len(pending[distance].shot.paintings) == 1:
+                _warn_about_reach(pending[distance].source.original)
         elif not first_length and len(pending) > reserve:
             length = min(length, len(pending) - reserve)
         elif not first_length:  # only the frames that blend into the end keyframe are left
@@ -118,6 +127,16 @@ def split_into_intervals(
         end = read_end if length == len(pending) else None
         yield _create_interval(pending[:length], end, is_first=first_length > 0)
         first_length, pending = 0, pending[length:]
+
+
+def _warn_about_reach(painted: Frame) -> None:
+    """Warns that the first painting of a shot, on the frame `painted`, comes too late."""
+    logger.warning(
+        "the painting of %s reaches back %d frames, not to the start of its shot; "
+        "paint an earlier frame too",
+        painted.name or f"frame {painted.index}",
+        _PAINTING_REACH_FRAMES,
+    )
 
 
 def _create_interval(
