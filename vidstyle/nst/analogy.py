@@ -10,16 +10,16 @@ render size, (H, W).
 
 from __future__ import annotations
 
-import math
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import cv2
 import numpy as np
 import torch
 
-from vidstyle.ops.filters import gaussian_blur, grow_mask
+from vidstyle.ops.filters import blend_images, gaussian_blur, grow_mask, high_pass
 from vidstyle.ops.resize import fit_size, resize, size_of
-from vidstyle.types import AnyArray, BoolMask, FloatArray, ImageArray, Mask, to_float
+from vidstyle.types import AnyArray, BoolMask, FloatArray, ImageArray, Mask, Size, to_float
 
 _NODE_SPACING_PX = 3
 """Distance between the nodes at which patches are matched, in working-resolution pixels."""
@@ -58,14 +58,27 @@ _RELATIVE_MISMATCHES = 0.13, 0.24
 """Two colour errors, relative to the frame's contrast, at which the confidence is 1 and 0."""
 _MIN_CONTRAST = 0.1
 """Lower bound on the frame's standard deviation for `_RELATIVE_MISMATCHES`, in RGB units."""
-_THUMBNAIL_SIDE_PX = 48
+_DETAIL_SIGMA_PX = 0.6
+"""Sigma of the high-pass filter that extracts fine detail, in working-resolution pixels."""
+_DETAIL_CORRELATIONS = 0.4, 0.7
+"""Two correlations of a painting's fine detail with the frame's, under a brush and a grade."""
+_FLAT_VARIANCE = (0.5 / 255) ** 2
+"""Variance of fine detail, in squared RGB units, below which there is nothing to paint over."""
+_TEXTURE_COLOR_SIGMA = 0.25
+"""Colour difference, in RGB units, up to which `_remove_texture` smooths across an edge."""
+_MAX_TEXTURE_CONTRAST = 0.33
+"""Contrast, in RGB units, above which `_remove_texture` keeps thin structures, such as text."""
+_MAX_BARE_DIFFERENCE = 0.02
+"""Local difference between a painting and its frame, in RGB units, that counts as no paint."""
+_THUMBNAIL_SIDE_PX = 40
 """Longer side, in pixels, at which a painting is searched for drawings."""
-_SIMILAR_FRACTION = 0.1
-"""Fraction of the frame with whose paint a pixel is compared. A drawing covers under half of it."""
+_SIMILAR_COLOR_DISTANCE = 0.08
+"""Distance, in RGB units, within which two colours of the frame are expected to get like paint."""
 _DRAWING_DEVIATIONS = 3
 """Multiple of the median deviation, among similar pixels, beyond which paint is a drawing."""
-_MIN_DRAWING_CONTRAST = 0.05
-"""Offset on the deviation beyond which paint counts as a drawing, in RGB units."""
+_MIN_DRAWING_CONTRAST = 0.2
+"""Offset on the deviation beyond which paint counts as a drawing, in RGB units. With less, a
+subject that is brushed in its own colours would count."""
 _DRAWING_DISTANCE = 0.4
 """Key distance that a drawing adds to a match, so that a plain wall takes its paint elsewhere."""
 
@@ -91,9 +104,13 @@ class Analogy:
         self._contrast = max(float(guide[..., :3].std()), _MIN_CONTRAST)
         colors, paint = guide[..., :3], resize(painting, self._size, "area")
         drawings = _find_drawings(colors, paint - colors, faces)
-        # Only what a colour map cannot explain is copied, so a frame keeps its own thin details.
-        self._color_map = _regress_colors(colors, paint, weights=1 - drawings + 1e-6)
-        self._residual = painting - cv2.transform(to_float(frame), self._color_map)
+        difference = gaussian_blur(np.abs(paint - colors).max(axis=2), 1)
+        bare = (2 - difference / _MAX_BARE_DIFFERENCE).clip(0, 1)
+        self._surface = np.dstack([measure_brushwork(painting, frame, self._size), bare])
+        # Only what a colour map cannot explain is copied, so a frame keeps its own shapes.
+        weights = (1 - bare + 1e-6) * (1 - drawings + 1e-3)
+        self._color_map = _regress_colors(colors, paint, weights)
+        self._residual = painting - self._recolor(frame, self._surface)
 
         self._positions = np.argwhere(np.ones(self._size))
         keys = _cut_keys(guide, self._positions)
@@ -101,25 +118,31 @@ class Analogy:
         self._axes = axes[:, -_KEY_COMPONENTS:].astype(np.float32)
         penalties = _DRAWING_DISTANCE * drawings
         self._keys = np.dstack([(keys @ self._axes).reshape(*self._size, -1), penalties])
-        cv2.setRNGSeed(0)  # a resumed job must build the same trees
-        self._trees = cv2.flann.Index(self._keys.reshape(len(keys), -1), _TREE_PARAMETERS)
+        # A resumed job must build the same trees. Each thread has its own generator to seed.
+        with ThreadPoolExecutor(1, initializer=cv2.setRNGSeed, initargs=(0,)) as thread:
+            rows = self._keys.reshape(len(keys), -1)
+            self._trees = thread.submit(lambda: cv2.flann.Index(rows, _TREE_PARAMETERS)).result()
 
     def paint(
         self, frame: ImageArray, guide: FloatArray, mask: Mask, is_camera_static: bool = False
-    ) -> tuple[FloatArray, Mask]:
+    ) -> tuple[FloatArray, Mask, Mask]:
         """Paints a part of another frame, (H, W, 3), given the frame's guide.
 
         Args:
             mask: positive at the pixels to paint, (h, w), and not all zero.
 
         Returns:
-            The paint, (H, W, 3) roughly in [0, 1], and the confidence that the painting shows what
-            the frame shows, (h, w) in [0, 1]. Both are valid only within the mask.
+            The paint, (H, W, 3) roughly in [0, 1]; the confidence that the painting shows what the
+            frame shows; and the paint's `measure_brushwork`. The masks are (h, w) in [0, 1]. All
+            three results are valid only within `mask`.
         """
         is_near = grow_mask((mask > 0).astype(np.uint8), _PATCH_RADIUS_PX + 2) > 0
         is_needed = is_near[::_NODE_SPACING_PX, ::_NODE_SPACING_PX]
         offsets = self._match_nodes(guide, is_needed, is_camera_static)
-        image: AnyArray = cv2.transform(to_float(frame), self._color_map)
+        surface = np.zeros_like(self._surface)
+        is_read = grow_mask(mask, 2) > 0
+        surface[is_read] = self._copy_patches(self._surface, offsets, is_read).clip(0, 1)
+        image = self._recolor(frame, surface)
         is_painted = resize(grow_mask(mask, 1), size_of(frame), "bilinear") > 0
         image[is_painted] += self._copy_patches(self._residual, offsets, is_painted)
 
@@ -132,7 +155,20 @@ class Analogy:
         confidence = np.interp(mismatch / self._contrast, _RELATIVE_MISMATCHES, (1, 0))
         other_style = error[..., 3:].clip(0).sum(axis=2).clip(0, 1)
         confidence *= 1 - other_style
-        return image, confidence.astype(np.float32)
+        return image, confidence.astype(np.float32), surface[..., 0]
+
+    def _recolor(self, frame: ImageArray, surface: FloatArray) -> FloatArray:
+        """Applies the colour map to a frame, (H, W, 3), and returns values roughly in [0, 1].
+
+        Args:
+            surface: two masks, (h, w, 2) in [0, 1]: brushwork, where the frame loses its texture,
+                and bare ground, where the frame stays as filmed.
+        """
+        brushwork, bare = (resize(surface[..., i], size_of(frame), "bilinear") for i in (0, 1))
+        image = filmed = to_float(frame)
+        if brushwork.any():
+            image = blend_images(filmed, _remove_texture(filmed, self._size), brushwork)
+        return blend_images(cv2.transform(image, self._color_map), filmed, bare)
 
     def _match_nodes(
         self, guide: FloatArray, is_needed: BoolMask, is_camera_static: bool
@@ -185,6 +221,37 @@ class Analogy:
         return result
 
 
+def measure_brushwork(painting: FloatArray, frame: ImageArray, size: Size) -> Mask:
+    """Returns where a painting hides a frame's fine detail: 1 under a brush, and 0 under a grade.
+
+    Args:
+        painting: (H, W, 3) roughly in [0, 1].
+        frame: the frame under the painting, (H, W, 3).
+        size: the working resolution, (h, w), which is the shape of the result.
+    """
+
+    def average(values: FloatArray) -> FloatArray:
+        return gaussian_blur(resize(values, size, "area"), _POOLING_SIGMA_PX)
+
+    sigma = _DETAIL_SIGMA_PX * len(frame) / size[0]
+    painted, filmed = (high_pass(x.mean(axis=2), sigma) for x in (painting, to_float(frame)))
+    deviations = np.sqrt((average(painted**2) + _FLAT_VARIANCE) * average(filmed**2))
+    covariance = np.abs(average(painted * filmed))
+    correlation = (covariance + _FLAT_VARIANCE) / (deviations + _FLAT_VARIANCE)
+    return np.interp(correlation, _DETAIL_CORRELATIONS, (1, 0)).astype(np.float32)
+
+
+def _remove_texture(frame: FloatArray, size: Size) -> FloatArray:
+    """Removes fur and pores from a frame, (H, W, 3) in [0, 1], given the working resolution."""
+    # Twice the working resolution keeps the outline of an eye sharp.
+    small = cv2.medianBlur(resize(frame, (2 * size[0], 2 * size[1])), 5)
+    smooth: AnyArray = cv2.bilateralFilter(small, 7, _TEXTURE_COLOR_SIGMA, 3)
+    smooth = resize(smooth, size_of(frame))
+    contrast = cv2.cvtColor(np.abs(frame - smooth), cv2.COLOR_RGB2GRAY)
+    nearby = grow_mask(contrast, round(len(frame) / size[0]))
+    return blend_images(smooth, frame, (2 * nearby / _MAX_TEXTURE_CONTRAST - 2).clip(0, 1))
+
+
 def _cut_keys(guide: FloatArray, positions: AnyArray) -> FloatArray:
     """Returns the keys by which patches are compared, (N, D), for N (row, column) positions."""
     parts = [_POSITION_WEIGHT * positions / max(size_of(guide)), _gather(guide, positions)[:, 3:]]
@@ -221,24 +288,15 @@ def _find_drawings(frame: FloatArray, paint: FloatArray, faces: Mask) -> Mask:
     size = fit_size(size_of(frame), _THUMBNAIL_SIDE_PX)
     colors, paints = (torch.tensor(resize(x, size, "area")).view(-1, 3) for x in (frame, paint))
     is_face = torch.tensor(resize(faces, size, "bilinear") > 0.5).flatten()
-    count = math.ceil(_SIMILAR_FRACTION * len(colors))
-    is_drawing = torch.zeros_like(is_face)
-    for group in filter(torch.any, (is_face, ~is_face)):
-        is_drawing[group] = _find_outliers(colors[group], paints[group], count)
-    mask = resize(is_drawing.view(size).float().numpy(), size_of(frame), "bilinear")
+    is_similar = torch.cdist(colors, colors) < _SIMILAR_COLOR_DISTANCE
+    is_similar &= is_face == is_face[:, None]
+    similar = torch.where(is_similar[..., None], paints, torch.nan)
+    usual = similar.nanmedian(dim=1).values
+    spread = (similar - usual[:, None]).norm(dim=2).nanmedian(dim=1).values
+    limit = _DRAWING_DEVIATIONS * spread + _MIN_DRAWING_CONTRAST
+    is_unusual = ((paints - usual).norm(dim=1) > limit).view(size).numpy()
+    # On the outline of a recoloured thing, some of the paint is mixed with the ground's colour.
+    strength = paints.norm(dim=1).view(size).numpy()
+    is_outline = strength <= grow_mask(strength * ~is_unusual, 1)
+    mask = resize((is_unusual & ~is_outline).astype(np.float32), size_of(frame), "bilinear")
     return grow_mask(np.ceil(mask), _PATCH_RADIUS_PX)
-
-
-def _find_outliers(colors: torch.Tensor, paints: torch.Tensor, count: int) -> torch.Tensor:
-    """Returns a mask, (N,), of the paints, (N, 3), unlike those on the `count` nearest colours."""
-    # In a flat frame, all pixels are equally similar, and the first rows must not win the tie.
-    order = torch.randperm(len(colors), generator=torch.Generator().manual_seed(0))
-    nearest = torch.cdist(colors, colors[order]).topk(
-        min(count, len(colors) // 2 + 1), largest=False
-    )
-    similar = paints[order[nearest.indices]]
-    usual = similar.median(dim=1).values
-    spread = (similar - usual[:, None]).norm(dim=2).median(dim=1).values
-    return torch.gt(
-        (paints - usual).norm(dim=1), _DRAWING_DEVIATIONS * spread + _MIN_DRAWING_CONTRAST
-    )

@@ -65,11 +65,12 @@ def _paint(
 ) -> tuple[Stylization, Mask]:
     """Returns the results of `Analogy.paint`, with the image as a stylization like `warped`."""
     content, dtype = frame.content, warped.image.dtype
-    paint, confidence = analogy.paint(
+    paint, confidence, brushwork = analogy.paint(
         frame.source.image, content.guide, mask, frame.is_camera_static
     )
     paint = paint.clip(0)  # a painting in dim light can exceed white
     image = cv2.convertScaleAbs(paint, alpha=255) if dtype == np.uint8 else 255 * paint
     variance = measure_variance(image, np.zeros_like(mask))
     detail = content.detail.astype(dtype)
-    return Stylization(image, detail, content.descriptor, variance, warped.skin), confidence
+    painted = Stylization(image, detail, content.descriptor, variance, warped.skin, brushwork)
+    return painted, confidence

@@ -72,8 +72,8 @@ def warp_reference(
     else:
         channels = warp_oversampled(oversampled, flow)
     image, detail = cv2.cvtColor(channels, cv2.COLOR_RGBA2RGB), cv2.extractChannel(channels, 3)
-    variance, skin = sample(stylization.variance, flow), sample(stylization.skin, flow)
-    warped = Stylization(image, detail, descriptor, variance, skin)
+    maps = stylization.variance, stylization.skin, stylization.brushwork
+    warped = Stylization(image, detail, descriptor, *(sample(values, flow) for values in maps))
     if validity is not None:
         confidence *= sample(validity, flow)
     return Reference(warped, confidence, flow)
