@@ -62,9 +62,15 @@ class Engine:
     """Stylizes shots with fixed styles and settings. The networks are loaded on first use.
 
     Args:
-        styles: any number of style images, each (H, W, 3).
+        styles: any number of style images, each (H, W, 3). Without any, each shot takes a user
+            keyframe as its style.
         people_detector: the detector of a job's other frames. By default, the best one available.
     """
+
+    _borrowed: Engine | None = None
+    """The latest result of `_borrow_style`, whose features the next shot may share."""
+    _palette: ImageArray | None = None
+    """The frame, (H, W, 3), whose colours `recolor_style` gives to the styles."""
 
     def __init__(
         self,
@@ -117,37 +123,54 @@ class Engine:
             yield from (StylizedFrame(frame, frame.image) for frame in frames)
             return
         self.load_networks()
-        context = ShotContext(
-            settings,
-            self._get_detector(),
-            self._measure_faces,
-            self._fit_colors,
-            lru_cache(_CACHED_STYLIZERS)(self._create_image_stylizer),
-            lru_cache(_CACHED_ANALOGIES)(self._create_analogy),
-            self.flow_estimator,
-            schedule or StyleSchedule(settings, len(self.styles)),
-            user_keyframes or {},
-            on_step,
-            runs_ahead and self.device.type == "cpu",  # MPS must not be used from two threads
-        )
+        paintings = user_keyframes or {}
+        schedule = schedule or StyleSchedule(settings, self.count_styles(bool(paintings)))
+        shots: Iterable[Iterable[Frame]] = [frames]
+        if not settings.temporal_weight:
+            shots, scan, bounds = ([frame] for frame in frames), None, WHOLE_SHOT
         with suggest_cpu(self.device):
-            shots: Iterable[Iterable[Frame]] = [frames]
-            if not settings.temporal_weight:
-                shots, scan, bounds = ([frame] for frame in frames), None, WHOLE_SHOT
             for shot in shots:
-                yield from self._run_driver(shot, scan, context, bounds)
+                frames = shot if scan else [*shot]
+                shot_scan = scan or scan_uncut(bounds.shot_frames or frames, settings)
+                engine = self._borrow_style(shot_scan.frames, paintings)
+                context = ShotContext(
+                    settings,
+                    self._get_detector(),
+                    self._measure_faces,
+                    engine._fit_colors,
+                    lru_cache(_CACHED_STYLIZERS)(engine._create_image_stylizer),
+                    lru_cache(_CACHED_ANALOGIES)(self._create_analogy),
+                    self.flow_estimator,
+                    schedule,
+                    paintings,
+                    on_step,
+                    runs_ahead and self.device.type == "cpu",  # MPS allows only one thread
+                )
+                yield from self._run_driver(frames, shot_scan, context, bounds)
+
+    def count_styles(self, has_paintings: bool) -> int:
+        """Returns the number of styles in each shot. A painting stands in for a missing style."""
+        return len(self.styles) or int(has_paintings)
+
+    def _borrow_style(self, shot: range, paintings: Mapping[int, ImageArray]) -> Engine:
+        """Returns an engine whose style is a shot's first painting, or else the nearest painting.
+
+        Returns this engine itself if there are styles, or no paintings.
+        """
+        if self.styles or not paintings:
+            return self
+        index = min(sorted(paintings), key=lambda index: max(shot[0] - index, index - shot[-1], 0))
+        style = self._recolor(paintings[index])
+        engine = self._borrowed
+        if engine is None or not np.array_equal(engine.styles[0], style):
+            engine = self._borrowed = self._with_styles([style])
+            engine.load_networks()
+        return engine
 
     def _run_driver(
-        self,
-        frames: Iterable[Frame],
-        scan: ShotScan | None,
-        context: ShotContext,
-        bounds: SegmentBounds,
+        self, frames: Iterable[Frame], scan: ShotScan, context: ShotContext, bounds: SegmentBounds
     ) -> Generator[StylizedFrame]:
         """Yields the results of a shot, and empties an MPS device's cache at regular intervals."""
-        if scan is None:
-            frames = [*frames]
-            scan = scan_uncut(bounds.shot_frames or frames, self.settings)
         with closing(driver.stylize_shot(frames, scan, context, bounds)) as results:
             for result in results:
                 if self.device.type == "mps" and result.frame.index % _MPS_CACHE_FRAMES == 0:
@@ -201,11 +224,16 @@ class Engine:
             return self
         for frame in frames:
             if frame.rgb.std() > _MAX_BLANK_STD:
-                reference = to_tensor(frame.rgb)
-                return self._with_styles(
-                    to_array(match_colors(to_tensor(style), reference)) for style in self.styles
-                )
+                engine = self._with_styles([])
+                engine._palette = frame.rgb
+                engine.styles = [*map(engine._recolor, self.styles)]
+                return engine
         return self
+
+    def _recolor(self, style: ImageArray) -> ImageArray:
+        if self._palette is None:
+            return style
+        return to_array(match_colors(to_tensor(style), to_tensor(self._palette)))
 
     def _with_styles(self, styles: Iterable[ImageArray]) -> Self:
         """Returns a copy with other style images, each (H, W, 3)."""
@@ -249,7 +277,9 @@ class Engine:
         return FaceTone.measure(frame, self._find_faces(frame))
 
     def _create_analogy(self, painting: Painting) -> Analogy:
-        return Analogy(*painting, self._find_faces(painting.guide[..., :3]))
+        image, frame, guide = painting
+        paint = np.divide(image, 255, dtype=np.float32)
+        return Analogy(paint, frame, guide, self._find_faces(guide[..., :3]))
 
     def _fit_colors(self, reference_frame: FloatArray, face: FaceTone) -> ShotColors:
         return ShotColors(self._style_bank.images, self.settings, to_tensor(reference_frame), face)

@@ -38,10 +38,11 @@ from vidstyle.media.images import (
     split_alpha,
     stack_alpha,
 )
-from vidstyle.media.keyframes import prepare_keyframe
+from vidstyle.media.keyframes import LazyPaintings, check_painting_size, flatten_painting
 from vidstyle.media.masks import check_mask, read_masks
 from vidstyle.media.source import (
     DEFAULT_FPS,
+    RenderFormat,
     check_init_image,
     choose_render_format,
     fill_transparent_pixels,
@@ -101,6 +102,7 @@ class Stylizer:
 
     Args:
         style: the style image, or a list of style images to blend or to assign with masks.
+            With an empty list, each shot of a video takes its style from the `keyframes`.
         preset: the name of a preset, or the path of a settings file, or a list of those,
             which apply in order.
         **keywords: overrides of single settings, named like the flags: `style_scale=2` for
@@ -130,9 +132,7 @@ class Stylizer:
         for path in settings.mask:
             image_path(path)
         styles: Any = style if isinstance(style, list | tuple) else [style]
-        if not styles:
-            raise UsageError("no style image given; pass at least one")
-        settings.blend_weights(len(styles), settings.mask_count)  # raises if the counts differ
+        settings.blend_weights(len(styles) or 1, settings.mask_count)  # raises if the counts differ
         check_init_image(settings)
         self._settings = settings
         self._unchecked_keywords: set[str] | None = set(keywords)
@@ -200,7 +200,7 @@ class Stylizer:
                 in which case the last style fills the rest. Overrides the settings' masks.
             keyframes: frame index → hand-painted image, which is propagated through its shot.
                 Transparent parts show the frame. A style that equals a keyframe keeps its border.
-                As in the command, an image that hardly differs from its frame is skipped.
+                Unlike the command, this method also obeys an image that has not been edited.
             on_step: a callback that receives a `Step` after every optimiser
                 step. An exception in the callback ends the stylization.
 
@@ -234,7 +234,9 @@ class Stylizer:
         """Yields each image stylized and composited, in the type and dtype of the input."""
         settings = self._settings
         keyframes = keyframes or {}
-        user_keyframes = {index: to_pixels(image)[0] for index, image in keyframes.items()}
+        style_count = self._engine.count_styles(bool(keyframes))
+        if not style_count:
+            raise UsageError("no style image given; pass at least one, or keyframes for a video")
         converted = _convert_images(images)
         first = next(converted, None)
         if first is None:
@@ -246,12 +248,12 @@ class Stylizer:
         if selects_by_name:
             masks = [_read_matte]
         self._warn_about_ignored(bool(masks), is_still)
-        style_count = len(self._engine.styles)
         schedule = StyleSchedule(settings, style_count, masks, output_size=render.output_size)
         finisher = FrameFinisher(settings, render, schedule, bool(keyframes))
 
         converted = chain([first], converted)
-        frames = self._to_frames(converted, is_still, fps, finisher, user_keyframes)
+        user_keyframes, backgrounds = _open_paintings(keyframes, first[0], render)
+        frames = self._to_frames(converted, is_still, fps, finisher, backgrounds)
         seen: list[Frame] = []  # `tee` would hold dozens of frames, with their large originals
         engine = self._engine.prepare_styles(
             self._style_names, keyframes.values(), _record(frames, seen)
@@ -289,13 +291,12 @@ class Stylizer:
         is_still: bool,
         fps: float | Fraction,
         finisher: FrameFinisher,
-        keyframes: dict[int, ImageArray],
+        backgrounds: dict[int, ImageArray],
     ) -> Iterator[Frame]:
         """Yields a `_CallerFrame` for each result of `_convert_images`.
 
         Args:
-            keyframes: frame index → user keyframe, as the engine reads them. Each entry is replaced
-                by the result of `prepare_keyframe`, or removed, before its frame is yielded.
+            backgrounds: receives the frames under transparent paintings; see `_open_paintings`.
         """
         render = finisher.render_format
         for index, (pixels, restore) in enumerate(images):
@@ -303,13 +304,8 @@ class Stylizer:
             original = resize(filled, render.output_size)
             small = resize(filled, render.size)[..., :3] if render.is_enlarged else original
             keeps_original = render.is_enlarged and finisher.needs_original(pixels.shape[2] == 4)
-            if index in keyframes:
-                painting = prepare_keyframe(f"keyframe {index}", keyframes[index], original)
-                if painting is None:
-                    logger.warning("skipping keyframe %d, which is not edited; paint on it", index)
-                    del keyframes[index]
-                else:
-                    keyframes[index] = resize(painting, render.size)
+            if index in backgrounds:
+                backgrounds[index] = original
             yield _CallerFrame(
                 index,
                 index / exact_rate(float(fps)),
@@ -372,6 +368,31 @@ def _record(frames: Iterator[Frame], seen: list[Frame]) -> Iterator[Frame]:
 def _read_matte(frame: Any) -> Mask:
     """Returns the matte of a `_CallerFrame` at the size of the frame's image."""
     return resize(frame.matte, size_of(frame.image), "bilinear")
+
+
+def _open_paintings(
+    images: Mapping[int, ImageLike], first_frame: ImageArray, render: RenderFormat
+) -> tuple[LazyPaintings, dict[int, ImageArray]]:
+    """Validates the caller's paintings, and returns them without keeping a copy.
+
+    Returns:
+        The paintings, and frame index → the background of each transparent painting. The caller
+        replaces a background when the painted frame arrives. Until then, `first_frame` stands in.
+    """
+
+    def read(index: int) -> ImageArray:
+        pixels, _ = to_pixels(images[index])
+        return flatten_painting(pixels, size, lambda: resize(backgrounds[index], size))
+
+    size = render.output_size
+    backgrounds: dict[int, ImageArray] = {}
+    for index, image in images.items():
+        pixels, _ = to_pixels(image)
+        check_painting_size(f"keyframe {index}", size_of(pixels), size)
+        if pixels.shape[2] == 4:
+            backgrounds[index] = first_frame
+    readers: dict[int, Callable[[], ImageArray]] = {index: partial(read, index) for index in images}
+    return LazyPaintings(readers, render.size), backgrounds
 
 
 def _stylize_shots(

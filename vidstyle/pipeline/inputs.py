@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Generator, Iterable
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
@@ -14,12 +14,13 @@ from vidstyle.engine import Engine
 from vidstyle.errors import UsageError
 from vidstyle.finisher import FrameFinisher
 from vidstyle.flow.estimators import FlowEstimator, read_flow_file
-from vidstyle.media.images import read_style
+from vidstyle.media.images import read_image, read_style
+from vidstyle.media.keyframes import LazyPaintings, flatten_painting
 from vidstyle.media.source import Source
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.pipeline.masks import open_masks
 from vidstyle.pipeline.preparation import PreparedJob
-from vidstyle.pipeline.user_keyframes import find_keyframe_files, read_keyframes
+from vidstyle.pipeline.user_keyframes import UserKeyframe, find_keyframe_files, read_keyframes
 from vidstyle.progress import StepCallback, ignore_progress
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
@@ -52,12 +53,12 @@ class JobInputs:
                 "--keyframes: no keyframe was edited; "
                 "paint over one and save it under the same name"
             )
-        self._keyframes = {
-            index: resize(keyframe.image, self.source.info.size)
-            for index, keyframe in keyframes.items()
-        }
+        self._keyframes = LazyPaintings(
+            {index: partial(self._read_painting, item) for index, item in keyframes.items()},
+            self.source.info.size,
+        )
         styles = [read_style(path) for path in job.styles]
-        engine = Engine(styles or [*self._keyframes.values()], settings, job.people_detector)
+        engine = Engine(styles, settings, job.people_detector)
         if settings.flow not in FLOW_ESTIMATORS:
             engine.flow_estimator = FlowEstimator.from_files(Path(settings.flow), self._read_flow)
         names = [path.name for path in job.styles]
@@ -84,7 +85,7 @@ class JobInputs:
         info = self.output_source.info
         masks = open_masks(self.job, source)
         self.job.stamps.check_all()  # masks, styles or keyframes may have changed while opening
-        style_count = len(self._engine.styles)
+        style_count = self._engine.count_styles(bool(self._keyframes))
         return StyleSchedule(
             self.job.settings, style_count, masks, info.rate, info.start, info.size
         )
@@ -103,7 +104,7 @@ class JobInputs:
     def stylize_frame(self, index: int) -> StylizedFrame:
         """Stylizes one frame independently of its neighbours, and records the time in `seconds`."""
         frame = next(self.source.frames(index))
-        if self._engine.styles:
+        if self._engine.styles or self._keyframes:
             self._engine.load_networks()  # a download must not count as stylization
         start = time.monotonic()
         (result,) = self.stylize_shot([frame])
@@ -117,6 +118,14 @@ class JobInputs:
         """
         finisher = FrameFinisher(settings, self.job.render_format, self.schedule)
         return finisher.finish(resize(stylized, size_of(frame.image)), frame, frame).image
+
+    def _read_painting(self, keyframe: UserKeyframe) -> ImageArray:
+        """Reads a painting at the output size. Raises MediaError if the file has changed."""
+        image, source = read_image(keyframe.file), self.output_source
+        self.job.stamps.check(keyframe.file)
+        return flatten_painting(
+            image, source.info.size, lambda: next(source.read([keyframe.number]))
+        )
 
     def _read_flow(self, file: Path) -> Flow:
         """Reads a .flo file. Raises MediaError if the file has changed during the job."""

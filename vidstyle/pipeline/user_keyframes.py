@@ -5,25 +5,26 @@ from __future__ import annotations
 import logging
 import re
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator
-from itertools import accumulate
+from collections.abc import Container, Iterable, Iterator
+from itertools import accumulate, compress
 from pathlib import Path
 from typing import NamedTuple
 
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
+from vidstyle.media.edits import is_edited
 from vidstyle.media.encode import check_no_overlap, check_parent_writable
-from vidstyle.media.images import check_aspect_ratio, read_image, write_image
-from vidstyle.media.keyframes import is_edited, prepare_keyframe
+from vidstyle.media.images import read_image, write_image
+from vidstyle.media.keyframes import check_painting_size
 from vidstyle.media.sequences import (
     check_sequence_output,
     frame_files,
     warn_about_stale_frames,
 )
 from vidstyle.media.source import Source, open_source
-from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.resize import size_of
 from vidstyle.shots.cuts import split_shots
-from vidstyle.types import ImageArray
+from vidstyle.shots.scan import scan_shot
 
 logger = logging.getLogger(__name__)
 
@@ -35,16 +36,16 @@ class UserKeyframe(NamedTuple):
     """A frame that the user has painted over."""
 
     file: Path
-    image: ImageArray
-    """The painted image, (H, W, 3) at the frame's size. If the file has transparency, the image is
-    composited over the content frame."""
+    number: int
+    """Number of the painted frame in the whole input, from 0."""
 
 
 def export_keyframes(
     source: Path, directory: Path, settings: Settings, overwrite: bool, styles: Iterable[Path] = ()
 ) -> None:
-    """Exports frames to paint over, as PNG files: one every two seconds from each shot's start.
+    """Exports frames to paint over, as PNG files: one every two seconds of each shot.
 
+    The count starts at a shot's first clear frame, and leaves out frames that have faded to black.
     The files may replace neither `styles` nor any other input of the job.
     """
     video = open_source(source, settings)
@@ -53,42 +54,56 @@ def export_keyframes(
     check_no_overlap([directory, *set(files)], [source, *styles, *settings.input_paths])
     check_sequence_output(directory, overwrite)
     check_parent_writable(files[0])
-    written = []
     interval = round(_EXPORT_INTERVAL_SECONDS * video.info.rate) or 1
+    indices = []
     for shot in split_shots(video.frames()):
-        for frame in shot.frames:
-            if (frame.index - shot.first) % interval == 0:
-                write_image(files[frame.index], frame.image)
-                written.append(files[frame.index])
-    warn_about_stale_frames(directory, written)
+        scan = scan_shot(shot.frames, settings)
+        is_lit = scan.opacity > scan.opacity.max() / 2
+        lit = compress(scan.frames, is_lit)
+        indices += [index for index in lit if index >= scan.reference][::interval]
+    indices = indices or [0]  # even a black video can be painted on
+    images = video.read([video.numbers[index] for index in indices])
+    for index, image in zip(indices, images, strict=True):
+        write_image(files[index], image[..., :3])
+    warn_about_stale_frames(directory, [files[index] for index in indices])
 
 
 def check_keyframes(paths: Iterable[str], source: Source) -> None:
     """Validates keyframe images, or directories of them, without loading torch."""
     for _, file in find_keyframe_files(paths, source):
-        check_aspect_ratio(file.name, size_of(read_image(file)), source.info.size)
+        check_painting_size(file.name, size_of(read_image(file)), source.info.size)
 
 
 def read_keyframes(paths: Iterable[str], source: Source) -> dict[int, UserKeyframe]:
-    """Reads the edited user keyframes in the source's selected range, keyed by frame index.
+    """Finds the edited user keyframes in the source's selected range, keyed by frame index.
 
-    A keyframe counts as edited if it differs from its content frame by more than JPEG artefacts.
+    Files that are not used get a warning. Of two edits of one frame, the later name counts.
     If `fps` drops a keyframe's frame, the keyframe applies to the next frame.
     `paths` must have passed `check_keyframes`.
 
     Raises:
         UsageError: the range has no edited keyframe, and some files are outside the range.
     """
-    keyframes = {}
-    outside = []
+    keyframes: dict[int, UserKeyframe] = {}
+    outside, untouched = [], []
     first, last = source.numbers[0], source.numbers[-1]
-    for number, path in sorted(find_keyframe_files(paths, source)):
+    for number, path in sorted({*find_keyframe_files(paths, source)}):
         if not first <= number <= last:
             outside.append(path.name)
-            continue
-        image = prepare_keyframe(path.name, read_image(path), next(source.read([number])))
-        if image is not None and not _is_resized_export(image, source, number):
-            keyframes[bisect_left(source.numbers, number)] = UserKeyframe(path, image)
+        elif not is_edited(path, source, number):
+            untouched.append(path.name)
+        else:
+            index = bisect_left(source.numbers, number)
+            if index in keyframes:
+                logger.warning(
+                    "%s and %s are edits of the same frame; using the second, so remove one",
+                    keyframes[index].file,
+                    path,
+                )
+            keyframes[index] = UserKeyframe(path, number)
+    if untouched and keyframes:  # without any keyframe, the caller raises an error
+        count = "1 file that is" if len(untouched) == 1 else f"{len(untouched)} files that are"
+        logger.warning("--keyframes: skipping %s not edited, first %s", count, untouched[0])
     if outside:
         problem = f"{outside[0]} is outside the range, frames {first} to {last}"
         if not keyframes:
@@ -99,17 +114,6 @@ def read_keyframes(paths: Iterable[str], source: Source) -> dict[int, UserKeyfra
     return keyframes
 
 
-def _is_resized_export(keyframe: ImageArray, source: Source, number: int) -> bool:
-    """Returns whether a keyframe is the unedited frame `number`, exported at full size and resized.
-
-    With HDR, such a keyframe differs from the source's frame, which is resized before tone mapping.
-    """
-    if source.info.size == source.input_size:
-        return False
-    exported = next(source.convert(source.input_size, 8).read([number]))[..., :3]
-    return not is_edited(keyframe, resize(exported, source.info.size))
-
-
 def find_keyframe_files(paths: Iterable[str], source: Source) -> Iterator[tuple[int, Path]]:
     """Yields (frame number in the whole input, file) for each user keyframe file in `paths`.
 
@@ -117,7 +121,7 @@ def find_keyframe_files(paths: Iterable[str], source: Source) -> Iterator[tuple[
     have several files, since an image editor may save a JPEG next to the exported PNG.
 
     Raises:
-        UsageError: a path does not exist, or a file matches no frame.
+        UsageError: a path does not exist, or a file's name matches no frame or two frames.
     """
     files: list[Path] = []
     for path in map(Path, paths):
@@ -130,11 +134,24 @@ def find_keyframe_files(paths: Iterable[str], source: Source) -> Iterator[tuple[
         return
     numbers = {Path(name).stem: number for number, name in enumerate(source.input_names)}
     for file in files:
-        prefixes = accumulate(re.findall(r"\d+|.", file.stem))  # so that 12 is not frame 1
-        matches = [numbers[prefix] for prefix in prefixes if prefix in numbers]
-        if not matches:
+        name = _match_start(file.stem, numbers)
+        if not name:
             raise UsageError(
                 f"{file.name}: {source.info.path.name} has no frame with this name; "
                 f"keep the name of the frame, such as {source.names[0]}"
             )
-        yield matches[-1], file
+        appended = file.stem.removeprefix(name)
+        for separator in re.finditer(r"[\W_]", appended):
+            other = _match_start(appended[separator.end() :], numbers)
+            if other and other != name:
+                raise UsageError(
+                    f"{file.name} could be frame {name} or frame {other}; "
+                    "rename it so that it holds only the name of its frame"
+                )
+        yield numbers[name], file
+
+
+def _match_start(text: str, names: Container[str]) -> str:
+    """Returns the longest of `names` with which a text starts, or an empty string."""
+    prefixes = accumulate(re.findall(r"\d+|.", text))  # so that 12 is not frame 1
+    return max((prefix for prefix in prefixes if prefix in names), key=len, default="")

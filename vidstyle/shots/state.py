@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from itertools import chain, islice
 from typing import NamedTuple
 
+import cv2
 import numpy as np
 
 from vidstyle.config.settings import Settings
@@ -16,7 +17,7 @@ from vidstyle.shots.faces import FaceMeasurer, ShotFaces
 from vidstyle.shots.noise import Noise, measure_noise
 from vidstyle.shots.normalization import NormalizedFrame
 from vidstyle.shots.scan import MAX_HELD_FRAMES
-from vidstyle.types import FloatArray, ImageArray, to_float
+from vidstyle.types import AnyArray, FloatArray, ImageArray, to_float
 
 _NOISE_FRAMES = 27
 """Number of frames, from the reference frame on, in which a shot's noise is first measured."""
@@ -28,12 +29,20 @@ that no adaptation of the colours becomes a jump."""
 class Painting(NamedTuple):
     """A user keyframe, which was painted by hand, with the frame under the paint."""
 
-    image: FloatArray
-    """The normalised user keyframe, (H, W, 3) roughly in [0, 1]."""
+    image: AnyArray
+    """The normalised user keyframe, (H, W, 3) roughly in [0, 255]. Every checkpoint holds the
+    image, so the dtype is uint8, or float16 over a frame of 16 bits."""
     frame: ImageArray
     """The normalised input frame, (H, W, 3)."""
     guide: FloatArray
     """The `FrameContent.guide` of the input frame."""
+
+    @classmethod
+    def create(cls, image: FloatArray, frame: ImageArray, guide: FloatArray) -> Painting:
+        """Returns the record of a normalised user keyframe, (H, W, 3) roughly in [0, 1]."""
+        if frame.dtype == np.uint8:
+            return cls(cv2.convertScaleAbs(image, alpha=255), frame, guide)
+        return cls((255 * image).astype(np.float16), frame, guide)
 
     def __hash__(self) -> int:
         """Returns a hash of the identity, by which a painting's search index is cached."""

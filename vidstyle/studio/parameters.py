@@ -141,11 +141,11 @@ class Parameters:
             keyframes=keyframes,
         )
         if self.selection.objects or self.select_people:
-            styles = styles or [*keyframes]  # each mask belongs to a style
-            paths = [mask_path] * len(styles)
+            paths = [mask_path] * (len(styles) or 1)  # a painting stands in for a missing style
             keywords |= {"mask": paths} if self.selection.objects else {"select": "person"}
             keywords["mask_invert"] = self.mask_mode != "only"
             if self.mask_mode not in (None, "exclude", "only"):
+                styles = styles or keyframes[:1]
                 styles.append(self.mask_mode)  # a style without a mask fills the remaining region
         settings = Settings.load(self.preset, device=self.device, **keywords)
         return Job.create(self.source.info.path, styles, output, settings)

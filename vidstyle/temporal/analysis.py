@@ -140,7 +140,7 @@ def create_describer(
         noise = noise.amplify(frame.noise_gain)
         content = _describe(frame.rgb, shot.image, blend, colors, shot.faces.tone, noise)
         if user_keyframe is not None:
-            painting = Painting(user_keyframe, frame.image, content.guide)
+            painting = Painting.create(user_keyframe, frame.image, content.guide)
             shot = shot._replace(paintings=(*shot.paintings[-1:], painting))
         may_repeat = user_keyframe is None
         if previous and may_repeat and (frame.is_black or not _differ(content, previous)):
