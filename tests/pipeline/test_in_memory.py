@@ -597,20 +597,29 @@ def test_keyframes_do_not_discard_the_prepared_styles(loaded_models):
 
 
 @pytest.mark.parametrize("grade", [12, 28])
-def test_graded_keyframe_is_used_and_an_unedited_one_skipped_as_in_the_command(grade):
+def test_graded_keyframe_is_used_and_an_unedited_one_skipped_by_the_command(grade):
     graded = (FRAMES[0] + np.array([grade, grade, -grade])).clip(0, 255).astype(np.uint8)
     keyframes = {0: graded, 1: FRAMES[1]}
     files = [write_png(Path(f"{index}.png"), image) for index, image in keyframes.items()]
     expected = read_stack(stylize("frames", "style.png", "out/", keyframes=files, **FAST))
-    results = [*Stylizer(STYLE, **FAST).video(FRAMES, keyframes=keyframes)]
+    results = [*Stylizer(STYLE, **FAST).video(FRAMES, keyframes={0: graded})]
     np.testing.assert_array_equal(results, expected)
     np.testing.assert_array_equal(results[0], graded)
 
 
-def test_stylizer_names_a_keyframe_that_it_skips(caplog):
-    shifted = np.minimum(FRAMES[0], 250) + 5  # as from another decoder
-    list(Stylizer(STYLE, **FAST).video(FRAMES[:1], keyframes={0: shifted}))
-    assert "skipping keyframe 0" in caplog.text
+def test_stylizer_obeys_an_unedited_keyframe():
+    (result,) = Stylizer(STYLE, **FAST).video(FRAMES[:1], keyframes={0: FRAMES[0]})
+    np.testing.assert_array_equal(result, FRAMES[0])
+
+
+def test_keyframes_without_a_style_match_the_command():
+    keyframes = {index: 255 - FRAMES[index] for index in (0, 2)}
+    files = [write_png(Path(f"{index}.png"), image) for index, image in keyframes.items()]
+    expected = read_stack(stylize("frames", [], "out/", keyframes=files, **FAST))
+    stylizer = Stylizer([], **FAST)
+    np.testing.assert_array_equal([*stylizer.video(FRAMES, keyframes=keyframes)], expected)
+    with pytest.raises(UsageError, match="no style image given"):
+        stylizer(PHOTO)
 
 
 @pytest.mark.slow

@@ -2,11 +2,13 @@
 
 import shutil
 
+import av
 import cv2
 import numpy as np
 import pytest
 from PIL import Image
 
+from benchmarks.styles import SAMPLES
 from tests.clips import Colors, make_clip, read_frames
 from tests.pipeline.helpers import (
     FRAMES,
@@ -24,7 +26,7 @@ from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.user_keyframes import export_keyframes, read_keyframes
+from vidstyle.pipeline.user_keyframes import check_keyframes, export_keyframes, read_keyframes
 
 
 @pytest.fixture(scope="module")
@@ -163,3 +165,87 @@ def test_hdr_keyframe_counts_as_edited_in_a_smaller_job_only_if_painted(export_s
     painting[:20, :20] = (0, 0, 255)
     cv2.imwrite(str(file), painting)
     assert [*read_keyframes([str(file)], source)] == [0]
+
+
+@pytest.fixture(scope="module")
+def photo():
+    return np.array(Image.open(SAMPLES / "photo.jpg").resize((192, 128)))
+
+
+EDITS = {
+    "thin line": lambda image: cv2.line(image.copy(), (10, 10), (180, 20), (0, 0, 0)),
+    "mild grade": lambda image: np.uint8(255 * (image / 255) ** [0.93, 1, 1.1] + 0.5),
+}
+
+
+@pytest.mark.parametrize("suffix", ["png", "jpg"])
+@pytest.mark.parametrize("divisor", [2, 8], ids=["dim", "dark"])
+@pytest.mark.parametrize("edit", EDITS)
+def test_faint_edit_counts_and_untouched_files_get_one_line(
+    edit, divisor, suffix, photo, tmp_path, caplog
+):
+    video = make_clip(tmp_path / "in.mp4", [photo // divisor] * 3)
+    first, second, third = read_frames(video)
+    files = [tmp_path / f"frame_00000{number}.{suffix}" for number in range(3)]
+    for file, image in zip(files, [first, EDITS[edit](second), third], strict=True):
+        Image.fromarray(image).save(file, quality=92)
+    assert [*read_keyframes(files, open_source(video))] == [1]
+    expected = f"--keyframes: skipping 2 files that are not edited, first {files[0].name}"
+    assert caplog.messages == [expected]
+
+
+@pytest.mark.parametrize("suffix", ["png", "jpg", "webp", "tif"])
+@pytest.mark.parametrize("scale", [0.5, 1, 2])
+@pytest.mark.parametrize("matrix", ["ITU709", "ITU601"])
+def test_frame_from_another_decoder_is_not_edited(matrix, scale, suffix, photo, tmp_path):
+    video = make_clip(tmp_path / "in.mp4", [photo] * 2, colors=Colors(matrix=1))
+    with av.open(video) as container:
+        image = next(container.decode(video=0)).to_image(src_colorspace=matrix)
+    file = tmp_path / f"frame_000000.{suffix}"
+    image.resize((int(192 * scale), int(128 * scale))).save(file)
+    assert not read_keyframes([file], open_source(video))
+
+
+def test_two_edits_of_one_frame_are_named(video, keyframes, caplog):
+    image = 255 - read_frames(video)[0]
+    first, second = (write_png(keyframes / f"frame_000000_v{n}.png", image) for n in (1, 2))
+    assert read_keyframes([keyframes, second], open_source(video))[0].file == second
+    assert caplog.text.count("same frame") == 1
+    assert f"{first} and {second} are edits of the same frame; using the second" in caplog.text
+
+
+@pytest.mark.parametrize("name", ["1-2", "1_2_", "1-1", "1_v2", "1-7"])
+def test_name_of_two_frames_is_refused(name, photo, tmp_path):
+    for number in range(3):
+        write_png(tmp_path / f"{number}.png", photo)
+    source = open_source(tmp_path)
+    file = write_png(tmp_path / f"{name}.png", 255 - photo)
+    if name in ("1-2", "1_2_"):
+        with pytest.raises(UsageError, match="could be frame 1 or frame 2; rename it"):
+            check_keyframes([file], source)
+    else:
+        assert [*read_keyframes([file], source)] == [1]
+
+
+def test_stretched_image_gets_the_size_to_resize_it_to(video, photo, tmp_path):
+    file = write_png(tmp_path / "frame_000000.png", photo[:, :128])
+    with pytest.raises(UsageError, match="resize it to 48×32"):
+        check_keyframes([file], open_source(video))
+
+
+@pytest.mark.parametrize("fps", [10, 24, 60])
+def test_no_black_frame_of_a_fade_is_exported(fps, photo, tmp_path):
+    gains = np.interp(np.arange(4 * fps) / fps, [0.3, 1, 1.5, 2], [0, 1, 1, 0])
+    (tmp_path / "in").mkdir()
+    for number, gain in enumerate(gains):
+        write_png(tmp_path / "in" / f"{number}.png", np.uint8(gain * photo[::2, ::2]))
+    export_keyframes(tmp_path / "in", tmp_path / "out", Settings(fps=fps), overwrite=False)
+    (image,) = read_stack(tmp_path / "out")
+    assert image.mean() > 0.5 * photo.mean()
+
+
+@pytest.mark.parametrize(("divisor", "count"), [(9, 2), (12, 1)])
+def test_dark_shot_is_exported_unless_it_stays_black(divisor, count, photo, tmp_path):
+    video = make_clip(tmp_path / "in.mp4", [photo[::-1]] * 6 + [photo // divisor] * 6)
+    export_keyframes(video, tmp_path / "out", Settings(cuts=("6f",)), overwrite=False)
+    assert len(read_stack(tmp_path / "out")) == count

@@ -3,14 +3,15 @@
 The painter swaps two colour channels and inks dark lines, so the right picture is always known.
 """
 
+import cv2
 import numpy as np
 import pytest
 
 from tests.helpers import PANORAMA, make_engine, random_blocks, stack_images, to_frames
 from tests.temporal.portraits import FACE, OTHER_PORTRAIT, film_portrait
-from vidstyle import Stylizer
+from vidstyle import Stylizer, UsageError
 from vidstyle.nst.analogy import Analogy
-from vidstyle.ops.filters import band_pass, gaussian_blur
+from vidstyle.ops.filters import band_pass, gaussian_blur, high_pass
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 from vidstyle.types import to_float
@@ -103,7 +104,7 @@ def repaint(painting, frame, later, is_camera_static=False):
     """Returns a later frame that is painted as a whole by analogy, in [0, 255]."""
     ones = np.ones((128, 192), np.float32)
     analogy = Analogy(to_float(painting), frame, to_float(frame), faces=0 * ones)
-    image, _ = analogy.paint(later, to_float(later), ones, is_camera_static)
+    image, *_ = analogy.paint(later, to_float(later), ones, is_camera_static)
     return 255 * image
 
 
@@ -135,7 +136,110 @@ def test_checkpoints_hold_two_paintings_and_resume_exactly():
     engine = make_engine(keyframe_interval=2)
     results = [*engine.stylize_shot(frames, **options, runs_ahead=True)]
     assert [len(result.checkpoint.shot.paintings) for result in results[::2]] == [1, 2, 2, 2]
+    assert {painting.image.itemsize for painting in results[4].checkpoint.shot.paintings} == {1}
     arrays = {name: np.array(value) for name, value in to_arrays(results[2].checkpoint).items()}
     bounds = SegmentBounds(from_arrays(Checkpoint, arrays), frames)
     resumed = engine.stylize_shot(frames[3:], **options, bounds=bounds)
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results[3:]))
+
+
+def film_fur(seed):
+    """Returns a brown and a green field, whose fine texture no flow can follow between seeds."""
+    fields = np.full((96, 192, 3), (150, 110, 80))
+    fields[:, 96:] = 70, 130, 90
+    is_hair = np.random.default_rng(seed).random((96, 192, 1)) < 0.04
+    return np.uint8(fields + 45 * is_hair)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("ground", [[0, 1, 2], BLUE], ids=["bare", "graded"])
+def test_fine_detail_shows_only_where_the_painting_shows_it(ground):
+    images = [film_fur(seed) for seed in (0, 0, 0, 0, 1, 1, 1, 1)]
+    painting = images[0][..., ground]
+    painting[:, :96] = (170, 110, 60) + 12 * np.sin(np.arange(96))[:, None]
+    last = propagate(images, {0: painting}, styles=[], working_size=64)[-1]
+    details = np.stack([high_pass(image.mean(axis=2), 0.7) for image in (last, images[-1])])
+    brushed, other = details[..., :50], details[..., 140:]
+    assert np.corrcoef(brushed.reshape(2, -1))[0, 1] < 0.3
+    assert np.corrcoef(other.reshape(2, -1))[0, 1] > 0.7
+
+
+@pytest.mark.slow
+def test_subtitle_comes_and_goes_over_brushwork():
+    plain = film_fur(0)
+    painting = np.uint8(cv2.medianBlur(plain, 5) + 12 * np.sin(np.arange(192))[:, None])
+    is_text = np.zeros((96, 192), bool)
+    is_text[60:72, 30:160:5] = True
+    titled = np.where(is_text[..., None], np.uint8(255), plain)
+    images = [plain, *[titled] * 3, *[plain] * 3]
+    video = np.float32(propagate(images, {0: painting}, styles=[], working_size=96))
+    contrasts = (video - np.roll(video, 2, axis=2))[:, is_text].mean(axis=(1, 2))
+    assert contrasts[1:4].min() > 70
+    assert np.abs(contrasts[4:]).max() < 15
+
+
+def test_unpainted_thing_keeps_its_colour():
+    first = np.full((128, 192, 3), 128, np.uint8)
+    first[:, :60], first[:, 130:] = (220, 30, 30), (200, 150, 120)
+    painting, later = first.copy(), first.copy()
+    painting[:, :60] = 30, 220, 30
+    later[:, 130:] = 215, 135, 110
+    image = repaint(painting, first, later)
+    assert np.abs(image - painting)[:, :50].max() < 2
+    assert np.abs(image - later)[:, 140:].max() < 2
+
+
+def test_small_recoloured_thing_is_no_drawing():
+    first = np.full((128, 192, 3), (110, 100, 100), np.uint8)
+    first[40:70, 50:70] = 130, 100, 80
+    painting = first.copy()
+    painting[40:70, 50:70] = 30, 200, 30
+    image = repaint(painting, first, np.roll(first, 24, axis=1))
+    assert np.abs(image[44:66, 78:90] - (30, 200, 30)).mean() < 5
+
+
+def test_random_generator_of_the_caller_is_left_alone():
+    cv2.setRNGSeed(7)
+    expected = cv2.randu(np.zeros(4), 0, 1)
+    cv2.setRNGSeed(7)
+    repaint(paint(JUMPS[0]), JUMPS[0], JUMPS[1])
+    np.testing.assert_array_equal(cv2.randu(np.zeros(4), 0, 1), expected)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("painted", "keyframes", "warns"),
+    [([128], [128], 0), ([129], [0, 129], 1), ([0, 129], [0, 129], 0), ([0, 135], [0, 6, 135], 0)],
+)
+def test_painting_reaches_back_128_frames(painted, keyframes, warns, caplog):
+    image = PANORAMA[:24, :32]
+    frames = to_frames([image] * (painted[-1] + 1))
+    paintings = dict.fromkeys(painted, paint(image))
+    results = [*make_engine().stylize_shot(frames, user_keyframes=paintings)]
+    assert [result.frame.index for result in results if result.checkpoint] == keyframes
+    assert caplog.text.count("not to the start of its shot; paint an earlier frame") == warns
+    assert (np.abs(stack_images(results)[0] - paint(image)).mean() > 1) == warns
+
+
+@pytest.mark.slow
+def test_shot_without_a_painting_takes_the_style_of_the_nearest():
+    image = PANORAMA[:48, :64]
+    red, blue = (np.uint8(image * gains) for gains in ((1, 0.2, 0.2), (0.2, 0.2, 1)))
+    video = propagate([image] * 4, {0: red, 3: blue}, styles=[], cuts=["1f", "2f", "3f"])
+    np.testing.assert_allclose(
+        np.mean(video, axis=(1, 2)), np.mean([red, red, blue, blue], axis=(1, 2)), atol=20
+    )
+
+
+@pytest.mark.slow
+def test_stylizer_obeys_any_number_of_paintings_however_faint():
+    image = PANORAMA[:24, :32] // 2
+    paintings = [image + index % 2 for index in range(130)]
+    video = propagate([image] * 130, dict(enumerate(paintings)), styles=[])
+    np.testing.assert_array_equal(video, paintings)
+
+
+def test_too_many_styles_get_one_line():
+    Stylizer([PANORAMA] * 124)
+    with pytest.raises(UsageError, match="got 125 styles; give at most 124, or none if painted"):
+        Stylizer([PANORAMA] * 125)
