@@ -31,6 +31,7 @@ from vidstyle.ops.filters import band_pass
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
+from vidstyle.temporal.restart import choose_restart
 
 
 @pytest.fixture(params=[OTHER_PORTRAIT, CALIBRATION_PORTRAIT], ids=["other", "calibration"])
@@ -177,13 +178,21 @@ def test_object_that_passes_before_a_face_gets_strokes(film_speaker):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("portrait", "rounding"), [(CALIBRATION_PORTRAIT, 0), (OTHER_PORTRAIT, 1)])
-def test_wall_gets_full_strokes_once_the_person_has_left(portrait, rounding):
+def test_wall_gets_full_strokes_once_the_person_has_left(portrait, rounding, monkeypatch):
+    def record(*arguments):
+        restarts.append(choose_restart(*arguments))
+        return restarts[-1]
+
+    restarts = []
+    monkeypatch.setattr("vidstyle.temporal.propagation.choose_restart", record)
     images = [film_portrait(portrait, 3 * t, width=224) for t in range(29)]
     video = stack_images(stylize(images))
     (still,) = stack_images(stylize(images[-1:]))
     trail = np.s_[78:94, 45:100]
     assert measure_strokes(video[-1], trail) > 0.5 * measure_strokes(still, trail)
-    assert np.ptp(video[24:, :, :40], axis=0).max() <= rounding  # the wall restarts only once
+    # The wall restarts only once. In the top rows, an earlier change is still dying away.
+    assert [restart.region[:, :40].max() for restart in restarts[-2:]] == [0, 0]
+    assert np.ptp(video[24:, 8:, :40], axis=0).max() <= rounding
 
 
 @pytest.mark.slow
