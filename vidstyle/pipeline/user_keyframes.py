@@ -24,7 +24,6 @@ from vidstyle.media.sequences import (
 from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import size_of
 from vidstyle.shots.cuts import split_shots
-from vidstyle.shots.scan import scan_shot
 
 logger = logging.getLogger(__name__)
 
@@ -54,6 +53,8 @@ def export_keyframes(
     check_no_overlap([directory, *set(files)], [source, *styles, *settings.input_paths])
     check_sequence_output(directory, overwrite)
     check_parent_writable(files[0])
+    from vidstyle.shots.scan import scan_shot  # loads torch, which validation must not wait for
+
     interval = round(_EXPORT_INTERVAL_SECONDS * video.info.rate) or 1
     indices = []
     for shot in split_shots(video.frames()):
