@@ -295,7 +295,7 @@ def _find_drawings(frame: FloatArray, paint: FloatArray, faces: Mask) -> Mask:
     spread = (similar - usual[:, None]).norm(dim=2).nanmedian(dim=1).values
     limit = _DRAWING_DEVIATIONS * spread + _MIN_DRAWING_CONTRAST
     is_unusual = ((paints - usual).norm(dim=1) > limit).view(size).numpy()
-    # On the outline of a recoloured thing, some of the paint is mixed with the ground's colour.
+    # On the outline of a recoloured object, some of the paint is mixed with the ground's colour.
     strength = paints.norm(dim=1).view(size).numpy()
     is_outline = strength <= grow_mask(strength * ~is_unusual, 1)
     mask = resize((is_unusual & ~is_outline).astype(np.float32), size_of(frame), "bilinear")
