@@ -37,8 +37,8 @@ from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import write_image
 from vidstyle.media.source import open_source
-from vidstyle.nst.people import find_people
 from vidstyle.ops.filters import band_pass
+from vidstyle.subjects.people import find_people
 from vidstyle.types import to_float
 
 DETAIL_SIGMAS_PX = 0.5, 2

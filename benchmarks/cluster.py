@@ -20,7 +20,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from vidstyle.nst.weights import download_dinov2, weights_file
+from vidstyle.networks.weights import download_dinov2, weights_file
 from vidstyle.pipeline.workspace import Workspace
 
 SAMPLES = Path(__file__).parents[1] / "sample_media"

@@ -19,7 +19,7 @@ from vidstyle import cli
 def time_job(path: str, preset: str, max_frames: int, size: int) -> tuple[float, float]:
     """Returns the estimated and the actual time of a job, in seconds. Writes beside `path`."""
     from vidstyle.studio import bundled_styles
-    from vidstyle.studio.state import Studio
+    from vidstyle.studio.session import Studio
 
     studio = Studio(bundled_styles())
     studio.update(preset=preset)

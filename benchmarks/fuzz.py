@@ -28,7 +28,7 @@ import numpy as np
 from PIL import Image, ImageCms
 
 import vidstyle.pipeline.batch
-import vidstyle.pipeline.inputs  # noqa: F401  (loads torch once, before forking)
+import vidstyle.pipeline.job_inputs  # noqa: F401  (loads torch once, before forking)
 from tests.clips import Display, Extras, make_clip, moving
 from vidstyle import cli
 from vidstyle.config.settings import SourceSettings

@@ -11,11 +11,11 @@ from pathlib import Path
 import torch
 
 from vidstyle.media.images import read_style
+from vidstyle.networks.vgg import Features
+from vidstyle.networks.weights import load_vgg
 from vidstyle.nst.losses import content_loss, gram, gram_loss, sum_losses
 from vidstyle.nst.objective import Objective
 from vidstyle.nst.optimizers import lbfgs
-from vidstyle.nst.vgg import Features
-from vidstyle.nst.weights import load_vgg
 from vidstyle.ops.convert import to_tensor
 
 MEDIA = Path(__file__).parents[1] / "sample_media"

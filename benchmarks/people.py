@@ -1,6 +1,6 @@
 """Fits or scores the linear probe that finds faces and skin; see docs/people.md.
 
-    python -m benchmarks.people fit PHOTOS      replaces vidstyle/nst/people.safetensors
+    python -m benchmarks.people fit PHOTOS      replaces vidstyle/subjects/people.safetensors
     python -m benchmarks.people score PHOTOS    prints the accuracy, for other photos
 
 PHOTOS is a directory of JPEG files. Each has a PNG file of the same name and size, with the labels
@@ -22,15 +22,15 @@ from torch import Tensor
 from torch.nn import functional
 from tqdm import tqdm
 
-from vidstyle.nst.dinov2 import PATCH_PX
-from vidstyle.nst.people import (
+from vidstyle.networks.dinov2 import PATCH_PX
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.subjects.people import (
     CELLS_PER_PATCH,
     PROBE_FILE,
     extract_features,
     find_people,
     prepare_image,
 )
-from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import to_float
 
 OTHER, SKIN, FACE, UNKNOWN = 0, 1, 2, 255

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 if TYPE_CHECKING:
-    from vidstyle.nst.vgg import VGG
+    from vidstyle.networks.vgg import VGG
 
 # Set before torch is imported. Subprocesses inherit them.
 os.environ.update(
@@ -68,7 +68,7 @@ def offline_hub(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str,
     from safetensors.torch import save_file
 
     from vidstyle.errors import WeightsError
-    from vidstyle.nst.weights import _read_state, download_dinov2, weights_file
+    from vidstyle.networks.weights import _read_state, download_dinov2, weights_file
 
     cache = tmp_path_factory.mktemp("hub")
     for download, prefix in (weights_file, "features."), (download_dinov2, ""):
@@ -123,7 +123,7 @@ def detector(offline_hub: tuple[str, bool]) -> None:
 @pytest.fixture(scope="session")
 def network() -> VGG:
     """The default network, torchvision's VGG-16."""
-    from vidstyle.nst.weights import load_vgg  # keeps torch out of the xdist controller
+    from vidstyle.networks.weights import load_vgg  # keeps torch out of the xdist controller
 
     return load_vgg()
 

@@ -5,9 +5,9 @@ from unittest.mock import patch
 
 import numpy as np
 
+from vidstyle.networks.vgg import block_of
 from vidstyle.nst.objective import Objective
 from vidstyle.nst.schedule import plan_new_pixels
-from vidstyle.nst.vgg import block_of
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 
 

@@ -160,7 +160,7 @@ def fails_on_mps(operator, args):
 @pytest.fixture(autouse=True)
 def direct_convolutions(monkeypatch):
     """Makes the CPU round like the simulated device, which has no Winograd convolution."""
-    monkeypatch.setattr("vidstyle.ops.convolution._WINOGRAD_MIN_PIXELS", float("inf"))
+    monkeypatch.setattr("vidstyle.networks.convolution._WINOGRAD_MIN_PIXELS", float("inf"))
 
 
 @pytest.fixture(params=["cuda", "mps"], ids="{}-like".format)

@@ -40,4 +40,4 @@ def test_source_distribution_builds_the_wheel_and_has_only_free_media(tmp_path):
     assert not re.search(r"\]\((?!https://)", (source / "PKG-INFO").read_text("utf-8"))
     with zipfile.ZipFile(build("wheel", source)) as wheel:
         assert {"vidstyle/configs/draft.toml", "vidstyle/styles/linocut.jpg"} < {*wheel.namelist()}
-        assert "vidstyle/nst/people.safetensors" in wheel.namelist()
+        assert "vidstyle/subjects/people.safetensors" in wheel.namelist()

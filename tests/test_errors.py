@@ -19,8 +19,8 @@ from tests.scenes import procedural_image
 from vidstyle import Stylizer, stylize
 from vidstyle.cli import main
 from vidstyle.errors import OutOfMemoryError, VidstyleError, translate_memory_errors
+from vidstyle.networks.vgg import VGG
 from vidstyle.nst.objective import Objective
-from vidstyle.nst.vgg import VGG
 
 HUGE = 2**30
 
@@ -68,7 +68,9 @@ def test_error_does_not_keep_tensors_alive():
     assert references[0]() is None
 
 
-@pytest.mark.parametrize("target", ["vidstyle.engine.load_vgg", "vidstyle.nst.vgg.VGG.__call__"])
+@pytest.mark.parametrize(
+    "target", ["vidstyle.engine.load_vgg", "vidstyle.networks.vgg.VGG.__call__"]
+)
 def test_stylizer_reports_out_of_memory(monkeypatch, target):
     monkeypatch.setattr(target, fill_gpu)
     image = procedural_image(32, 32, seed=1)

@@ -4,9 +4,9 @@ Unlike the top-level names of `vidstyle`, these names may change in a minor rele
 """
 
 from vidstyle.flow.occlusion import long_term_weights, non_occlusion_mask
+from vidstyle.networks.vgg import VGG
+from vidstyle.networks.weights import pretrained_vgg
 from vidstyle.nst.losses import content_loss, gram, gram_loss, temporal_loss, total_variation
-from vidstyle.nst.vgg import VGG
-from vidstyle.nst.weights import pretrained_vgg
 from vidstyle.ops.warp import warp
 
 __all__ = [

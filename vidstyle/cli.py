@@ -485,7 +485,7 @@ def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
 
 def _run_keyframe_export(arguments: argparse.Namespace) -> str:
     """Exports frames for the user to paint over, and returns instructions for the next step."""
-    from vidstyle.pipeline.user_keyframes import export_keyframes
+    from vidstyle.pipeline.painting_files import export_keyframes
 
     directory, settings = arguments.export_keyframes, settings_of(arguments)
     export_keyframes(arguments.source, directory, settings, arguments.overwrite, arguments.styles)

@@ -16,25 +16,25 @@ from typing import Self
 import numpy as np
 import torch
 
+from vidstyle.color.linear import match_colors
+from vidstyle.color.skin_tone import NO_FACE, FaceTone
+from vidstyle.color.transfer import ShotColors
 from vidstyle.config.settings import Settings
 from vidstyle.device import resolve_device, suggest_cpu
 from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator
 from vidstyle.media.arrays import ImageLike, load_style
 from vidstyle.media.borders import crop_border
 from vidstyle.media.images import MAX_INIT_PIXELS, read_style
-from vidstyle.nst.analogy import Analogy
-from vidstyle.nst.color_transfer import ShotColors
+from vidstyle.networks.weights import load_dinov2, load_vgg
 from vidstyle.nst.image_stylizer import ImageStylizer
-from vidstyle.nst.people import PROBE_BLOCKS, choose_detector, find_people
-from vidstyle.nst.skin import NO_FACE, FaceTone
 from vidstyle.nst.style_bank import StyleBank
-from vidstyle.nst.weights import load_dinov2, load_vgg
-from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.progress import StepCallback, ignore_progress
 from vidstyle.shots.illumination import measure_contrast
 from vidstyle.shots.scan import ShotScan, scan_uncut
-from vidstyle.shots.state import Painting
+from vidstyle.shots.shot_state import Painting
+from vidstyle.subjects.people import PROBE_BLOCKS, choose_detector, find_people
+from vidstyle.synthesis.analogy import Analogy
 from vidstyle.temporal import driver
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.driver import WHOLE_SHOT, SegmentBounds, StylizedFrame

@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 import torch
 
+from vidstyle.color.linear import transfer_luminance
 from vidstyle.concurrency import parallel_map
 from vidstyle.config.settings import Settings
 from vidstyle.media.source import RenderFormat, Source
 from vidstyle.ops.blending import add_difference, blend_poisson, mix_integers, transfer_brightness
-from vidstyle.ops.color import transfer_luminance
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import enlarge, resize, size_of
 from vidstyle.temporal.style_schedule import StyleSchedule

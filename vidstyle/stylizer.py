@@ -38,8 +38,8 @@ from vidstyle.media.images import (
     split_alpha,
     stack_alpha,
 )
-from vidstyle.media.keyframes import LazyPaintings, check_painting_size, flatten_painting
 from vidstyle.media.masks import check_mask, read_masks
+from vidstyle.media.paintings import LazyPaintings, check_painting_size, flatten_painting
 from vidstyle.media.source import (
     DEFAULT_FPS,
     RenderFormat,

@@ -23,7 +23,7 @@ Size = tuple[int, int]
 PeopleDetector = Literal["dinov2", "hue", "none"]
 """The method that finds people: a model, the hue of skin if the model is missing, or none."""
 NetworkWidth = Literal["full", "half", "quarter"]
-"""The share of VGG's channels that a network has; see `nst.prune`."""
+"""The share of VGG's channels that a network has; see `networks.prune`."""
 BitDepth = Literal[8, 16]
 """Bits per channel of an image array. Video with 10 or 12 bits is held in 16."""
 

@@ -14,8 +14,8 @@ from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.borders import crop_border
 from vidstyle.media.images import read_style
-from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.temporal.driver import StylizedFrame
 

@@ -27,7 +27,7 @@ from tests.clips import (
 from tests.media.helpers import matches_frame, mean_abs_error, read
 from vidstyle.config.settings import SourceSettings
 from vidstyle.errors import MediaError, UsageError
-from vidstyle.media.color import to_srgb
+from vidstyle.media.color_spaces import to_srgb
 from vidstyle.media.source import input_kind, open_source
 from vidstyle.shots.letterbox import find_active_area, measure_lines
 

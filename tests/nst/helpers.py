@@ -2,13 +2,13 @@
 
 import torch
 
+from vidstyle.color.transfer import ColorTransfer, ShotColors
 from vidstyle.config.settings import Settings
-from vidstyle.nst.color_transfer import ColorTransfer, ShotColors
+from vidstyle.networks.weights import load_vgg
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import StyleBlend
 from vidstyle.nst.losses import relative_error
 from vidstyle.nst.style_bank import StyleBank
-from vidstyle.nst.weights import load_vgg
 
 
 def smooth_noise(seed, size=(32, 48), cell_size=8):

@@ -19,23 +19,23 @@ from tests.nst.helpers import (
     transfer_colors,
 )
 from tests.pipeline.helpers import stylize_still
+from vidstyle.color.linear import match_colors
+from vidstyle.color.transfer import ColorTransfer
 from vidstyle.config.settings import MethodSettings, Settings
 from vidstyle.device import resolve_device
 from vidstyle.engine import Engine
 from vidstyle.errors import UsageError
 from vidstyle.media.images import read_style
-from vidstyle.nst.color_transfer import ColorTransfer
 from vidstyle.nst.inputs import StyleBlend, TemporalTarget, WarmStart
 from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest_neighbors, relative_error
 from vidstyle.nst.optimizers import OPTIMIZERS
-from vidstyle.nst.people import find_people
-from vidstyle.nst.saliency import saliency
 from vidstyle.nst.schedule import plan_keyframe
 from vidstyle.nst.style_bank import StyleBank
-from vidstyle.ops.color import match_colors
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.ops.tiling import feather_weights, split_into_tiles
+from vidstyle.subjects.people import find_people
+from vidstyle.subjects.saliency import saliency
 
 OTHER_STYLE = smooth_noise(2, (48, 64), cell_size=16)
 

@@ -106,7 +106,7 @@ def test_workers_that_have_dinov2_follow_a_head_that_has_not(
 ) -> None:
     inputs = make_wooden_take(tmp_path / "take.mkv", 2), make_style(tmp_path / "style.png")
     with_model = read_files(stylize(*inputs, tmp_path / "model", **FAST_KEYWORDS))
-    monkeypatch.setattr("vidstyle.nst.people._prefer_dinov2", lambda: "hue")
+    monkeypatch.setattr("vidstyle.subjects.people._prefer_dinov2", lambda: "hue")
     with_hue = read_files(stylize(*inputs, tmp_path / "hue", **FAST_KEYWORDS))
     on_workers = read_files(stylize(*inputs, tmp_path / "out", workers=2, **FAST_KEYWORDS))
     assert on_workers == with_hue != with_model

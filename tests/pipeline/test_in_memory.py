@@ -36,7 +36,7 @@ from vidstyle.config.settings import (
     Settings,
     TemporalSettings,
 )
-from vidstyle.nst import weights
+from vidstyle.networks import weights
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.preview import preview
 from vidstyle.shots.cuts import split_shots

@@ -24,8 +24,8 @@ from vidstyle.errors import UsageError
 from vidstyle.media.sequences import format_frames
 from vidstyle.pipeline.fingerprint import find_workspace
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.masks import track_masks, tracked_masks_path
 from vidstyle.pipeline.preparation import prepare_job
+from vidstyle.pipeline.tracked_masks import track_masks, tracked_masks_path
 from vidstyle.progress import Progress, Step
 from vidstyle.tracking.segment import iou
 

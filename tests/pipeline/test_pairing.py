@@ -11,8 +11,8 @@ import pytest
 from tests.clips import make_clip
 from tests.pipeline.helpers import fast_settings, read_fingerprint, write_png
 from vidstyle.errors import UsageError
-from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.pipeline.validation import check_inputs
 

@@ -16,7 +16,8 @@ from tests.pipeline.helpers import (
 )
 from vidstyle import cli, stylize
 from vidstyle.errors import WeightsError
-from vidstyle.nst import people, weights
+from vidstyle.networks import weights
+from vidstyle.subjects import people
 
 
 @pytest.fixture

@@ -17,10 +17,10 @@ from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.media.source import open_source
-from vidstyle.nst.weights import load_vgg
+from vidstyle.networks.weights import load_vgg
 from vidstyle.ops.resize import resize
-from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.pipeline.preview import preview
 from vidstyle.progress import Progress
@@ -92,7 +92,7 @@ def test_time_of_a_preview_leaves_out_the_download_of_the_network(tmp_path, monk
         clock.now += 600
         return load_vgg(*arguments)
 
-    monkeypatch.setattr("vidstyle.pipeline.inputs.time", clock)
+    monkeypatch.setattr("vidstyle.pipeline.job_inputs.time", clock)
     monkeypatch.setattr("vidstyle.engine.load_vgg", download)
     image = make_style(tmp_path / "style.png")
     inputs = JobInputs(

@@ -7,13 +7,13 @@ from tests.helpers import STYLE, dissolve, make_engine, stack_images, to_frames
 from tests.nst.helpers import transfer_colors
 from tests.pipeline.helpers import stylize_still
 from tests.scenes import procedural_image
+from vidstyle.color.skin_tone import FaceTone
 from vidstyle.config.settings import Settings
-from vidstyle.nst.skin import FaceTone
 from vidstyle.ops.convert import to_tensor
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.normalization import normalize_frames
 from vidstyle.shots.scan import scan_shot
-from vidstyle.shots.state import analyze_shot
+from vidstyle.shots.shot_state import analyze_shot
 from vidstyle.temporal.driver import SegmentBounds
 
 PHOTO = procedural_image(32, 48)

@@ -18,14 +18,14 @@ from tests.pipeline.helpers import fast_keywords, read_stack
 from tests.scenes import Scene
 from tests.shots.generated import GeneratedShot
 from vidstyle import Stylizer, UsageError, stylize
+from vidstyle.color.skin_tone import FaceTone
 from vidstyle.config.settings import Settings
-from vidstyle.nst.skin import FaceTone
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.shots.illumination import estimate_illumination_gain, measure_frames
 from vidstyle.shots.normalization import normalize_frames
 from vidstyle.shots.scan import scan_shot, scan_uncut
-from vidstyle.shots.state import analyze_shot
+from vidstyle.shots.shot_state import analyze_shot
 from vidstyle.temporal.driver import Checkpoint, EndKeyframe, SegmentBounds
 from vidstyle.types import Frame
 

@@ -70,7 +70,7 @@ def transfer_colors(engine, monkeypatch):
     # These two take most of the time, and the shots have no faces and are shown without a palette.
     monkeypatch.setattr("vidstyle.engine.choose_detector", lambda _: "none")
     grey = torch.full((1, 3, 2, 2, 2), 0.5)
-    monkeypatch.setattr("vidstyle.nst.color_transfer._fit_palette", lambda *_: grey)
+    monkeypatch.setattr("vidstyle.color.transfer._fit_palette", lambda *_: grey)
     return run
 
 

@@ -25,11 +25,11 @@ from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.nst.levels import OPTIMIZERS
-from vidstyle.nst.people import People, find_people
 from vidstyle.nst.terms import TERMS
 from vidstyle.ops.filters import band_pass
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.subjects.people import People, find_people
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 from vidstyle.temporal.restart import choose_restart
 

@@ -7,7 +7,7 @@ import pytest
 
 from tests.temporal.masks import INSIDE_LEFT, LEFT, RIGHT, draw
 from vidstyle.flow.occlusion import SKIN_CONTRAST
-from vidstyle.nst.people import People
+from vidstyle.subjects.people import People
 from vidstyle.temporal.new_skin import NewSkinFinder
 
 

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from tests.temporal.masks import INSIDE_LEFT, LEFT, RIGHT, draw
-from vidstyle.nst.people import People
+from vidstyle.subjects.people import People
 from vidstyle.temporal.restart import choose_restart, surround_mask
 
 

@@ -21,8 +21,8 @@ from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import Source, open_source
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.masks import open_masks
 from vidstyle.pipeline.preparation import prepare_preview
+from vidstyle.pipeline.tracked_masks import open_masks
 from vidstyle.pipeline.validation import check_inputs
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame

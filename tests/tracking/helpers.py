@@ -38,7 +38,7 @@ def replace_models(monkeypatch):
             yield frame, np.zeros_like(mask) | find(frame.rgb, *objects)
 
     monkeypatch.setattr(named, "detect", detect_colors)
-    monkeypatch.setattr("vidstyle.pipeline.masks.detect", detect_colors)
+    monkeypatch.setattr("vidstyle.pipeline.tracked_masks.detect", detect_colors)
     monkeypatch.setattr("vidstyle.pipeline.validation.check_installed", lambda: None)
     monkeypatch.setattr(named, "segment_detection", lambda image, name, _: find(image, name))
     monkeypatch.setattr(named, "track", track_colors)

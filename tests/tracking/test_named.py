@@ -30,10 +30,10 @@ from vidstyle import Stylizer, UsageError, WeightsError, cli, stylize, stylize_b
 from vidstyle.config.classes import CLASS_NAMES
 from vidstyle.config.settings import Settings
 from vidstyle.pipeline.fingerprint import find_workspace
-from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.masks import MaskDirectory, track_masks, tracked_masks_path
+from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.pipeline.preparation import prepare_job
+from vidstyle.pipeline.tracked_masks import MaskDirectory, track_masks, tracked_masks_path
 from vidstyle.progress import Progress
 from vidstyle.tracking import detect, named, segment
 from vidstyle.tracking.segment import fill_speckles, iou
@@ -121,7 +121,9 @@ def test_raised_hand_is_added_to_its_owner(searches, monkeypatch):
 
 
 def test_pixel_and_name_select_together(searches, tmp_path, monkeypatch):
-    monkeypatch.setattr("vidstyle.pipeline.masks.segment", lambda image, *_: find(image, "lorry"))
+    monkeypatch.setattr(
+        "vidstyle.pipeline.tracked_masks.segment", lambda image, *_: find(image, "lorry")
+    )
     images = edit_film(4)
     settings = fast_settings(select=["person", "66,26"])
     job = Job(write_video(tmp_path / "in.mkv", images), (), tmp_path / "out.mp4", settings)
@@ -149,7 +151,9 @@ def test_killed_job_resumes_with_the_same_masks(
             raise KeyboardInterrupt
 
     monkeypatch.setattr(named, "track", drift)
-    monkeypatch.setattr("vidstyle.pipeline.masks.segment", lambda image, *_: find(image, "ann"))
+    monkeypatch.setattr(
+        "vidstyle.pipeline.tracked_masks.segment", lambda image, *_: find(image, "ann")
+    )
     video = write_video(tmp_path / "in.mkv", edit_film(4))
     settings = fast_settings(select=[select])
     whole, killed = (Job(video, (), tmp_path / name, settings) for name in ("a.mp4", "b.mp4"))

@@ -15,8 +15,8 @@ from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, WeightsError
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.masks import object_selectors
 from vidstyle.pipeline.preparation import prepare_job
+from vidstyle.pipeline.tracked_masks import object_selectors
 from vidstyle.pipeline.validation import check_job
 from vidstyle.tracking.model import load_model
 from vidstyle.tracking.segment import Point, iou, refine_mask, segment

@@ -11,7 +11,7 @@ import torch
 from PIL import Image, ImageOps
 
 from vidstyle.errors import UsageError
-from vidstyle.media.color import quantize
+from vidstyle.media.color_spaces import quantize
 from vidstyle.media.images import (
     check_aspect_ratio,
     check_format,

@@ -24,7 +24,7 @@ from av.video.stream import VideoStream
 
 from vidstyle.concurrency import thread_count
 from vidstyle.errors import MediaError
-from vidstyle.media.color import (
+from vidstyle.media.color_spaces import (
     HLG,
     PQ,
     UNSUPPORTED_PRIMARIES,

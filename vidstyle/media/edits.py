@@ -10,7 +10,7 @@ import numpy as np
 from PIL import Image
 
 from vidstyle.media.images import open_image, read_image
-from vidstyle.media.keyframes import flatten_painting
+from vidstyle.media.paintings import flatten_painting
 from vidstyle.media.source import Source
 from vidstyle.ops.filters import gaussian_blur
 from vidstyle.ops.resize import size_of

@@ -23,7 +23,7 @@ import numpy as np
 from vidstyle.config.settings import EncodeSettings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.animation import write_animation
-from vidstyle.media.color import count_bits
+from vidstyle.media.color_spaces import count_bits
 from vidstyle.media.decode import lost_in_decoding, open_video
 from vidstyle.media.diagnostics import capture_ffmpeg_log
 from vidstyle.media.exr import import_openexr, is_exr

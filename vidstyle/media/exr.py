@@ -10,7 +10,7 @@ import cv2
 import numpy as np
 
 from vidstyle.errors import MediaError, UsageError
-from vidstyle.media.color import linear_to_srgb, quantize, srgb_to_linear
+from vidstyle.media.color_spaces import linear_to_srgb, quantize, srgb_to_linear
 from vidstyle.types import ImageArray, ImageUint16, Size, to_float, to_uint16
 
 

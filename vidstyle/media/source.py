@@ -17,7 +17,7 @@ from PIL import ImageSequence
 
 from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.errors import MediaError, UsageError
-from vidstyle.media.color import to_srgb
+from vidstyle.media.color_spaces import to_srgb
 from vidstyle.media.decode import VideoDecoder, index_video
 from vidstyle.media.exr import has_srgb_display, is_exr
 from vidstyle.media.images import (

@@ -23,7 +23,7 @@ from av.video.stream import VideoStream
 
 from vidstyle.config.settings import EncodeSettings
 from vidstyle.errors import MediaError
-from vidstyle.media.color import BT709, from_rgb, has_alpha
+from vidstyle.media.color_spaces import BT709, from_rgb, has_alpha
 from vidstyle.media.decode import Packet, demux_packets, open_video
 from vidstyle.media.images import READABLE_SUFFIXES, flatten_alpha, stack_alpha
 from vidstyle.media.tracks import mux_with_tracks

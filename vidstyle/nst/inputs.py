@@ -10,9 +10,9 @@ from typing import Generic, NamedTuple, TypeVar
 import torch
 from torch import Tensor
 
-from vidstyle.nst.saliency import Saliency
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.ops.tiling import crop
+from vidstyle.subjects.saliency import Saliency
 from vidstyle.types import Region, Size
 
 MIN_STYLE_COVERAGE = 1e-3

@@ -9,7 +9,7 @@ import torch
 from torch import Tensor
 
 from vidstyle.errors import VidstyleError
-from vidstyle.nst.vgg import VGG, Features
+from vidstyle.networks.vgg import VGG, Features
 
 Loss = Callable[[Features], Tensor]
 """A loss term: maps the activations of each layer to a scalar. The key "input" holds the image."""

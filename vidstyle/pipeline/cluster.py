@@ -26,13 +26,13 @@ import torch
 
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, translate_memory_errors
-from vidstyle.nst.weights import resolve_model
+from vidstyle.networks.weights import resolve_model
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.encoder import ChunkEncoder
 from vidstyle.pipeline.fingerprint import find_workspace
-from vidstyle.pipeline.inputs import JobInputs
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.masks import track_masks
+from vidstyle.pipeline.job_inputs import JobInputs
+from vidstyle.pipeline.painting_files import read_keyframes
 from vidstyle.pipeline.preparation import PreparedJob, prepare_job
 from vidstyle.pipeline.segments import (
     Segment,
@@ -42,7 +42,7 @@ from vidstyle.pipeline.segments import (
     split_evenly,
     stylize_segment,
 )
-from vidstyle.pipeline.user_keyframes import read_keyframes
+from vidstyle.pipeline.tracked_masks import track_masks
 from vidstyle.pipeline.validation import check_inputs
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Progress

@@ -13,7 +13,7 @@ from vidstyle.errors import MediaError
 from vidstyle.finisher import FrameFinisher
 from vidstyle.media.encode import write_chunk
 from vidstyle.pipeline.chunks import MAX_BACKLOG_FRAMES, ChunkStore
-from vidstyle.pipeline.inputs import JobInputs
+from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.progress import Progress, timed
 from vidstyle.types import Frame, ImageArray
 

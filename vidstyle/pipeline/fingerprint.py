@@ -13,8 +13,8 @@ from vidstyle.media.encode import output_kind
 from vidstyle.media.sequences import existing_frames, frame_files, is_sequence
 from vidstyle.paths import PathLike
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.painting_files import find_keyframe_files
 from vidstyle.pipeline.preparation import PreparedJob
-from vidstyle.pipeline.user_keyframes import find_keyframe_files
 from vidstyle.pipeline.workspace import BIT_DEPTH_KEY, DETECTOR_KEY, VERSION_KEY, Workspace
 
 _HASHED_WEIGHTS_BYTES = 2**20
@@ -28,7 +28,7 @@ def compute_fingerprint(job: PreparedJob) -> dict[str, str]:
     A job reuses the frames in its workspace only if they were saved with an equal fingerprint.
     Files count by their contents; a file's name counts only where the name selects a frame.
     """
-    from vidstyle.nst.weights import weights_file  # loads torch
+    from vidstyle.networks.weights import weights_file  # loads torch
 
     def hash_files(paths: Iterable[PathLike]) -> str:
         digest = hashlib.sha256()

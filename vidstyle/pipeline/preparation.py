@@ -31,7 +31,7 @@ class PreparedJob(Job):
 
     def resolve_detector(self) -> PeopleDetector:
         """Returns `people_detector`, or else this machine's choice, which may need a download."""
-        from vidstyle.nst.people import choose_detector  # loads torch
+        from vidstyle.subjects.people import choose_detector  # loads torch
 
         return self.people_detector or choose_detector(self.settings)
 

@@ -77,7 +77,9 @@ def preview(
     job.settings.warn_about_ignored(keywords, find_unmet_needs(job))
     report_blend(job, source)
 
-    from vidstyle.pipeline.inputs import JobInputs  # after validation: torch takes seconds to load
+    from vidstyle.pipeline.job_inputs import (
+        JobInputs,  # after validation: torch takes seconds to load
+    )
 
     cache = {}
     cells: list[tuple[ImageArray, str]] = []

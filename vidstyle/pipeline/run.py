@@ -21,7 +21,7 @@ from vidstyle.pipeline.validation import check_job, check_workers, find_unmet_ne
 from vidstyle.progress import Progress, record_stage_times
 
 if TYPE_CHECKING:
-    from vidstyle.pipeline.inputs import JobInputs
+    from vidstyle.pipeline.job_inputs import JobInputs
 
 logger = logging.getLogger(__name__)
 
@@ -103,7 +103,7 @@ def run_job(
         job = prepare_job(job, bool(workers), fresh)
         from vidstyle.device import default_torch_state
         from vidstyle.pipeline.cluster import on_local_device, stylize_on_ray
-        from vidstyle.pipeline.inputs import JobInputs
+        from vidstyle.pipeline.job_inputs import JobInputs
 
         stack.enter_context(default_torch_state())
         inputs = JobInputs(on_local_device(job) if workers else job, progress.step)
@@ -149,8 +149,8 @@ def _complete_chunks(inputs: JobInputs, chunks: ChunkStore, progress: Progress) 
         WorkspaceError: the workspace cannot be written, or a file in the workspace is damaged.
     """
     from vidstyle.pipeline.encoder import ChunkEncoder
-    from vidstyle.pipeline.masks import track_masks
     from vidstyle.pipeline.segments import scan_shots, stylize_shots
+    from vidstyle.pipeline.tracked_masks import track_masks
 
     if not chunks.open_chunks():
         return

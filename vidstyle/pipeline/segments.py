@@ -20,7 +20,7 @@ from vidstyle.media.source import Source
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.pipeline.encoder import ChunkEncoder
-from vidstyle.pipeline.inputs import JobInputs
+from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.saving import save_frames
 from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace, read_arrays, write_arrays

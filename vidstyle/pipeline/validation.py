@@ -19,7 +19,7 @@ from vidstyle.media.sequences import existing_frames, is_sequence, warn_about_ga
 from vidstyle.media.source import check_init_image, input_kind, open_source
 from vidstyle.paths import advise_directory
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.user_keyframes import check_keyframes
+from vidstyle.pipeline.painting_files import check_keyframes
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.tracking import check_installed
 from vidstyle.types import MediaInfo

@@ -9,7 +9,7 @@
       chunks/0000250-0000499.mp4    a chunk: these frames, composited and encoded
       chunks/0000250-0000499.json   the chunk's record; see `vidstyle.pipeline.chunks`
       splits/0000400.json           where the shot that starts at this frame is split into segments
-      masks/                        tracked masks; see `vidstyle.pipeline.masks`
+      masks/                        tracked masks; see `vidstyle.pipeline.tracked_masks`
 
 The numbers are frame indices. A frame is *finished* if the frame is in `frames/` or in a chunk.
 No other record of progress exists, so deleting a damaged file makes the job recompute the file.

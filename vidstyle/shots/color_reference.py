@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from vidstyle.ops.color import apply_color_map, fit_color_map
+from vidstyle.color.linear import apply_color_map, fit_color_map
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize, shrink, size_of
 from vidstyle.shots.illumination import measure_contrast

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from vidstyle.nst.skin import FaceTone
+from vidstyle.color.skin_tone import FaceTone
 from vidstyle.types import FloatArray
 
 FaceMeasurer = Callable[[FloatArray], FaceTone]

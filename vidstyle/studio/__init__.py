@@ -35,7 +35,7 @@ from vidstyle.errors import UsageError
 from vidstyle.paths import delete_directory
 from vidstyle.studio.access import LOCAL_MIDDLEWARE
 from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
-from vidstyle.studio.state import Studio
+from vidstyle.studio.session import Studio
 
 _RETENTION_SECONDS = 7 * 24 * 3600
 """Time since their last use after which uploads and their outputs are deleted, in seconds."""

@@ -13,8 +13,8 @@ from vidstyle.media.images import shorten_name
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import Source
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.masks import MaskDirectory, tracked_masks_path
 from vidstyle.pipeline.preview import preview_settings
+from vidstyle.pipeline.tracked_masks import MaskDirectory, tracked_masks_path
 from vidstyle.studio.selection import Selection
 from vidstyle.types import Frame
 

@@ -14,10 +14,10 @@ from vidstyle.console import ProgressMeter
 from vidstyle.errors import UsageError
 from vidstyle.media.masks import read_masks
 from vidstyle.pipeline.fingerprint import compute_fingerprint
-from vidstyle.pipeline.inputs import JobInputs
-from vidstyle.pipeline.masks import track_masks, tracked_masks_path
+from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.pipeline.preparation import PreparedJob, prepare_job, prepare_preview
 from vidstyle.pipeline.run import run_job
+from vidstyle.pipeline.tracked_masks import track_masks, tracked_masks_path
 from vidstyle.progress import Step
 from vidstyle.studio.parameters import PREVIEW_SIDE_PX, Parameters
 from vidstyle.studio.selection import make_directory

@@ -19,7 +19,7 @@ from vidstyle.media.sequences import format_frames
 from vidstyle.studio.estimate import find_job_sizes
 from vidstyle.studio.parameters import Parameters
 from vidstyle.studio.selection import Selection
-from vidstyle.studio.state import Studio, shorten_uploads
+from vidstyle.studio.session import Studio, shorten_uploads
 from vidstyle.types import Frame
 
 Declare = Callable[..., Any]

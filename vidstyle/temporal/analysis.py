@@ -9,11 +9,11 @@ from typing import NamedTuple
 
 import numpy as np
 
+from vidstyle.color.skin_tone import FaceTone, match_skin_hue
+from vidstyle.color.transfer import ShotColors
 from vidstyle.flow.estimators import FlowEstimator, farneback
 from vidstyle.flow.occlusion import SKIN_CHANNEL, SKIN_CONTRAST, has_content_changed
-from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.inputs import StyleBlend
-from vidstyle.nst.skin import FaceTone, match_skin_hue
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize, size_of
@@ -22,7 +22,7 @@ from vidstyle.ops.warp import invert_flow, sample
 from vidstyle.progress import timed
 from vidstyle.shots.noise import Noise
 from vidstyle.shots.normalization import NormalizedFrame
-from vidstyle.shots.state import Painting, ShotState
+from vidstyle.shots.shot_state import Painting, ShotState
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
 from vidstyle.types import FloatArray, Flow, Frame, ImageUint8, Size

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
+from vidstyle.color.skin_tone import FaceTone
+from vidstyle.color.transfer import ShotColors
 from vidstyle.config.settings import Settings
 from vidstyle.flow.estimators import FlowEstimator
-from vidstyle.nst.analogy import Analogy
-from vidstyle.nst.color_transfer import ShotColors
 from vidstyle.nst.image_stylizer import ImageStylizer
-from vidstyle.nst.skin import FaceTone
 from vidstyle.progress import StepCallback
 from vidstyle.shots.faces import FaceMeasurer
-from vidstyle.shots.state import Painting
+from vidstyle.shots.shot_state import Painting
+from vidstyle.synthesis.analogy import Analogy
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import FloatArray, ImageArray, PeopleDetector
 

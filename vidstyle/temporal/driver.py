@@ -24,7 +24,7 @@ from vidstyle.progress import Step
 from vidstyle.shots.noise import NOISE_GAP_FRAMES
 from vidstyle.shots.normalization import NormalizedFrame, normalize_frames
 from vidstyle.shots.scan import ShotScan
-from vidstyle.shots.state import ShotState, analyze_shot
+from vidstyle.shots.shot_state import ShotState, analyze_shot
 from vidstyle.temporal import propagation
 from vidstyle.temporal.analysis import FrameAnalysis, FrameContent, add_flow, create_describer
 from vidstyle.temporal.context import ShotContext

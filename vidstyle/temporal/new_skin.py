@@ -9,9 +9,9 @@ from __future__ import annotations
 import numpy as np
 
 from vidstyle.flow.occlusion import extract_skin_hue
-from vidstyle.nst.people import find_people
 from vidstyle.ops.filters import grow_mask, shrink_mask
 from vidstyle.progress import timed
+from vidstyle.subjects.people import find_people
 from vidstyle.temporal.analysis import FrameContent
 from vidstyle.types import Mask, PeopleDetector
 

@@ -19,7 +19,7 @@ usually `--keyframe-interval` frames. For each interval:
    made, such as lighting, and restores the contrast of the strokes. These corrections are not
    carried to the next frame.
 
-In a shot with a painted keyframe, `temporal.paintings` first fills the new pixels that it shows.
+In a shot with a painted keyframe, `temporal.new_paint` first fills the new pixels that it shows.
 
 `--temporal-weight` scales both the temporal loss and the previous frame's weight in the blend.
 In keyframes, a value above 1 does not raise the loss further.
@@ -48,8 +48,8 @@ from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
 from vidstyle.temporal.keyframes import advance_keyframe, find_untracked_pixels, warp_keyframes
+from vidstyle.temporal.new_paint import copy_paint
 from vidstyle.temporal.new_skin import NewSkinFinder
-from vidstyle.temporal.paintings import copy_paint
 from vidstyle.temporal.restart import choose_restart, surround_mask
 from vidstyle.temporal.state import Keyframe, PropagationState, Stylization
 from vidstyle.temporal.warm_start import (

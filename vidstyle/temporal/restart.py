@@ -8,9 +8,9 @@ import numpy as np
 
 from vidstyle.flow.camera import fill_outlines
 from vidstyle.flow.occlusion import clean_mask
-from vidstyle.nst.people import People
-from vidstyle.nst.saliency import PEOPLE_MARGIN_PX
 from vidstyle.ops.filters import grow_mask
+from vidstyle.subjects.people import People
+from vidstyle.subjects.saliency import PEOPLE_MARGIN_PX
 from vidstyle.types import Flow, Mask
 
 _SURROUND_PX = 10

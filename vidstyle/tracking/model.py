@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import torch
 
 from vidstyle.errors import WeightsError
-from vidstyle.nst.weights import (
+from vidstyle.networks.weights import (
     advise_on_download,
     check_resources,
     describe_failure,

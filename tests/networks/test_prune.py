@@ -1,0 +1,138 @@
+"""Tests for the pruned network."""
+
+import numpy as np
+import pytest
+import torch
+
+from benchmarks.styles import SAMPLES
+from benchmarks.video import read_clip
+from tests.costs import count_multiplications, measure_cost
+from tests.nst.helpers import transfer_colors
+from vidstyle import Stylizer
+from vidstyle.color.transfer import ShotColors
+from vidstyle.config.settings import Settings
+from vidstyle.media.images import read_style
+from vidstyle.nst.image_stylizer import ImageStylizer
+from vidstyle.nst.inputs import StyleBlend, WarmStart
+from vidstyle.nst.losses import gram, gram_loss
+from vidstyle.nst.schedule import plan_all_pixels, plan_image, plan_keyframe, plan_new_pixels
+from vidstyle.nst.style_bank import StyleBank
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.resize import resize
+from vidstyle.pipeline.preview import preview_settings
+from vidstyle.synthesis.strokes import measure_flatness
+
+STYLE = to_tensor(resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), (64, 80)))
+PHOTO = to_tensor(resize(read_style(SAMPLES / "photo.jpg"), (48, 72)))
+BLEND = StyleBlend((1.0,))
+
+
+def make_engine(network, style, settings):
+    colors = ShotColors([style], settings, PHOTO)
+    return ImageStylizer(StyleBank([style], settings, network), settings, colors)
+
+
+def test_pruned_channels_follow_those_of_the_full_network(network):
+    """The photo is not among the calibration images. Its median correlation is 0.69."""
+    pruned = StyleBank([STYLE], Settings(), network).get_network("quarter")
+    assert (
+        count_multiplications(pruned, ["relu3_1"])
+        < count_multiplications(network, ["relu3_1"]) / 12
+    )
+    narrow, wide = (one(PHOTO, ["relu3_1"])["relu3_1"][0].flatten(1) for one in (pruned, network))
+    assert len(narrow) == len(wide) // 4
+    correlations = torch.corrcoef(torch.cat([narrow, wide]))[: len(narrow), len(narrow) :]
+    assert correlations.nan_to_num().amax(dim=1).median() > 0.65
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "style",
+    [torch.zeros(1, 3, 32, 32), STYLE[..., :2, :1], STYLE[:, :1].repeat(1, 3, 1, 1)],
+    ids=["flat", "tiny", "gray"],
+)
+def test_draft_is_finite_for_any_style(network, style):
+    result = make_engine(network, style, Settings.load("draft")).stylize(PHOTO, BLEND)
+    assert result.isfinite().all()
+
+
+@pytest.mark.slow
+def test_subtle_draft_leaves_no_specks_on_a_face():
+    dog = resize(next(read_clip(SAMPLES / "clip.mp4")), (135, 201))
+    style = resize(read_style(SAMPLES / "styles" / "starry-night.jpg"), (180, 240))
+    change = Stylizer(style, preset="draft", style_weight=0.1)(dog) - dog.astype(int)
+    assert np.diff(change[55:85, 65:100], axis=1).std() < 15  # 33 with specks
+
+
+@pytest.mark.slow
+def test_preview_predicts_colors_and_layout_at_a_fraction_of_the_cost(network):
+    stylizers = [make_engine(network, STYLE, s) for s in (Settings(), preview_settings(Settings()))]
+    images, costs = zip(
+        *(measure_cost(one.stylize, PHOTO, BLEND) for one in stylizers), strict=True
+    )
+    final, preview = (resize(image, (6, 9)) for image in images)
+    assert (final - preview).abs().mean() < 0.04
+    assert costs[1] < costs[0] / 10
+
+
+@pytest.mark.slow
+def test_default_prunes_later_keyframes_more_than_first_frames(network):
+    ones = torch.ones_like(PHOTO[:, :1])
+    costs = []
+    for width in ("full", "auto"):
+        optimize = {"network_width": width, "iterations": 1, "keyframe_iterations": 1}
+        settings = Settings.load(**optimize, working_size=72)
+        engine = make_engine(network, STYLE, settings)
+        first, first_cost = measure_cost(engine.stylize, PHOTO, BLEND)
+        schedule = plan_keyframe(settings, (48, 72))
+        start = WarmStart(first, ones, ones)
+        _, cost = measure_cost(engine.stylize_warm_start, schedule, PHOTO, start, BLEND)
+        costs.append((first_cost, cost))
+    first_ratio, later_ratio = np.divide(costs[1], costs[0])
+    assert 0.25 <= first_ratio < 0.3
+    assert later_ratio < 0.1
+
+
+@pytest.mark.parametrize("preset", ["gatys", "ruder", "reconstruction", "texture", "fine"])
+def test_preset_uses_the_full_network_even_in_a_preview(preset):
+    assert preview_settings(Settings.load(preset)).network_width == "full"
+
+
+@pytest.mark.parametrize(
+    ("plan", "keywords", "expected"),
+    [
+        (plan_image, {}, "full full half half"),
+        (plan_image, {"motifs": True}, "full full full half"),
+        (plan_image, {"network_width": "full"}, "full full full full"),
+        (plan_image, {"network_width": "pruned"}, "quarter quarter quarter quarter"),
+        (plan_keyframe, {}, "full full quarter quarter half"),
+        (plan_keyframe, {"network_width": "full"}, "full full full full full"),
+        (plan_all_pixels, {}, "full full quarter half"),
+        (plan_new_pixels, {}, "quarter"),
+    ],
+)
+def test_schedule_names_the_width_of_each_pyramid_level(plan, keywords, expected):
+    """A keyframe's last width is for people."""
+    _, coarse, fine = plan(Settings.load(**keywords), (360, 640))
+    levels = filter(None, [*coarse, *fine, fine[-1].people_level])
+    assert [level.width for level in levels] == expected.split()
+
+
+def test_half_network_has_the_style_gradient_of_the_full_network_also_in_flat_regions(network):
+    """The strength in flat regions is 0.84 of the full network's, and 0.51 without weights."""
+    style = to_tensor(resize(read_style(SAMPLES / "styles" / "auvers.jpg"), (200, 256)))
+    photo = to_tensor(resize(read_style(SAMPLES / "photo.jpg"), (150, 224)))
+    photo = transfer_colors(style, photo).requires_grad_()  # as the optimiser gets the photo
+    layers = "relu1_1", "relu2_1", "relu3_1"
+
+    def find_gradient(vgg):
+        features, targets = vgg(photo, layers), vgg(style, layers)
+        loss = sum(gram_loss(gram(features[name]), gram(targets[name])) for name in layers)
+        (gradient,) = torch.autograd.grad(loss, photo)
+        return gradient / gradient.norm()
+
+    half = StyleBank([style], Settings(), network).get_network("half")
+    pruned, full = find_gradient(half), find_gradient(network)
+    is_flat = measure_flatness(photo.detach(), 4) > 0.95
+    assert (pruned * full).sum() > 0.6
+    assert (pruned * is_flat).norm() > 0.7 * (full * is_flat).norm()

@@ -1,0 +1,1021 @@
+"""Tests of `vidstyle studio`, without a browser and in Chromium."""
+
+import gc
+import os
+import shlex
+import shutil
+import threading
+import time
+import urllib.error
+import urllib.request
+from concurrent.futures import Future
+from contextlib import closing, contextmanager, nullcontext
+from dataclasses import replace
+from http.client import HTTPConnection
+from urllib.parse import urlsplit
+
+import cv2
+import numpy as np
+import pytest
+import torch
+
+pytest.importorskip("gradio")
+
+from tests.clips import make_clip, moving, read_frames
+from tests.pipeline.helpers import fast_keywords
+from tests.scenes import Scene
+from tests.tracking.helpers import draw, replace_models, write_video
+from vidstyle import cli
+from vidstyle.config.loading import preset_values
+from vidstyle.config.settings import Settings
+from vidstyle.errors import VidstyleError
+from vidstyle.pipeline.job_inputs import JobInputs
+from vidstyle.studio import bundled_styles, delete_expired_uploads, launch
+from vidstyle.studio.estimate import relative_cost
+from vidstyle.studio.page import build_page
+from vidstyle.studio.session import Studio
+from vidstyle.studio.tasks import FramePreview, VideoJob
+from vidstyle.studio.view import draw_selection, render
+from vidstyle.tracking import named
+
+pytestmark = pytest.mark.slow
+
+FAST_SETTINGS = fast_keywords(working_size=128)  # halves the sides of `SCENE`, to save time
+RED = (250, 20, 20)
+SCENE = Scene(size=(144, 256), disc_start=(0.4, 0.5), disc_step=(6, 0), disc_radius=0.25)
+"""A disc moving over a textured background."""
+
+
+@pytest.fixture(autouse=True)
+def fast_settings(monkeypatch):
+    """Uses a small working size, few iterations and shallow layers."""
+    monkeypatch.setattr("vidstyle.config.settings.preset_values", lambda _: FAST_SETTINGS)
+
+
+@pytest.fixture
+def studio(tmp_path):
+    """A studio with an eight-frame video open."""
+    style = tmp_path / "a style.png"
+    cv2.imwrite(str(style), moving(7)[::-1])
+    (tmp_path / "upload").mkdir()
+    studio = Studio([style])
+    studio.open(str(make_clip(tmp_path / "upload" / "clip.mp4", 8)))
+    yield studio
+    shut_down(studio)
+
+
+@pytest.fixture
+def chromium():
+    """The path of the browser."""
+    path = shutil.which("chromium") or shutil.which("google-chrome")
+    return path or pytest.skip("Chromium is not installed")
+
+
+def shut_down(studio):
+    """Cancels the active task and joins the worker thread."""
+    studio.task.is_cancelled = True
+    studio._executor.shutdown()
+
+
+def wait_until(condition, seconds=120):
+    deadline = time.monotonic() + seconds
+    while not condition():
+        assert time.monotonic() < deadline, "timed out"
+        time.sleep(0.01)
+
+
+def wait_for_preview(studio):
+    def is_tracking_other_frames():
+        return studio.preview.result and studio.preview.text.startswith("tracking")
+
+    wait_until(lambda: studio.future.done() or is_tracking_other_frames())
+    assert studio.video_job.error == ""
+
+
+def wait_for_job(studio):
+    wait_until(lambda: not studio.is_running)
+    assert studio.video_job.error == ""
+
+
+def properties_of(studio, component):
+    """Returns the current properties of a component."""
+    components = {}
+
+    def declare(_, name, **properties):
+        components[name] = properties
+        return nullcontext()
+
+    render(studio, declare)
+    return components[component]
+
+
+def preview_arrays(studio):
+    frame, stylized = studio.preview.images
+    return np.asarray(frame, int), np.asarray(stylized, int)
+
+
+def completed_frames(studio):
+    return sorted(studio.parameters.source.info.path.parent.glob("*/*.vidstyle/*/0*.png"))
+
+
+def draw_square(frame, path, color=RED, size=40):
+    """Writes a copy of a frame with a square drawn on it, and returns it as (H, W, 3) RGB."""
+    image = cv2.imread(str(frame))[..., ::-1].copy()
+    image[4 : 4 + size, 4 : 4 + size] = color
+    cv2.imwrite(str(path), image[..., ::-1])
+    return image
+
+
+def test_strength_change_reuses_preview(studio):
+    wait_for_preview(studio)
+    frame, stylized = preview_arrays(studio)
+    assert np.abs(frame - stylized).mean() > 5
+    before = studio.preview
+    studio.update(strength=0.0)
+    assert studio.preview is before
+    np.testing.assert_array_equal(*preview_arrays(studio))
+
+
+def test_brightness_reuses_the_preview_and_skin_does_not(studio):
+    wait_for_preview(studio)
+    before, (_, stylized) = studio.preview, preview_arrays(studio)
+    properties_of(studio, "preserve-brightness")["on_input"](1)
+    assert studio.preview is before
+    assert (preview_arrays(studio)[1] != stylized).any()
+    properties_of(studio, "preserve-skin")["on_input"](0)
+    assert studio.preview is not before
+    command = properties_of(studio, "command")["value"]
+    assert command.endswith("--preserve-brightness 1.0 --preserve-skin 0.0")
+
+
+def test_result_of_a_range_stays_until_the_next_replaces_it(studio):
+    studio.update(first_frame=2, last_frame=3)
+    studio.start()
+    wait_for_job(studio)
+    first = studio.result
+    assert len(read_frames(first)) == 2
+    studio.update(frame=0, strength=0.5)
+    for component in ("result", "download"):
+        assert properties_of(studio, component)["visible"]
+        assert properties_of(studio, component)["value"] == first
+    studio.start()
+    wait_for_job(studio)
+    assert studio.result.read_bytes() != first.read_bytes()
+    studio.update(last_frame=4)
+    studio.start()
+    wait_for_job(studio)
+    assert len(read_frames(studio.result)) == 3
+
+
+def test_result_keeps_the_name_of_its_style(studio):
+    run_job(studio, last_frame=1)
+    studio.add_styles([str(bundled_styles()[0])])
+    wait_for_preview(studio)
+    assert studio.result.name == "clip.a style.mp4"
+    assert properties_of(studio, "download")["label"] == "Download result: A style"
+    assert properties_of(studio, "result")["label"] == "Result: A style"
+    run_job(studio)
+    assert studio.result.name == "clip.starry-night.mp4"
+    assert properties_of(studio, "download")["label"] == "Download result: Starry night"
+
+
+def test_draft_preset_can_be_chosen(monkeypatch):
+    monkeypatch.setattr("vidstyle.config.settings.preset_values", preset_values)
+    studio = Studio(bundled_styles())
+    properties_of(studio, "preset")["on_input"]("draft")
+    assert studio.parameters.job.settings == Settings.load("draft")
+
+
+@pytest.mark.parametrize("blend", [False, True])
+def test_uploaded_style_joins_a_blend(blend):
+    current, uploaded = bundled_styles()[:2]
+    studio = Studio([current])
+    studio.update(blend_styles=blend)
+    studio.add_styles([str(uploaded)])
+    assert studio.parameters.job.styles == ((current, uploaded) if blend else (uploaded,))
+
+
+@pytest.mark.parametrize("size", [10, 40])
+def test_user_keyframe_appears_in_preview_and_video(size, studio, tmp_path):
+    wait_for_preview(studio)
+    before = studio.preview
+    studio.update(frame=2)
+    saved = studio.export_frame()
+    edited = tmp_path / f"{saved.stem} (1).png"  # how browsers name a repeated download
+    image = draw_square(saved, edited, size=size)
+    studio.update(frame=4)
+    studio.add_keyframes([str(edited)])
+    assert studio.parameters.frame == 2
+    wait_for_preview(studio)
+    np.testing.assert_array_equal(preview_arrays(studio)[1], image)
+
+    studio.start()
+    wait_for_job(studio)
+    video_frame = cv2.imread(str(completed_frames(studio)[2]))[..., ::-1]
+    np.testing.assert_array_equal(video_frame, image)
+
+    studio.update(frame=4)
+    assert studio.preview is before  # previews of other frames are reused
+    studio.update(frame=2)
+    studio.remove_keyframe()
+    assert studio.parameters.user_keyframes == {}
+
+
+def test_user_keyframes_need_no_style(studio, tmp_path):
+    styles = studio.parameters.styles
+    draw_square(studio.export_frame(), tmp_path / "frame_000004.png")
+    studio.add_keyframes([str(tmp_path / "frame_000004.png")])
+    studio.update(styles=[])
+    studio.update(frame=0)
+    wait_for_preview(studio)
+    assert studio.parameters.styles == []
+    studio.update(frame=4)
+    studio.remove_keyframe()
+    assert studio.parameters.styles == styles
+
+
+@pytest.mark.parametrize(
+    ("name", "message"),
+    [
+        ("frame_000004.png", "frame_000004.png is identical to the exported frame; edit it"),
+        ("frame_000099.png", "frame_000099.png: clip.mp4 has no frame with this name"),
+        ("edited.png", "edited.png: clip.mp4 has no frame with this name; keep the name"),
+    ],
+)
+def test_invalid_keyframe_is_rejected(studio, tmp_path, name, message):
+    before = studio.parameters
+    shutil.copy(studio.export_frame(), tmp_path / name)
+    with pytest.raises(VidstyleError, match=message):
+        studio.add_keyframes([str(tmp_path / name)])
+    assert studio.parameters is before
+
+
+@pytest.fixture
+def selecting(studio, tmp_path, sam):
+    """A studio in selection mode, after one stroke over the disc in the middle frame."""
+    studio.open(str(make_clip(tmp_path / "disc.mp4", [SCENE.frame(t) for t in range(3)])))
+    studio.begin_selection()
+    x, y = disc_center(1)
+    studio.add_stroke([[x, y - 0.09], [x, y + 0.09]])
+    return studio
+
+
+def disc_center(frame):
+    """Returns (x, y) as fractions of the frame width."""
+    y, x = np.nonzero(SCENE.on_disc(frame))
+    return x.mean() / 256, y.mean() / 256
+
+
+def mean_differences(content, image, frame):
+    """Returns the mean absolute difference from the content on the disc and off it."""
+    difference = np.abs(content.astype(int) - image).mean(axis=2)
+    on_disc = SCENE.on_disc(frame).astype(np.uint8)
+    inner = cv2.erode(on_disc, np.ones((9, 9))) > 0
+    outer = cv2.dilate(on_disc, np.ones((9, 9))) == 0
+    return difference[inner].mean(), difference[outer].mean()
+
+
+def test_stroke_selects_and_highlights_whole_object(selecting):
+    mask = selecting.parameters.selection.mask(1) > 0.5
+    on_disc = SCENE.on_disc(1)
+    assert (mask & on_disc).sum() > 0.85 * (mask | on_disc).sum()
+    frame = selecting.parameters.content
+    tint_on_disc, tint = mean_differences(
+        frame.rgb, np.asarray(draw_selection(selecting.parameters.selection, frame)), 1
+    )
+    assert tint > 3 * tint_on_disc
+    assert "brush over a region to add or remove it" in properties_of(selecting, "hint")["value"]
+
+
+def test_strokes_are_undone_one_by_one(selecting):
+    disc = selecting.parameters.selection
+    selecting.add_stroke([[0.05, 0.05], [0.1, 0.05]])
+    assert selecting.parameters.selection is not disc
+    selecting.undo_selection()
+    assert selecting.parameters.selection is disc
+    selecting.undo_selection()
+    assert not selecting.parameters.selection.objects
+
+
+def test_only_selected_object_is_stylized(selecting):
+    selecting.update(mask_mode="only")
+    wait_for_preview(selecting)
+    on_disc, elsewhere = mean_differences(*preview_arrays(selecting), 1)
+    assert on_disc > 5
+    assert elsewhere < 1
+
+
+def test_selection_applies_if_a_user_keyframe_is_the_only_style(selecting, tmp_path):
+    cv2.imwrite(str(tmp_path / "frame_000001.png"), 255 - SCENE.frame(1))
+    selecting.add_keyframes([str(tmp_path / "frame_000001.png")])
+    selecting.update(styles=[], mask_mode="only")
+    wait_for_preview(selecting)
+    on_disc, elsewhere = mean_differences(*preview_arrays(selecting), 1)
+    assert on_disc > 5
+    assert elsewhere < 1
+
+
+def test_status_says_rendering_until_a_preview_without_steps_is_shown(
+    selecting, tmp_path, monkeypatch
+):
+    stages = {}
+    show = FramePreview.show_frame
+
+    def record_stage(preview, *images):
+        stages.setdefault(preview, preview.text)
+        show(preview, *images)
+
+    monkeypatch.setattr(FramePreview, "show_frame", record_stage)
+    cv2.imwrite(str(tmp_path / "frame_000001.png"), 255 - SCENE.frame(1))
+    selecting.add_keyframes([str(tmp_path / "frame_000001.png")])
+    wait_until(lambda: selecting.preview in stages)
+    assert stages[selecting.preview] == "rendering preview"
+
+
+def test_selected_object_gets_its_own_style(selecting, tmp_path):
+    cv2.imwrite(str(tmp_path / "red.png"), np.full((64, 64, 3), RED[::-1], np.uint8))
+    selecting.update(mask_mode=str(tmp_path / "red.png"))
+    wait_for_preview(selecting)
+    _, stylized = preview_arrays(selecting)
+    redness = stylized[..., 0] - stylized[..., 1]
+    on_disc = SCENE.on_disc(1)
+    assert redness[on_disc].mean() > redness[~on_disc].mean() + 50
+
+
+def test_excluded_object_is_tracked_in_both_directions(selecting):
+    selecting.update(mask_mode="exclude")
+    selecting.start()
+    wait_for_job(selecting)
+    stylized = read_frames(selecting.video_job.output)
+    for frame in (0, 2):
+        on_disc, elsewhere = mean_differences(SCENE.frame(frame), stylized[frame], frame)
+        assert elsewhere > 3 * on_disc
+
+
+def test_tracking_bar_only_advances(studio, tmp_path, sam):
+    studio.open(str(make_clip(tmp_path / "disc.mp4", [SCENE.frame(t) for t in range(3)])))
+    shut_down(studio)
+    selection = studio.parameters.selection.with_stroke(1, [disc_center(1)], "auto")
+    job = VideoJob(replace(studio.parameters, selection=selection))
+    statuses = []
+    job._show = lambda fraction, text: statuses.append((text.split(",")[0], fraction))
+    job.track()
+    texts, fractions = zip(*statuses, strict=True)
+    assert list(fractions) == sorted(fractions)
+    assert [*dict.fromkeys(texts)] == [f"tracking: {count} of 3 frames" for count in (1, 2, 3)]
+
+
+def test_all_people_are_selected_by_name(studio):
+    shut_down(studio)
+    settings = replace(studio.parameters, select_people=True).job.settings
+    assert (settings.selected_names, settings.mask_invert, settings.mask) == (["person"], True, ())
+
+
+@pytest.fixture
+def searches(monkeypatch):
+    return replace_models(monkeypatch)
+
+
+def run_job(studio, **fields):
+    studio.update(**fields)
+    studio.start()
+    wait_until(lambda: not studio.is_running)
+    return properties_of(studio, "status")["value"]
+
+
+def test_people_are_tracked_once_for_all_styles(studio, searches, tmp_path):
+    studio.open(str(write_video(tmp_path / "upload" / "people.mkv", [draw("ann")] * 9)))
+    studio.update(select_people=True)
+    wait_for_preview(studio)
+    assert "Tracking the people comes on top" in properties_of(studio, "status")["value"]
+    assert run_job(studio) == ""
+    assert not properties_of(studio, "select")["visible"]  # a click would replace the people
+    studio.update(scale=2)
+    wait_for_preview(studio)
+    assert "Tracking" not in properties_of(studio, "status")["value"]
+    searches.clear()
+    assert run_job(studio) == ""
+    assert not searches
+    change = np.abs(read_frames(studio.result)[-1].astype(int) - draw("ann")).mean(axis=2)
+    assert change[26:30, 10:14].mean() < change.mean()
+    run_job(studio, last_frame=4)
+    assert searches
+
+
+def write_entering_person(directory):
+    """Writes a clip of nine frames, of which a person is in the last four."""
+    return write_video(directory / "people.mkv", [draw()] * 5 + [draw("ann")] * 4)
+
+
+def find_spared_person(video):
+    """Returns for each frame whether the person is in it with her own colour."""
+    colors = [frame[26:30, 10:14].mean(axis=(0, 1)) for frame in read_frames(video)]
+    return [np.abs(color - (255, 0, 0)).max() < 25 for color in colors]
+
+
+@pytest.mark.parametrize(("first", "last"), [(0, 6), (1, 8), (3, 6), (6, 6)])
+def test_people_are_selected_in_any_range(first, last, studio, searches, tmp_path):
+    studio.open(str(write_entering_person(tmp_path / "upload")))
+    assert run_job(studio, select_people=True, first_frame=first, last_frame=last) == ""
+    assert find_spared_person(studio.result) == [n >= 5 for n in range(first, last + 1)]
+
+
+def test_clicked_object_is_selected_in_a_later_range(selecting):
+    assert run_job(selecting, mask_mode="exclude", first_frame=1) == ""
+    on_disc, elsewhere = mean_differences(SCENE.frame(1), read_frames(selecting.result)[0], 1)
+    assert elsewhere > 3 * on_disc
+
+
+def test_clip_without_people_is_named_in_the_words_of_the_page(studio, searches):
+    studio.update(select_people=True)
+    wait_for_preview(studio)
+    warning = '<p role="alert">No person found in {}. Such frames are stylized whole.</p>'
+    assert warning.format("this frame") in properties_of(studio, "status")["value"]
+    assert "so nothing would be stylized. Untick" in run_job(studio, mask_mode="only")
+    assert not properties_of(studio, "download")["visible"]
+    assert properties_of(studio, "start")["value"] == "Stylize video"
+    assert run_job(studio, mask_mode="exclude") == warning.format("these frames")
+    assert properties_of(studio, "download")["visible"]
+    studio.open(str(studio.parameters.source.info.path))
+    assert not properties_of(studio, "download")["visible"]
+
+
+def test_status_says_that_people_are_being_searched(studio, searches):
+    wait_for_preview(studio)
+    with pause_worker(named, "detect") as wait_for_search:
+        studio.update(select_people=True)
+        wait_for_search()
+        assert "searching for people" in properties_of(studio, "status")["value"]
+
+
+def test_displayed_command_names_the_preset(studio, monkeypatch):
+    shut_down(studio)
+    monkeypatch.setattr("vidstyle.config.settings.preset_values", preset_values)
+    studio.parameters = replace(studio.parameters, preset="draft", scale=2)
+    command = properties_of(studio, "command")["value"]
+    assert command.endswith("-o 'clip.a style.mp4' --preset draft --style-scale 2.0")
+
+
+def test_absent_object_can_be_selected_again(studio, tmp_path, sam):
+    leaving = [12, 16, 20, 30, 32, 20]
+    studio.open(str(make_clip(tmp_path / "leaves.mp4", [SCENE.frame(t) for t in leaving])))
+    studio.update(frame=0)
+    studio.begin_selection()
+    studio.add_stroke([disc_center(12)])
+    studio.update(mask_mode="exclude")
+    wait_until(lambda: len(list(studio.parameters.selection.directory.glob("*.png"))) == 6)
+    assert properties_of(studio, "select")["value"].startswith("Object absent from frames 3-4")
+    studio.begin_selection()
+    assert studio.parameters.frame == 3
+    assert "absent from frames 3-4" in properties_of(studio, "hint")["value"]
+
+
+def test_next_stroke_can_select_another_object(selecting):
+    (disc,) = selecting.parameters.selection.objects
+    properties_of(selecting, "add-object")["on_click"]()
+    assert "next object" in properties_of(selecting, "hint")["value"]
+    selecting.add_stroke([[0.9, 0.05]])
+    first, _ = selecting.parameters.selection.objects
+    assert first is disc
+
+
+def test_stroke_outside_image_is_ignored(selecting):
+    selection = selecting.parameters.selection
+    selecting.add_stroke([[-0.2, 0.1], [-0.1, 0.2]])
+    assert selecting.parameters.selection is selection
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {},
+        {"weight": 2.5, "scale": 0.3, "strength": 0.65, "preserve_color": 0.4, "size": 320},
+        {"first_frame": 2},
+    ],
+)
+def test_displayed_command_reproduces_job(studio, fields):
+    studio.update(**fields)
+    words = shlex.split(properties_of(studio, "command")["value"].replace("\\", "/"))
+    arguments = cli.parse(words[1:])
+    assert words[0] == "vidstyle"
+    assert cli.settings_of(arguments) == studio.parameters.job.settings
+    assert (str(arguments.source), arguments.output) == ("clip.mp4", "clip.a style.mp4")
+    assert list(map(str, arguments.styles)) == studio.parameters.styles
+
+
+@contextmanager
+def pause_worker(owner, name, condition=lambda *_: True):
+    """Holds the worker thread, until the block ends, after a call that meets a condition.
+
+    Yields a function that waits until the worker is held.
+    """
+    is_held, is_released = threading.Event(), threading.Event()
+    method = getattr(owner, name)
+
+    def call_and_wait(*arguments):
+        try:
+            return method(*arguments)
+        finally:
+            if threading.current_thread() is not threading.main_thread() and condition(*arguments):
+                is_held.set()
+                is_released.wait()
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(owner, name, call_and_wait)
+        try:
+            yield lambda: wait_until(is_held.is_set)
+        finally:
+            is_released.set()
+
+
+def test_strength_applies_if_changed_while_the_preview_is_composited(studio):
+    wait_for_preview(studio)
+    with pause_worker(JobInputs, "finish_preview", lambda *_: studio.preview.result) as wait:
+        studio.update(frame=1)
+        wait()
+        studio.update(strength=0.0)
+    wait_for_preview(studio)
+    np.testing.assert_array_equal(*preview_arrays(studio))
+
+
+def test_double_click_starts_one_job(studio):
+    with pause_worker(VideoJob, "frame"):
+        studio.start()
+        first = studio.future
+        studio.start()
+    assert studio.future is first
+
+
+def test_stop_right_after_start_hides_the_cancellation_of_the_preview(studio):
+    wait_for_preview(studio)
+    with pause_worker(FramePreview, "run") as wait_for_cancellation:
+        with pause_worker(FramePreview, "step") as wait_for_step:
+            studio.update(frame=1)
+            wait_for_step()
+            studio.start()
+        wait_for_cancellation()
+        studio.stop()
+    studio.future.result()
+    assert studio.video_job.error.startswith("Stopped")
+
+
+def test_stop_after_the_end_keeps_the_job_complete(studio):
+    studio.start()
+    wait_for_job(studio)
+    studio.stop()
+    assert studio.video_job.error == ""
+    assert not properties_of(studio, "start")["visible"]
+
+
+def test_stopped_job_resumes(studio):
+    with pause_worker(VideoJob, "frame") as wait_for_frame:
+        studio.start()
+        wait_for_frame()
+        status = properties_of(studio, "status")["value"]
+        studio.stop()
+    assert "<progress" in status
+    assert "preview" not in status
+    assert properties_of(studio, "start")["value"] == "Resume"
+    first = completed_frames(studio)[0]
+    modified_ns = first.stat().st_mtime_ns
+
+    studio.start()
+    wait_for_job(studio)
+    assert first.stat().st_mtime_ns == modified_ns
+    assert properties_of(studio, "download")["value"] == studio.video_job.output
+    assert len(read_frames(studio.video_job.output)) == 8
+    assert read_frames(properties_of(studio, "result")["value"])[0].shape == (48, 64, 3)
+
+
+def test_stop_does_not_wait_for_a_later_keyframe(studio, network, monkeypatch):
+    is_running, has_finished = threading.Event(), []
+
+    def stall(*_):
+        is_running.set()
+        for _ in range(200):
+            network(torch.zeros(1, 3, 16, 16), ["relu1_1"])
+            time.sleep(0.05)
+        has_finished.append(True)
+
+    monkeypatch.setattr("vidstyle.temporal.propagation.stylize_keyframe", stall)
+    studio.start()
+    wait_until(is_running.is_set)
+    studio.stop()
+    studio.future.result()
+    assert not has_finished
+    assert studio.video_job.error.startswith("Stopped")
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_server_starts_behind_a_proxy(monkeypatch, capsys):
+    monkeypatch.setenv("http_proxy", "http://127.0.0.1:9")
+    monkeypatch.setenv("no_proxy", "example.org")
+    monkeypatch.setattr("webbrowser.open", bool)
+    page = build_page(Studio(bundled_styles()))
+    try:
+        launch(page, None)
+    finally:
+        page.close()
+        gc.collect()  # keeps Gradio's unclosed-file warnings out of other tests
+    assert "The studio is running" in capsys.readouterr().err
+    assert "example.org" in os.environ["no_proxy"].split(",")
+
+
+def test_stop_cancels_encoding(studio, monkeypatch):
+    stage = VideoJob.stage
+
+    def stop(job, name, *counts, **total):
+        if name == "encoding":
+            studio.stop()
+        stage(job, name, *counts, **total)
+
+    monkeypatch.setattr(VideoJob, "stage", stop)
+    studio.start()
+    wait_until(lambda: not studio.is_running)
+    studio._executor.submit(int).result()
+    assert studio.video_job.output is None
+    assert len(completed_frames(studio)) == 8
+
+
+def test_file_names_are_html_escaped(studio):
+    shut_down(studio)
+    studio.future = Future()
+    studio.task.text = "<img src=x>: frame 1"
+    assert "&lt;img" in properties_of(studio, "status")["value"]
+    assert "<img" not in properties_of(studio, "status")["value"]
+
+
+def test_uploads_expire_after_a_week(tmp_path):
+    for name, days in (("old", 8), ("new", 6)):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "video.mp4").touch()
+        mtime = time.time() - days * 24 * 3600
+        os.utime(tmp_path / name / "video.mp4", (mtime, mtime))
+        os.utime(tmp_path / name, (mtime, mtime))
+    (tmp_path / ".DS_Store").touch()
+    os.utime(tmp_path / ".DS_Store", (0, 0))
+    delete_expired_uploads(tmp_path)
+    assert {path.name for path in tmp_path.iterdir()} == {"new", ".DS_Store"}
+
+
+def test_truncated_style_is_refused(studio, tmp_path):
+    (tmp_path / "half.jpg").write_bytes(bundled_styles()[0].read_bytes()[:5000])
+    with pytest.raises(VidstyleError, match=r"half\.jpg"):
+        studio.add_styles([str(tmp_path / "half.jpg")])
+
+
+def test_opening_another_video_keeps_settings_but_resets_size(studio, tmp_path):
+    studio.update(scale=2.0, size=32)
+    studio.open(str(make_clip(tmp_path / "small.mp4", 2, size=(24, 16))))
+    assert studio.parameters.scale == 2
+    assert studio.parameters.size == 0
+
+
+def test_unreadable_input_leaves_parameters_unchanged(studio, tmp_path):
+    (tmp_path / "notes.mp4").write_text("not a video")
+    before = studio.parameters
+    with pytest.raises(VidstyleError, match="if it plays, export it again"):
+        studio.open(str(tmp_path / "notes.mp4"))
+    assert studio.parameters is before
+
+
+@pytest.fixture
+def server(request, tmp_path, monkeypatch):
+    """The address at which a new studio is served, and that studio. The parameter is `--host`."""
+    monkeypatch.setattr("secrets.token_urlsafe", lambda _=None: "password")
+    monkeypatch.setenv("GRADIO_TEMP_DIR", str(tmp_path / ".cache" / "uploads"))
+    studio = Studio(bundled_styles())
+    page = build_page(studio)
+    monkeypatch.setattr("webbrowser.open", bool)
+    launch(page, getattr(request, "param", None))
+    yield page.local_url, studio
+    shut_down(studio)
+    page.close()
+    gc.collect()  # keeps Gradio's unclosed-file warnings out of other tests
+
+
+@pytest.fixture
+def open_tab(chromium, server):
+    """A function that shows the studio in a new tab. No request may leave the local address."""
+    sync_api = pytest.importorskip("playwright.sync_api")
+    address, _ = server
+    requested_urls = []
+
+    def open_tab():
+        # A screen of 1366×768, without the bars of the browser and the system.
+        tab = browser.new_page(viewport={"width": 1366, "height": 620})
+        tab.set_default_timeout(60_000)
+        tab.on("request", lambda request: requested_urls.append(request.url))
+        tab.goto(address)
+        return tab
+
+    with sync_api.sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=chromium)
+        yield open_tab
+        browser.close()
+    network_urls = [url for url in requested_urls if url.startswith(("http", "ws"))]
+    assert network_urls
+    assert all(address in url for url in network_urls)
+
+
+@pytest.fixture
+def browser_tab(open_tab, server):
+    """A tab of Chromium that shows a new studio, and that studio."""
+    _, studio = server
+    return open_tab(), studio
+
+
+def wait_for_command(tab, text):
+    """Waits until the displayed command contains a text."""
+    tab.wait_for_function(f"document.querySelector('#command textarea')?.value.includes('{text}')")
+
+
+def open_video(tab, path):
+    tab.set_input_files("#open input", path)
+    wait_for_command(tab, path.name)
+
+
+def css_label(element):
+    """Returns the text that the style sheet adds after an element, or `none`."""
+    return element.evaluate("element => getComputedStyle(element, '::after').content")
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_file_outside_the_uploads_is_not_served(server, tmp_path):
+    address, _ = server
+    secret = tmp_path / "secret.txt"
+    secret.write_text("must not be served")
+    with pytest.raises(urllib.error.HTTPError, match="403"):
+        urllib.request.urlopen(f"{address}gradio_api/file={secret}")
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_stroke_in_chromium_selects_an_object(sam, browser_tab, tmp_path):
+    tab, studio = browser_tab
+    model_loaded = threading.Event()
+    add_stroke = studio.add_stroke
+    studio.add_stroke = lambda points: model_loaded.wait(60) and add_stroke(points)
+    open_video(tab, make_clip(tmp_path / "disc.mp4", [SCENE.frame(0), SCENE.frame(1)]))
+    tab.click("#select")
+    tab.wait_for_selector("#brush img")
+    brush = tab.locator("#brush figure")
+    width = brush.bounding_box()["width"]
+    x, y = (width * fraction for fraction in disc_center(1))
+    start, end = ({"x": x, "y": y + offset * width} for offset in (-0.09, 0.09))
+    # Unlike the mouse, this scrolls to the stroke and waits until the layout is stable.
+    brush.drag_to(brush, source_position=start, target_position=end)
+    assert "Selecting the object" in css_label(brush)
+    model_loaded.set()
+    tab.wait_for_selector("body:not(.segmenting)")
+    tab.click("#mask-mode label:nth-of-type(2)")
+    wait_until(lambda: studio.parameters.mask_mode == "only")
+    highlighted = np.asarray(draw_selection(studio.parameters.selection, studio.parameters.content))
+    assert max(mean_differences(highlighted, SCENE.frame(1), 1)) > 20
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_controls_in_chromium_change_the_command(browser_tab, tmp_path):
+    tab, _ = browser_tab
+    open_video(tab, make_clip(tmp_path / "first.mp4", 2))
+    open_video(tab, make_clip(tmp_path / "my clip.mp4", 4))
+    tab.click("#styles label:nth-of-type(2)")
+    wait_for_command(tab, "stained-glass.jpg")
+    for slider, value in ("weight", "1.1"), ("scale", "1.05"):
+        tab.press(f"#{slider} [type=range]", "ArrowRight")
+        wait_for_command(tab, f"--style-{slider} {value}")
+        assert tab.input_value(f"#{slider} [type=number]:visible") == value
+    tab.fill("#weight [type=number]", "0")
+    tab.fill("#weight [type=number]", "0.5")
+    wait_for_command(tab, "--style-weight 0.5")
+    assert not tab.locator(".toast-body").count()
+    for end in tab.locator("#sidebar :is(.min_value, .max_value)").all():
+        assert css_label(end) != "none", "a slider's end is not labelled with a word"
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_job_started_in_chromium_continues_after_tab_is_closed(browser_tab, open_tab, tmp_path):
+    sync_api = pytest.importorskip("playwright.sync_api")
+    tab, studio = browser_tab
+    open_video(tab, make_clip(tmp_path / "my clip.mp4", 4))
+    with tab.expect_download() as download:
+        tab.click("#export-frame")
+    name = download.value.suggested_filename
+    image = draw_square(download.value.path(), tmp_path / name)
+    tab.set_input_files("#add-keyframes input", tmp_path / name)
+    tab.wait_for_selector("#remove-keyframe")
+    wait_for_command(tab, f"--keyframes {name}")
+    tab.click("#start")
+    tab.wait_for_selector("#stop, #result video")  # the job may already be done
+    tab.close()
+    wait_for_job(studio)
+
+    tab = open_tab()
+    tab.wait_for_selector("#result video")
+    with tab.expect_download() as download:
+        tab.click("#download")
+    stylized = read_frames(download.value.path())
+    assert len(stylized) == 4
+    assert np.abs(stylized[int(name[6:12])] - image.astype(int)).mean() < 5
+    with pytest.raises(sync_api.TimeoutError):  # an idle tab hardly polls
+        tab.wait_for_event("request", lambda sent: "/join" in sent.url, timeout=1000)
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_people_are_selected_in_a_range_in_chromium(searches, browser_tab, tmp_path):
+    tab, studio = browser_tab
+    open_video(tab, write_entering_person(tmp_path))
+    tab.fill("#first-frame [type=number]", "3")
+    wait_for_command(tab, "--start 3f")
+    tab.check("#select-people input")
+    wait_for_command(tab, "--select person")
+    tab.click("#start")
+    tab.wait_for_selector("#result video")
+    assert find_spared_person(studio.result) == [False] * 2 + [True] * 4
+
+
+def test_device_applies_to_preview_and_job():
+    studio = Studio(bundled_styles(), "cpu")
+    assert studio.parameters.preview_job.settings.device == "cpu"
+    assert studio.parameters.job.settings.device == "cpu"
+
+
+def test_out_of_memory_is_reported_in_one_line(studio, monkeypatch):
+    monkeypatch.setattr(VideoJob, "run", lambda *_: bytearray(2**60))
+    studio.start()
+    wait_until(lambda: not studio.is_running)
+    assert studio.video_job.error.startswith("out of memory; close other programs")
+    assert "lower output size" in studio.video_job.error
+    assert properties_of(studio, "start")["value"] == "Resume"
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_buttons_and_progress_are_in_view_on_a_small_laptop(browser_tab, tmp_path, monkeypatch):
+    sync_api = pytest.importorskip("playwright.sync_api")
+    monkeypatch.setattr(VideoJob, "run", lambda job: wait_until(lambda: job.is_cancelled))
+    tab, _ = browser_tab
+
+    def expect_in_view(selector):
+        tab.wait_for_selector(selector)
+        tab.evaluate("scrollTo(0, 0)")
+        sync_api.expect(tab.locator(selector)).to_be_in_viewport(ratio=1)
+
+    tab.set_input_files("#open input", make_clip(tmp_path / "clip.mp4", 4))
+    expect_in_view("#start")
+    tab.click("#size input", trial=True)  # the last control can still be reached
+    tab.click("#start")
+    expect_in_view("#stop")
+    expect_in_view("#status progress")
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_upright_preview_and_result_fit_a_small_laptop(browser_tab, tmp_path):
+    tab, _ = browser_tab
+
+    def expect_to_fit(selector, is_loaded):
+        tab.wait_for_function(f"document.querySelector('{selector}')?.{is_loaded}")
+        tab.evaluate("scrollTo(0, 0)")
+        box = tab.locator(selector).first.bounding_box()
+        assert box["height"] > 400
+        assert box["y"] + box["height"] <= tab.viewport_size["height"]
+
+    open_video(tab, make_clip(tmp_path / "upright.mp4", 2, size=(72, 128)))
+    expect_to_fit("#preview img", "naturalHeight")
+    tab.click("#start")
+    expect_to_fit("#result video", "videoHeight")
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_frame_can_be_typed_although_its_first_digit_is_outside_the_range(browser_tab, tmp_path):
+    sync_api = pytest.importorskip("playwright.sync_api")
+    tab, studio = browser_tab
+    tab.set_input_files("#open input", make_clip(tmp_path / "clip.mp4", 30))
+    tab.fill("#first-frame input[type=number]", "16")
+    field = tab.locator("#frame input[type=number]")
+    sync_api.expect(field).to_have_value("16", timeout=60_000)
+    field.select_text()
+    tab.keyboard.type("18", delay=1500)  # gives the server time to answer the first digit
+    assert field.input_value() == "18"
+    wait_until(lambda: studio.parameters.frame == 18)
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+@pytest.mark.parametrize("is_limit_stale", [False, True])
+def test_frame_beyond_the_range_becomes_the_last_frame(is_limit_stale, browser_tab, tmp_path):
+    sync_api = pytest.importorskip("playwright.sync_api")
+    tab, studio = browser_tab
+    tab.set_input_files("#open input", make_clip(tmp_path / "clip.mp4", 30))
+    tab.fill("#last-frame input[type=number]", "20")
+    field = tab.locator("#frame input[type=number]")
+    sync_api.expect(field).to_have_attribute("max", "20", timeout=60_000)
+    if is_limit_stale:  # as if the server's answer were still on its way
+        field.evaluate("field => field.max = 29")
+    field.fill("25")
+    field.blur()
+    sync_api.expect(field).to_have_value("20", timeout=20_000)
+    wait_until(lambda: studio.parameters.frame == 20)
+
+
+def test_previewed_frame_returns_after_a_half_typed_range(studio):
+    studio.update(frame=5)
+    studio.update(last_frame=1)
+    studio.update(last_frame=7)
+    assert studio.parameters.frame == 5
+
+
+def test_switch_for_motifs_reaches_the_preview_and_the_command(studio):
+    wait_for_preview(studio)
+    properties_of(studio, "motifs")["on_input"](True)
+    assert studio.parameters.preview_job.settings.motifs
+    assert properties_of(studio, "command")["value"].endswith(" --motifs")
+
+
+def test_previewed_frame_stays_inside_the_range(studio):
+    changes = {"last_frame": 6}, {"first_frame": 5}, {"frame": 7}, {"last_frame": 2}, {"frame": 0}
+    for change, expected in zip(changes, (4, 5, 6, 5, 2), strict=True):
+        studio.update(**change)
+        assert studio.parameters.frame == expected
+
+
+def test_preset_film_moves_its_sliders_and_other_presets_do_not(studio, monkeypatch):
+    monkeypatch.setattr("vidstyle.config.settings.preset_values", preset_values)
+    studio.update(preserve_brightness=0.3)
+    for preset, expected in ("draft", (0.3, 1)), ("film", (0.6, 0)), ("balanced", (0, 1)):
+        studio.update(preset=preset)
+        settings = studio.parameters.job.settings
+        assert (settings.preserve_brightness, settings.preserve_skin) == expected
+
+
+def test_estimate_follows_the_render_size(studio):
+    wait_until(lambda: studio.preview.result)
+    info = replace(studio.parameters.source.info, width=3840, height=2160, frames=100)
+    small, enlarged, full = (
+        relative_cost(studio.preview.result, info, Settings.load(**keywords))
+        for keywords in ({"size": 1920}, {}, {"render_size": 3840})
+    )
+    assert small < enlarged < (small + full) / 2
+
+
+def test_keyframe_outside_the_range_can_be_shown_and_removed(studio, tmp_path):
+    draw_square(studio.export_frame(), tmp_path / "frame_000004.png")
+    studio.add_keyframes([str(tmp_path / "frame_000004.png")])
+    studio.update(last_frame=2)
+    assert studio.parameters.frame == 2
+    studio.seek_to_keyframe(0)
+    studio.remove_keyframe()
+    assert (studio.parameters.user_keyframes, studio.parameters.frame) == ({}, 2)
+
+
+def request_status(address, method, path, **headers):
+    with closing(HTTPConnection(urlsplit(address).netloc)) as connection:
+        connection.request(method, path, headers=headers)
+        return connection.getresponse().status
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_local_studio_refuses_a_foreign_host_or_origin(server):
+    address, _ = server
+    for route in ("GET", "/config"), ("GET", "/gradio_api/file=a"), ("POST", "/gradio_api/upload"):
+        for host in "evil.example", "localhost.evil.example:7860", "127.0.0.1.evil.example":
+            assert request_status(address, *route, Host=host, Origin=f"http://{host}") == 400
+        for origin in "http://evil.example", "null", "http://127.0.0.1:1":
+            assert request_status(address, *route, Origin=origin) == 403
+    for host in "localhost", "localhost:9000", "127.0.0.1:9000", "[::1]:9000":
+        assert request_status(address, "GET", "/config", Host=host, Origin=f"http://{host}") == 200
+
+
+@pytest.fixture
+def redirected_tab(chromium, server):
+    """A tab of Chromium in which every host and port leads to the studio, as through a tunnel."""
+    sync_api = pytest.importorskip("playwright.sync_api")
+    flags = ["--no-proxy-server", f"--host-resolver-rules=MAP * {urlsplit(server[0]).netloc}"]
+    with sync_api.sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=chromium, args=flags)
+        tab = browser.new_page()
+        tab.set_default_timeout(60_000)
+        yield tab
+        browser.close()
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_chromium_reaches_a_forwarded_port_but_other_sites_do_not(redirected_tab, tmp_path):
+    tab = redirected_tab
+    assert tab.goto("http://evil.example:9000/config").status == 400
+    url = "http://localhost:9000/gradio_api/upload"
+    tab.set_content(f"<form method=post action={url}><button>Send</button></form>")
+    with tab.expect_navigation() as navigation:
+        tab.click("button")
+    assert navigation.value.status == 403
+    tab.goto("http://localhost:9000")
+    open_video(tab, make_clip(tmp_path / "clip.mp4", 2))
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+@pytest.mark.parametrize("server", ["127.0.0.1"], indirect=True)
+def test_studio_with_a_host_answers_any_name_after_the_password(server, redirected_tab, tmp_path):
+    tab = redirected_tab
+    assert tab.goto("http://studio.example:9000/config").status == 401
+    tab.goto("http://studio.example:9000")
+    tab.fill("input[type=text]", "vidstyle")
+    tab.fill("input[type=password]", "password")
+    tab.click("button:has-text('Login')")
+    open_video(tab, make_clip(tmp_path / "clip.mp4", 2))

@@ -1,0 +1,20 @@
+"""Tests of how the masks of people become protection from strokes."""
+
+import numpy as np
+import torch
+
+from tests.temporal.masks import draw
+from vidstyle.config.settings import Settings
+from vidstyle.subjects.people import People
+from vidstyle.subjects.saliency import SaliencyEstimator
+
+
+def test_neck_is_protected_like_the_face_unlike_the_wall_and_a_distant_arm(network):
+    face, neck, arm = np.s_[10:40, 20:50], np.s_[40:50, 25:45], np.s_[40:50, 100:140]
+    frame = torch.full((1, 3, *draw().shape), 0.5)
+    estimator = SaliencyEstimator(network, frame, Settings.load())
+    saliency = estimator.estimate(frame, People(draw(face), draw(face, neck, arm)))
+    protection = saliency.protection[0, 0]
+    assert protection[neck].min() > 0.85
+    assert protection[arm].max() < 0.5
+    assert protection[10:40, 54:60].max() < 0.3

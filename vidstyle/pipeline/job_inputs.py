@@ -1,0 +1,134 @@
+"""Reads the input files of a job, and builds an `Engine` from their contents."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Generator, Iterable
+from dataclasses import replace
+from functools import cached_property, partial
+from pathlib import Path
+from typing import Any
+
+from vidstyle.config.settings import FLOW_ESTIMATORS, Settings
+from vidstyle.engine import Engine
+from vidstyle.errors import UsageError
+from vidstyle.finisher import FrameFinisher
+from vidstyle.flow.estimators import FlowEstimator, read_flow_file
+from vidstyle.media.images import read_image, read_style
+from vidstyle.media.paintings import LazyPaintings, flatten_painting
+from vidstyle.media.source import Source
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.pipeline.painting_files import UserKeyframe, find_keyframe_files, read_keyframes
+from vidstyle.pipeline.preparation import PreparedJob
+from vidstyle.pipeline.tracked_masks import open_masks
+from vidstyle.progress import StepCallback, ignore_progress
+from vidstyle.temporal.driver import StylizedFrame
+from vidstyle.temporal.style_schedule import StyleSchedule
+from vidstyle.types import Flow, Frame, ImageArray, MediaInfo
+
+
+class JobInputs:
+    """The opened source, styles, masks and user keyframes of a job, ready for stylization.
+
+    Args:
+        job: a job that has passed `check_inputs`.
+        on_step: a function that is called after every optimiser step.
+
+    Attributes:
+        source: the input as it is stylized, in the job's render format.
+        output_source: the input at the size and the bit depth of the output.
+
+    Raises:
+        UsageError: the device or flow estimator is not available, or no user keyframe was edited.
+        MediaError: a file cannot be read.
+    """
+
+    def __init__(self, job: PreparedJob, on_step: StepCallback = ignore_progress) -> None:
+        settings = job.settings
+        self.job = job
+        self.source, self.output_source = job.open_sources()
+        keyframes = read_keyframes(settings.keyframes, self.output_source)
+        if settings.keyframes and not keyframes:
+            raise UsageError(
+                "--keyframes: no keyframe was edited; "
+                "paint over one and save it under the same name"
+            )
+        self._keyframes = LazyPaintings(
+            {index: partial(self._read_painting, item) for index, item in keyframes.items()},
+            self.source.info.size,
+        )
+        styles = [read_style(path) for path in job.styles]
+        engine = Engine(styles, settings, job.people_detector)
+        if settings.flow not in FLOW_ESTIMATORS:
+            engine.flow_estimator = FlowEstimator.from_files(Path(settings.flow), self._read_flow)
+        names = [path.name for path in job.styles]
+        files = [file for _, file in find_keyframe_files(settings.keyframes, self.source)]
+        self._engine = engine.prepare_styles(names, files, self.source.frames())
+        self._on_step = on_step
+
+    @cached_property
+    def output_info(self) -> MediaInfo:
+        """The properties of `output_source`, with `has_alpha` set if any frame has alpha."""
+        return replace(self.output_source.info, has_alpha=self.source.has_transparency())
+
+    @cached_property
+    def schedule(self) -> StyleSchedule:
+        """The style weights and masks of each frame, for use by the stylizing thread only."""
+        return self.open_schedule(self.source)
+
+    def open_schedule(self, source: Source) -> StyleSchedule:
+        """Returns a new schedule of the style weights and masks, at the size of `source`.
+
+        Call `track_masks` first, or the objects to track are selected in each frame independently.
+        A schedule keeps its position in the mask files, so each thread needs its own schedule.
+        """
+        info = self.output_source.info
+        masks = open_masks(self.job, source)
+        self.job.stamps.check_all()  # masks, styles or keyframes may have changed while opening
+        style_count = self._engine.count_styles(bool(self._keyframes))
+        return StyleSchedule(
+            self.job.settings, style_count, masks, info.rate, info.start, info.size
+        )
+
+    def stylize_shot(self, frames: Iterable[Frame], **options: Any) -> Generator[StylizedFrame]:
+        """Calls `Engine.stylize_shot` with the job's masks, user keyframes and step callback."""
+        return self._engine.stylize_shot(
+            frames,
+            schedule=self.schedule,
+            user_keyframes=self._keyframes,
+            on_step=self._on_step,
+            runs_ahead=True,
+            **options,
+        )
+
+    def stylize_frame(self, index: int) -> StylizedFrame:
+        """Stylizes one frame independently of its neighbours, and records the time in `seconds`."""
+        frame = next(self.source.frames(index))
+        if self._engine.styles or self._keyframes:
+            self._engine.load_networks()  # a download must not count as stylization
+        start = time.monotonic()
+        (result,) = self.stylize_shot([frame])
+        return replace(result, seconds=time.monotonic() - start)
+
+    def finish_preview(self, stylized: ImageArray, frame: Frame, settings: Settings) -> ImageArray:
+        """Finishes a stylized image of any size, (h, w, 3), for a job from `prepare_preview`.
+
+        Args:
+            settings: the settings of finishing, such as `strength`, in place of the job's.
+        """
+        finisher = FrameFinisher(settings, self.job.render_format, self.schedule)
+        return finisher.finish(resize(stylized, size_of(frame.image)), frame, frame).image
+
+    def _read_painting(self, keyframe: UserKeyframe) -> ImageArray:
+        """Reads a painting at the output size. Raises MediaError if the file has changed."""
+        image, source = read_image(keyframe.file), self.output_source
+        self.job.stamps.check(keyframe.file)
+        return flatten_painting(
+            image, source.info.size, lambda: next(source.read([keyframe.number]))
+        )
+
+    def _read_flow(self, file: Path) -> Flow:
+        """Reads a .flo file. Raises MediaError if the file has changed during the job."""
+        flow = read_flow_file(file)
+        self.job.stamps.check(file)
+        return flow

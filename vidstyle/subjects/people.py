@@ -1,0 +1,175 @@
+"""Finds the faces and the skin in a frame, with a linear probe on DINOv2.
+
+The probe is a logistic regression on frozen features, as in section 7.4 of Oquab et al. 2023.
+`benchmarks/people.py` fits the probe, and `docs/people.md` gives the data and the accuracy.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+import torch
+from safetensors.torch import load_file
+from torch import Tensor
+from torch.nn import functional
+
+from vidstyle.color.skin_tone import match_skin_hue
+from vidstyle.config.settings import Settings
+from vidstyle.errors import WeightsError
+from vidstyle.networks.dinov2 import CHANNELS, PATCH_PX
+from vidstyle.networks.weights import download_dinov2, load_dinov2, normalize_imagenet
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.filters import grow_mask, joint_bilateral_filter
+from vidstyle.ops.resize import divide_size, resize, size_of
+from vidstyle.types import FloatArray, Mask, PeopleDetector, Size
+
+logger = logging.getLogger(__name__)
+
+PROBE_FILE = Path(__file__).with_name("people.safetensors")
+"""The probe's `weight` and `bias`, as a 1 × 1 convolution from features to the logits of cells."""
+PROBE_BLOCKS = 3, 6, 9
+"""The blocks of DINOv2, counted from 1, that the probe reads. Early blocks locate thin limbs, and
+later blocks tell skin from wood. The blocks after the ninth would add more time than accuracy."""
+CELLS_PER_PATCH = 2
+"""Number of cells along each side of a patch. The probe classifies each cell."""
+_MAX_PATCHES = 512
+"""Approximate number of patches into which a large frame is divided. The time is proportional."""
+_MIN_PATCH_PX = 9
+"""Smallest side of a patch, in pixels of the frame. Enlarging a frame further reveals nothing."""
+_COARSE_SCALE = 0.6
+"""Resolution of a coarse search for people, relative to a full search."""
+_MIN_VALUE_RANGE = 0.1
+"""Smallest range of a frame's values, in RGB units, that is stretched to full contrast."""
+_EDGE_CELL_PX = 2
+"""Side, in pixels of DINOv2's input, of the cells on which masks are aligned with edges."""
+_EDGE_OFFSETS_CELLS = range(-4, 5, 2)
+"""Offsets of the neighbours with which a cell's probabilities are averaged, along each axis."""
+_EDGE_COLOR_SIGMA = 0.025
+"""Difference of two colours, in square roots of RGB units, at which an edge separates them."""
+_EDGE_BRIGHTNESS_WEIGHT = 1 / 3
+"""Weight of brightness against chroma in an edge. Low, since shading is not the outline of skin."""
+_HUE_ODDS = 2.0
+"""Factor on the odds of skin where a pixel has the hue of skin. A thin arm fills little of a cell,
+and would be no likelier than the wall beside a body."""
+_MASK_PROBABILITIES = 0.25, 0.45
+"""Two probabilities of a pixel, at which a mask is 0 and 1."""
+_PERSON_PROBABILITIES = 0.5, 0.7
+"""Two values of the highest probability near a pixel, at which a person is absent and present. This
+hysteresis keeps a faint arm, and drops the equally faint ear of a dog."""
+_PERSON_RADIUS_FRACTION = 1 / 6
+"""Distance within which a certain detection confirms faint ones, relative to the longer side."""
+
+
+class People(NamedTuple):
+    """The masks of the people in a frame, each (h, w) in [0, 1]."""
+
+    faces: Mask
+    """Mask of the faces, with eyes and mouths."""
+    skin: Mask
+    """Mask of all bare skin, including the faces."""
+
+    @classmethod
+    def empty(cls, size: Size) -> People:
+        """Returns masks of `size`, (height, width), that show nobody."""
+        return cls(*np.zeros((2, *size), np.float32))
+
+
+NOBODY = People.empty((1, 1))
+"""The masks of a frame without people, for functions that take masks of any size."""
+
+
+def find_people(
+    frame: FloatArray, detector: PeopleDetector = "dinov2", is_coarse: bool = False
+) -> People:
+    """Returns the masks of the faces and of the skin in a frame, at the frame's size.
+
+    Args:
+        frame: an unstylized image, (h, w, 3) in [0, 1].
+        detector: the result of `choose_detector`. "hue" finds no faces, and "none" finds nobody.
+        is_coarse: whether to search in a third of the time, which misses small faces.
+
+    Raises:
+        WeightsError: DINOv2 is damaged, or cannot be downloaded.
+    """
+    size = size_of(frame)
+    if detector != "dinov2":
+        nobody = People.empty(size)
+        return nobody._replace(skin=match_skin_hue(frame)) if detector == "hue" else nobody
+    patch_px = max(math.sqrt(math.prod(size) / _MAX_PATCHES), _MIN_PATCH_PX)
+    image = prepare_image(frame, patch_px / _COARSE_SCALE if is_coarse else patch_px)
+    probe = _load_probe()
+    logits = functional.conv2d(extract_features(image), probe["weight"], probe["bias"])
+    cells = to_array(functional.pixel_shuffle(logits, CELLS_PER_PATCH).sigmoid(), np.float32)
+    small = resize(image, divide_size(size_of(image), _EDGE_CELL_PX))
+    faces, skin = np.moveaxis(_align_with_edges(cells, small), 2, 0)
+
+    peaks = grow_mask(skin, round(_PERSON_RADIUS_FRACTION * max(skin.shape)))
+    is_person = _to_mask(peaks, _PERSON_PROBABILITIES, size)
+    weighted = skin * _HUE_ODDS ** match_skin_hue(small)
+    skin = np.maximum(faces, weighted / (weighted + 1 - skin))
+    masks = (_to_mask(plane, _MASK_PROBABILITIES, size) for plane in (faces, skin))
+    return People(*(is_person * mask for mask in masks))
+
+
+def choose_detector(settings: Settings) -> PeopleDetector:
+    """Returns how a new job finds people, and downloads DINOv2 if the settings protect people."""
+    return _prefer_dinov2() if settings.protects_people else "none"
+
+
+def prepare_image(frame: FloatArray, patch_px: float) -> FloatArray:
+    """Resizes a frame to whole patches of DINOv2, and undoes fog and underexposure.
+
+    Args:
+        frame: (h, w, 3) in [0, 1]. The result has the same range.
+        patch_px: the side, in pixels of `frame`, of the square that becomes one patch.
+    """
+    stretched = (frame - frame.min()) / max(np.ptp(frame), _MIN_VALUE_RANGE)
+    height, width = (PATCH_PX * max(round(side / patch_px), 1) for side in size_of(frame))
+    return resize(stretched, (height, width)).clip(0, 1)
+
+
+def extract_features(image: FloatArray) -> Tensor:
+    """Returns the probe's input, (1, C, rows, columns), for a result of `prepare_image`."""
+    outputs = load_dinov2(max(PROBE_BLOCKS))(normalize_imagenet(to_tensor(image)))
+    patches = (outputs[block - 1].movedim(1, 3) for block in PROBE_BLOCKS)
+    normalized = [functional.layer_norm(features, [CHANNELS]) for features in patches]
+    return torch.cat(normalized, dim=3).movedim(3, 1)
+
+
+def _align_with_edges(probabilities: FloatArray, image: FloatArray) -> FloatArray:
+    """Enlarges the probe's result, (n, m, 2), so that outlines follow the edges of an image."""
+    colors = np.sqrt(image)  # dark skin has weak edges
+    guide = colors - (1 - _EDGE_BRIGHTNESS_WEIGHT) * colors.mean(axis=2, keepdims=True)
+    enlarged = resize(probabilities, size_of(image), "bilinear")
+    return joint_bilateral_filter(enlarged, guide, _EDGE_OFFSETS_CELLS, _EDGE_COLOR_SIGMA, passes=2)
+
+
+def _to_mask(probabilities: Mask, limits: tuple[float, float], size: Size) -> Mask:
+    """Returns a mask of `size` that rises from 0 to 1 between two probabilities."""
+    low, high = limits
+    return ((resize(probabilities, size, "bilinear") - low) / (high - low)).clip(0, 1)
+
+
+@cache
+def _load_probe() -> dict[str, Tensor]:
+    return load_file(PROBE_FILE)
+
+
+@cache  # warns once, and keeps the choice even if the connection changes during a job
+def _prefer_dinov2() -> PeopleDetector:
+    """Returns "dinov2" if the model's weights are available, or else "hue", with a warning."""
+    try:
+        download_dinov2()
+    except WeightsError as error:
+        logger.warning(
+            "%s; until vidstyle is started again, people are found by the hue of skin alone, "
+            "so faces get rougher strokes, and wood and sand take less of the style",
+            error,
+        )
+        return "hue"
+    return "dinov2"

@@ -1,0 +1,157 @@
+"""Estimates a per-pixel content weight from deep VGG activations and the masks of people.
+
+People and salient objects get a high content weight, so that they keep their shape while the
+background is stylized more freely. Saliency is a factor on the weight of the content loss.
+"""
+
+from __future__ import annotations
+
+import math
+from functools import cached_property
+from typing import NamedTuple
+
+import torch
+from torch import Tensor
+
+from vidstyle.config.settings import Settings
+from vidstyle.networks.vgg import VGG, Features
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.filters import dilate
+from vidstyle.ops.resize import blur, fit_size, resize, size_of
+from vidstyle.subjects.people import People
+
+_MIN_SALIENCY = 0.2
+"""Lowest saliency, which featureless regions such as a sky get."""
+_MAX_SALIENCY = 10.0
+"""Highest saliency of any position, and the saliency of faces."""
+_MAX_OBJECT_SALIENCY = 3.0
+"""Highest saliency of objects other than people. With more, an object stays a photograph. At this
+content weight, the protection from large strokes reaches half of its maximum."""
+_ENERGY_EXPONENT = 1.5
+"""Exponent that turns a position's relative mean squared activation into saliency. A higher
+exponent separates objects more sharply from the background."""
+_DRAFT_SIDE_PX = 256
+"""Largest longer side, in pixels, at which saliency is estimated with `--network-width pruned`.
+Saliency needs the full network, so a draft saves time on the image size instead."""
+_OBJECT_LAYER = "relu5_2"
+"""The VGG layer whose saliency is averaged with the saliency of the network's last layer."""
+PEOPLE_MARGIN_PX = 2
+"""Radius by which faces and skin are dilated to protect their outline, in pixels at the resolution
+of the saliency."""
+_HEAD_FRACTION = 1 / 8
+"""Distance from a face within which skin is stylized like the face, relative to the longer side."""
+_SKIN_WEIGHT = 0.6
+"""Saliency of skin, as a fraction of a face's saliency."""
+_PHOTO_MEAN = 0.45
+"""Mean of the pixels of a typical photo, in [0, 1]."""
+_PHOTO_STD = 0.25
+"""Standard deviation of the pixels of a typical photo, for pixels in [0, 1]."""
+_MIN_STD = 0.04
+"""Lower bound on a frame's standard deviation when the exposure is normalised, in RGB units. The
+bound limits the gain on a frame of one flat colour."""
+
+
+class Saliency(NamedTuple):
+    """Maps of the subjects of a frame: faces, skin and salient objects.
+
+    All maps are (1, 1, h, w), and all but `content_weight` are in [0, 1].
+    """
+
+    content_weight: Tensor
+    """Weight of the content loss: from 0.2 on a sky to 10 on a face, times `content_weight`."""
+    protection: Tensor
+    """Protection from large strokes and patches. With the default content weight, the protection is
+    near 1 on faces, up to a quarter on salient objects, and near 0 elsewhere."""
+    faces: Tensor
+    """Confidence that a pixel belongs to a face or to the skin beside a face, such as a neck.
+    Lowered if `content_weight` is below 1."""
+    skin: Tensor
+    """Mask of all bare skin, including the faces."""
+
+
+class SaliencyEstimator:
+    """Weights the people and the salient objects in the frames of a shot.
+
+    Args:
+        network: the full network, not a pruned version.
+        reference_frame: the unstylized frame that fixes the exposure and the scale of the saliency
+            for the shot, (1, 3, h, w) in [0, 1] at the working resolution.
+    """
+
+    def __init__(self, network: VGG, reference_frame: Tensor, settings: Settings) -> None:
+        self._network = network
+        self._reference_frame = reference_frame
+        self._settings = settings
+        self._size = fit_size(size_of(reference_frame), settings.working_size)
+        if settings.network_width == "pruned":
+            self._size = fit_size(self._size, _DRAFT_SIDE_PX)
+        self._layers = _OBJECT_LAYER, max(network.convolutions)
+
+    def estimate(self, frame: Tensor, people: People) -> Saliency:
+        """Returns the content weight map and the subject masks of a frame.
+
+        If saliency is disabled or the content weight is 0, the weight map is uniform and the
+        subject masks are 0.
+
+        Args:
+            frame: the frame before colour transfer, (1, 3, H, W) in [0, 1].
+        """
+        content_weight = self._settings.content_weight
+        # A first frame is usually the reference frame, whose activations are needed anyway.
+        reference = self._reference_frame
+        shrunk = to_tensor(resize(to_array(frame), size_of(reference)))
+        frame = resize(reference if torch.equal(shrunk, reference) else frame, self._size)
+        if not self._settings.keeps_subjects:
+            zeros = torch.zeros_like(frame[:, :1])
+            return Saliency(zeros + content_weight, zeros, zeros, zeros)
+        objects = resize(self._find_objects(frame), self._size, "bilinear")
+        faces, skin = (resize(to_tensor(mask), self._size, "bilinear") for mask in people)
+        # The flow mixes a face with the neck, or with a passing hand, so their strokes must match.
+        head_px = math.ceil(_HEAD_FRACTION * max(self._size))
+        reach = blur(dilate(faces, head_px), head_px / 2)
+        faces = torch.maximum(dilate(faces, PEOPLE_MARGIN_PX), skin * reach.clamp(0, 1))
+        skin_weight = _MAX_SALIENCY * _SKIN_WEIGHT * dilate(skin, PEOPLE_MARGIN_PX)
+        # A style weight above 1 outweighs objects and skin, but not faces.
+        abstraction = self._settings.balance.abstraction
+        subjects = torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), skin_weight) / abstraction
+        weight = content_weight * torch.maximum(subjects, _MAX_SALIENCY * faces)
+        protection = 1 - 1 / (1 + (weight / _MAX_OBJECT_SALIENCY) ** 2)
+        faces = self._settings.balance.faces * faces
+        protection = protection * (1 + faces) / 2
+        return Saliency(abstraction * weight, protection, faces, skin)
+
+    def _find_objects(self, frame: Tensor) -> Tensor:
+        """Returns the saliency of objects, (1, 1, n, m) in [0.2, 10], at the layers' resolution."""
+        reference = self._reference_features
+        is_reference = torch.equal(frame, resize(self._reference_frame, self._size))
+        features = reference if is_reference else self._extract(frame)
+        maps = [
+            saliency(features[name], reference[name].square().mean()).cpu() for name in self._layers
+        ]
+        return torch.stack(maps).mean(dim=0)
+
+    @cached_property
+    def _reference_features(self) -> Features:
+        """The reference frame's activations, whose mean square normalises the saliency."""
+        return self._extract(resize(self._reference_frame, self._size))
+
+    def _extract(self, frame: Tensor) -> Features:
+        """Returns a frame's activations, at the exposure and the contrast of a typical photo."""
+        reference = self._reference_frame
+        standardized = (frame - reference.mean()) / reference.std().clamp_min(_MIN_STD)
+        image = (_PHOTO_MEAN + _PHOTO_STD * standardized).clamp(0, 1)
+        return self._network(image.to(self._network.device), self._layers)
+
+
+def saliency(activations: Tensor, energy: Tensor) -> Tensor:
+    """Returns the saliency of each position, (1, 1, H, W) in [0.2, 10].
+
+    Saliency grows with the mean square of the activations at a position, relative to `energy`.
+
+    Args:
+        activations: the activations of a deep layer, (1, C, H, W).
+        energy: the layer's mean squared activation over a whole image, a scalar.
+    """
+    local_energy = activations.square().mean(dim=1, keepdim=True)
+    ratio = local_energy / energy.clamp_min(1e-12)
+    return (ratio**_ENERGY_EXPONENT).clamp(_MIN_SALIENCY, _MAX_SALIENCY)

@@ -1,0 +1,128 @@
+"""Adds strokes to a smooth image: the detail of large style patches, rotated along the contours.
+
+A few optimiser steps can sharpen strokes, but not create them. The patches lie on a grid of square
+cells, and each patch covers two cells along each side. Patches are matched by their keys: small
+thumbnails of their centres. Images are (1, 3, H, W) in [0, 1].
+"""
+
+from __future__ import annotations
+
+import math
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from vidstyle.ops.contours import contour_angles, orientation_field
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.resize import blur, fit_size, resize, size_of
+from vidstyle.ops.tiling import measure_region
+from vidstyle.synthesis.grid import PatchGrid, Poses, enlarge
+from vidstyle.types import FloatArray, Region, Size
+
+_CELLS_PER_SIDE = 36
+"""Number of grid cells along the side of a square image. Other aspect ratios get the same number of
+cells in total. More cells give smaller patches."""
+_MIN_CELL_PX = 4
+"""Smallest side of a grid cell, in pixels."""
+_DETAIL_CELLS = 2 / 3
+"""Size, in grid cells, below which the style's detail counts as strokes. Anything coarser is the
+patch's colour, and is not copied."""
+_CANDIDATES = 1024
+"""Number of style patches to choose from."""
+_COHERENCE_EXPONENT = 4
+"""Exponent on the coherence of the style's orientation field, which weights the draw of candidate
+patches. A higher exponent prefers patches with a clear direction more strongly."""
+_KEY_SIDE_SAMPLES = 4
+"""Number of samples along each side of a patch's key, the thumbnail by which patches are
+matched."""
+_KEY_SAMPLES_PER_CELL = 3
+"""Resolution of a patch's key, in samples per side of a grid cell."""
+_ORIENTATION_SIDE_PX = 256
+"""Longer side, in pixels, at which the direction of the content's contours is estimated."""
+_JITTER_DISTANCE = 2.0
+"""Largest random offset on the Euclidean distance between two patch keys, in RGB units. The offset
+keeps a flat region from getting the same patch everywhere."""
+_JITTER_PERIOD_CELLS = 251
+"""Number of grid cells, counted row by row, after which the random offsets repeat."""
+_BUSY_CONTRAST = 0.07
+"""Local standard deviation of the content's luminance at which strokes have half their amplitude.
+Weaker strokes on busy content spare eyes and text."""
+
+
+def measure_flatness(image: Tensor, detail_px: float) -> Tensor:
+    """Returns how flat an image, (1, 3, H, W), is at each pixel: (1, 1, H, W) in (0, 1].
+
+    Flat surfaces can take strokes, and get 1. Detail of `_BUSY_CONTRAST` gets one half.
+
+    Args:
+        detail_px: the size, in pixels, of the detail, and of the window in which it is measured.
+    """
+    luminance = image.mean(dim=1, keepdim=True)
+    variance = blur((luminance - blur(luminance, detail_px)).square(), detail_px).clamp_min(0)
+    return 1 / (1 + variance / _BUSY_CONTRAST**2)
+
+
+class StrokeSampler:
+    """Copies the brush texture of one style onto images, as the detail of large patches.
+
+    Args:
+        style: the style image, (1, 3, h, w) in [0, 1], already scaled for images of `size`.
+        size: the size of the images that get the strokes, (height, width).
+        seed: the seed of the random candidates and offsets.
+        rotates: whether to prefer patches with a clear direction, and rotate them along contours.
+    """
+
+    def __init__(self, style: Tensor, size: Size, seed: int = 0, rotates: bool = True) -> None:
+        self._rotates = rotates
+        self._size = size
+        self._cell_px = max(round(math.sqrt(math.prod(size)) / _CELLS_PER_SIDE), _MIN_CELL_PX)
+        generator = torch.Generator().manual_seed(seed)
+        pixels = to_array(style, np.float32)
+        coherence = to_tensor(np.linalg.norm(orientation_field(pixels), axis=2))
+        exponent = _COHERENCE_EXPONENT if rotates else 0
+        weights = coherence**exponent + 1e-6  # the style may be a flat colour
+        self._sources = Poses.draw(self._find_angles(pixels), weights, _CANDIDATES, generator)
+        self._detail = enlarge(style - blur(style, _DETAIL_CELLS * self._cell_px))
+        self._keys = self._cut_keys(style, self._sources)
+        jitter = torch.rand(_JITTER_PERIOD_CELLS, len(self._keys), generator=generator)
+        self._jitter = _JITTER_DISTANCE * jitter
+
+    def sample(self, image: Tensor, content: Tensor, mask: Tensor, region: Region) -> Tensor:
+        """Returns strokes as a high-frequency residual, (1, 3, H, W), to add to an image.
+
+        The residual has the size of `region`. The three images may be at a lower resolution.
+
+        Args:
+            image: the image whose colours select the style patches, (1, 3, h, w) in [0, 1].
+            content: the content image whose contours the strokes follow, (1, 3, h, w) in [0, 1].
+            mask: the amplitude of the strokes, (1, 1, h, w) at the size of `content`.
+            region: the part of a frame of the sampler's size that the images show. The grid and the
+                random offsets belong to the frame, so strokes change little as the region moves.
+        """
+        size, origin = measure_region(region), (region[0].start, region[1].start)
+        small_side = round(_ORIENTATION_SIDE_PX * max(size) / max(self._size))
+        small = resize(content, fit_size(size, small_side), "bilinear")
+        angles = resize(self._find_angles(to_array(small, np.float32)), size, "nearest")
+        grid = PatchGrid(angles, mask, self._cell_px, origin=origin)
+        distances = torch.cdist(self._cut_keys(image, grid.poses), self._keys)
+        rows, columns = (grid.poses.centers + torch.tensor(origin)).T // self._cell_px
+        cells_per_row = math.ceil(self._size[1] / self._cell_px) + 1
+        distances += self._jitter[(rows * cells_per_row + columns) % _JITTER_PERIOD_CELLS]
+        poses = self._sources.align(distances.argmin(dim=1), grid.poses)
+        side = 2 * self._cell_px
+        # The squares of this window sum to 1, which keeps the variance (Heitz & Neyret 2018).
+        ramp = torch.sin(math.pi / 2 * torch.hann_window(side))
+        strokes = grid.paste(poses.cut(self._detail, side), ramp)
+        detail_px = _DETAIL_CELLS * self._cell_px * content.shape[2] / size[0]
+        return strokes * resize(mask * measure_flatness(content, detail_px), size, "bilinear")
+
+    def _find_angles(self, image: FloatArray) -> FloatArray:
+        """Returns the rotation of a patch at each pixel of an image, (H, W) in radians."""
+        return contour_angles(image) if self._rotates else np.zeros(size_of(image), np.float32)
+
+    def _cut_keys(self, image: Tensor, poses: Poses) -> Tensor:
+        """Returns the key of each patch, (N, D): a rotated thumbnail of the patch's centre."""
+        spacing = self._cell_px / _KEY_SAMPLES_PER_CELL
+        size = fit_size(poses.size, round(max(poses.size) / spacing), min_side=1)
+        return poses.cut(resize(image, size, "bilinear"), _KEY_SIDE_SAMPLES, spacing)
