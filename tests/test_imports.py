@@ -5,6 +5,7 @@ Imports inside functions and under `TYPE_CHECKING` count like any other.
 
 import ast
 import re
+from collections import Counter
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
@@ -14,8 +15,9 @@ ROOT = Path(__file__).parent.parent
 LEVELS = [
     {"_version", "errors", "paths", "types", "progress", "concurrency"},
     {"device", "config", "ops"},
-    {"console", "nst", "flow", "media"},
-    {"shots"},
+    {"console", "networks", "color", "flow", "media"},
+    {"subjects", "synthesis", "shots"},
+    {"nst"},
     {"temporal", "tracking"},
     {"engine", "finisher"},
     {"stylizer", "pipeline", "blocks"},
@@ -115,3 +117,13 @@ def test_cycle_through_the_package_root_is_detected(tmp_path):
     (package / "job.py").write_text("from vidstyle import __version__")
     with pytest.raises(CycleError):
         TopologicalSorter(import_graph(tmp_path)).prepare()
+
+
+def test_no_two_modules_share_a_name(graph):
+    names = Counter(module.rpartition(".")[2] for module in graph)
+    assert not [name for name, count in names.items() if count > 1]
+
+
+def test_every_package_has_a_directory_of_tests():
+    for path in (ROOT / "vidstyle").glob("*/__init__.py"):
+        assert any((ROOT / "tests" / path.parent.name).glob("test_*.py")), path

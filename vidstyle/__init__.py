@@ -6,23 +6,7 @@ Example:
     image = vidstyle.Stylizer("style.jpg", preset="draft")("photo.jpg")
     vidstyle.stylize("clip.mp4", "style.jpg", "stylized.mp4", progress=True)
 
-To read the code, start with `engine`. Modules and packages, from the highest level down:
-
-- `cli`, `studio`: the command and the browser UI.
-- `blocks`: the network, the losses and the warp, for PyTorch code of your own.
-- `pipeline`: resumable jobs on files, `stylize` and `stylize_batch`.
-- `stylizer`: `Stylizer`, which stylizes images and frames in memory.
-- `engine`: the styles, networks and flow estimator behind both `pipeline` and `stylizer`.
-- `finisher`: the one way from a stylized image to a frame of the output.
-- `temporal`, `tracking`: temporally consistent stylization of one shot; object masks.
-- `shots`: cut detection and measurements of a shot.
-- `nst`: neural style transfer of one image: the network, the losses and the optimisers.
-- `flow`: optical flow and occlusion masks.
-- `media`: reading and writing of videos and images.
-- `ops`: stateless image operations.
-- `config`: settings, presets and flags.
-- `console`, `progress`: terminal output and progress events.
-- `concurrency`, `device`, `errors`, `paths`, `types`: shared utilities.
+To read the code, start with `docs/architecture.md`, which lists the packages.
 """
 
 from __future__ import annotations

@@ -16,9 +16,9 @@ from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
-from vidstyle.nst.inputs import StyleBlend
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
+from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.subjects.people import find_people
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
@@ -42,7 +42,7 @@ def read_sample_style(style):
 
 def make_portrait(tone):
     """Returns a portrait whose face has its own shading, and `tone` as its median colour."""
-    photo = resize(read_style(Path(__file__).with_name("hopper.jpg")), (SIDE, SIDE))
+    photo = resize(read_style(Path(__file__).parents[1] / "hopper.jpg"), (SIDE, SIDE))
     oval = cv2.ellipse(np.zeros((SIDE, SIDE)), (65, 54), (24, 28), 0, 0, 360, 1, -1)
     oval = cv2.GaussianBlur(oval, (0, 0), 1.5)[..., None]
     grey = photo.mean(axis=2, keepdims=True)

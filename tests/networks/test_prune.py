@@ -13,12 +13,13 @@ from vidstyle.color.transfer import ShotColors
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style
 from vidstyle.nst.image_stylizer import ImageStylizer
-from vidstyle.nst.inputs import StyleBlend, WarmStart
+from vidstyle.nst.inputs import WarmStart
 from vidstyle.nst.losses import gram, gram_loss
 from vidstyle.nst.schedule import plan_all_pixels, plan_image, plan_keyframe, plan_new_pixels
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import resize
+from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.pipeline.preview import preview_settings
 from vidstyle.synthesis.strokes import measure_flatness
 

@@ -6,9 +6,9 @@ from vidstyle.color.transfer import ColorTransfer, ShotColors
 from vidstyle.config.settings import Settings
 from vidstyle.networks.weights import load_vgg
 from vidstyle.nst.image_stylizer import ImageStylizer
-from vidstyle.nst.inputs import StyleBlend
 from vidstyle.nst.losses import relative_error
 from vidstyle.nst.style_bank import StyleBank
+from vidstyle.ops.style_blend import StyleBlend
 
 
 def smooth_noise(seed, size=(32, 48), cell_size=8):

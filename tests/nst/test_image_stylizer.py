@@ -19,23 +19,20 @@ from tests.nst.helpers import (
     transfer_colors,
 )
 from tests.pipeline.helpers import stylize_still
-from vidstyle.color.linear import match_colors
-from vidstyle.color.transfer import ColorTransfer
 from vidstyle.config.settings import MethodSettings, Settings
 from vidstyle.device import resolve_device
 from vidstyle.engine import Engine
 from vidstyle.errors import UsageError
 from vidstyle.media.images import read_style
-from vidstyle.nst.inputs import StyleBlend, TemporalTarget, WarmStart
+from vidstyle.nst.inputs import TemporalTarget, WarmStart
 from vidstyle.nst.losses import STYLE_LOSSES, gram, nearest_neighbors, relative_error
 from vidstyle.nst.optimizers import OPTIMIZERS
 from vidstyle.nst.schedule import plan_keyframe
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
-from vidstyle.ops.tiling import feather_weights, split_into_tiles
+from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.subjects.people import find_people
-from vidstyle.subjects.saliency import saliency
 
 OTHER_STYLE = smooth_noise(2, (48, 64), cell_size=16)
 
@@ -129,53 +126,6 @@ def test_linocut_contrast_is_reproduced():
     assert contrast_over_style(stylized, linocut).min() > 0.7
 
 
-def test_region_is_assigned_style_pixels_of_similar_color():
-    """The whole frame uses the style uniformly, although the style is darker."""
-    style = torch.full((1, 3, 32, 32), 0.2)
-    style[..., :8, :] = 0.8
-    frame = torch.linspace(1, 0, 32).view(32, 1).expand(1, 3, 32, 32)
-    transfer = ColorTransfer(style, frame, preserve_skin=1)
-    sky = torch.zeros(1, 1, 32, 32)
-    sky[..., :4, :] = 1
-    for region, bright_fraction in ((sky, 1.0), (torch.ones_like(sky), 0.25)):
-        weights = transfer.style_weights(transfer_colors(style, frame), region)
-        assert weights[..., :8, :].sum() / weights.sum() == pytest.approx(bright_fraction, abs=0.1)
-
-
-def test_color_transfer_boosts_weak_detail_without_halos():
-    style = torch.linspace(0, 1, 160).expand(1, 3, 80, 160)
-    frame = torch.linspace(0.6, 0.7, 80).view(80, 1).repeat(1, 3, 1, 160)
-    frame[..., :60] -= 0.5
-    frame[..., 120:123] -= 0.03
-    linear = match_colors(frame, style)[0, 0, 40]
-    boosted = transfer_colors(style, frame)[0, 0, 40]
-    assert boosted[100] - boosted[121] > 1.5 * (linear[100] - linear[121])
-    halo = boosted[61:80].max() - boosted[100]
-    assert halo < 0.1 * (boosted[100] - boosted[30])
-
-
-def test_color_transfer_approaches_style_palette():
-    palette = torch.tensor([[0.1, 0.1, 0.3], [0.9, 0.3, 0.1], [0.9, 0.9, 0.8]])
-    style = palette.T.repeat_interleave(16, dim=1)[None, :, None].expand(1, 3, 32, 48)
-
-    def distance(image):
-        return torch.cdist(image[0].flatten(1).T, palette).amin(dim=1).mean()
-
-    assert distance(transfer_colors(style, CONTENT)) < 0.7 * distance(match_colors(CONTENT, style))
-
-
-def test_color_transfer_does_not_clip_midtones_of_bright_scene():
-    """Two mid-tones and a shadow cover a tenth of a bright wall."""
-    frame = torch.linspace(0.8, 0.95, 160).repeat(1, 3, 80, 1)
-    for column, grey_level in ((20, 0.1), (70, 0.4), (120, 0.55)):
-        frame[..., 30:50, column : column + 20] = grey_level
-    style = torch.linspace(0, 0.8, 160).expand(1, 3, 80, 160)
-    assert match_colors(frame, style)[0, 0, 40, 80] < 0.02  # matching the variance clips it
-    shadow, darker, lighter = transfer_colors(style, frame)[0, 0, 40, [30, 80, 130]]
-    assert darker > shadow + 0.05
-    assert lighter > darker + 0.02
-
-
 @pytest.mark.parametrize("tone", [(235, 190, 165), (190, 135, 100), (110, 70, 50)], ids=str)
 def test_skin_in_a_bright_room_keeps_its_color_and_shading(tone):
     frame = torch.linspace(0.8, 0.95, 160).repeat(1, 3, 80, 1)
@@ -194,7 +144,7 @@ def test_skin_in_a_bright_room_keeps_its_color_and_shading(tone):
 
 @pytest.mark.slow
 def test_face_stays_warm_in_a_style_with_few_warm_colors():
-    face = to_tensor(resize(read_style(Path(__file__).with_name("hopper.jpg")), (128, 128)))
+    face = to_tensor(resize(read_style(Path(__file__).parents[1] / "hopper.jpg"), (128, 128)))
     style = to_tensor(read_style(SAMPLES / "styles" / "starry-night.jpg"))
     people = find_people(to_array(face, "float32"))
     result = make_stylizer(style, reference_frame=face).stylize(face, SINGLE_STYLE, people)
@@ -230,12 +180,6 @@ def test_warm_start_leaves_no_colored_specks_on_a_face():
     )
     chroma_change = change - change.mean(dim=1, keepdim=True)
     assert chroma_change.abs().max() < 0.08
-
-
-def test_color_transfer_is_finite_for_single_row():
-    strip = CONTENT[..., :1, :]
-    square = STYLE[..., :32, :32]
-    assert transfer_colors(square, strip).isfinite().all()
 
 
 def test_white_page_stays_light():
@@ -288,39 +232,6 @@ def test_upsampling_preserves_coarse_structure():
     assert large.shape[-2:] == (144, 192)
     thumbnails = torch.stack([resize(image, (12, 16)).flatten() for image in (small, large)])
     assert torch.corrcoef(thumbnails)[0, 1] > 0.95
-
-
-def test_tiles_cover_little_more_than_mask():
-    mask = torch.zeros((1, 1, 100, 200))
-    mask[..., 40:48, 32:56] = mask[..., 80:88, 144:160] = 0.1
-    assert split_into_tiles(mask) == [
-        (slice(24, 64), slice(16, 72)),
-        (slice(64, 100), slice(128, 176)),
-    ]
-    corner = torch.zeros((1, 1, 200, 400))
-    corner[..., :16, :] = corner[..., 384:] = 1
-    areas = [
-        (rows.stop - rows.start) * (columns.stop - columns.start)
-        for rows, columns in split_into_tiles(corner)
-    ]
-    assert sum(areas) < 0.35 * 200 * 400
-
-
-@pytest.mark.parametrize("size", [(40, 70), (512, 512), (513, 1300)])
-def test_tiles_cover_large_image_without_seams(size):
-    coverage = torch.zeros(size)
-    for rows, columns in split_into_tiles(torch.ones((1, 1, *size)), 100_000):
-        assert (rows.stop - rows.start) * (columns.stop - columns.start) <= 100_000
-        coverage[rows, columns].lerp_(torch.ones(1), feather_weights((rows, columns), size))
-    assert coverage.min() == 1
-
-
-def test_building_is_more_salient_than_sky(network):
-    photo = to_tensor(read_style(SAMPLES / "photo.jpg"))
-    features = network(resize(photo, (160, 240)), ["relu5_3"])["relu5_3"]
-    weights = resize(saliency(features, features.square().mean()), (160, 240))[0, 0]
-    pagoda, sky = weights[20:120, 40:120], weights[:60, 150:]
-    assert pagoda.mean() > 3 * sky.mean()
 
 
 def test_style_features_are_kept_for_a_few_sizes_only(network):

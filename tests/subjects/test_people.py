@@ -17,7 +17,7 @@ from vidstyle.ops.resize import resize
 from vidstyle.subjects.people import find_people
 from vidstyle.types import to_float
 
-OTHER_FACE = Path(__file__).with_name("hopper.jpg")
+OTHER_FACE = Path(__file__).parents[1] / "hopper.jpg"
 """A portrait with glasses and a cap."""
 CONDITIONS = {
     "clear": lambda photo: photo,

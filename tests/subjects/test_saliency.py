@@ -3,10 +3,14 @@
 import numpy as np
 import torch
 
+from benchmarks.styles import SAMPLES
 from tests.temporal.masks import draw
 from vidstyle.config.settings import Settings
+from vidstyle.media.images import read_style
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.resize import resize
 from vidstyle.subjects.people import People
-from vidstyle.subjects.saliency import SaliencyEstimator
+from vidstyle.subjects.saliency import SaliencyEstimator, saliency
 
 
 def test_neck_is_protected_like_the_face_unlike_the_wall_and_a_distant_arm(network):
@@ -18,3 +22,11 @@ def test_neck_is_protected_like_the_face_unlike_the_wall_and_a_distant_arm(netwo
     assert protection[neck].min() > 0.85
     assert protection[arm].max() < 0.5
     assert protection[10:40, 54:60].max() < 0.3
+
+
+def test_building_is_more_salient_than_sky(network):
+    photo = to_tensor(read_style(SAMPLES / "photo.jpg"))
+    features = network(resize(photo, (160, 240)), ["relu5_3"])["relu5_3"]
+    weights = resize(saliency(features, features.square().mean()), (160, 240))[0, 0]
+    pagoda, sky = weights[20:120, 40:120], weights[:60, 150:]
+    assert pagoda.mean() > 3 * sky.mean()

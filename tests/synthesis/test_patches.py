@@ -10,12 +10,11 @@ from benchmarks.styles import SAMPLES
 from tests.nst.helpers import stripes
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_style
-from vidstyle.nst.schedule import PatchSearch
-from vidstyle.nst.style_bank import ScaledStyle
 from vidstyle.ops.contours import contour_angles
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
-from vidstyle.synthesis.patches import match_patches
+from vidstyle.synthesis.patches import PatchSearch, match_patches
+from vidstyle.synthesis.scaled_style import ScaledStyle
 
 UNIFORM_WEIGHTS = torch.ones(1, 1, 1, 1)
 

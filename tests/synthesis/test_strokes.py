@@ -15,10 +15,8 @@ from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.networks.vgg import VGG
 from vidstyle.nst.levels import LevelRunner
-from vidstyle.ops import contours
-from vidstyle.ops.atlas import Atlas
 from vidstyle.ops.convert import to_tensor
-from vidstyle.ops.tiling import crop, split_into_tiles
+from vidstyle.ops.tiling import crop
 from vidstyle.synthesis.strokes import StrokeSampler
 
 RAMP = torch.linspace(0.2, 0.8, 96).view(96, 1).repeat(1, 3, 1, 96)
@@ -72,24 +70,6 @@ def test_finest_detail_outlasts_many_warps():
     assert 0.72 < last[4:-12, 4:-12].var() / first[8:-8, 8:-8].var() < 1.1  # 0.6 unrestored
 
 
-def test_atlases_and_rounded_tiles_cover_any_mask_in_few_shapes():
-    random = np.random.default_rng(0)
-    image = torch.rand(1, 3, 216, 384)
-    atlas_shapes, tile_shapes = set(), set()
-    for _ in range(60):
-        mask = torch.zeros(1, 1, 216, 384)
-        for top, left, height, width in random.integers(1, (216, 384, 120, 200), (2, 4)):
-            mask[..., top : top + height, left : left + width] = 1
-        atlas = Atlas(mask, (216, 384))
-        assert torch.equal(mask * atlas.unpack(atlas.pack(image), 0 * image), mask * image)
-        atlas_shapes.add(atlas.weights.shape)
-        for tile in split_into_tiles(mask, is_rounded=True):
-            tile_shapes.add(crop(mask, tile).zero_().shape)
-        assert not mask.any()
-    assert len(atlas_shapes) <= 6
-    assert len(tile_shapes) <= 16
-
-
 @pytest.mark.slow
 def test_frames_are_read_on_the_calling_thread():
     def read_frames():
@@ -99,14 +79,6 @@ def test_frames_are_read_on_the_calling_thread():
 
     caller = threading.current_thread()
     assert len([*Stylizer(PANORAMA, preset="draft").video(read_frames())]) == 90
-
-
-def test_thin_strip_of_a_large_frame_is_covered_by_rounded_tiles():
-    mask = torch.zeros(1, 1, 1080, 1920)
-    mask[..., :20] = 1
-    for tile in split_into_tiles(mask, 300_000, is_rounded=True):
-        crop(mask, tile).zero_()
-    assert not mask.any()
 
 
 @pytest.mark.slow
@@ -145,65 +117,6 @@ def test_windows_of_any_size_are_optimized_as_a_square_or_the_whole_frame(monkey
     stack_images(make_engine(flow="none", working_size=160).stylize_shot(to_frames(images)))
     assert shapes
     assert shapes <= {(60, 60), (64, 160)}
-
-
-@pytest.mark.parametrize("rows", [40, 70, 100, 200])
-def test_thin_strip_across_a_4k_frame_is_covered_by_tiles(rows):
-    """A tilt uncovers such a strip. Splitting off only its margin would not make a tile smaller."""
-    mask = torch.zeros(1, 1, 2160, 3840)
-    mask[..., :rows, :] = 1
-    for tile in split_into_tiles(mask, 300_000):
-        assert crop(mask, tile).zero_().numel() <= 300_000
-    assert not mask.any()
-
-
-def assert_tiles_cover(mask, is_rounded):
-    """Rounding adds at most 256 pixels to each side of a tile."""
-    uncovered = mask.clone()
-    tiles = split_into_tiles(mask, 300_000, is_rounded)
-    for tile in tiles:
-        height, width = crop(uncovered, tile).zero_().shape[2:]
-        assert (height - 256 * is_rounded) * (width - 256 * is_rounded) <= 300_000
-    assert not uncovered.any()
-    assert len(tiles) < 1000
-
-
-def test_strip_whose_parts_would_outgrow_its_tile_is_covered():
-    mask = torch.zeros(1, 1, 2880, 5120, dtype=torch.bool)
-    mask[..., :102, :] = True
-    assert_tiles_cover(mask, is_rounded=False)
-
-
-def test_splitting_ends_even_if_no_tile_can_be_small_enough():
-    mask = torch.zeros(1, 1, 99, 99)
-    mask[..., 50, 50] = 1
-    assert split_into_tiles(mask, max_pixels=1) == [(slice(34, 67), slice(34, 67))]
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("size", [(1080, 1920), (3840, 2160), (2880, 5120), (4320, 7680)])
-def test_tiles_cover_random_masks_up_to_8k(size):
-    """The masks have specks, blocks, and strips across the frame, also at its border."""
-    random = np.random.default_rng(0)
-    for trial in range(24):
-        mask = torch.zeros(1, 1, *size, dtype=torch.bool)
-        for _ in range(random.integers(1, 5)):
-            top, left = random.integers(size) * random.integers(2, size=2)
-            height, width = random.integers(1, random.choice([4, 150, 150, 20_000], 2))
-            mask[..., top : top + height, left : left + width] = True
-        assert_tiles_cover(mask, is_rounded=trial % 2 == 1)
-
-
-def test_smoothing_does_not_depend_on_where_its_buffers_lie():
-    """`cv2.magnitude` rounds the values near a zero by the alignment of its output."""
-    random = np.random.default_rng(0)
-    image, content = random.random((2, 96, 71, 3), np.float32)
-    content[:, :30] = 0
-    results, padding = set(), []
-    for _ in range(50):
-        padding.append(np.empty(96 * 71 + random.integers(999), np.float32))  # shifts the buffers
-        results.add(contours.smooth_along_contours(image, content).tobytes())
-    assert len(results) == 1
 
 
 @pytest.mark.slow

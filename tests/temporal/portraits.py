@@ -14,7 +14,7 @@ from vidstyle.ops.resize import resize
 
 CALIBRATION_PORTRAIT = resize(read_style(SAMPLES / "face.jpg"), (512, 512))[20:230, 120:330]
 """The photo on which the pruned networks are calibrated."""
-OTHER_PORTRAIT = read_style(Path(__file__).parents[1] / "nst" / "hopper.jpg")[13:219, 28:234]
+OTHER_PORTRAIT = read_style(Path(__file__).parents[1] / "hopper.jpg")[13:219, 28:234]
 """A face that the pruning has not seen, with the eyes and the mouth in the same places."""
 STYLE = read_style(SAMPLES / "styles" / "auvers.jpg")
 FACE = np.s_[30:84, 46:82]

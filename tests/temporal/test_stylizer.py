@@ -27,7 +27,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.errors import UsageError
 from vidstyle.flow.occlusion import select_flow
-from vidstyle.nst.inputs import StyleBlend
+from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.progress import Step
 from vidstyle.temporal.driver import SegmentBounds
 from vidstyle.types import Frame

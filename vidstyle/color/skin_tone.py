@@ -1,33 +1,23 @@
-"""Keeps the tone of skin through colour transfer and optimisation, and knows the hue of skin."""
+"""Keeps the tone of skin through colour transfer and optimisation."""
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
-import cv2
 import numpy as np
 import torch
 from torch import Tensor
 
-from vidstyle.ops.filters import gaussian_blur, shrink_mask
+from vidstyle.ops.filters import shrink_mask
 from vidstyle.ops.resize import blur, resize, size_of
-from vidstyle.types import FloatArray, Mask, to_float
+from vidstyle.types import FloatArray, Mask
 
-_HUE_DEGREES = 20.0
-"""HSV hue of skin. It is nearly the same for every tone."""
-_HUE_RADIUS_DEGREES = 28.0
-"""Distance from `_HUE_DEGREES` at which the likelihood of skin has fallen to 1/e."""
-_SATURATIONS = (0.06, 0.25, 0.7, 0.95)
-"""HSV saturations at which the likelihood starts to rise, reaches 1, starts to fall and is 0."""
 _FACE_OUTLINE_FRACTION = 1 / 64
 """Width of the outline that does not count towards a face's tone, relative to the frame's longer
 side. The outline includes hair, and all of a speck, such as an animal's eye."""
 _FACE_TRANSITION_SECONDS = 1.0
 """Time in which the protection of a face begins or ends. With less, dark regions would jump in a
 bright style."""
-_HOLE_FRACTION = 1 / 20
-"""Diameter of the holes that `match_skin_hue` closes, relative to the frame's shorter side.
-Highlights on dark skin are nearly grey, and would otherwise become pale blotches."""
 _MAX_BRIGHTNESS_GAIN = 1.12
 """Largest factor by which the colour transfer may brighten skin in a normally exposed shot. An
 offset instead of a factor would flatten the shading."""
@@ -151,24 +141,3 @@ def restore_skin_tone(stylized: Tensor, content: Tensor, skin: Tensor) -> Tensor
     difference = resize(content, size, "bilinear") - resize(stylized, size, "bilinear")
     mean_difference = blur(skin * difference, cell_px) / blur(skin, cell_px).clamp_min(0.1)
     return (stylized + resize(skin * mean_difference, size_of(stylized), "bilinear")).clamp(0, 1)
-
-
-def match_skin_hue(frame: FloatArray) -> Mask:
-    """Returns a mask, (H, W) in [0, 1], of the pixels that have the colour of skin of any tone.
-
-    Light and dark skin share their hue and saturation, but so do wood, sand and fur. Unlike
-    `find_people`, this mask is fast and steady enough to compare consecutive frames.
-
-    Args:
-        frame: an unstylized image, (H, W, 3) in [0, 1].
-    """
-    hue, saturation, value = cv2.split(cv2.cvtColor(frame.clip(0, 1), cv2.COLOR_RGB2HSV))
-    saturation *= value / (value + 0.1)  # the saturation of nearly black pixels is noise
-    hue_distance = (hue - _HUE_DEGREES + 180) % 360 - 180
-    hue_match = np.exp(-np.square(np.square(hue_distance / _HUE_RADIUS_DEGREES)))
-    saturation_match = np.interp(saturation, _SATURATIONS, (0, 1, 1, 0))
-    likelihood = gaussian_blur((hue_match * saturation_match).astype(np.float32), 1)
-    diameter = round(_HOLE_FRACTION * min(size_of(frame))) | 1
-    disc = cv2.getStructuringElement(cv2.MORPH_ELLIPSE, (diameter, diameter))
-    grey_levels = cv2.convertScaleAbs(likelihood, alpha=255)  # morphology is faster in 8 bits
-    return to_float(cv2.morphologyEx(grey_levels, cv2.MORPH_CLOSE, disc))

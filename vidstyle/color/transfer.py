@@ -18,10 +18,10 @@ from torch.nn import functional
 from vidstyle.color.linear import Gamut, apply_color_map, fit_color_map
 from vidstyle.color.skin_tone import NO_FACE, FaceTone, SkinLimits
 from vidstyle.config.settings import Settings
-from vidstyle.nst.inputs import StyleBlend
 from vidstyle.ops.filters import gaussian_blur, guided_filter
 from vidstyle.ops.resize import fit_size, resize, shrink, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
+from vidstyle.ops.style_blend import StyleBlend
 
 _WHITE_PAGE_LUMINANCES = (0.8, 0.97)
 """Range of the reference frame's mean luminance over which the frame goes from counting as a photo

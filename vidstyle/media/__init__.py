@@ -10,6 +10,7 @@ Input:
 - `decode`: video decoding with FFmpeg.
 - `masks`: mask files, synchronised with the frames of the input.
 - `pairing`: the rules by which masks belong to frames.
+- `paintings`, `edits`: the user's paintings, and whether a file has been painted at all.
 - `borders`: cropping of the plain border around a style image.
 - `arrays`: images and masks that callers pass in memory, as arrays, tensors or Pillow images.
 
@@ -24,6 +25,6 @@ Used for both:
 
 - `images`, `exr`: single image files.
 - `sequences`: the file names of image sequences.
-- `color`: conversion between sRGB and YUV, wide gamut, HDR or linear light.
+- `color_spaces`: conversion between sRGB and YUV, wide gamut, HDR or linear light.
 - `diagnostics`: capture of the messages that FFmpeg and the image libraries print.
 """

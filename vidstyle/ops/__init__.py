@@ -6,12 +6,11 @@ or (H, W, C), tensors are (N, C, H, W), and sizes are (height, width).
 - `convert`: conversion between NumPy arrays and torch tensors.
 - `resize`: resizing, and blurs that work by resizing.
 - `filters`: Gaussian, high-pass and guided filters, dilation and blending.
-- `color`: linear colour transfer, and clamping to the colours of an image.
+- `blending`: mixing of a stylized image with the input.
 - `warp`: backward warping, and the composition, inversion and derivatives of optical flow.
 - `contours`: the local orientation of an image, and smoothing along contours.
-- `patches`: cutting and pasting of rotated square patches.
 - `sinkhorn`: optimal transport between two sets of colours or patches.
 - `tiling`: overlapping tiles, to process a large image piece by piece in bounded memory.
 - `atlas`: packing of the scattered changed regions of a frame into one small image.
-- `convolution`: a fast convolution layer for a network with frozen weights.
+- `style_blend`: the weight of each style in a frame.
 """

@@ -8,7 +8,7 @@ ranges of frames), which are finally joined. Read `run` first.
 - `job`, `validation`: the paths and settings of a job, and their checks.
 - `preparation`, `stamps`: fix the render format, and notice when an input changes during the job.
 - `fingerprint`: decides whether a job can resume an earlier run.
-- `inputs`, `masks`, `user_keyframes`: read the source, styles, masks and hand-painted keyframes.
+- `job_inputs`, `tracked_masks`, `painting_files`: read the source, styles, masks and paintings.
 - `segments`: stylizes the unfinished frames of each shot or segment.
 - `workspace`, `saving`, `checkpoints`: save the frames and state from which a job resumes.
 - `encoder`, `chunks`: finish and encode the saved frames, then verify and join the chunks.

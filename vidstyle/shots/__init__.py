@@ -10,7 +10,7 @@ A first pass reads the whole shot before any of its frames is stylized:
 
 In the second pass, `normalization` takes the letterbox and the illumination gain off each frame,
 and puts them back on the result. All other modules see only normalised frames. The `ShotState` of
-`state` carries their measurements from frame to frame, and is part of every checkpoint:
+`shot_state` carries their measurements from frame to frame, and is part of every checkpoint:
 
 - `color_reference` compares each frame with the reference frame of the colour transfer. After a
   lasting change, the reference turns into the current frame within two seconds.

@@ -2,9 +2,9 @@
 
 All state lives on the server, so a tab can be closed and reopened while a job runs.
 
-Read `state` first. This module starts the server.
+Read `session` first. This module starts the server.
 
-- `state`: the `Studio` class, which holds the state and implements the event handlers.
+- `session`: the `Studio` class, which holds the state and implements the event handlers.
 - `view`: declares the page's components, with their properties and handlers, from the state.
 - `page`: builds the components with Gradio, and keeps the browser in sync.
 - `parameters`: the values of the controls, and their translation into jobs.

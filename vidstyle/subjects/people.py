@@ -18,7 +18,6 @@ from safetensors.torch import load_file
 from torch import Tensor
 from torch.nn import functional
 
-from vidstyle.color.skin_tone import match_skin_hue
 from vidstyle.config.settings import Settings
 from vidstyle.errors import WeightsError
 from vidstyle.networks.dinov2 import CHANNELS, PATCH_PX
@@ -26,6 +25,7 @@ from vidstyle.networks.weights import download_dinov2, load_dinov2, normalize_im
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import grow_mask, joint_bilateral_filter
 from vidstyle.ops.resize import divide_size, resize, size_of
+from vidstyle.subjects.skin_hue import match_skin_hue
 from vidstyle.types import FloatArray, Mask, PeopleDetector, Size
 
 logger = logging.getLogger(__name__)

@@ -11,17 +11,17 @@ that strokes follow the forms of the content.
 from __future__ import annotations
 
 import math
+from typing import NamedTuple
 
 import numpy as np
 import torch
 from torch import Tensor
 
 from vidstyle.concurrency import stop_if_abandoned
-from vidstyle.nst.schedule import PatchSearch
-from vidstyle.nst.style_bank import ScaledStyle
 from vidstyle.ops.resize import blur, shrink, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
 from vidstyle.synthesis.grid import PatchGrid, Poses
+from vidstyle.synthesis.scaled_style import ScaledStyle
 from vidstyle.types import FloatArray
 
 _MIN_PATCH_PX = 4
@@ -38,6 +38,17 @@ _LOW_PASS_PX = 16
 """Cell size, in pixels, of the blur that defines low frequencies for `_LOW_FREQUENCY_WEIGHT`."""
 _LOW_FREQUENCY_WEIGHT = 0.8
 """Fraction of the input's low frequencies that is restored, so that objects keep their colour."""
+
+
+class PatchSearch(NamedTuple):
+    """The extent of a patch search. The cost grows with `candidates · overlap²`."""
+
+    candidates: int = 4096
+    """Number of style patches to choose from."""
+    overlap: int = 3
+    """Number of patches that cover a pixel, along each axis."""
+    iterations: int = 2
+    """Number of search passes. A second pass makes neighbouring patches coherent."""
 
 
 def match_patches(

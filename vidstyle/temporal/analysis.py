@@ -9,20 +9,21 @@ from typing import NamedTuple
 
 import numpy as np
 
-from vidstyle.color.skin_tone import FaceTone, match_skin_hue
+from vidstyle.color.skin_tone import FaceTone
 from vidstyle.color.transfer import ShotColors
 from vidstyle.flow.estimators import FlowEstimator, farneback
 from vidstyle.flow.occlusion import SKIN_CHANNEL, SKIN_CONTRAST, has_content_changed
-from vidstyle.nst.inputs import StyleBlend
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize, size_of
+from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.ops.tiling import crop
 from vidstyle.ops.warp import invert_flow, sample
 from vidstyle.progress import timed
 from vidstyle.shots.noise import Noise
 from vidstyle.shots.normalization import NormalizedFrame
 from vidstyle.shots.shot_state import Painting, ShotState
+from vidstyle.subjects.skin_hue import match_skin_hue
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
 from vidstyle.types import FloatArray, Flow, Frame, ImageUint8, Size

@@ -17,9 +17,9 @@ from typing import NamedTuple
 
 from vidstyle.concurrency import TaskQueue, parallel_map, thread_count
 from vidstyle.errors import UsageError
-from vidstyle.nst.inputs import StyleBlend
 from vidstyle.nst.schedule import MIN_SIDE_PX
 from vidstyle.ops.resize import size_of
+from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.progress import Step
 from vidstyle.shots.noise import NOISE_GAP_FRAMES
 from vidstyle.shots.normalization import NormalizedFrame, normalize_frames

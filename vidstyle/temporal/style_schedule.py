@@ -10,7 +10,7 @@ import numpy as np
 import torch
 
 from vidstyle.config.settings import Position, Settings, schedule_entries
-from vidstyle.nst.inputs import StyleBlend
+from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.types import FloatArray, Frame, MaskReader, Size
 
 _RISE_DISTANCE_PER_SIGMA = 2.56

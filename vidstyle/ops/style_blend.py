@@ -1,0 +1,52 @@
+"""The weights with which several styles are blended in a frame."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+import torch
+from torch import Tensor
+
+from vidstyle.ops.resize import resize, size_of
+
+MIN_STYLE_COVERAGE = 1e-3
+"""Mean weight of a style over a tile, in [0, 1], up to which the style is skipped in that tile."""
+
+
+@dataclass(frozen=True, slots=True)
+class StyleBlend:
+    """The weight of each style in a frame, either uniform or per pixel."""
+
+    weights: tuple[float, ...]
+    """The uniform weight of each style. The weights sum to 1."""
+    masks: Tensor | None = None
+    """Per-pixel weight of each style, (styles, 1, H, W) in [0, 1], which overrides `weights`. Where
+    the masks sum to less than 1, the content image shows through."""
+
+    def weight_maps(self, image: Tensor) -> Tensor:
+        """Returns the style weights, (styles, 1, H, W), with the size and device of `image`."""
+        if self.masks is not None:
+            return resize(self.masks, size_of(image), "bilinear").to(image.device)
+        weights = image.new_tensor(self.weights)
+        return weights.view(-1, 1, 1, 1).expand(-1, 1, *size_of(image))
+
+    def split(self, mask: Tensor) -> list[tuple[Sequence[float], Tensor]]:
+        """Splits a mask, (1, 1, H, W), into regions that each have uniform style weights.
+
+        Returns:
+            Pairs of style weights and a region's mask. A uniform blend gives a single pair. A
+            per-pixel blend gives a pair for each style that exceeds `MIN_STYLE_COVERAGE`.
+        """
+        if self.masks is None:
+            return [(self.weights, mask)]
+        masks = self.weight_maps(mask) * mask
+        one_hot = torch.eye(len(masks)).tolist()
+        pairs = zip(one_hot, masks[:, None], strict=True)
+        return [(weights, part) for weights, part in pairs if part.mean() > MIN_STYLE_COVERAGE]
+
+    def transform(self, function: Callable[[Tensor], Tensor]) -> StyleBlend:
+        """Returns the blend with a function, such as a resize or crop, applied to its masks."""
+        if self.masks is None:
+            return self
+        return StyleBlend(self.weights, function(self.masks))

@@ -1,0 +1,108 @@
+"""Scales a style image so that the strokes suit the size of a content image."""
+
+from __future__ import annotations
+
+import math
+from functools import cache, cached_property, partial
+
+import cv2
+import numpy as np
+import torch
+from torch import Tensor
+
+from vidstyle.color.linear import Gamut
+from vidstyle.config.settings import Settings
+from vidstyle.ops.contours import contour_angles
+from vidstyle.ops.convert import to_array, to_tensor
+from vidstyle.ops.filters import gaussian_blur, high_pass
+from vidstyle.ops.resize import resize, size_of
+from vidstyle.synthesis.grid import enlarge
+from vidstyle.synthesis.strokes import StrokeSampler
+from vidstyle.types import FloatArray, Size
+
+_MAX_STYLE_PIXELS = 1 << 20
+"""Largest area of a scaled style, in pixels. The limit bounds memory: the shallow layers need half
+a kilobyte per pixel."""
+_BANDS = 4
+"""Number of bands of rows, and of columns, that are kept of a style that is too large once scaled.
+A single crop would lose some of the style's colours."""
+_GRAIN_SIGMA_PX = 0.3
+"""Sigma, in pixels at a style scale of 1, of the blur that removes an enlarged style's grain."""
+
+
+class ScaledStyle:
+    """A style image that is scaled for one image size, with the data that patch methods need.
+
+    Args:
+        style: the style image at any size, (1, 3, H, W) in [0, 1].
+        size: the size of the images to stylize, (height, width).
+
+    Attributes:
+        image: the style image after scaling, (1, 3, h, w) in [0, 1].
+        get_sampler: returns the style's `StrokeSampler`, given whether patches are rotated.
+        gamut: the range of the style's colours, without outliers.
+        scale: the setting `style_scale`, with which patches grow like the strokes that they hold.
+    """
+
+    def __init__(self, style: Tensor, size: Size, settings: Settings) -> None:
+        self.image = image = _scale_style(style, size, settings)
+        self.get_sampler = cache(partial(StrokeSampler, image, size, settings.seed))
+        self.scale = settings.style_scale
+        self.gamut = Gamut(image)
+
+    @cached_property
+    def angles(self) -> FloatArray:
+        """The orientation of the style's strokes, (H, W) in radians, from `contour_angles`."""
+        return contour_angles(to_array(self.image, np.float32))
+
+    @cached_property
+    def enlarged(self) -> Tensor:
+        """The style at twice its size, from which rotated patches are cut with little blur."""
+        return enlarge(self.image)
+
+
+def _scale_style(style: Tensor, size: Size, settings: Settings) -> Tensor:
+    """Resizes a style image, (1, 3, H, W), for a content image of `size`, (height, width).
+
+    A style image with more pixels than the content image is first shrunk to the same area. The
+    sides are then multiplied by the setting `style_scale`. An enlarged style could exhaust the
+    memory, so evenly spaced strips of the style stand in for a style that would exceed both the
+    content image's area and a quarter of `_MAX_STYLE_PIXELS`.
+    """
+    area = math.prod(size_of(style))
+    equal_area_scale = (math.prod(size) / area) ** 0.5
+    max_scale = (_MAX_STYLE_PIXELS / area) ** 0.5
+    stroke_scale = settings.style_scale
+    scale = min(equal_area_scale, 1.0, max_scale) * stroke_scale
+    max_scale = min(max(equal_area_scale, max_scale / 2), max_scale)
+    if scale > max_scale:
+        style = _crop_bands(style, max_scale / scale)
+    height, width = size_of(style)
+    scaled_size = max(16, round(height * scale)), max(16, round(width * scale))
+    style = resize(style, scaled_size).clamp(0, 1)
+    if settings.patches and stroke_scale > 1:
+        style = style.lerp(_sharpen_strokes(style, stroke_scale), min(stroke_scale - 1, 1))
+    return style
+
+
+def _crop_bands(style: Tensor, fraction: float) -> Tensor:
+    """Keeps a fraction of the rows and columns of a style, (1, 3, H, W), in evenly spaced bands."""
+    rows, columns = (
+        (torch.arange(side) * _BANDS / side).frac().sub(0.5).abs() <= fraction / 2
+        for side in size_of(style)
+    )
+    return style[:, :, rows][..., columns]
+
+
+def _sharpen_strokes(style: Tensor, scale: float) -> Tensor:
+    """Turns the blurred strokes of a style, (1, 3, H, W), enlarged by `scale`, into crisp dabs.
+
+    This is a shock filter (Osher & Rudin 1990): bright strokes are dilated, and dark strokes are
+    eroded.
+    """
+    pixels = gaussian_blur(to_array(style, np.float32), _GRAIN_SIGMA_PX * scale)
+    is_bright = high_pass(pixels.mean(axis=2), scale)[..., None] > 0
+    cross = cv2.getStructuringElement(cv2.MORPH_CROSS, (3, 3))
+    for _ in range(max(int(scale / 2), 1)):
+        pixels = np.where(is_bright, cv2.dilate(pixels, cross), cv2.erode(pixels, cross))
+    return to_tensor(gaussian_blur(pixels, 2 * _GRAIN_SIGMA_PX))
