@@ -437,8 +437,8 @@ def report(arguments: argparse.Namespace) -> str:
     images = (frame.rgb for frame in stylized.frames())
     metrics = measure(source.frames(), images, arguments.keyframes, truth)
     if arguments.change_map:
-        grey_levels = cv2.convertScaleAbs(metrics.change_map, alpha=CHANGE_MAP_GAIN)
-        write_image(arguments.change_map, grey_levels)
+        amplified = cv2.convertScaleAbs(metrics.change_map, alpha=CHANGE_MAP_GAIN)
+        write_image(arguments.change_map, amplified)
     return f"{scope}: {metrics}"
 
 

@@ -359,7 +359,7 @@ def _dispatch(arguments: argparse.Namespace, progress: Progress) -> str:
     if arguments.preview:
         return _run_preview(arguments, progress)
     if arguments.export_keyframes:
-        return _run_keyframe_export(arguments)
+        return _run_frame_export(arguments)
     if arguments.output:
         return _run_stylization(arguments, progress)
     raise UsageError(
@@ -483,10 +483,10 @@ def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
     return f"Wrote {sheet}. To apply a tile: vidstyle INPUT STYLE --preset NAME -o FILE"
 
 
-def _run_keyframe_export(arguments: argparse.Namespace) -> str:
+def _run_frame_export(arguments: argparse.Namespace) -> str:
     """Exports frames for the user to paint over, and returns instructions for the next step."""
-    from vidstyle.pipeline.painting_files import export_keyframes
+    from vidstyle.pipeline.painting_files import export_frames
 
     directory, settings = arguments.export_keyframes, settings_of(arguments)
-    export_keyframes(arguments.source, directory, settings, arguments.overwrite, arguments.styles)
+    export_frames(arguments.source, directory, settings, arguments.overwrite, arguments.styles)
     return f"Paint over one or more of the images in {directory}, then add --keyframes {directory}"

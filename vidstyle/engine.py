@@ -52,7 +52,7 @@ _CACHED_STYLIZERS = 4
 """Number of a shot's colour transfers whose `ImageStylizer` is kept. The keyframe thread can be at
 another colour transfer than the frames."""
 _CACHED_ANALOGIES = 3
-"""Number of user keyframes whose search index is kept: a frame's two, and the keyframe thread's."""
+"""Number of paintings whose search index is kept: a frame's two, and the keyframe thread's."""
 _MPS_CACHE_FRAMES = 50
 """Number of frames after which the cache of an MPS device is emptied. The cache keeps a compiled
 graph for every tensor shape, without a limit (pytorch/pytorch#181485)."""
@@ -98,7 +98,7 @@ class Engine:
         scan: ShotScan | None = None,
         *,
         schedule: StyleSchedule | None = None,
-        user_keyframes: Mapping[int, ImageArray] | None = None,
+        paintings: Mapping[int, ImageArray] | None = None,
         on_step: StepCallback = ignore_progress,
         bounds: SegmentBounds = WHOLE_SHOT,
         runs_ahead: bool = False,
@@ -113,17 +113,17 @@ class Engine:
             scan: the result of `scan_shot` for the whole shot. Without a scan, the frames are read
                 into memory and scanned first, and any `bounds.shot_frames` must be a list.
             schedule: the style weights and masks of each frame. By default, there are no masks.
-            user_keyframes: `Frame.index` → hand-painted image, (H, W, 3) at the frame's size.
+            paintings: `Frame.index` → hand-painted image, (H, W, 3) at the frame's size.
             bounds: how `frames` connect to other frames, when resuming, in a segment or in a loop.
             runs_ahead: whether a thread stylizes keyframes ahead, on a CPU. The thread works
                 between two results too, so `default_torch_state` must span the whole shot.
         """
         settings = self.settings
-        if not (settings.style_weight or user_keyframes or settings.init != "content"):
+        if not (settings.style_weight or paintings or settings.init != "content"):
             yield from (StylizedFrame(frame, frame.image) for frame in frames)
             return
         self.load_networks()
-        paintings = user_keyframes or {}
+        paintings = paintings or {}
         schedule = schedule or StyleSchedule(settings, self.count_styles(bool(paintings)))
         shots: Iterable[Iterable[Frame]] = [frames]
         if not settings.temporal_weight:
@@ -193,7 +193,7 @@ class Engine:
 
         Args:
             names: the name of each style in a warning. Styles without a name are not cropped.
-            keyframes: the user keyframes. A style that equals a keyframe keeps its border, which
+            keyframes: the paintings. A style that equals a keyframe keeps its border, which
                 is the video's letterbox.
             frames: the frames of the input. Only `recolor_style` reads any.
         """

@@ -47,7 +47,7 @@ class FrameFinisher:
     schedule: StyleSchedule
     """The source of the style masks at the output size, which the calling thread reads."""
     is_painted: bool = False
-    """Whether the user has painted keyframes, which cover the input at any style weight."""
+    """Whether the user has paintings, which cover the input at any style weight."""
 
     @property
     def _detail_amount(self) -> float:

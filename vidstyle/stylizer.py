@@ -189,7 +189,7 @@ class Stylizer:
 
         For an endless source, create the stylizer with `follow_light=False`. Frames are then read
         lazily, and nothing is written to disk. At 15 frames per second or more, the first result
-        comes after at most four seconds of input. User keyframes or a longer interval delay it.
+        comes after at most four seconds of input. Paintings or a longer interval delay it.
 
         Args:
             frames: images of one size and bit depth, such as a tensor (T, C, H, W).
@@ -226,22 +226,22 @@ class Stylizer:
         self,
         images: Iterable[ImageLike],
         mask: Masks,
-        keyframes: Mapping[int, ImageLike] | None = None,
+        painted: Mapping[int, ImageLike] | None = None,
         on_step: StepCallback | None = None,
         is_still: bool = False,
         fps: float | Fraction = DEFAULT_FPS,
     ) -> Generator[Any]:
         """Yields each image stylized and composited, in the type and dtype of the input."""
         settings = self._settings
-        keyframes = keyframes or {}
-        style_count = self._engine.count_styles(bool(keyframes))
+        painted = painted or {}
+        style_count = self._engine.count_styles(bool(painted))
         if not style_count:
             raise UsageError("no style image given; pass at least one, or keyframes for a video")
         converted = _convert_images(images)
         first = next(converted, None)
         if first is None:
             return
-        render = choose_render_format(size_of(first[0]), settings, is_still, bool(keyframes))
+        render = choose_render_format(size_of(first[0]), settings, is_still, bool(painted))
         render.report_enlargement()
         masks = self._open_masks(mask, render.output_size)
         selects_by_name = settings.selected_names and not masks
@@ -249,14 +249,14 @@ class Stylizer:
             masks = [_read_matte]
         self._warn_about_ignored(bool(masks), is_still)
         schedule = StyleSchedule(settings, style_count, masks, output_size=render.output_size)
-        finisher = FrameFinisher(settings, render, schedule, bool(keyframes))
+        finisher = FrameFinisher(settings, render, schedule, bool(painted))
 
         converted = chain([first], converted)
-        user_keyframes, backgrounds = _open_paintings(keyframes, first[0], render)
+        paintings, backgrounds = _open_paintings(painted, first[0], render)
         frames = self._to_frames(converted, is_still, fps, finisher, backgrounds)
         seen: list[Frame] = []  # `tee` would hold dozens of frames, with their large originals
         engine = self._engine.prepare_styles(
-            self._style_names, keyframes.values(), _record(frames, seen)
+            self._style_names, painted.values(), _record(frames, seen)
         )
         frames = chain(iter(seen), frames)
         del seen  # so that the list is freed once it has been used
@@ -265,7 +265,7 @@ class Stylizer:
         stylize_shot = partial(
             engine.stylize_shot,
             schedule=schedule,
-            user_keyframes=user_keyframes,
+            paintings=paintings,
             on_step=on_step or ignore_progress,
         )
         with closing(_stylize_shots(frames, settings, stylize_shot)) as results:
@@ -273,7 +273,7 @@ class Stylizer:
                 frame = cast(_CallerFrame, result.frame)
                 finished = finisher.finish(result.image, frame, frame.load_original())
                 yield frame.restore(stack_alpha(finished))
-        if unused := [index for index in user_keyframes if not 0 <= index <= frame.index]:
+        if unused := [index for index in paintings if not 0 <= index <= frame.index]:
             logger.warning("keyframes %s are outside the video, and were not used", unused)
 
     def _warn_about_ignored(self, has_masks: bool, is_still: bool) -> None:

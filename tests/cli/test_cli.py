@@ -128,7 +128,7 @@ def test_formatted_command_is_quoted_for_the_shell(monkeypatch):
     assert format_command(*job).startswith(r'vidstyle "my clip.mp4" styles\a.jpg -o a.mp4 --')
 
 
-def test_formatted_command_keeps_every_user_keyframe():
+def test_formatted_command_keeps_every_painting():
     settings = Settings.load(keyframes=["a.png", "b.png"])
     words = format_command(Path("clip.mp4"), [Path("style.jpg")], Path("a.mp4"), settings).split()
     arguments = cli.parse(words[1:])

@@ -26,7 +26,7 @@ from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.painting_files import check_keyframes, export_keyframes, read_keyframes
+from vidstyle.pipeline.painting_files import check_paintings, export_frames, find_paintings
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +34,7 @@ def exported(tmp_path_factory):
     """A video of two shots, and the directory of its exported keyframes."""
     directory = tmp_path_factory.mktemp("exported")
     video = make_video(directory / "video.mkv")
-    export_keyframes(video, directory / "keyframes", Settings(), overwrite=False)
+    export_frames(video, directory / "keyframes", Settings(), overwrite=False)
     names = ["frame_000000.png", f"frame_{FRAMES:06}.png"]
     assert sorted(path.name for path in (directory / "keyframes").iterdir()) == names
     return video, directory / "keyframes"
@@ -58,7 +58,7 @@ def stylize_from_keyframes(video, keyframes, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("saved_as", ["png", "jpg", "layer", "upscaled 16-bit"])
-def test_user_keyframe_is_reproduced_in_any_format(saved_as, video, keyframes, tmp_path):
+def test_painting_is_reproduced_in_any_format(saved_as, video, keyframes, tmp_path):
     """The second keyframe is not edited, only re-saved as JPEG."""
     first, second = sorted(keyframes.iterdir())
     Image.open(second).save(second.with_suffix(".jpg"), quality=75)
@@ -99,7 +99,7 @@ def test_jpeg_counts_as_edited_only_with_drawing(quality, video, keyframes):
     drawn.paste((250, 10, 250), (20, 10, 26, 16))
     drawn.save(first.with_suffix(".jpg"), quality=quality)
     Image.open(second).save(second.with_suffix(".jpg"), quality=quality)
-    assert list(read_keyframes([str(keyframes)], open_source(video, Settings()))) == [0]
+    assert list(find_paintings([str(keyframes)], open_source(video, Settings()))) == [0]
 
 
 def test_renaming_keyframe_changes_fingerprint(video, keyframes, tmp_path):
@@ -132,11 +132,11 @@ def test_invalid_keyframes_are_rejected(video, keyframes, tmp_path):
 def test_keyframes_are_numbered_in_the_whole_input(run, expected, video, keyframes):
     for file in keyframes.iterdir():
         write_png(file, 255 - np.array(Image.open(file)))
-    assert list(read_keyframes([keyframes], open_source(video, SourceSettings(**run)))) == expected
+    assert list(find_paintings([keyframes], open_source(video, SourceSettings(**run)))) == expected
 
 
 def test_export_at_another_rate_keeps_the_input_numbers(video, keyframes, tmp_path):
-    export_keyframes(video, tmp_path / "fast", fast_settings(fps=50), overwrite=False)
+    export_frames(video, tmp_path / "fast", fast_settings(fps=50), overwrite=False)
     assert max((tmp_path / "fast").iterdir()).name == max(keyframes.iterdir()).name
 
 
@@ -148,7 +148,7 @@ def test_part_of_a_number_matches_no_frame(name, message, tmp_path):
         make_style(tmp_path / f"{number}.png")
     source = open_source(tmp_path, SourceSettings(end="3f"))
     with pytest.raises(UsageError, match=message):
-        read_keyframes([make_style(tmp_path / f"{name}.jpg")], source)
+        find_paintings([make_style(tmp_path / f"{name}.jpg")], source)
 
 
 @pytest.mark.parametrize("export_size", [None, 32])
@@ -156,15 +156,15 @@ def test_hdr_keyframe_counts_as_edited_in_a_smaller_job_only_if_painted(export_s
     lights = np.zeros((96, 128, 3), np.uint8)
     lights[::4] = lights[1::4] = lights[2::4] = 255
     video = make_clip(tmp_path / "pq.mp4", [lights] * 2, colors=Colors(matrix=9, transfer=16))
-    export_keyframes(video, tmp_path / "keys", Settings(size=export_size), overwrite=False)
+    export_frames(video, tmp_path / "keys", Settings(size=export_size), overwrite=False)
     file = tmp_path / "keys" / "frame_000000.png"
     source = open_source(video, SourceSettings(size=32))
-    assert not read_keyframes([str(file)], source)
+    assert not find_paintings([str(file)], source)
 
     painting = cv2.imread(str(file))
     painting[:20, :20] = (0, 0, 255)
     cv2.imwrite(str(file), painting)
-    assert [*read_keyframes([str(file)], source)] == [0]
+    assert [*find_paintings([str(file)], source)] == [0]
 
 
 @pytest.fixture(scope="module")
@@ -189,7 +189,7 @@ def test_faint_edit_counts_and_untouched_files_get_one_line(
     files = [tmp_path / f"frame_00000{number}.{suffix}" for number in range(3)]
     for file, image in zip(files, [first, EDITS[edit](second), third], strict=True):
         Image.fromarray(image).save(file, quality=92)
-    assert [*read_keyframes(files, open_source(video))] == [1]
+    assert [*find_paintings(files, open_source(video))] == [1]
     expected = f"--keyframes: skipping 2 files that are not edited, first {files[0].name}"
     assert caplog.messages == [expected]
 
@@ -203,13 +203,13 @@ def test_frame_from_another_decoder_is_not_edited(matrix, scale, suffix, photo, 
         image = next(container.decode(video=0)).to_image(src_colorspace=matrix)
     file = tmp_path / f"frame_000000.{suffix}"
     image.resize((int(192 * scale), int(128 * scale))).save(file)
-    assert not read_keyframes([file], open_source(video))
+    assert not find_paintings([file], open_source(video))
 
 
 def test_two_edits_of_one_frame_are_named(video, keyframes, caplog):
     image = 255 - read_frames(video)[0]
     first, second = (write_png(keyframes / f"frame_000000_v{n}.png", image) for n in (1, 2))
-    assert read_keyframes([keyframes, second], open_source(video))[0].file == second
+    assert find_paintings([keyframes, second], open_source(video))[0].file == second
     assert caplog.text.count("same frame") == 1
     assert f"{first} and {second} are edits of the same frame; using the second" in caplog.text
 
@@ -222,15 +222,15 @@ def test_name_of_two_frames_is_refused(name, photo, tmp_path):
     file = write_png(tmp_path / f"{name}.png", 255 - photo)
     if name in ("1-2", "1_2_"):
         with pytest.raises(UsageError, match="could be frame 1 or frame 2; rename it"):
-            check_keyframes([file], source)
+            check_paintings([file], source)
     else:
-        assert [*read_keyframes([file], source)] == [1]
+        assert [*find_paintings([file], source)] == [1]
 
 
 def test_stretched_image_gets_the_size_to_resize_it_to(video, photo, tmp_path):
     file = write_png(tmp_path / "frame_000000.png", photo[:, :128])
     with pytest.raises(UsageError, match="resize it to 48×32"):
-        check_keyframes([file], open_source(video))
+        check_paintings([file], open_source(video))
 
 
 @pytest.mark.parametrize("fps", [10, 24, 60])
@@ -239,7 +239,7 @@ def test_no_black_frame_of_a_fade_is_exported(fps, photo, tmp_path):
     (tmp_path / "in").mkdir()
     for number, gain in enumerate(gains):
         write_png(tmp_path / "in" / f"{number}.png", np.uint8(gain * photo[::2, ::2]))
-    export_keyframes(tmp_path / "in", tmp_path / "out", Settings(fps=fps), overwrite=False)
+    export_frames(tmp_path / "in", tmp_path / "out", Settings(fps=fps), overwrite=False)
     (image,) = read_stack(tmp_path / "out")
     assert image.mean() > 0.5 * photo.mean()
 
@@ -247,5 +247,5 @@ def test_no_black_frame_of_a_fade_is_exported(fps, photo, tmp_path):
 @pytest.mark.parametrize(("divisor", "count"), [(9, 2), (12, 1)])
 def test_dark_shot_is_exported_unless_it_stays_black(divisor, count, photo, tmp_path):
     video = make_clip(tmp_path / "in.mp4", [photo[::-1]] * 6 + [photo // divisor] * 6)
-    export_keyframes(video, tmp_path / "out", Settings(cuts=("6f",)), overwrite=False)
+    export_frames(video, tmp_path / "out", Settings(cuts=("6f",)), overwrite=False)
     assert len(read_stack(tmp_path / "out")) == count

@@ -89,7 +89,7 @@ def test_presets_limit_the_longer_side(preset, size, expected):
 def test_only_the_user_limits_the_size_of_painted_keyframes(preset, keywords, side):
     Path("mine.toml").write_text("render_size = 640")
     settings = Settings.load(preset, **keywords)
-    assert choose_render_format((3840, 3840), settings, False, has_keyframes=True).size == (
+    assert choose_render_format((3840, 3840), settings, False, has_paintings=True).size == (
         side,
         side,
     )

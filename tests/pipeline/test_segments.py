@@ -184,7 +184,7 @@ def test_workers_split_the_rest_of_a_sequential_job(style, tmp_path):
 
 
 @pytest.mark.parametrize("region", [np.s_[:], np.s_[10:20, 20:30]], ids=["whole", "small"])
-def test_shot_with_user_keyframe_is_not_split(region, take, style, tmp_path):
+def test_shot_with_painting_is_not_split(region, take, style, tmp_path):
     image = read_stack(take)[0].astype(np.uint8)
     image[region] = 255 - image[region]
     keyframes = [str(write_png(tmp_path / "frame_000000.png", image))]

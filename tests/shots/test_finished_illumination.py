@@ -67,7 +67,7 @@ def test_lamp_stays_lit_in_a_fade_and_a_white_surface_does_not(dtype):
 
 
 @pytest.mark.slow
-def test_lamp_in_a_dim_user_keyframe_is_shown_as_painted():
+def test_lamp_in_a_dim_painting_is_shown_as_painted():
     images = illuminate(np.interp(range(24), (14, 18), (1, 0.3)))
     images[:, *LAMP] = 250
     painted = images[21].copy()
@@ -113,7 +113,7 @@ def test_highlights_do_not_clip_before_a_dimming(fps, dtype):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("dtype", [np.uint8, np.uint16])
-def test_user_keyframe_in_a_flash_is_shown_as_painted(dtype):
+def test_painting_in_a_flash_is_shown_as_painted(dtype):
     scale = dtype(np.iinfo(dtype).max // 255)
     images = illuminate(np.where(np.isin(range(36), range(20, 23)), 1, 0.4)).astype(dtype)
     painted = images[21].copy()

@@ -208,7 +208,7 @@ def test_black_leader_stays_black_and_the_stage_of_a_title_is_lit_slowly(leader)
     assert scan.opacity == pytest.approx(expected)
 
 
-def test_user_keyframe_does_not_flash_while_a_stage_is_lit():
+def test_painting_does_not_flash_while_a_stage_is_lit():
     title = read_footage("title on black")[0]
     frames = to_frames([0 * title] + [title] * 8)
     normalized = normalize_frames(frames, scan_shot(frames, Settings()), {4: title})
@@ -312,20 +312,20 @@ def test_result_follows_the_light(change, prevailing, dtype):
 
 
 @pytest.mark.slow
-def test_dip_after_a_dimmed_user_keyframe_is_shown():
+def test_dip_after_a_dimmed_painting_is_shown():
     frames, _ = film("clip.mp4", 12, (0, 0.5, 1, 1.5, 2, 3, 3.5), (1, 1, 0.4, 0.4, 1, 1, 0.5))
-    video = stack_images(make_engine().stylize_shot(frames, user_keyframes={15: frames[15].image}))
+    video = stack_images(make_engine().stylize_shot(frames, paintings={15: frames[15].image}))
     assert video[-1].mean() / video[30].mean() == pytest.approx(0.5, abs=0.1)
     assert video[[0, 30]].mean(axis=(1, 2, 3)).min() > 2 * video[15].mean()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("gain", [1.5, 2.5])
-def test_user_keyframe_in_dimmed_light_is_shown_as_painted_without_a_jump(gain):
+def test_painting_in_dimmed_light_is_shown_as_painted_without_a_jump(gain):
     frames, _ = film("clip.mp4", 12, (0, 1.25, 1.5, 7), (1, 1, 0.4, 0.4))
     painted = np.uint8(frames[78].image * gain)
     painted[4:9, 4:10] = 255, 220, 40  # a small drawing that is too bright for the light
-    video = stack_images(make_engine().stylize_shot(frames, user_keyframes={78: painted}))
+    video = stack_images(make_engine().stylize_shot(frames, paintings={78: painted}))
     np.testing.assert_array_equal(video[78], painted)
     assert np.abs(video[[77, 79], 6, 7] - (255, 220, 40)).max() < 30
     assert np.abs(np.diff(video[24:].mean(axis=(1, 2, 3)))).max() < 4

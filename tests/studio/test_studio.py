@@ -196,7 +196,7 @@ def test_uploaded_style_joins_a_blend(blend):
 
 
 @pytest.mark.parametrize("size", [10, 40])
-def test_user_keyframe_appears_in_preview_and_video(size, studio, tmp_path):
+def test_painting_appears_in_preview_and_video(size, studio, tmp_path):
     wait_for_preview(studio)
     before = studio.preview
     studio.update(frame=2)
@@ -204,7 +204,7 @@ def test_user_keyframe_appears_in_preview_and_video(size, studio, tmp_path):
     edited = tmp_path / f"{saved.stem} (1).png"  # how browsers name a repeated download
     image = draw_square(saved, edited, size=size)
     studio.update(frame=4)
-    studio.add_keyframes([str(edited)])
+    studio.add_paintings([str(edited)])
     assert studio.parameters.frame == 2
     wait_for_preview(studio)
     np.testing.assert_array_equal(preview_arrays(studio)[1], image)
@@ -217,20 +217,20 @@ def test_user_keyframe_appears_in_preview_and_video(size, studio, tmp_path):
     studio.update(frame=4)
     assert studio.preview is before  # previews of other frames are reused
     studio.update(frame=2)
-    studio.remove_keyframe()
-    assert studio.parameters.user_keyframes == {}
+    studio.remove_painting()
+    assert studio.parameters.paintings == {}
 
 
-def test_user_keyframes_need_no_style(studio, tmp_path):
+def test_paintings_need_no_style(studio, tmp_path):
     styles = studio.parameters.styles
     draw_square(studio.export_frame(), tmp_path / "frame_000004.png")
-    studio.add_keyframes([str(tmp_path / "frame_000004.png")])
+    studio.add_paintings([str(tmp_path / "frame_000004.png")])
     studio.update(styles=[])
     studio.update(frame=0)
     wait_for_preview(studio)
     assert studio.parameters.styles == []
     studio.update(frame=4)
-    studio.remove_keyframe()
+    studio.remove_painting()
     assert studio.parameters.styles == styles
 
 
@@ -246,7 +246,7 @@ def test_invalid_keyframe_is_rejected(studio, tmp_path, name, message):
     before = studio.parameters
     shutil.copy(studio.export_frame(), tmp_path / name)
     with pytest.raises(VidstyleError, match=message):
-        studio.add_keyframes([str(tmp_path / name)])
+        studio.add_paintings([str(tmp_path / name)])
     assert studio.parameters is before
 
 
@@ -305,9 +305,9 @@ def test_only_selected_object_is_stylized(selecting):
     assert elsewhere < 1
 
 
-def test_selection_applies_if_a_user_keyframe_is_the_only_style(selecting, tmp_path):
+def test_selection_applies_if_a_painting_is_the_only_style(selecting, tmp_path):
     cv2.imwrite(str(tmp_path / "frame_000001.png"), 255 - SCENE.frame(1))
-    selecting.add_keyframes([str(tmp_path / "frame_000001.png")])
+    selecting.add_paintings([str(tmp_path / "frame_000001.png")])
     selecting.update(styles=[], mask_mode="only")
     wait_for_preview(selecting)
     on_disc, elsewhere = mean_differences(*preview_arrays(selecting), 1)
@@ -327,7 +327,7 @@ def test_status_says_rendering_until_a_preview_without_steps_is_shown(
 
     monkeypatch.setattr(FramePreview, "show_frame", record_stage)
     cv2.imwrite(str(tmp_path / "frame_000001.png"), 255 - SCENE.frame(1))
-    selecting.add_keyframes([str(tmp_path / "frame_000001.png")])
+    selecting.add_paintings([str(tmp_path / "frame_000001.png")])
     wait_until(lambda: selecting.preview in stages)
     assert stages[selecting.preview] == "rendering preview"
 
@@ -957,12 +957,12 @@ def test_estimate_follows_the_render_size(studio):
 
 def test_keyframe_outside_the_range_can_be_shown_and_removed(studio, tmp_path):
     draw_square(studio.export_frame(), tmp_path / "frame_000004.png")
-    studio.add_keyframes([str(tmp_path / "frame_000004.png")])
+    studio.add_paintings([str(tmp_path / "frame_000004.png")])
     studio.update(last_frame=2)
     assert studio.parameters.frame == 2
-    studio.seek_to_keyframe(0)
-    studio.remove_keyframe()
-    assert (studio.parameters.user_keyframes, studio.parameters.frame) == ({}, 2)
+    studio.seek_to_painting(0)
+    studio.remove_painting()
+    assert (studio.parameters.paintings, studio.parameters.frame) == ({}, 2)
 
 
 def request_status(address, method, path, **headers):

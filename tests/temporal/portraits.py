@@ -36,6 +36,6 @@ def film_portrait(portrait, shift, is_mouth_open=False, scale=1, width=128):
     return np.uint8(wall + layer[..., 3:] * (layer[..., :3] - wall))
 
 
-def stylize(images, preset="balanced", user_keyframes=None, **settings):
+def stylize(images, preset="balanced", paintings=None, **settings):
     engine = Engine([STYLE], Settings.load(preset, **{"keyframe_interval": 4} | settings))
-    return engine.stylize_shot(to_frames(images), user_keyframes=user_keyframes)
+    return engine.stylize_shot(to_frames(images), paintings=paintings)

@@ -156,6 +156,6 @@ def test_still_shot_rests_between_two_equal_paintings():
     painting = frame.image.copy()
     painting[20:40, 30:60] = 255, 0, 200
     results = make_engine(keyframe_interval=1).stylize_shot(
-        to_frames([frame.image] * 3), user_keyframes={0: painting, 2: painting}
+        to_frames([frame.image] * 3), paintings={0: painting, 2: painting}
     )
     np.testing.assert_array_equal(stack_images(results), [painting] * 3)

@@ -12,10 +12,10 @@ from vidstyle.flow.estimators import ESTIMATORS, FlowEstimator
 from vidstyle.temporal.warm_start import warp_reference
 
 
-def stylize(images, user_keyframes=None, **settings):
+def stylize(images, paintings=None, **settings):
     engine = make_engine(**settings)
     frames = to_frames(add_noise(images))
-    return stack_images(engine.stylize_shot(frames, user_keyframes=user_keyframes))
+    return stack_images(engine.stylize_shot(frames, paintings=paintings))
 
 
 @pytest.mark.parametrize("interval", [pytest.param(3, marks=pytest.mark.slow), 24])

@@ -124,9 +124,9 @@ def test_black_frames_stay_black_before_an_end_keyframe(black: list[int]) -> Non
 
 @pytest.mark.slow
 @pytest.mark.parametrize("index", [0, 10])
-def test_user_keyframe_blends_into_the_end_keyframe(index: int) -> None:
+def test_painting_blends_into_the_end_keyframe(index: int) -> None:
     images = swaying(17)
-    distances = stylize_towards_end(images, user_keyframes={index: images[index] // 2})
+    distances = stylize_towards_end(images, paintings={index: images[index] // 2})
     assert distances[index] == pytest.approx(1, abs=0.05)
     assert_no_jump(distances[index:])
 
@@ -155,7 +155,7 @@ def test_black_end_keyframe_is_ignored() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("interval", [1, 24])
 @pytest.mark.parametrize("pattern", ["x", "xx", ".", ".xx", "xx.", "ux", "xxu"])
-def test_short_loop_keeps_its_black_frames_and_user_keyframes(pattern: str, interval: int) -> None:
+def test_short_loop_keeps_its_black_frames_and_paintings(pattern: str, interval: int) -> None:
     """In a pattern, `.` is a black frame and `u` a user keyframe."""
     shot = zip(pattern, swaying(len(pattern)), strict=True)
     frames = to_frames([BLACK if kind == "." else image for kind, image in shot])
@@ -163,7 +163,7 @@ def test_short_loop_keeps_its_black_frames_and_user_keyframes(pattern: str, inte
         index: 255 - frames[index].image for index, kind in enumerate(pattern) if kind == "u"
     }
     engine = make_engine(keyframe_interval=interval)
-    images = stack_images(stylize_loop(engine, frames, user_keyframes=painted))
+    images = stack_images(stylize_loop(engine, frames, paintings=painted))
     assert [image.any() for image in images] == [kind != "." for kind in pattern]
     for index, image in painted.items():
         np.testing.assert_array_equal(images[index], image)

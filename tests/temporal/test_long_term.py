@@ -35,12 +35,12 @@ def measure_change(video, pan_px):
     return np.abs(np.roll(last, pan_px, axis=1) - first)[HIDDEN].mean()
 
 
-def record_calls(images, user_keyframes=None, **settings):
+def record_calls(images, paintings=None, **settings):
     """Returns the warm start and the temporal targets of each optimised frame after the first."""
     engine = make_engine(keyframe_interval=1, refine=False, **settings)
     optimize = FrameOptimizer.optimize
     with patch.object(FrameOptimizer, "optimize", autospec=True, side_effect=optimize) as spy:
-        stack_images(engine.stylize_shot(to_frames(images), user_keyframes=user_keyframes))
+        stack_images(engine.stylize_shot(to_frames(images), paintings=paintings))
     return [(call.args[3].image, call.args[3].targets) for call in spy.call_args_list]
 
 

@@ -132,7 +132,7 @@ def test_drawing_on_a_plain_wall_is_not_copied(painter, grain):
 @pytest.mark.slow
 def test_checkpoints_hold_two_paintings_and_resume_exactly():
     frames = to_frames(JUMPS)
-    options = {"user_keyframes": {t: paint(JUMPS[t]) for t in (0, 2, 4)}}
+    options = {"paintings": {t: paint(JUMPS[t]) for t in (0, 2, 4)}}
     engine = make_engine(keyframe_interval=2)
     results = [*engine.stylize_shot(frames, **options, runs_ahead=True)]
     assert [len(result.checkpoint.shot.paintings) for result in results[::2]] == [1, 2, 2, 2]
@@ -215,7 +215,7 @@ def test_painting_reaches_back_128_frames(painted, keyframes, warns, caplog):
     image = PANORAMA[:24, :32]
     frames = to_frames([image] * (painted[-1] + 1))
     paintings = dict.fromkeys(painted, paint(image))
-    results = [*make_engine().stylize_shot(frames, user_keyframes=paintings)]
+    results = [*make_engine().stylize_shot(frames, paintings=paintings)]
     assert [result.frame.index for result in results if result.checkpoint] == keyframes
     assert caplog.text.count("not to the start of its shot; paint an earlier frame") == warns
     assert (np.abs(stack_images(results)[0] - paint(image)).mean() > 1) == warns

@@ -262,7 +262,7 @@ def test_zero_temporal_weight_stylizes_frames_independently() -> None:
     np.testing.assert_array_equal(second.image, stylize_still(make_engine(), frames[1].image))
 
 
-def make_user_keyframe(frame: Frame, left: int) -> Any:
+def make_painting(frame: Frame, left: int) -> Any:
     """Returns the frame in inverted colours, with a red square at column `left`."""
     image = 255 - frame.image // 2
     image[20:44, left : left + 24] = RED
@@ -270,13 +270,13 @@ def make_user_keyframe(frame: Frame, left: int) -> Any:
 
 
 @pytest.mark.slow
-def test_user_keyframes_propagate_in_both_directions() -> None:
+def test_paintings_propagate_in_both_directions() -> None:
     """Propagation spans several keyframe intervals, and can be resumed."""
     frames = panning(12, speed=1)
-    user_keyframes = {index: make_user_keyframe(frames[index], 40 - index) for index in (4, 9)}
+    paintings = {index: make_painting(frames[index], 40 - index) for index in (4, 9)}
     engine = make_engine(keyframe_interval=2)
-    results = list(engine.stylize_shot(frames, user_keyframes=user_keyframes))
-    for index, image in user_keyframes.items():
+    results = list(engine.stylize_shot(frames, paintings=paintings))
+    for index, image in paintings.items():
         np.testing.assert_array_equal(results[index].image, image)
     for index in (0, 6, 11):
         inside = results[index].image[22:42, 42 - index : 62 - index]
@@ -285,16 +285,16 @@ def test_user_keyframes_propagate_in_both_directions() -> None:
         engine.stylize_shot(
             frames[5:],
             bounds=SegmentBounds(checkpoint=results[4].checkpoint),
-            user_keyframes=user_keyframes,
+            paintings=paintings,
         )
     )
     np.testing.assert_array_equal(stack_images(resumed), stack_images(results)[5:])
 
 
-def test_frames_between_user_keyframes_are_blended() -> None:
+def test_frames_between_paintings_are_blended() -> None:
     frames = to_frames([PANORAMA[:, left : left + 96] for left in (0, 0, 1, 1, 1)])
-    user_keyframes = {0: np.full((*SIZE, 3), 40, np.uint8), 4: np.full((*SIZE, 3), 200, np.uint8)}
-    stylized = stack_images(make_engine().stylize_shot(frames, user_keyframes=user_keyframes))
+    paintings = {0: np.full((*SIZE, 3), 40, np.uint8), 4: np.full((*SIZE, 3), 200, np.uint8)}
+    stylized = stack_images(make_engine().stylize_shot(frames, paintings=paintings))
     brightness = list(stylized[:, 8:-8, 8:-8].mean(axis=(1, 2, 3)))
     assert brightness == sorted(brightness)
     assert (brightness[0], brightness[4]) == (40, 200)

@@ -290,8 +290,8 @@ def _black_point(image: Tensor) -> float:
 
 def _fit_palette(colors: Tensor, targets: Tensor) -> Tensor:
     """Returns a lookup table, (1, 3, R, G, B), that transports `colors` to `targets`, (N, 3)."""
-    grey_levels = torch.linspace(0, 1, _LUT_SIZE, dtype=colors.dtype)
-    grid = torch.cartesian_prod(grey_levels, grey_levels, grey_levels)
+    axis = torch.linspace(0, 1, _LUT_SIZE, dtype=colors.dtype)
+    grid = torch.cartesian_prod(axis, axis, axis)
     transport = SinkhornTransport(colors, targets, _COLOR_SIGMA / 2)
     mapped = transport.soft_assignment(grid) @ targets
     return mapped.T.reshape(1, 3, _LUT_SIZE, _LUT_SIZE, _LUT_SIZE)

@@ -1,4 +1,4 @@
-"""Prepares user keyframes from arrays, for jobs on files and for `Stylizer` alike."""
+"""Prepares paintings from arrays, for jobs on files and for `Stylizer` alike."""
 
 from __future__ import annotations
 

@@ -387,18 +387,18 @@ def choose_render_format(
     input_size: Size,
     settings: Settings,
     is_still: bool,
-    has_keyframes: bool,
+    has_paintings: bool,
     bit_depth: BitDepth = 16,
 ) -> RenderFormat:
     """Resolves the settings `size` and `render_size` for an input of this (height, width).
 
     Args:
         is_still: whether the input is a photo, which is always stylized at the output's size.
-        has_keyframes: whether the user has painted keyframes.
+        has_paintings: whether the user has paintings.
         bit_depth: the most bits per channel that the stylized frames need.
     """
     size = output_size = scale_size(input_size, settings.size)
-    limit = settings.find_render_limit(has_keyframes)
+    limit = settings.find_render_limit(has_paintings)
     if limit and not is_still:
         size = fit_size(size, limit, min(_MIN_RENDER_SIDE_PX, *size))
     return RenderFormat(size, output_size, bit_depth)

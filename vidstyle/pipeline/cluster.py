@@ -32,7 +32,7 @@ from vidstyle.pipeline.encoder import ChunkEncoder
 from vidstyle.pipeline.fingerprint import find_workspace
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.job_inputs import JobInputs
-from vidstyle.pipeline.painting_files import read_keyframes
+from vidstyle.pipeline.painting_files import find_paintings
 from vidstyle.pipeline.preparation import PreparedJob, prepare_job
 from vidstyle.pipeline.segments import (
     Segment,
@@ -271,7 +271,7 @@ def plan_segments(
     """Yields the segments of all shots, after splitting long shots for parallel stylization.
 
     Only the unfinished end of a shot is split, and the split is saved in the workspace. A shot that
-    an earlier run has split keeps its segments, and a shot with a user keyframe stays whole.
+    an earlier run has split keeps its segments, and a shot with a painting stays whole.
 
     A shot's segments are yielded last to first. Each segment blends into the first frame of the
     next segment, and in this order can find that frame in the workspace.
@@ -280,12 +280,12 @@ def plan_segments(
         frames_per_worker: the target length of a segment, in frames.
     """
     source, output_source = job.open_sources()
-    keyframes = read_keyframes(job.settings.keyframes, output_source)
+    paintings = find_paintings(job.settings.keyframes, output_source)
     finished = workspace.finished_frames()
     for shot in scan_shots(job, source, workspace, progress):
         frames = shot.frames
-        # A user keyframe determines the rest of its shot, which other segments would not see.
-        if not (workspace.load_split(shot.first) or any(index in frames for index in keyframes)):
+        # A painting determines the rest of its shot, which other segments would not see.
+        if not (workspace.load_split(shot.first) or any(index in frames for index in paintings)):
             last_finished = max(finished.intersection(frames), default=frames.start - 1)
             count = round(len(frames) / frames_per_worker)
             unfinished = range(last_finished + 1, frames.stop)

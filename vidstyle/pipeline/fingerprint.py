@@ -13,7 +13,7 @@ from vidstyle.media.encode import output_kind
 from vidstyle.media.sequences import existing_frames, frame_files, is_sequence
 from vidstyle.paths import PathLike
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.painting_files import find_keyframe_files
+from vidstyle.pipeline.painting_files import list_painting_files
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.workspace import BIT_DEPTH_KEY, DETECTOR_KEY, VERSION_KEY, Workspace
 
@@ -49,7 +49,7 @@ def compute_fingerprint(job: PreparedJob) -> dict[str, str]:
         values["--style-schedule"] = str(times)
     if settings.keyframes:
         source = job.open_source()
-        files = sorted(find_keyframe_files(settings.keyframes, source))
+        files = sorted(list_painting_files(settings.keyframes, source))
         used = [(n, hash_files([file])) for n, file in files if n <= source.numbers[-1]]
         values["--keyframes"] = str(used)
     if flows := settings.flow_files:

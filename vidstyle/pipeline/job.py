@@ -26,7 +26,7 @@ class Job:
     source: Path
     """The input: a video, an image, a directory of frames, or a pattern such as `shot.%04d.png`."""
     styles: tuple[Path, ...]
-    """The style images. Empty if user keyframes serve as the style, or the style weight is 0."""
+    """The style images. Empty if paintings serve as the style, or the style weight is 0."""
     output: Path
     """The file, directory of frames or numbered sequence to write."""
     settings: Settings

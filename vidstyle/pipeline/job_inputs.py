@@ -18,7 +18,7 @@ from vidstyle.media.images import read_image, read_style
 from vidstyle.media.paintings import LazyPaintings, flatten_painting
 from vidstyle.media.source import Source
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.pipeline.painting_files import UserKeyframe, find_keyframe_files, read_keyframes
+from vidstyle.pipeline.painting_files import PaintingFile, find_paintings, list_painting_files
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.tracked_masks import open_masks
 from vidstyle.progress import StepCallback, ignore_progress
@@ -28,7 +28,7 @@ from vidstyle.types import Flow, Frame, ImageArray, MediaInfo
 
 
 class JobInputs:
-    """The opened source, styles, masks and user keyframes of a job, ready for stylization.
+    """The opened source, styles, masks and paintings of a job, ready for stylization.
 
     Args:
         job: a job that has passed `check_inputs`.
@@ -39,7 +39,7 @@ class JobInputs:
         output_source: the input at the size and the bit depth of the output.
 
     Raises:
-        UsageError: the device or flow estimator is not available, or no user keyframe was edited.
+        UsageError: the device or flow estimator is not available, or no painting was edited.
         MediaError: a file cannot be read.
     """
 
@@ -47,14 +47,14 @@ class JobInputs:
         settings = job.settings
         self.job = job
         self.source, self.output_source = job.open_sources()
-        keyframes = read_keyframes(settings.keyframes, self.output_source)
-        if settings.keyframes and not keyframes:
+        paintings = find_paintings(settings.keyframes, self.output_source)
+        if settings.keyframes and not paintings:
             raise UsageError(
                 "--keyframes: no keyframe was edited; "
                 "paint over one and save it under the same name"
             )
-        self._keyframes = LazyPaintings(
-            {index: partial(self._read_painting, item) for index, item in keyframes.items()},
+        self._paintings = LazyPaintings(
+            {index: partial(self._read_painting, item) for index, item in paintings.items()},
             self.source.info.size,
         )
         styles = [read_style(path) for path in job.styles]
@@ -62,7 +62,7 @@ class JobInputs:
         if settings.flow not in FLOW_ESTIMATORS:
             engine.flow_estimator = FlowEstimator.from_files(Path(settings.flow), self._read_flow)
         names = [path.name for path in job.styles]
-        files = [file for _, file in find_keyframe_files(settings.keyframes, self.source)]
+        files = [file for _, file in list_painting_files(settings.keyframes, self.source)]
         self._engine = engine.prepare_styles(names, files, self.source.frames())
         self._on_step = on_step
 
@@ -84,18 +84,18 @@ class JobInputs:
         """
         info = self.output_source.info
         masks = open_masks(self.job, source)
-        self.job.stamps.check_all()  # masks, styles or keyframes may have changed while opening
-        style_count = self._engine.count_styles(bool(self._keyframes))
+        self.job.stamps.check_all()  # masks, styles or paintings may have changed while opening
+        style_count = self._engine.count_styles(bool(self._paintings))
         return StyleSchedule(
             self.job.settings, style_count, masks, info.rate, info.start, info.size
         )
 
     def stylize_shot(self, frames: Iterable[Frame], **options: Any) -> Generator[StylizedFrame]:
-        """Calls `Engine.stylize_shot` with the job's masks, user keyframes and step callback."""
+        """Calls `Engine.stylize_shot` with the job's masks, paintings and step callback."""
         return self._engine.stylize_shot(
             frames,
             schedule=self.schedule,
-            user_keyframes=self._keyframes,
+            paintings=self._paintings,
             on_step=self._on_step,
             runs_ahead=True,
             **options,
@@ -104,7 +104,7 @@ class JobInputs:
     def stylize_frame(self, index: int) -> StylizedFrame:
         """Stylizes one frame independently of its neighbours, and records the time in `seconds`."""
         frame = next(self.source.frames(index))
-        if self._engine.styles or self._keyframes:
+        if self._engine.styles or self._paintings:
             self._engine.load_networks()  # a download must not count as stylization
         start = time.monotonic()
         (result,) = self.stylize_shot([frame])
@@ -119,12 +119,12 @@ class JobInputs:
         finisher = FrameFinisher(settings, self.job.render_format, self.schedule)
         return finisher.finish(resize(stylized, size_of(frame.image)), frame, frame).image
 
-    def _read_painting(self, keyframe: UserKeyframe) -> ImageArray:
+    def _read_painting(self, painting: PaintingFile) -> ImageArray:
         """Reads a painting at the output size. Raises MediaError if the file has changed."""
-        image, source = read_image(keyframe.file), self.output_source
-        self.job.stamps.check(keyframe.file)
+        image, source = read_image(painting.file), self.output_source
+        self.job.stamps.check(painting.file)
         return flatten_painting(
-            image, source.info.size, lambda: next(source.read([keyframe.number]))
+            image, source.info.size, lambda: next(source.read([painting.number]))
         )
 
     def _read_flow(self, file: Path) -> Flow:

@@ -1,4 +1,4 @@
-"""User keyframes: exporting frames for an artist to edit, and reading the edits back."""
+"""Exports frames for an artist to paint over, and finds the files of the paintings."""
 
 from __future__ import annotations
 
@@ -28,18 +28,18 @@ from vidstyle.shots.cuts import split_shots
 logger = logging.getLogger(__name__)
 
 _EXPORT_INTERVAL_SECONDS = 2
-"""Time between the frames of a shot that `export_keyframes` writes, in seconds."""
+"""Time between the frames of a shot that `export_frames` writes, in seconds."""
 
 
-class UserKeyframe(NamedTuple):
-    """A frame that the user has painted over."""
+class PaintingFile(NamedTuple):
+    """The file of a painting, and the frame that the user has painted over."""
 
     file: Path
     number: int
     """Number of the painted frame in the whole input, from 0."""
 
 
-def export_keyframes(
+def export_frames(
     source: Path, directory: Path, settings: Settings, overwrite: bool, styles: Iterable[Path] = ()
 ) -> None:
     """Exports frames to paint over, as PNG files: one every two seconds of each shot.
@@ -69,54 +69,54 @@ def export_keyframes(
     warn_about_stale_frames(directory, [files[index] for index in indices])
 
 
-def check_keyframes(paths: Iterable[str], source: Source) -> None:
+def check_paintings(paths: Iterable[str], source: Source) -> None:
     """Validates keyframe images, or directories of them, without loading torch."""
-    for _, file in find_keyframe_files(paths, source):
+    for _, file in list_painting_files(paths, source):
         check_painting_size(file.name, size_of(read_image(file)), source.info.size)
 
 
-def read_keyframes(paths: Iterable[str], source: Source) -> dict[int, UserKeyframe]:
-    """Finds the edited user keyframes in the source's selected range, keyed by frame index.
+def find_paintings(paths: Iterable[str], source: Source) -> dict[int, PaintingFile]:
+    """Finds the edited paintings in the source's selected range, keyed by frame index.
 
     Files that are not used get a warning. Of two edits of one frame, the later name counts.
-    If `fps` drops a keyframe's frame, the keyframe applies to the next frame.
-    `paths` must have passed `check_keyframes`.
+    If `fps` drops a painting's frame, the painting applies to the next frame.
+    `paths` must have passed `check_paintings`.
 
     Raises:
-        UsageError: the range has no edited keyframe, and some files are outside the range.
+        UsageError: the range has no painting, and some files are outside the range.
     """
-    keyframes: dict[int, UserKeyframe] = {}
+    paintings: dict[int, PaintingFile] = {}
     outside, untouched = [], []
     first, last = source.numbers[0], source.numbers[-1]
-    for number, path in sorted({*find_keyframe_files(paths, source)}):
+    for number, path in sorted({*list_painting_files(paths, source)}):
         if not first <= number <= last:
             outside.append(path.name)
         elif not is_edited(path, source, number):
             untouched.append(path.name)
         else:
             index = bisect_left(source.numbers, number)
-            if index in keyframes:
+            if index in paintings:
                 logger.warning(
                     "%s and %s are edits of the same frame; using the second, so remove one",
-                    keyframes[index].file,
+                    paintings[index].file,
                     path,
                 )
-            keyframes[index] = UserKeyframe(path, number)
-    if untouched and keyframes:  # without any keyframe, the caller raises an error
+            paintings[index] = PaintingFile(path, number)
+    if untouched and paintings:  # without any painting, the caller raises an error
         count = "1 file that is" if len(untouched) == 1 else f"{len(untouched)} files that are"
         logger.warning("--keyframes: skipping %s not edited, first %s", count, untouched[0])
     if outside:
         problem = f"{outside[0]} is outside the range, frames {first} to {last}"
-        if not keyframes:
+        if not paintings:
             raise UsageError(
                 f"--keyframes: {problem}, which has no edited keyframe; choose another range"
             )
         logger.warning("%s; skipping all such keyframes", problem)
-    return keyframes
+    return paintings
 
 
-def find_keyframe_files(paths: Iterable[str], source: Source) -> Iterator[tuple[int, Path]]:
-    """Yields (frame number in the whole input, file) for each user keyframe file in `paths`.
+def list_painting_files(paths: Iterable[str], source: Source) -> Iterator[tuple[int, Path]]:
+    """Yields (frame number in the whole input, file) for each painting file in `paths`.
 
     A file belongs to the frame whose name, without the suffix, starts the file's name. A frame can
     have several files, since an image editor may save a JPEG next to the exported PNG.

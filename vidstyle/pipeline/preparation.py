@@ -79,8 +79,8 @@ def prepare_job(job: Job, has_workers: bool = False, fresh: bool = False) -> Pre
         )
     bit_depth = saved_depth or find_bit_depth(job.output, settings)
     source = job.open_source()
-    is_still, has_keyframes = source.info.kind == "image", bool(settings.keyframes)
-    render = choose_render_format(source.input_size, settings, is_still, has_keyframes, bit_depth)
+    is_still, has_paintings = source.info.kind == "image", bool(settings.keyframes)
+    render = choose_render_format(source.input_size, settings, is_still, has_paintings, bit_depth)
     return PreparedJob(**vars(job), render_format=render, stamps=stamps, people_detector=detector)
 
 

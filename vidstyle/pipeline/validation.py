@@ -19,7 +19,7 @@ from vidstyle.media.sequences import existing_frames, is_sequence, warn_about_ga
 from vidstyle.media.source import check_init_image, input_kind, open_source
 from vidstyle.paths import advise_directory
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.painting_files import check_keyframes
+from vidstyle.pipeline.painting_files import check_paintings
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.tracking import check_installed
 from vidstyle.types import MediaInfo
@@ -65,7 +65,7 @@ def check_job(job: Job, overwrite: bool = False) -> None:
 
 
 def check_inputs(job: Job) -> MediaInfo:
-    """Validates the source, styles, user keyframes and masks, but not the output.
+    """Validates the source, styles, paintings and masks, but not the output.
 
     Returns:
         The properties of the source, such as its size and number of frames.
@@ -77,7 +77,7 @@ def check_inputs(job: Job) -> MediaInfo:
     source = job.open_source()
     warn_about_gaps(existing_frames(job.source))
     check_styles(job)
-    check_keyframes(job.settings.keyframes, source)
+    check_paintings(job.settings.keyframes, source)
     for mask in map(Path, job.settings.mask):
         check_mask(mask, source.info.size, job.settings.mask_invert)
         report_pairing(open_source(mask), source, job.settings.mask_track)

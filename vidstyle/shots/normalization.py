@@ -26,8 +26,8 @@ _MIN_CHANNEL_GAIN = 0.15
 """Illumination gain of a colour channel, as a fraction of the highest channel's gain, below which
 the channel is filled up with grey. Dividing by so small a gain would amplify only noise."""
 _PAINTED_PEAK_QUANTILE = 0.98
-"""Quantile of a user keyframe's grey levels that must stay below white when the light returns. With
-a higher value, a lamp or a small drawing in a dim keyframe would keep the whole shot dark."""
+"""Quantile of a painting's grey levels that must stay below white when the light returns. With
+a higher value, a lamp or a small drawing in a dim painting would keep the whole shot dark."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -38,7 +38,7 @@ class NormalizedFrame(Frame):
     """The decoded input frame, with its letterbox and its illumination gain."""
     display_gain: FloatArray
     """The factor with which each colour channel of the stylized image is shown, (3,). It comes from
-    `choose_display_gain`, and is raised if a user keyframe is brighter than that gain allows."""
+    `choose_display_gain`, and is raised if a painting is brighter than that gain allows."""
     opacity: float
     """Opacity of the stylized image over `original`, in [0, 1]."""
     noise_gain: float
@@ -78,30 +78,28 @@ class NormalizedFrame(Frame):
         active[:] = cv2.addWeighted(lit, self.opacity, active, 1 - self.opacity, 0)
         return image
 
-    def extract_keyframe(self, finished: ImageArray) -> FloatArray:
+    def normalize_finished(self, finished: ImageArray) -> FloatArray:
         """Removes the letterbox and display gain from a finished image of this frame, (H, W, 3).
 
         The result is in [0, 1], except for highlights that are too bright for the display gain.
         """
-        painting = to_float(finished[self.active_area])
-        grey_levels = to_float(self.original.image[self.active_area])
+        image = to_float(finished[self.active_area])
+        filmed = to_float(self.original.image[self.active_area])
         dimming = np.minimum(self.display_gain, 1)
-        normalized = _divide_by_gain(painting, dimming) * (
-            dimming / np.maximum(grey_levels, dimming)
-        )
+        normalized = _divide_by_gain(image, dimming) * (dimming / np.maximum(filmed, dimming))
         return _brighten(normalized, 1 / np.maximum(self.display_gain, 1), white=1)
 
 
 def normalize_frames(
-    frames: Iterable[Frame], scan: ShotScan, user_keyframes: Mapping[int, ImageArray]
+    frames: Iterable[Frame], scan: ShotScan, paintings: Mapping[int, ImageArray]
 ) -> Iterator[NormalizedFrame]:
     """Yields frames of a scanned shot without their letterbox and their illumination gain.
 
     Frames after the end of the scan, as in a stream, have the gains of the last scanned frame.
 
     Args:
-        user_keyframes: `Frame.index` → hand-painted image, (H, W, 3), of any shot. A black frame
-            with a user keyframe counts as fully lit.
+        paintings: `Frame.index` → hand-painted image, (H, W, 3), of any shot. A black frame
+            with a painting counts as fully lit.
     """
     area = scan.active_area
     illumination, display_gains, opacities = (
@@ -110,7 +108,7 @@ def normalize_frames(
         scan.opacity.copy(),
     )
     is_painted_dim = False
-    for index in filter(scan.frames.__contains__, user_keyframes):
+    for index in filter(scan.frames.__contains__, paintings):
         position = index - scan.first
         if not illumination[position].any():
             illumination[position] = display_gains[position] = 1
@@ -119,7 +117,7 @@ def normalize_frames(
         opacities = np.minimum(opacities / opacities[position], 1)
         is_painted_dim |= display_gains[position].min() < 1
         # A bright painting weakens the shot's dimming, or full light would overexpose the painting.
-        painting = to_float(to_uint8(user_keyframes[index][area]))
+        painting = to_float(to_uint8(paintings[index][area]))
         peak = np.quantile(painting, _PAINTED_PEAK_QUANTILE, axis=(0, 1))
         display_gains = np.maximum(
             display_gains, peak * np.minimum(illumination / illumination[position], 1)
@@ -156,5 +154,5 @@ def _brighten(image: AnyArray, gain: AnyArray, white: float) -> AnyArray:
     """
     if all(gain == 1):
         return image
-    grey_levels = np.clip(image / np.float32(white), 0, 1)
-    return gain * image / (1 + (gain - 1) * grey_levels)
+    fraction_of_white = np.clip(image / np.float32(white), 0, 1)
+    return gain * image / (1 + (gain - 1) * fraction_of_white)

@@ -27,10 +27,10 @@ that no adaptation of the colours becomes a jump."""
 
 
 class Painting(NamedTuple):
-    """A user keyframe, which was painted by hand, with the frame under the paint."""
+    """An image that the user has painted, with the frame under the paint."""
 
     image: AnyArray
-    """The normalised user keyframe, (H, W, 3) roughly in [0, 255]. Every checkpoint holds the
+    """The normalised painting, (H, W, 3) roughly in [0, 255]. Every checkpoint holds the
     image, so the dtype is uint8, or float16 over a frame of 16 bits."""
     frame: ImageArray
     """The normalised input frame, (H, W, 3)."""
@@ -39,7 +39,7 @@ class Painting(NamedTuple):
 
     @classmethod
     def create(cls, image: FloatArray, frame: ImageArray, guide: FloatArray) -> Painting:
-        """Returns the record of a normalised user keyframe, (H, W, 3) roughly in [0, 1]."""
+        """Returns the record of a normalised painting, (H, W, 3) roughly in [0, 1]."""
         if frame.dtype == np.uint8:
             return cls(cv2.convertScaleAbs(image, alpha=255), frame, guide)
         return cls((255 * image).astype(np.float16), frame, guide)
@@ -63,7 +63,7 @@ class ShotState(NamedTuple):
     time: float
     """Presentation time of the latest frame, in seconds."""
     paintings: tuple[Painting, ...] = ()
-    """The shot's latest user keyframes, oldest first. Only two are kept, which bounds memory."""
+    """The shot's latest paintings, oldest first. Only two are kept, which bounds memory."""
 
     def follow(
         self, frame: NormalizedFrame, settings: Settings, measure_faces: FaceMeasurer

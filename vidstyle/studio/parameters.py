@@ -29,8 +29,8 @@ class Parameters:
     source: Source
     selection: Selection
     """The objects that the user has selected, which form the job's mask."""
-    user_keyframes: Mapping[int, str]
-    """Paths of the keyframes that the user has painted, keyed by frame index."""
+    paintings: Mapping[int, str]
+    """Paths of the user's paintings, keyed by frame index."""
     styles: list[str]
     """Paths of the selected style images."""
     blend_styles: bool = False
@@ -96,12 +96,12 @@ class Parameters:
     def preview_job(self) -> Job:
         """The job that stylizes the previewed frame, without colour post-processing.
 
-        Parameters with equal preview jobs can use the same stylized frame. User keyframes at other
+        Parameters with equal preview jobs can use the same stylized frame. Paintings at other
         indices are left out, unless they serve as the style.
         """
         parameters = self
-        if self.styles and self.frame not in self.user_keyframes:
-            parameters = replace(self, user_keyframes={})
+        if self.styles and self.frame not in self.paintings:
+            parameters = replace(self, paintings={})
         output = frame_name(self.frame)
         job = parameters._create_job(output, self.selection.directory / output)
         return replace(job, settings=preview_settings(job.settings))
@@ -132,20 +132,20 @@ class Parameters:
             **keywords: further settings, named like the flags.
         """
         styles = [*self.styles]
-        keyframes = [*self.user_keyframes.values()]
+        paintings = [*self.paintings.values()]
         keywords.update(
             style_weight=self.weight,
             style_scale=self.scale,
             motifs=self.motifs,
             preserve_skin=self.preserve_skin,
-            keyframes=keyframes,
+            keyframes=paintings,
         )
         if self.selection.objects or self.select_people:
             paths = [mask_path] * (len(styles) or 1)  # a painting stands in for a missing style
             keywords |= {"mask": paths} if self.selection.objects else {"select": "person"}
             keywords["mask_invert"] = self.mask_mode != "only"
             if self.mask_mode not in (None, "exclude", "only"):
-                styles = styles or keyframes[:1]
+                styles = styles or paintings[:1]
                 styles.append(self.mask_mode)  # a style without a mask fills the remaining region
         settings = Settings.load(self.preset, device=self.device, **keywords)
         return Job.create(self.source.info.path, styles, output, settings)

@@ -19,7 +19,7 @@ from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.painting_files import check_keyframes, read_keyframes
+from vidstyle.pipeline.painting_files import check_paintings, find_paintings
 from vidstyle.studio.estimate import relative_cost
 from vidstyle.studio.parameters import Parameters
 from vidstyle.studio.selection import Selection
@@ -90,7 +90,7 @@ class Studio:
                 self.parameters,
                 source=source,
                 selection=Selection(source),
-                user_keyframes={},
+                paintings={},
                 size=0,
                 first_frame=0,
                 last_frame=source.info.frames - 1,
@@ -102,7 +102,7 @@ class Studio:
     def update(self, **fields: Any) -> None:
         """Updates fields of `Parameters`, and refreshes the preview.
 
-        The previewed frame is kept inside the range to stylize, except to show a user keyframe.
+        The previewed frame is kept inside the range to stylize, except to show a painting.
         A change of the preset moves the sliders in which the two presets differ.
         """
         if "preset" in fields:
@@ -111,13 +111,13 @@ class Studio:
         # A half-typed end of the range must not move the preview for good.
         requested_frame = fields.get("frame", self._requested_frame)
         frame = min(max(requested_frame, parameters.frames[0]), parameters.frames[-1])
-        # A keyframe outside the range must stay reachable, so that the user can remove it.
-        if fields.get("frame") in parameters.user_keyframes:
+        # A painting outside the range must stay reachable, so that the user can remove it.
+        if fields.get("frame") in parameters.paintings:
             frame = parameters.frame
         styles = parameters.styles
         if parameters.select_people or not parameters.blend_styles:  # names make only one mask
             styles = styles[-1:]  # Gradio lists the styles in the order of selection
-        if not styles and not parameters.user_keyframes:
+        if not styles and not parameters.paintings:
             styles = self.parameters.styles or self.available_styles[:1]
         parameters = replace(parameters, styles=styles, frame=frame)
         if not self.previews:
@@ -162,37 +162,37 @@ class Studio:
             self.update(selection=Selection(parameters.source), mask_mode="exclude")
 
     def export_frame(self) -> Path:
-        """Writes the previewed content frame as a full-size PNG, to be edited into a keyframe."""
+        """Writes the previewed content frame as a full-size PNG, to be painted over."""
         source = self.parameters.source
         frame = next(source.frames(self.parameters.frame))
         path = source.info.path.with_name(frame_name(frame.index))
         write_image(path, frame.image)
         return path
 
-    def add_keyframes(self, paths: Sequence[str]) -> None:
-        """Adds keyframes that the user has painted, and previews the last added keyframe.
+    def add_paintings(self, paths: Sequence[str]) -> None:
+        """Adds the user's paintings, and previews the last added painting.
 
         Raises:
             VidstyleError: a file cannot be read or matches no frame, or no file has been edited.
         """
         source = self.parameters.source
-        check_keyframes(paths, source)
-        keyframes = read_keyframes(paths, source)
-        added = {index: str(keyframe.file) for index, keyframe in keyframes.items()}
+        check_paintings(paths, source)
+        found = find_paintings(paths, source)
+        added = {index: str(painting.file) for index, painting in found.items()}
         if not added:
             raise UsageError(f"{paths[0]} is identical to the exported frame; edit it first")
-        user_keyframes = {**self.parameters.user_keyframes, **added}
-        self.update(user_keyframes=dict(sorted(user_keyframes.items())), frame=max(added))
+        paintings = {**self.parameters.paintings, **added}
+        self.update(paintings=dict(sorted(paintings.items())), frame=max(added))
 
-    def remove_keyframe(self) -> None:
-        """Removes the user keyframe of the previewed frame."""
-        user_keyframes = dict(self.parameters.user_keyframes)
-        del user_keyframes[self.parameters.frame]
-        self.update(user_keyframes=user_keyframes)
+    def remove_painting(self) -> None:
+        """Removes the painting of the previewed frame."""
+        paintings = dict(self.parameters.paintings)
+        del paintings[self.parameters.frame]
+        self.update(paintings=paintings)
 
-    def seek_to_keyframe(self, position: int) -> None:
-        """Previews the user keyframe at this position in the gallery."""
-        self.update(frame=list(self.parameters.user_keyframes)[position])
+    def seek_to_painting(self, position: int) -> None:
+        """Previews the painting at this position in the gallery."""
+        self.update(frame=list(self.parameters.paintings)[position])
 
     def start(self) -> None:
         """Starts or resumes stylizing the input, unless the job is running already."""

@@ -89,7 +89,7 @@ class FramePreview(Task):
             masks = self._inputs.schedule.at(parameters.content).masks
             if parameters.select_people and masks is not None and not masks[0].std():
                 self.warning = f"No person found in this frame. {self.describe_empty_selection()}"
-            self.stage("rendering preview")  # a user keyframe or a black frame reports no steps
+            self.stage("rendering preview")  # a painting or a black frame reports no steps
             self.result = self._inputs.stylize_frame(parameters.frame)
         self.composite()  # an earlier run may have overwritten `images` with older parameters
         self.track()

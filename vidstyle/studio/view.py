@@ -66,12 +66,12 @@ def render(studio: Studio, declare: Declare) -> None:
 
 
 def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None:
-    """Declares the preview, object selection, user keyframes and the result."""
+    """Declares the preview, object selection, paintings and the result."""
     parameters = studio.parameters
     selection = parameters.selection
     is_selecting = parameters.mask_mode is None
     has_selection = bool(selection.objects)
-    user_keyframes = parameters.user_keyframes
+    paintings = parameters.paintings
     last_index = parameters.source.info.frames - 1
     result = studio.result
     video = result if result and result.suffix == ".mp4" else None
@@ -147,23 +147,23 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
             gr.Button,
             "export-frame",  # `page` attaches the handler, which starts a download
             value="Export this frame to edit as a keyframe",
-            visible=parameters.frame not in user_keyframes,
+            visible=parameters.frame not in paintings,
         )
         declare(
             gr.Button,
             "remove-keyframe",
-            on_click=studio.remove_keyframe,
+            on_click=studio.remove_painting,
             value="Remove this keyframe",
-            visible=parameters.frame in user_keyframes,
+            visible=parameters.frame in paintings,
         )
-        declare(_ImagesDropzone, "add-keyframes", on_upload=studio.add_keyframes, value=None)
-    keyframes = [(path, str(index)) for index, path in user_keyframes.items()]
+        declare(_ImagesDropzone, "add-keyframes", on_upload=studio.add_paintings, value=None)
+    thumbnails = [(path, str(index)) for index, path in paintings.items()]
     declare(
         gr.Gallery,
         "keyframes",
-        on_select=studio.seek_to_keyframe,
-        value=keyframes,
-        visible=bool(keyframes),
+        on_select=studio.seek_to_painting,
+        value=thumbnails,
+        visible=bool(thumbnails),
         show_label=False,
         buttons=[],
         allow_preview=False,
@@ -193,9 +193,7 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
             "styles",
             choices=_style_choices(studio),
             label="Style",
-            info="Select none to use your keyframes as the style."
-            if parameters.user_keyframes
-            else "",
+            info="Select none to use your keyframes as the style." if parameters.paintings else "",
         )
         declare(gr.HTML, "thumbnails", value=_thumbnail_css(*studio.available_styles))
         declare(_ImagesDropzone, "add-styles", on_upload=studio.add_styles, value=None)

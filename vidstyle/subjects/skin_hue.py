@@ -37,5 +37,5 @@ def match_skin_hue(frame: FloatArray) -> Mask:
     likelihood = gaussian_blur((hue_match * saturation_match).astype(np.float32), 1)
     diameter = round(_HOLE_FRACTION * min(size_of(frame))) | 1
     disc = cv2.getStructuringElement(cv2.MORPH_ELLIPSE, (diameter, diameter))
-    grey_levels = cv2.convertScaleAbs(likelihood, alpha=255)  # morphology is faster in 8 bits
-    return to_float(cv2.morphologyEx(grey_levels, cv2.MORPH_CLOSE, disc))
+    quantized = cv2.convertScaleAbs(likelihood, alpha=255)  # morphology is faster in 8 bits
+    return to_float(cv2.morphologyEx(quantized, cv2.MORPH_CLOSE, disc))

@@ -148,7 +148,7 @@ class PatchGrid:
         return canvas[None, :, side // 2 :, side // 2 :][..., :height, :width]
 
 
-def enlarge(image: torch.Tensor) -> torch.Tensor:
+def double_size(image: torch.Tensor) -> torch.Tensor:
     """Doubles the height and width of an image, (N, C, H, W), and sharpens the result.
 
     The bilinear samples of `Poses.cut` lose no detail if they are taken from the enlarged image.

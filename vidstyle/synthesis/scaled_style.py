@@ -16,7 +16,7 @@ from vidstyle.ops.contours import contour_angles
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.synthesis.grid import enlarge
+from vidstyle.synthesis.grid import double_size
 from vidstyle.synthesis.strokes import StrokeSampler
 from vidstyle.types import FloatArray, Size
 
@@ -58,7 +58,7 @@ class ScaledStyle:
     @cached_property
     def enlarged(self) -> Tensor:
         """The style at twice its size, from which rotated patches are cut with little blur."""
-        return enlarge(self.image)
+        return double_size(self.image)
 
 
 def _scale_style(style: Tensor, size: Size, settings: Settings) -> Tensor:

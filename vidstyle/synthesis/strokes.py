@@ -17,7 +17,7 @@ from vidstyle.ops.contours import contour_angles, orientation_field
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import blur, fit_size, resize, size_of
 from vidstyle.ops.tiling import measure_region
-from vidstyle.synthesis.grid import PatchGrid, Poses, enlarge
+from vidstyle.synthesis.grid import PatchGrid, Poses, double_size
 from vidstyle.types import FloatArray, Region, Size
 
 _CELLS_PER_SIDE = 36
@@ -83,7 +83,7 @@ class StrokeSampler:
         exponent = _COHERENCE_EXPONENT if rotates else 0
         weights = coherence**exponent + 1e-6  # the style may be a flat colour
         self._sources = Poses.draw(self._find_angles(pixels), weights, _CANDIDATES, generator)
-        self._detail = enlarge(style - blur(style, _DETAIL_CELLS * self._cell_px))
+        self._detail = double_size(style - blur(style, _DETAIL_CELLS * self._cell_px))
         self._keys = self._cut_keys(style, self._sources)
         jitter = torch.rand(_JITTER_PERIOD_CELLS, len(self._keys), generator=generator)
         self._jitter = _JITTER_DISTANCE * jitter

@@ -36,7 +36,8 @@ Terms that the modules share:
   computed. Inside the methods, both sizes cover only the active area.
 - Strokes: the brush texture that stylization adds to the content.
 - Keyframe: a frame that is stylized ahead of the frames before it, as a long-term reference. A
-  given keyframe is supplied from outside: painted by the user, or stylized elsewhere.
+  given keyframe is supplied from outside: a painting, or a frame that was stylized elsewhere.
+- Painting: a frame that the user has painted over, and has passed to `--keyframes`.
 - Reference: a stylized frame that is warped to the current frame. The "reference frame" of a shot
   is unrelated: it is the input frame to which the colour transfer is fitted.
 - Content descriptor: the colour-transferred frame, (h, w, C), by which frames are compared.

@@ -133,17 +133,17 @@ def create_describer(
         shot = shot.follow(frame, context.settings, context.measure_faces)._replace(noise=noise)
         if shot.reference.image is not earlier.reference.image:
             colors = context.fit_colors(shot.reference.image, shot.faces.fitted)
-        user_keyframe = None
-        if frame.index in context.user_keyframes:
-            user_keyframe = frame.extract_keyframe(context.user_keyframes[frame.index])
+        painted = None
+        if frame.index in context.paintings:
+            painted = frame.normalize_finished(context.paintings[frame.index])
         blend = blend.transform(partial(crop, tile=frame.active_area))
         blend = blend.transform(lambda masks: resize(masks, size, "bilinear"))
         noise = noise.amplify(frame.noise_gain)
         content = _describe(frame.rgb, shot.image, blend, colors, shot.faces.tone, noise)
-        if user_keyframe is not None:
-            painting = Painting.create(user_keyframe, frame.image, content.guide)
+        if painted is not None:
+            painting = Painting.create(painted, frame.image, content.guide)
             shot = shot._replace(paintings=(*shot.paintings[-1:], painting))
-        may_repeat = user_keyframe is None
+        may_repeat = painted is None
         if previous and may_repeat and (frame.is_black or not _differ(content, previous)):
             # Later frames are compared with the last changed frame, so slow motion adds up.
             content = previous
@@ -152,7 +152,7 @@ def create_describer(
             shot,
             colors,
             blend,
-            user_keyframe,
+            painted,
             content,
             content is not previous,
             zero_flow,

@@ -32,13 +32,13 @@ class ShotContext:
     get_stylizer: Callable[[ShotColors], ImageStylizer]
     """Returns the cached image optimiser that works with a fitted colour transfer."""
     get_analogy: Callable[[Painting], Analogy]
-    """Returns the cached search index of a user keyframe."""
+    """Returns the cached search index of a painting."""
     flow_estimator: FlowEstimator
     """Estimates the optical flow from a frame into another frame."""
     schedule: StyleSchedule
     """The style weights and masks of each frame, and the size of the output."""
-    user_keyframes: Mapping[int, ImageArray]
-    """The user's hand-painted keyframes by `Frame.index`, each (H, W, 3) at the frame's size."""
+    paintings: Mapping[int, ImageArray]
+    """The user's paintings by `Frame.index`, each (H, W, 3) at the frame's size."""
     on_step: StepCallback
     """Callback that receives the progress of the optimisation."""
     runs_ahead: bool

@@ -113,7 +113,7 @@ def stylize_shot(
     checkpoint = bounds.checkpoint
 
     # 1. Take off the letterbox and the illumination gain, and pass a black leader through.
-    normalized = normalize_frames(frames, scan, context.user_keyframes)
+    normalized = normalize_frames(frames, scan, context.paintings)
     for first in normalized:
         if checkpoint or not first.is_black:
             break
@@ -161,7 +161,7 @@ def _replay_shot(
     Returns:
         The state that a sequential run has before that frame, except for the noise.
     """
-    normalized = normalize_frames(frames, scan, context.user_keyframes)
+    normalized = normalize_frames(frames, scan, context.paintings)
     normalized = dropwhile(lambda frame: frame.is_black, normalized)
     shot, normalized = analyze_shot(
         normalized, scan.reference, context.settings, context.measure_faces
@@ -183,10 +183,10 @@ def _append_end_keyframe(
     if end is None:
         return frames, None
     end_scan = end.scan._replace(active_area=scan.active_area)
-    (frame,) = normalize_frames([end.frame], end_scan, context.user_keyframes)
+    (frame,) = normalize_frames([end.frame], end_scan, context.paintings)
     if frame.is_black:
         return frames, None
-    return chain(frames, [frame]), lambda: frame.extract_keyframe(end.read_image())
+    return chain(frames, [frame]), lambda: frame.normalize_finished(end.read_image())
 
 
 def _analyze_frames(

@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 
 END_BLEND_FRAMES = 12
 """Number of frames, including the `EndKeyframe`, that are reserved for blending into that keyframe.
-The blend is shorter only in a short shot, or after a user keyframe."""
+The blend is shorter only in a short shot, or after a painting."""
 _PAINTING_REACH_FRAMES = 128
 """Number of frames before a painting that blend into the painting. They are held in memory."""
 
@@ -91,7 +91,7 @@ def split_into_intervals(
 ) -> Iterator[Interval]:
     """Groups the frames of a shot into keyframe intervals.
 
-    An interval ends at the next user keyframe, if that lies within reach, or else after
+    An interval ends at the next painting, if that lies within reach, or else after
     `VideoMode.interval_frames` frames.
 
     Args:
@@ -106,7 +106,7 @@ def split_into_intervals(
     pending: list[FrameAnalysis] = []
     while pending := pending or [*islice(analyses, 1)]:
         start = pending[0].source.index
-        ahead = (index - start for index in context.user_keyframes if index >= start)
+        ahead = (index - start for index in context.paintings if index >= start)
         distance = min(ahead, default=sys.maxsize)
         length = min(first_length or max_length, max_length)
         if distance > _PAINTING_REACH_FRAMES:

@@ -1,4 +1,4 @@
-"""Gives the new pixels of a frame the paint of the user's keyframes, where those show them."""
+"""Gives the new pixels of a frame the paint that the user's paintings have for such pixels."""
 
 from __future__ import annotations
 

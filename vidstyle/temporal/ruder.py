@@ -14,7 +14,7 @@ losses are in `nst.losses`, and α, β and γ in `nst.schedule`. There is no mul
 such as colour transfer and patch replacement. That leaves `--keyframe-iterations` steps of L-BFGS
 against the unpruned network, at the output size. As in the default, `temporal.driver` has the
 first frame stylized by `propagation.approach_keyframe`, and copies repeated frames. The frames that
-lead up to a painted keyframe, or to the end of a loop, also go through
+lead up to a painting, or to the end of a loop, also go through
 `propagation.approach_keyframe`.
 """
 
