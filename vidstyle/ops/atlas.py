@@ -35,14 +35,9 @@ class Atlas:
     Args:
         mask: positive at the pixels to pack, (1, 1, h, w) of any size, and not all zero.
         size: (height, width) of the frame, in pixels.
-        always_packs: whether the atlas is a square even if the frame is smaller. A frame that is a
-            crop of varying size would otherwise give many tensor shapes.
-
-    Attributes:
-        is_whole: whether the atlas is the whole frame.
     """
 
-    def __init__(self, mask: torch.Tensor, size: Size, always_packs: bool = False) -> None:
+    def __init__(self, mask: torch.Tensor, size: Size) -> None:
         self._size = size
         masked = resize(mask[0, 0].numpy(), size, "bilinear") > 0
         bands = np.split(masked, range(_BAND_PX, size[0], _BAND_PX))
@@ -52,9 +47,8 @@ class Atlas:
         while rows * (rows * _ROW_PX - 2 * _MARGIN_PX) + 2 * _MARGIN_PX < len(columns):
             rows += 1
         side = rows * _ROW_PX
-        is_worthwhile = always_packs or side**2 < math.prod(size)
-        self.is_whole = not (covered.any() and is_worthwhile)
-        if self.is_whole:
+        self._is_whole = not (covered.any() and side**2 < math.prod(size))
+        if self._is_whole:
             return
         # Consecutive rows overlap by their margins. Spare room repeats the first columns.
         order = np.add.outer((side - 2 * _MARGIN_PX) * np.arange(rows), np.arange(side))
@@ -69,7 +63,7 @@ class Atlas:
     @property
     def weights(self) -> torch.Tensor:
         """Loss weight of each atlas pixel, (H, W): 0 on the seams between pieces, else 1."""
-        if self.is_whole:
+        if self._is_whole:
             return torch.ones(self._size)
         horizontal = torch.from_numpy(_widen(self._is_masked, _MARGIN_PX - _SEAM_PX))
         vertical = torch.zeros(_ROW_PX, 1)
@@ -78,7 +72,7 @@ class Atlas:
 
     def pack(self, image: torch.Tensor) -> torch.Tensor:
         """Returns the atlas image, (N, C, H, W), of a frame at any resolution, (N, C, h, w)."""
-        if self.is_whole:
+        if self._is_whole:
             return resize(image, self._size, "bilinear")
         scale_y, scale_x = np.divide(size_of(image), self._size)
         matrix = np.array([[scale_x, 0, -0.5], [0, scale_y, -0.5]])
@@ -90,7 +84,7 @@ class Atlas:
         The margins of the pieces are not pasted. If the atlas is the whole frame, `atlas` itself is
         returned.
         """
-        if self.is_whole:
+        if self._is_whole:
             return atlas
         result = frame.numpy().copy()
         edges = np.diff(self._is_masked, prepend=False)

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Iterator
-from typing import NamedTuple
 
 import cv2
 import torch
 
-from vidstyle.ops.resize import ImageT, size_of
+from vidstyle.ops.resize import size_of
 from vidstyle.progress import StepCallback, ignore_progress, sub_progress
 from vidstyle.types import AnyArray, Region, Size
 
@@ -28,46 +27,6 @@ This constant is the largest unit, in pixels."""
 _MARGIN_PX = 16
 """Width, in pixels, of the context around the masked pixels of a tile. Neighbouring tiles overlap
 in this margin."""
-
-
-class Window(NamedTuple):
-    """A rectangle of a frame, which can be cut out of the frame at any resolution."""
-
-    region: Region
-    """The rectangle's rows and columns in a frame of `frame_size`."""
-    frame_size: Size
-
-    @classmethod
-    def around(cls, mask: AnyArray, margin_px: int) -> Window:
-        """Returns the bounding box of a mask's positive pixels, (H, W), plus a margin."""
-        height, width = size = size_of(mask)
-        whole = slice(0, height), slice(0, width)
-        return cls(_bounding_tile(whole, (mask > 0).view("uint8"), margin_px), size)
-
-    def scale_to(self, frame_size: Size) -> Region:
-        """Returns the rectangle's rows and columns in a frame of another (height, width)."""
-        rows, columns = (
-            slice(round(span.start * new / old), round(span.stop * new / old))
-            for span, new, old in zip(self.region, frame_size, self.frame_size, strict=True)
-        )
-        return rows, columns
-
-    def crop(self, image: ImageT) -> ImageT:
-        """Returns a view of the rectangle in an array, (H, W, ...), or a tensor, (..., H, W)."""
-        region = self.scale_to(size_of(image))
-        return crop(image, region) if isinstance(image, torch.Tensor) else image[region]
-
-    def paste(self, image: AnyArray, part: AnyArray) -> AnyArray:
-        """Returns a copy of an array, (H, W, ...), with the rectangle replaced by `part`."""
-        result = image.copy()
-        self.crop(result)[:] = part
-        return result
-
-
-def measure_region(region: Region) -> Size:
-    """Returns the (height, width) of a region whose slices have a start and a stop."""
-    rows, columns = region
-    return rows.stop - rows.start, columns.stop - columns.start
 
 
 def split_into_tiles(
@@ -179,20 +138,20 @@ def _candidate_splits(region: Region) -> Iterator[tuple[Region, Region]]:
         yield (rows, slice(columns.start, column)), (rows, slice(column, columns.stop))
 
 
-def _bounding_tile(region: Region, mask: AnyArray, margin_px: int = _MARGIN_PX) -> Region:
+def _bounding_tile(region: Region, mask: AnyArray) -> Region:
     """Returns the bounding box of the mask within a region, plus the margin."""
     left, top, width, height = cv2.boundingRect(mask[region])
     if not width:
         return slice(0, 0), slice(0, 0)
     top += region[0].start
     left += region[1].start
-    rows = slice(max(top - margin_px, 0), min(top + height + margin_px, mask.shape[0]))
-    columns = slice(max(left - margin_px, 0), min(left + width + margin_px, mask.shape[1]))
+    rows = slice(max(top - _MARGIN_PX, 0), min(top + height + _MARGIN_PX, mask.shape[0]))
+    columns = slice(max(left - _MARGIN_PX, 0), min(left + width + _MARGIN_PX, mask.shape[1]))
     return rows, columns
 
 
 def _area(region: Region) -> int:
-    return math.prod(measure_region(region))
+    return math.prod(span.stop - span.start for span in region)
 
 
 def _ramp(span: slice, length: int) -> torch.Tensor:
