@@ -21,7 +21,7 @@ from PIL import Image
 from torch import Tensor
 
 from vidstyle.networks.convolution import FrozenConvolution
-from vidstyle.networks.vgg import VGG, Convolutions, pool_before
+from vidstyle.networks.vgg import VGG, Convolutions, Features, pool_before
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import blur, resize, shrink, size_of
 from vidstyle.types import NetworkWidth
@@ -50,21 +50,30 @@ _FLAT_VARIANCE = 3e-4
 """Offset on the local variance, in squared RGB units, which bounds the weight of flat regions."""
 
 
-def prune(network: VGG, styles: Sequence[Tensor], last_layer: str, width: NetworkWidth) -> VGG:
-    """Returns a network that ends at `last_layer`, and has half or a quarter of the channels.
+def calibrate(network: VGG, styles: Sequence[Tensor], last_layer: str) -> list[Features]:
+    """Returns the activations by which `prune` chooses channels: of a face photo and each style.
+
+    Each result has all layers up to `last_layer`, and the image itself under the key "input".
 
     Args:
-        styles: the style images, each (1, 3, H, W) in [0, 1], on the CPU. The activations of the
-            styles and of a face photo decide which channels are kept.
+        styles: the style images, each (1, 3, H, W) in [0, 1], on the CPU.
     """
-    is_weighted = width == "half"
     small = [shrink(style, _CALIBRATION_SIDE_PX, min_side=32) for style in styles]
     images = [shrink(_read_portrait(), _CALIBRATION_SIDE_PX), *small]
+    return [_trace(network, image, last_layer) for image in images]
+
+
+def prune(network: VGG, traces: Sequence[Features], width: NetworkWidth) -> VGG:
+    """Returns a network with half or a quarter of the channels, given the result of `calibrate`."""
+    last_layer = max(traces[0])
+    is_weighted = width == "half"
     if is_weighted:
-        images += map(_make_faint_copy, small)
-        weight_maps = [_weight_positions(image) for image in images]
-    else:
-        weight_maps = [torch.ones_like(image[:, :1]) for image in images]
+        faint = (_make_faint_copy(style["input"]) for style in traces[1:])
+        traces = [*traces, *(_trace(network, image, last_layer) for image in faint)]
+    images = [trace["input"] for trace in traces]
+    weight_maps = [
+        _weight_positions(x) if is_weighted else torch.ones_like(x[:, :1]) for x in images
+    ]
     wide = narrow = [image.to(network.device) for image in images]
     layers = [*network.convolutions.values()]
     convolutions: Convolutions = {}
@@ -76,7 +85,7 @@ def prune(network: VGG, styles: Sequence[Tensor], last_layer: str, width: Networ
         weights /= weights.sum()
 
         # Keep the channels that best explain the layer's output in the full network.
-        outputs = [layer(values).relu_() for values in wide]
+        outputs = [trace[name] for trace in traces]
         count = round(_KEPT_FRACTIONS[width] * len(layer.weight))
         covariance = torch.cov(_sample(outputs), aweights=weights)
         kept = _select_channels(covariance, reader if is_weighted else None, count)
@@ -93,6 +102,12 @@ def prune(network: VGG, styles: Sequence[Tensor], last_layer: str, width: Networ
         pruned = FrozenConvolution(kernels, bias)
         wide, narrow = outputs, [pruned(values).relu_() for values in narrow]
     return VGG(convolutions, network.device, width)
+
+
+def _trace(network: VGG, image: Tensor, last_layer: str) -> Features:
+    """Returns an image, (1, 3, H, W) on the CPU, as "input", and its activations up to a layer."""
+    layers = [name for name in network.convolutions if name <= last_layer]
+    return {"input": image, **network(image.to(network.device), layers)}
 
 
 def _read_portrait() -> Tensor:

@@ -97,12 +97,8 @@ class SaliencyEstimator:
             frame: the frame before colour transfer, (1, 3, H, W) in [0, 1].
         """
         content_weight = self._settings.content_weight
-        # A first frame is usually the reference frame, whose activations are needed anyway.
-        reference = self._reference_frame
-        shrunk = to_tensor(resize(to_array(frame), size_of(reference)))
-        frame = resize(reference if torch.equal(shrunk, reference) else frame, self._size)
         if not self._settings.keeps_subjects:
-            zeros = torch.zeros_like(frame[:, :1])
+            zeros = frame.new_zeros(1, 1, *self._size)
             return Saliency(zeros + content_weight, zeros, zeros, zeros)
         objects = resize(self._find_objects(frame), self._size, "bilinear")
         faces, skin = (resize(to_tensor(mask), self._size, "bilinear") for mask in people)
@@ -123,7 +119,9 @@ class SaliencyEstimator:
     def _find_objects(self, frame: Tensor) -> Tensor:
         """Returns the saliency of objects, (1, 1, n, m) in [0.2, 10], at the layers' resolution."""
         reference = self._reference_features
-        is_reference = torch.equal(frame, resize(self._reference_frame, self._size))
+        # A first frame is usually the reference frame, whose activations are needed anyway.
+        shrunk = to_tensor(resize(to_array(frame), size_of(self._reference_frame)))
+        is_reference = torch.equal(shrunk, self._reference_frame)
         features = reference if is_reference else self._extract(frame)
         maps = [
             saliency(features[name], reference[name].square().mean()).cpu() for name in self._layers
@@ -133,12 +131,13 @@ class SaliencyEstimator:
     @cached_property
     def _reference_features(self) -> Features:
         """The reference frame's activations, whose mean square normalises the saliency."""
-        return self._extract(resize(self._reference_frame, self._size))
+        return self._extract(self._reference_frame)
 
     def _extract(self, frame: Tensor) -> Features:
         """Returns a frame's activations, at the exposure and the contrast of a typical photo."""
         reference = self._reference_frame
-        standardized = (frame - reference.mean()) / reference.std().clamp_min(_MIN_STD)
+        small = resize(frame, self._size)
+        standardized = (small - reference.mean()) / reference.std().clamp_min(_MIN_STD)
         image = (_PHOTO_MEAN + _PHOTO_STD * standardized).clamp(0, 1)
         return self._network(image.to(self._network.device), self._layers)
 

@@ -19,6 +19,7 @@ import torch
 
 from vidstyle.ops.filters import blend_images, gaussian_blur, grow_mask, high_pass
 from vidstyle.ops.resize import fit_size, resize, size_of
+from vidstyle.synthesis.grid import find_principal_axes
 from vidstyle.types import AnyArray, BoolMask, FloatArray, ImageArray, Mask, Size, to_float
 
 _NODE_SPACING_PX = 3
@@ -114,8 +115,8 @@ class Analogy:
 
         self._positions = np.argwhere(np.ones(self._size))
         keys = _cut_keys(guide, self._positions)
-        _, axes = np.linalg.eigh(np.cov(keys[:: len(keys) // _PCA_SAMPLES | 1].T))
-        self._axes = axes[:, -_KEY_COMPONENTS:].astype(np.float32)
+        samples = torch.from_numpy(keys[:: len(keys) // _PCA_SAMPLES | 1]).double()
+        self._axes = find_principal_axes(samples, _KEY_COMPONENTS).numpy()
         penalties = _DRAWING_DISTANCE * drawings
         self._keys = np.dstack([(keys @ self._axes).reshape(*self._size, -1), penalties])
         # A resumed job must build the same trees. Each thread has its own generator to seed.

@@ -152,3 +152,9 @@ def double_size(image: torch.Tensor) -> torch.Tensor:
     enlarged = resize(image, (2 * height, 2 * width))
     blurred = box_blur(enlarged, 3)
     return enlarged + (enlarged - blurred) / 2
+
+
+def find_principal_axes(patches: torch.Tensor, count: int) -> torch.Tensor:
+    """Returns the leading principal axes of patches, (N, D), as (D, count) float32."""
+    _, axes = torch.linalg.eigh(torch.cov(patches.T).double())
+    return axes[:, -count:].float()

@@ -20,7 +20,7 @@ from torch import Tensor
 from vidstyle.concurrency import stop_if_abandoned
 from vidstyle.ops.resize import blur, shrink, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
-from vidstyle.synthesis.grid import PatchGrid, Poses
+from vidstyle.synthesis.grid import PatchGrid, Poses, find_principal_axes
 from vidstyle.synthesis.scaled_style import ScaledStyle
 from vidstyle.types import FloatArray
 
@@ -95,7 +95,7 @@ def match_patches(
         return poses.cut(small, patch_size, side / patch_size)
 
     candidates = cut_keys(sources, style.enlarged)
-    axes = principal_axes(candidates[:_SAMPLE_COUNT])
+    axes = find_principal_axes(candidates[:_SAMPLE_COUNT], _PCA_COMPONENTS)
     targets = (candidates @ axes).to(device)
     std = float(targets.var(dim=0).sum().sqrt()) + _MIN_STD
 
@@ -113,10 +113,3 @@ def match_patches(
         patches = sources.align(best, grid.poses).cut(style.enlarged, side)
         matched = torch.where(coverage > 0, grid.paste(patches, ramp) / coverage, image)
     return matched - _LOW_FREQUENCY_WEIGHT * blur(matched - image, _LOW_PASS_PX)
-
-
-def principal_axes(patches: Tensor) -> Tensor:
-    """Returns the leading principal axes, (D, components), of patches, (N, D)."""
-    covariance = torch.cov(patches.T).double()
-    _, axes = torch.linalg.eigh(covariance)
-    return axes[:, -_PCA_COMPONENTS:].to(patches)
