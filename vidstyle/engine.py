@@ -48,9 +48,6 @@ _MAX_FLAT_STYLE_STD = 2
 _MAX_BLANK_STD = 10
 """Largest standard deviation of a blank frame, in 8-bit grey levels. `--recolor-style` skips blank
 frames, which are too flat to take colours from."""
-_CACHED_STYLIZERS = 4
-"""Number of a shot's colour transfers whose `ImageStylizer` is kept. The keyframe thread can be at
-another colour transfer than the frames."""
 _CACHED_ANALOGIES = 3
 """Number of paintings whose search index is kept: a frame's two, and the keyframe thread's."""
 _MPS_CACHE_FRAMES = 50
@@ -137,8 +134,7 @@ class Engine:
                     settings,
                     self._get_detector(),
                     self._measure_faces,
-                    engine._fit_colors,
-                    lru_cache(_CACHED_STYLIZERS)(engine._create_image_stylizer),
+                    engine._create_stylizer,
                     lru_cache(_CACHED_ANALOGIES)(self._create_analogy),
                     self.flow_estimator,
                     schedule,
@@ -281,9 +277,7 @@ class Engine:
         paint = np.divide(image, 255, dtype=np.float32)
         return Analogy(paint, frame, guide, self._find_faces(guide[..., :3]))
 
-    def _fit_colors(self, reference_frame: FloatArray, face: FaceTone) -> ShotColors:
-        return ShotColors(self._style_bank.images, self.settings, to_tensor(reference_frame), face)
-
-    def _create_image_stylizer(self, colors: ShotColors) -> ImageStylizer:
+    def _create_stylizer(self, reference: FloatArray, face: FaceTone) -> ImageStylizer:
+        colors = ShotColors(self._style_bank.images, self.settings, to_tensor(reference), face)
         init_image = None if self.init_image is None else to_tensor(self.init_image)
         return ImageStylizer(self._style_bank, self.settings, colors, init_image)

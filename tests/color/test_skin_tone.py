@@ -60,7 +60,7 @@ def measure_lab(image):
 def transfer_colors(style, image):
     engine, reference = Engine([read_sample_style(style)], Settings()), image / np.float32(255)
     face, skin = engine._measure_faces(reference), to_tensor(find_people(reference).skin)
-    colors = engine._fit_colors(reference, face)
+    colors = engine._create_stylizer(reference, face).colors
     return to_array(colors.apply(to_tensor(image), StyleBlend((1.0,)), face, skin))
 
 

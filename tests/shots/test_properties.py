@@ -57,7 +57,7 @@ def transfer_colors(engine, monkeypatch):
     def render(intervals, *_):
         for frame in (frame for interval in intervals for frame in interval.frames):
             content = to_tensor(frame.content.image)
-            image = frame.colors.apply(content, frame.blend, use_palette=False)
+            image = frame.stylizer.colors.apply(content, frame.blend, use_palette=False)
             yield StylizedFrame(frame.source.original, frame.source.restore(to_array(image)))
 
     def run(images):

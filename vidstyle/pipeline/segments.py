@@ -29,7 +29,6 @@ from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import ShotScan, scan_shot
 from vidstyle.temporal.driver import Checkpoint, EndKeyframe, SegmentBounds, StylizedFrame
 from vidstyle.temporal.intervals import END_BLEND_FRAMES
-from vidstyle.temporal.method import choose_method
 from vidstyle.types import Frame, ImageArray
 
 logger = logging.getLogger(__name__)
@@ -141,7 +140,7 @@ def split_evenly(frames: range, count: int, settings: Settings) -> list[int]:
     There are fewer segments if they would be too short. An empty list means no split.
     """
     if settings.temporal_weight:
-        if not choose_method(settings).can_split_shots:
+        if settings.video_mode.is_published:
             return []
         interval_frames = settings.video_mode.interval_frames
         min_length = max(_MIN_SEGMENT_INTERVALS * interval_frames, 2 * END_BLEND_FRAMES)

@@ -6,7 +6,6 @@ The methods:
 
 - `propagation`: the default, which uses keyframes, and optimises the new pixels or all pixels.
 - `ruder`: the method of Ruder et al. 2016, as published: all pixels, and no keyframes.
-- `method`: chooses a method, and lists the differences.
 - `driver`: the entry point, `stylize_shot`, which runs either method over a shot.
 
 The steps of the methods:

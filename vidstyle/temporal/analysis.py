@@ -13,6 +13,7 @@ from vidstyle.color.skin_tone import FaceTone
 from vidstyle.color.transfer import ShotColors
 from vidstyle.flow.estimators import FlowEstimator, farneback
 from vidstyle.flow.occlusion import SKIN_CHANNEL, SKIN_CONTRAST, has_content_changed
+from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import gaussian_blur, high_pass
 from vidstyle.ops.resize import resize, size_of
@@ -69,8 +70,8 @@ class FrameAnalysis(NamedTuple):
     """The input frame without its letterbox and illumination gain, which is what gets stylized."""
     shot: ShotState
     """The measurements of the shot after this frame."""
-    colors: ShotColors
-    """The colour transfer, fitted to the shot's current reference frame."""
+    stylizer: ImageStylizer
+    """The image optimiser, with a colour transfer that is fitted to the shot's reference frame."""
     blend: StyleBlend
     """The frame's style weights, and any style masks at the working resolution."""
     given_keyframe: FloatArray | None
@@ -124,22 +125,22 @@ def create_describer(
     """
     size = size_of(shot.reference.image)
     zero_flow = np.zeros((*size, 2), np.float32)
-    colors = context.fit_colors(shot.reference.image, shot.faces.fitted)
+    stylizer = context.create_stylizer(shot.reference.image, shot.faces.fitted)
 
     def describe(window: list[NormalizedFrame], blend: StyleBlend) -> Described:
-        nonlocal shot, colors, previous
+        nonlocal shot, stylizer, previous
         frame, earlier = window[0], shot
         noise = shot.noise.follow(frame.index, [later.filmed for later in window], size)
         shot = shot.follow(frame, context.settings, context.measure_faces)._replace(noise=noise)
         if shot.reference.image is not earlier.reference.image:
-            colors = context.fit_colors(shot.reference.image, shot.faces.fitted)
+            stylizer = context.create_stylizer(shot.reference.image, shot.faces.fitted)
         painted = None
         if frame.index in context.paintings:
             painted = frame.normalize_finished(context.paintings[frame.index])
         blend = blend.transform(partial(crop, tile=frame.active_area))
         blend = blend.transform(lambda masks: resize(masks, size, "bilinear"))
         noise = noise.amplify(frame.noise_gain)
-        content = _describe(frame.rgb, shot.image, blend, colors, shot.faces.tone, noise)
+        content = _describe(frame.rgb, shot.image, blend, stylizer.colors, shot.faces.tone, noise)
         if painted is not None:
             painting = Painting.create(painted, frame.image, content.guide)
             shot = shot._replace(paintings=(*shot.paintings[-1:], painting))
@@ -150,7 +151,7 @@ def create_describer(
         analysis = FrameAnalysis(
             frame,
             shot,
-            colors,
+            stylizer,
             blend,
             painted,
             content,

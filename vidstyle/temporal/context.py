@@ -6,7 +6,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from vidstyle.color.skin_tone import FaceTone
-from vidstyle.color.transfer import ShotColors
 from vidstyle.config.settings import Settings
 from vidstyle.flow.estimators import FlowEstimator
 from vidstyle.nst.image_stylizer import ImageStylizer
@@ -27,10 +26,8 @@ class ShotContext:
     """The method by which `find_people` finds faces and skin in this job."""
     measure_faces: FaceMeasurer
     """Measures the skin tone of the faces in a frame, (h, w, 3) in [0, 1]."""
-    fit_colors: Callable[[FloatArray, FaceTone], ShotColors]
-    """Fits the colour transfer to a reference frame, (h, w, 3) in [0, 1]."""
-    get_stylizer: Callable[[ShotColors], ImageStylizer]
-    """Returns the cached image optimiser that works with a fitted colour transfer."""
+    create_stylizer: Callable[[FloatArray, FaceTone], ImageStylizer]
+    """Fits an image optimiser's colour transfer to a reference frame, (h, w, 3) in [0, 1]."""
     get_analogy: Callable[[Painting], Analogy]
     """Returns the cached search index of a painting."""
     flow_estimator: FlowEstimator

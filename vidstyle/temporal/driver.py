@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import lru_cache, partial
 from itertools import chain, dropwhile, islice, takewhile
 from typing import NamedTuple
 
@@ -25,13 +25,12 @@ from vidstyle.shots.noise import NOISE_GAP_FRAMES
 from vidstyle.shots.normalization import NormalizedFrame, normalize_frames
 from vidstyle.shots.scan import ShotScan
 from vidstyle.shots.shot_state import ShotState, analyze_shot
-from vidstyle.temporal import propagation
+from vidstyle.temporal import propagation, ruder
 from vidstyle.temporal.analysis import FrameAnalysis, FrameContent, add_flow, create_describer
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval, split_into_intervals
-from vidstyle.temporal.method import VideoMethod, choose_method
-from vidstyle.temporal.state import Keyframe, PastFrame, PropagationState
+from vidstyle.temporal.state import Keyframe, PastFrame, PropagationState, Stylization
 from vidstyle.types import FloatArray, Frame, ImageArray
 
 _RENDERED_AHEAD_FRAMES = 2
@@ -139,15 +138,14 @@ def stylize_shot(
     normalized, read_end = _append_end_keyframe(normalized, bounds.end, scan, context)
     # The first interval ends at the first clear frame: frame 0, except in a fade-in.
     first_length = 0 if checkpoint else max(scan.reference + 1 - first.index, 1)
-    method = choose_method(context.settings)
-    with closing(_analyze_frames(normalized, shot, checkpoint, method, context)) as analyses:
+    with closing(_analyze_frames(normalized, shot, checkpoint, context)) as analyses:
         intervals = split_into_intervals(analyses, context, first_length, read_end)
 
         # 4. Stylize each interval: first its keyframe, then all frames.
-        optimizer = FrameOptimizer(context, method.keeps_floats)
+        optimizer = FrameOptimizer(context, lru_cache(1)(Stylization.oversample))
         state = checkpoint.state if checkpoint else None
-        with closing(_add_keyframes(intervals, checkpoint, method, optimizer)) as planned:
-            yield from _render_intervals(planned, state, method, optimizer)
+        with closing(_add_keyframes(intervals, checkpoint, optimizer)) as planned:
+            yield from _render_intervals(planned, state, optimizer)
 
 
 def _replay_shot(
@@ -193,7 +191,6 @@ def _analyze_frames(
     frames: Iterator[NormalizedFrame],
     shot: ShotState,
     checkpoint: Checkpoint | None,
-    method: VideoMethod,
     context: ShotContext,
 ) -> Generator[FrameAnalysis]:
     """Yields the content and the flow of each frame, which threads compute one interval ahead.
@@ -201,17 +198,18 @@ def _analyze_frames(
     Args:
         shot: the measurements of the shot before the first of `frames`.
     """
+    mode = context.settings.video_mode
     pool = TaskQueue[FrameAnalysis](thread_count())
     describe = create_describer(shot, checkpoint.content if checkpoint else None, context)
 
     def submit(item: tuple[list[NormalizedFrame], StyleBlend]) -> None:
         """Describes the next frame, and has the pool estimate the frame's flow at once."""
         described = describe(*item)
-        pool.submit(add_flow, context.flow_estimator, method.estimates_forward_flow, described)
+        # The occlusion mask of the published method needs the flow in both directions.
+        pool.submit(add_flow, context.flow_estimator, mode.is_published, described)
 
     windows = ((window, context.schedule.at(window[0].original)) for window in _look_ahead(frames))
-    interval_frames = context.settings.video_mode.interval_frames
-    submitted = parallel_map(submit, windows, interval_frames, threads=1)
+    submitted = parallel_map(submit, windows, mode.interval_frames, threads=1)
     with pool, closing(submitted):
         for _ in submitted:
             yield next(pool.results())
@@ -228,7 +226,6 @@ def _look_ahead(frames: Iterator[NormalizedFrame]) -> Iterator[list[NormalizedFr
 def _add_keyframes(
     intervals: Iterator[Interval],
     start: Checkpoint | None,
-    method: VideoMethod,
     optimizer: FrameOptimizer,
 ) -> Generator[_Planned]:
     """Yields each interval with its stylized keyframe, which depends only on the keyframe before.
@@ -241,19 +238,20 @@ def _add_keyframes(
         start: the checkpoint before the intervals. None at the start of a shot.
     """
     context = optimizer.context
+    has_keyframes = not context.settings.video_mode.is_published
     content, keyframe = (start.content, start.state.keyframe) if start else (None, None)
 
     def add_keyframe(optimizer: FrameOptimizer, interval: Interval) -> _Planned:
         nonlocal content, keyframe
-        if method.follows_camera and (content or len(interval.frames) > 1):
+        if has_keyframes and (content or len(interval.frames) > 1):
             # Mark a static camera, or else make the flow of flat regions follow the camera.
             is_flow_noisy = context.flow_estimator.is_noisy
             interval = interval.follow_camera(content or interval.frames[0].content, is_flow_noisy)
         last = interval.frames[-1]
         if content is None or last.given_keyframe is not None:
             keyframe = optimizer.stylize(last)
-        elif interval.changed:
-            keyframe = method.stylize_keyframe(interval, keyframe, optimizer)
+        elif has_keyframes and keyframe and interval.changed:
+            keyframe = propagation.stylize_keyframe(interval, keyframe, optimizer)
         content = last.content
         return interval, keyframe
 
@@ -274,7 +272,6 @@ def _add_keyframes(
 def _render_intervals(
     planned: Iterable[_Planned],
     state: PropagationState | None,
-    method: VideoMethod,
     optimizer: FrameOptimizer,
 ) -> Iterator[StylizedFrame]:
     """Stylizes the frames of each interval on this thread, and yields them rendered by a pool.
@@ -283,7 +280,7 @@ def _render_intervals(
         state: the state before the intervals. None at the start of a shot.
     """
     for interval, keyframe in planned:
-        with closing(_stylize_interval(interval, keyframe, state, method, optimizer)) as states:
+        with closing(_stylize_interval(interval, keyframe, state, optimizer)) as states:
             for result in parallel_map(_render, states, _RENDERED_AHEAD_FRAMES):
                 if result.checkpoint:
                     state = result.checkpoint.state
@@ -295,7 +292,6 @@ def _stylize_interval(
     interval: Interval,
     keyframe: Keyframe | None,
     state: PropagationState | None,
-    method: VideoMethod,
     optimizer: FrameOptimizer,
 ) -> Generator[_Unrendered]:
     """Stylizes an interval, and yields the frames of `interval.shown`.
@@ -305,16 +301,19 @@ def _stylize_interval(
     Args:
         state: the state after the previous interval. None at the start of a shot.
     """
-    last = interval.frames[-1]
+    last, settings = interval.frames[-1], optimizer.context.settings
     if state is None or last.given_keyframe is not None:
         assert keyframe is not None  # either method stylizes such a frame like a still image
         states = propagation.approach_keyframe(interval, state, keyframe, optimizer)
+    elif settings.video_mode.is_published:
+        states = ruder.stylize_interval(interval, state, optimizer)
     else:
-        states = method.stylize_interval(interval, state, keyframe, optimizer)
+        assert keyframe is not None
+        states = propagation.stylize_interval(interval, state, keyframe, optimizer)
 
     changed = interval.changed  # the frames that are neither black nor repeated
     # Only the long-term loss of Ruder's method keeps a history.
-    history = deque(state.history if state else (), method.history_frames)
+    history = deque(state.history if state else (), max(settings.long_term_distances, default=0))
     for frame in interval.shown:
         if any(frame is other for other in changed):
             state = next(states)

@@ -91,7 +91,8 @@ def stylize_interval(
     skin_finder = NewSkinFinder(optimizer.context.people_detector)
     optimizes_all = optimizer.context.settings.video_mode.name == "all pixels"
     weight = _ALL_PIXELS_KEYFRAME_WEIGHT if optimizes_all else _KEYFRAME_WEIGHT
-    with closing(warp_keyframes(interval.changed, start, end, weight)) as references:
+    references = warp_keyframes(interval.changed, start, end, weight, optimizer.oversample_keyframe)
+    with closing(references):
         for frame, keyframes in references:
             previous = stylize_frame(
                 frame, previous, keyframes, optimizer, skin_finder, optimizes_all
@@ -206,7 +207,8 @@ def approach_keyframe(
     state = state or PropagationState(end.stylization, end)
     weight = _GIVEN_KEYFRAME_DOMINANCE * optimizer.context.settings.temporal_weight
     skin_finder = NewSkinFinder(optimizer.context.people_detector)
-    with closing(warp_keyframes(interval.changed, start, end, weight)) as references:
+    references = warp_keyframes(interval.changed, start, end, weight, optimizer.oversample_keyframe)
+    with closing(references):
         for frame, keyframes in islice(references, len(interval.changed) - 1):
             previous = stylize_frame(frame, previous, keyframes, optimizer, skin_finder)
             yield state._replace(previous=previous, keyframe=end)

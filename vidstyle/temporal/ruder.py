@@ -38,7 +38,7 @@ from vidstyle.types import Flow, Mask
 
 
 def stylize_interval(
-    interval: Interval, state: PropagationState, _keyframe: None, optimizer: FrameOptimizer
+    interval: Interval, state: PropagationState, optimizer: FrameOptimizer
 ) -> Iterator[PropagationState]:
     """Stylizes an interval, which has only one frame, i, as in Ruder et al. 2016.
 
