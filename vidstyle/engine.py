@@ -7,10 +7,11 @@ result. The engine is internal: it neither validates nor converts its inputs.
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection, Generator, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Iterable, Mapping, Sequence
 from contextlib import closing
 from copy import copy
 from functools import cached_property, lru_cache
+from pathlib import Path
 from typing import Self
 
 import numpy as np
@@ -21,7 +22,7 @@ from vidstyle.color.skin_tone import NO_FACE, FaceTone
 from vidstyle.color.transfer import ShotColors
 from vidstyle.config.settings import Settings
 from vidstyle.device import resolve_device, suggest_cpu
-from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator
+from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator, read_flow_file
 from vidstyle.media.arrays import ImageLike, load_style
 from vidstyle.media.borders import crop_border
 from vidstyle.media.images import MAX_INIT_PIXELS, read_style
@@ -39,7 +40,7 @@ from vidstyle.temporal import driver
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.driver import WHOLE_SHOT, SegmentBounds, StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
-from vidstyle.types import FloatArray, Frame, ImageArray, Mask, PeopleDetector
+from vidstyle.types import FloatArray, Flow, Frame, ImageArray, Mask, PeopleDetector
 
 logger = logging.getLogger(__name__)
 
@@ -59,13 +60,16 @@ class Engine:
     """Stylizes shots with fixed styles and settings. The networks are loaded on first use.
 
     Args:
-        styles: any number of style images, each (H, W, 3). Without any, each shot takes a user
-            keyframe as its style.
+        styles: any number of style images, each (H, W, 3). Without any, each shot takes a
+            painting as its style.
         people_detector: the detector of a job's other frames. By default, the best one available.
+        read_flow: reads a .flo file, if the setting `flow` names a directory.
     """
 
     _borrowed: Engine | None = None
     """The latest result of `_borrow_style`, whose features the next shot may share."""
+    _cropped: Engine | None = None
+    """The engine with the cropped styles, which `prepare_styles` reuses."""
     _palette: ImageArray | None = None
     """The frame, (H, W, 3), whose colours `recolor_style` gives to the styles."""
 
@@ -74,7 +78,9 @@ class Engine:
         styles: Sequence[ImageArray],
         settings: Settings,
         people_detector: PeopleDetector | None = None,
+        read_flow: Callable[[Path], Flow] = read_flow_file,
     ) -> None:
+        self._read_flow = read_flow
         self._detector = people_detector
         self.styles = styles
         self.settings = settings
@@ -181,35 +187,25 @@ class Engine:
             load_dinov2(max(PROBE_BLOCKS))
 
     def prepare_styles(
-        self, names: Sequence[str], keyframes: Collection[ImageLike], frames: Iterable[Frame]
+        self, names: Sequence[str], paintings: Collection[ImageLike], frames: Iterable[Frame]
     ) -> Engine:
         """Returns an engine with `crop_style` and `recolor_style` applied to the styles.
 
-        Repeated calls share the features of the cropped styles, and warn of a crop only once.
+        Calls without paintings share the features of the cropped styles, and warn only once.
 
         Args:
-            names: the name of each style in a warning. Styles without a name are not cropped.
-            keyframes: the paintings. A style that equals a keyframe keeps its border, which
-                is the video's letterbox.
+            names: the name of each style in a warning.
+            paintings: the user's paintings. A style that equals a painting is not cropped.
             frames: the frames of the input. Only `recolor_style` reads any.
         """
-        to_crop = tuple(
-            index
-            for index, style in enumerate(self.styles[: len(names)])
-            if self.settings.crop_style
-            and not any(np.array_equal(style, load_style(keyframe)) for keyframe in keyframes)
-        )
-        if to_crop not in self._cropped_engines:
-            self._cropped_engines[to_crop] = self._with_styles(
-                crop_border(style, names[index]) if index in to_crop else style
-                for index, style in enumerate(self.styles)
+        engine = self._cropped or self
+        if self.settings.crop_style and (paintings or not self._cropped):
+            engine = self._with_styles(
+                crop_border(style, name, map(load_style, paintings))
+                for style, name in zip(self.styles, names, strict=True)
             )
-        return self._cropped_engines[to_crop]._recolor_styles(frames)
-
-    @cached_property
-    def _cropped_engines(self) -> dict[tuple[int, ...], Engine]:
-        """The cache of `prepare_styles`, by the indices of the styles that may be cropped."""
-        return {}
+            self._cropped = None if paintings else engine
+        return engine._recolor_styles(frames)
 
     def _recolor_styles(self, frames: Iterable[Frame]) -> Self:
         """Returns a copy whose style images have the colours of the first non-blank frame.
@@ -240,7 +236,7 @@ class Engine:
 
     def __getstate__(self) -> dict[str, object]:
         """Returns the state to pickle or copy, without the device, networks and style features."""
-        names = "styles", "settings", "init_image", "_detector"
+        names = "styles", "settings", "init_image", "_detector", "_read_flow"
         return {name: getattr(self, name) for name in names}
 
     @cached_property
@@ -251,7 +247,7 @@ class Engine:
     @cached_property
     def flow_estimator(self) -> FlowEstimator:
         """The optical flow estimator that the setting `flow` names."""
-        return create_flow_estimator(self.settings.flow, str(self.device))
+        return create_flow_estimator(self.settings.flow, str(self.device), self._read_flow)
 
     @cached_property
     def _style_bank(self) -> StyleBank:

@@ -79,7 +79,7 @@ def measure_style_width(styles, preset=None, **keywords):
     """Returns the width of the style image that a job's engine gets."""
     job = Job.create("photo.png", styles, "out.png", Settings.load(preset, **keywords))
     inputs = JobInputs(prepare_job(job))
-    return inputs._engine._borrow_style(range(1), inputs._keyframes).styles[0].shape[1]
+    return inputs._engine._borrow_style(range(1), inputs._paintings).styles[0].shape[1]
 
 
 def measure_stylizer_width(stylizer, **options):

@@ -26,7 +26,7 @@ from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.painting_files import check_paintings, export_frames, find_paintings
+from vidstyle.pipeline.painting_files import export_frames, find_paintings
 
 
 @pytest.fixture(scope="module")
@@ -222,7 +222,7 @@ def test_name_of_two_frames_is_refused(name, photo, tmp_path):
     file = write_png(tmp_path / f"{name}.png", 255 - photo)
     if name in ("1-2", "1_2_"):
         with pytest.raises(UsageError, match="could be frame 1 or frame 2; rename it"):
-            check_paintings([file], source)
+            find_paintings([file], source)
     else:
         assert [*find_paintings([file], source)] == [1]
 
@@ -230,7 +230,7 @@ def test_name_of_two_frames_is_refused(name, photo, tmp_path):
 def test_stretched_image_gets_the_size_to_resize_it_to(video, photo, tmp_path):
     file = write_png(tmp_path / "frame_000000.png", photo[:, :128])
     with pytest.raises(UsageError, match="resize it to 48×32"):
-        check_paintings([file], open_source(video))
+        find_paintings([file], open_source(video))
 
 
 @pytest.mark.parametrize("fps", [10, 24, 60])

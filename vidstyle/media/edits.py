@@ -10,7 +10,7 @@ import numpy as np
 from PIL import Image
 
 from vidstyle.media.images import open_image, read_image
-from vidstyle.media.paintings import flatten_painting
+from vidstyle.media.paintings import check_painting_size, flatten_painting
 from vidstyle.media.source import Source
 from vidstyle.ops.filters import gaussian_blur
 from vidstyle.ops.resize import size_of
@@ -37,8 +37,12 @@ def is_edited(file: Path, source: Source, number: int) -> bool:
 
     Args:
         number: the frame's number in the whole input, from 0.
+
+    Raises:
+        UsageError: the image lacks the frames' aspect ratio.
     """
     painting = read_image(file)
+    check_painting_size(file.name, size_of(painting), source.info.size)
     size = min(size_of(painting), source.input_size)
     frame = next(source.convert(size, 8).read([number]))[..., :3]
     image = to_uint8(flatten_painting(painting, size, lambda: frame))

@@ -49,7 +49,7 @@ def compute_fingerprint(job: PreparedJob) -> dict[str, str]:
         values["--style-schedule"] = str(times)
     if settings.keyframes:
         source = job.open_source()
-        files = sorted(list_painting_files(settings.keyframes, source))
+        files = list_painting_files(settings.keyframes, source)
         used = [(n, hash_files([file])) for n, file in files if n <= source.numbers[-1]]
         values["--keyframes"] = str(used)
     if flows := settings.flow_files:

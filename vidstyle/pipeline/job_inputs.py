@@ -5,26 +5,31 @@ from __future__ import annotations
 import time
 from collections.abc import Generator, Iterable
 from dataclasses import replace
-from functools import cached_property, partial
+from functools import cached_property, lru_cache, partial
 from pathlib import Path
 from typing import Any
 
-from vidstyle.config.settings import FLOW_ESTIMATORS, Settings
+from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.errors import UsageError
 from vidstyle.finisher import FrameFinisher
-from vidstyle.flow.estimators import FlowEstimator, read_flow_file
+from vidstyle.flow.estimators import read_flow_file
 from vidstyle.media.images import read_image, read_style
 from vidstyle.media.paintings import LazyPaintings, flatten_painting
 from vidstyle.media.source import Source
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.pipeline.painting_files import PaintingFile, find_paintings, list_painting_files
 from vidstyle.pipeline.preparation import PreparedJob
+from vidstyle.pipeline.stamps import InputStamps
 from vidstyle.pipeline.tracked_masks import open_masks
 from vidstyle.progress import StepCallback, ignore_progress
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Flow, Frame, ImageArray, MediaInfo
+
+_CACHED_PAINTINGS = 3
+"""Number of decoded paintings that are kept. A shot reads its paintings for its style, for its
+display gain, and for the painted frames."""
 
 
 class JobInputs:
@@ -53,14 +58,15 @@ class JobInputs:
                 "--keyframes: no keyframe was edited; "
                 "paint over one and save it under the same name"
             )
+        # An artist may go on painting during the job, so a file is checked only when it is read.
+        self._painting_stamps = InputStamps(painting.file for painting in paintings.values())
+        read = lru_cache(_CACHED_PAINTINGS)(self._read_painting)
         self._paintings = LazyPaintings(
-            {index: partial(self._read_painting, item) for index, item in paintings.items()},
+            {index: partial(read, item) for index, item in paintings.items()},
             self.source.info.size,
         )
         styles = [read_style(path) for path in job.styles]
-        engine = Engine(styles, settings, job.people_detector)
-        if settings.flow not in FLOW_ESTIMATORS:
-            engine.flow_estimator = FlowEstimator.from_files(Path(settings.flow), self._read_flow)
+        engine = Engine(styles, settings, job.people_detector, self._read_flow)
         names = [path.name for path in job.styles]
         files = [file for _, file in list_painting_files(settings.keyframes, self.source)]
         self._engine = engine.prepare_styles(names, files, self.source.frames())
@@ -122,7 +128,7 @@ class JobInputs:
     def _read_painting(self, painting: PaintingFile) -> ImageArray:
         """Reads a painting at the output size. Raises MediaError if the file has changed."""
         image, source = read_image(painting.file), self.output_source
-        self.job.stamps.check(painting.file)
+        self._painting_stamps.check(painting.file)
         return flatten_painting(
             image, source.info.size, lambda: next(source.read([painting.number]))
         )

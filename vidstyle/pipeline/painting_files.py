@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import re
 from bisect import bisect_left
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Container, Iterable
 from itertools import accumulate, compress
 from pathlib import Path
 from typing import NamedTuple
@@ -14,15 +14,13 @@ from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.edits import is_edited
 from vidstyle.media.encode import check_no_overlap, check_parent_writable
-from vidstyle.media.images import read_image, write_image
-from vidstyle.media.paintings import check_painting_size
+from vidstyle.media.images import write_image
 from vidstyle.media.sequences import (
     check_sequence_output,
     frame_files,
     warn_about_stale_frames,
 )
 from vidstyle.media.source import Source, open_source
-from vidstyle.ops.resize import size_of
 from vidstyle.shots.cuts import split_shots
 
 logger = logging.getLogger(__name__)
@@ -69,26 +67,20 @@ def export_frames(
     warn_about_stale_frames(directory, [files[index] for index in indices])
 
 
-def check_paintings(paths: Iterable[str], source: Source) -> None:
-    """Validates keyframe images, or directories of them, without loading torch."""
-    for _, file in list_painting_files(paths, source):
-        check_painting_size(file.name, size_of(read_image(file)), source.info.size)
-
-
 def find_paintings(paths: Iterable[str], source: Source) -> dict[int, PaintingFile]:
     """Finds the edited paintings in the source's selected range, keyed by frame index.
 
     Files that are not used get a warning. Of two edits of one frame, the later name counts.
     If `fps` drops a painting's frame, the painting applies to the next frame.
-    `paths` must have passed `check_paintings`.
 
     Raises:
-        UsageError: the range has no painting, and some files are outside the range.
+        UsageError: a file has a wrong name or aspect ratio, or the range has no painting and some
+            files are outside the range.
     """
     paintings: dict[int, PaintingFile] = {}
     outside, untouched = [], []
     first, last = source.numbers[0], source.numbers[-1]
-    for number, path in sorted({*list_painting_files(paths, source)}):
+    for number, path in dict.fromkeys(list_painting_files(paths, source)):
         if not first <= number <= last:
             outside.append(path.name)
         elif not is_edited(path, source, number):
@@ -115,8 +107,8 @@ def find_paintings(paths: Iterable[str], source: Source) -> dict[int, PaintingFi
     return paintings
 
 
-def list_painting_files(paths: Iterable[str], source: Source) -> Iterator[tuple[int, Path]]:
-    """Yields (frame number in the whole input, file) for each painting file in `paths`.
+def list_painting_files(paths: Iterable[str], source: Source) -> list[tuple[int, Path]]:
+    """Returns (frame number in the whole input, file) for each image in `paths`, sorted.
 
     A file belongs to the frame whose name, without the suffix, starts the file's name. A frame can
     have several files, since an image editor may save a JPEG next to the exported PNG.
@@ -132,7 +124,8 @@ def list_painting_files(paths: Iterable[str], source: Source) -> Iterator[tuple[
             )
         files += frame_files(path).values()
     if not files:
-        return
+        return []
+    pairs = []
     numbers = {Path(name).stem: number for number, name in enumerate(source.input_names)}
     for file in files:
         name = _match_start(file.stem, numbers)
@@ -149,7 +142,8 @@ def list_painting_files(paths: Iterable[str], source: Source) -> Iterator[tuple[
                     f"{file.name} could be frame {name} or frame {other}; "
                     "rename it so that it holds only the name of its frame"
                 )
-        yield numbers[name], file
+        pairs.append((numbers[name], file))
+    return sorted(pairs)
 
 
 def _match_start(text: str, names: Container[str]) -> str:

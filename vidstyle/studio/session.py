@@ -19,7 +19,7 @@ from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.painting_files import check_paintings, find_paintings
+from vidstyle.pipeline.painting_files import find_paintings
 from vidstyle.studio.estimate import relative_cost
 from vidstyle.studio.parameters import Parameters
 from vidstyle.studio.selection import Selection
@@ -176,7 +176,6 @@ class Studio:
             VidstyleError: a file cannot be read or matches no frame, or no file has been edited.
         """
         source = self.parameters.source
-        check_paintings(paths, source)
         found = find_paintings(paths, source)
         added = {index: str(painting.file) for index, painting in found.items()}
         if not added:
