@@ -42,7 +42,7 @@ from vidstyle.console import (
     print_message,
 )
 from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
-from vidstyle.paths import advise_directory, expand_path, to_path
+from vidstyle.paths import advise_directory, to_path, to_paths
 from vidstyle.progress import Progress
 
 _DESCRIPTION = """\
@@ -110,15 +110,9 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     )
     add = parser.add_argument
     add_boolean = partial(add, action="store_true")
-    add(
-        "source",
-        metavar="INPUT",
-        type=to_path,
-        nargs="?",
-        help="video, image or directory of frames",
-    )
-    add("styles", metavar="STYLE", type=to_path, nargs="*", help="style image")
-    add("-o", "--output", metavar="FILE", type=expand_path, help="output path: .mp4, .png, …")
+    add("source", metavar="INPUT", nargs="?", help="video, image or directory of frames")
+    add("styles", metavar="STYLE", nargs="*", help="style image")
+    add("-o", "--output", metavar="FILE", help="output path: .mp4, .png, …")
     add_boolean("-y", "--overwrite", help="replace the output if it exists")
     add_boolean("--preview", help="compare presets or styles on one frame")
     add(
@@ -449,8 +443,9 @@ def _check_no_wildcard(arguments: argparse.Namespace) -> None:
     from vidstyle.media.source import input_kind
     from vidstyle.pipeline.validation import are_swapped
 
-    source, settings = arguments.source, settings_of(arguments)
-    extra_styles = arguments.styles[:-1]
+    source, styles = to_path(arguments.source), to_paths(arguments.styles)
+    settings = settings_of(arguments)
+    extra_styles = styles[:-1]
     if settings.style_blend or settings.mask_count >= len(extra_styles):
         return
     neighbor_count = sum(style.parent == source.parent for style in extra_styles)
@@ -458,7 +453,7 @@ def _check_no_wildcard(arguments: argparse.Namespace) -> None:
     is_still = output_kind(output) == "image" and output.suffix.lower() not in (".gif", ".apng")
     limit = _MAX_NEIGHBOR_STYLES if is_still else 0
     has_many_photos = neighbor_count > limit and input_kind(source) == "image"
-    if has_many_photos and not are_swapped(source, arguments.styles):
+    if has_many_photos and not are_swapped(source, styles):
         raise UsageError(
             f"only {source} would be stylized, with the other files as styles; "
             f"{advise_directory(source)}. To blend the styles, add --style-blend with a weight each"
@@ -470,16 +465,17 @@ def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
     from vidstyle.media.sequences import check_not_stream
     from vidstyle.pipeline.preview import preview
 
-    default = "balanced" if any(map(Path.is_dir, arguments.styles)) else _PREVIEW_PRESETS
+    source, styles = to_path(arguments.source), to_paths(arguments.styles)
+    default = "balanced" if any(map(Path.is_dir, styles)) else _PREVIEW_PRESETS
     choices = product(*(names.split(",") for names in arguments.preset or [default]))
     variants = {" --preset ".join(names): settings_of(arguments, names) for names in choices}
-    sheet = to_path(arguments.output or f"{arguments.source.stem}.preview.png")
+    sheet = to_path(arguments.output or f"{source.stem}.preview.png")
     if arguments.output and arguments.overwrite and sheet.is_symlink():  # as for any named output
         check_not_stream(sheet)
         sheet = Path(os.path.realpath(sheet))
     overwrite = arguments.overwrite or not arguments.output
     given = flag_values(arguments)
-    preview(arguments.source, arguments.styles, variants, sheet, progress, overwrite, given)
+    preview(source, styles, variants, sheet, progress, overwrite, given)
     return f"Wrote {sheet}. To apply a tile: vidstyle INPUT STYLE --preset NAME -o FILE"
 
 
@@ -488,5 +484,6 @@ def _run_frame_export(arguments: argparse.Namespace) -> str:
     from vidstyle.pipeline.painting_files import export_frames
 
     directory, settings = arguments.export_keyframes, settings_of(arguments)
-    export_frames(arguments.source, directory, settings, arguments.overwrite, arguments.styles)
+    source, styles = to_path(arguments.source), to_paths(arguments.styles)
+    export_frames(source, directory, settings, arguments.overwrite, styles)
     return f"Paint over one or more of the images in {directory}, then add --keyframes {directory}"

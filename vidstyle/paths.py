@@ -7,11 +7,11 @@ import os
 import shutil
 import stat
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TypeGuard, TypeVar
+from typing import Any, TypeGuard, TypeVar
 
 from vidstyle.errors import UsageError
 
@@ -41,6 +41,8 @@ def expand_path(name: PathLike) -> str:
 def to_path(name: PathLike, keyword: str | None = None) -> Path:
     """Converts a user's argument to a `Path`, with `~` expanded to the home directory.
 
+    Convert an argument only once: `./~` becomes the path `~`, which a second call would expand.
+
     Args:
         keyword: the name of the argument, for the error message. Omit the name for a source, a
             style or an output, whose error message recommends `Stylizer` instead.
@@ -56,6 +58,12 @@ def to_path(name: PathLike, keyword: str | None = None) -> Path:
     raise UsageError(
         f"stylize takes paths, got {given}; for images in memory, use vidstyle.Stylizer"
     )
+
+
+def to_paths(names: Any) -> list[Path]:
+    """Applies `to_path` to a user's argument that is one path, or an iterable of paths."""
+    is_single = is_path(names) or not isinstance(names, Iterable)
+    return [*map(to_path, [names] if is_single else names)]
 
 
 def resolve_missing_parents(path: Path) -> Path:

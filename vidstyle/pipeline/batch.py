@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import os
 import traceback
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
@@ -18,7 +17,7 @@ from vidstyle.media.encode import check_no_overlap, output_kind, output_path
 from vidstyle.media.images import READABLE_SUFFIXES, is_animated, read_image_size
 from vidstyle.media.sequences import check_not_stream, frame_files, is_sequence, list_images
 from vidstyle.media.source import VIDEO_SUFFIXES
-from vidstyle.paths import PathLike, identify_file, to_path
+from vidstyle.paths import PathLike, identify_file, to_path, to_paths
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.run import run_job, to_progress
 from vidstyle.pipeline.validation import check_styles, check_workers, find_unmet_needs, report_blend
@@ -56,20 +55,17 @@ def stylize_batch(
             and the `failures`, which were logged too.
     """
     settings = Settings.load(preset, **keywords)
+    directory, styles = to_path(directory), to_paths(style)
     output_directory = output_path(output_directory)
     progress = to_progress(progress)
-    sources = _list_inputs(to_path(directory), output_directory)
-    # A leading `./` keeps a subdirectory named `~` from expanding to the home directory.
-    jobs = [
-        Job.create(os.path.join(".", source), style, os.path.join(".", output), settings)
-        for output, source in sources.items()
-    ]
+    sources = _list_inputs(directory, output_directory)
+    jobs = [Job.from_paths(source, styles, output, settings) for output, source in sources.items()]
     check_styles(jobs[0])
     inputs = {path for job in jobs for path in job.inputs}
     check_no_overlap({path for job in jobs for path in job.outputs}, inputs)
     check_workers(workers)
     settings.warn_about_ignored(keywords, set.intersection(*map(find_unmet_needs, jobs)))
-    report_blend(jobs[0], to_path(directory))
+    report_blend(jobs[0], directory)
     pending = []
     for job in jobs:
         if overwrite or not _is_finished(job):

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Self
+from typing import Self
 
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
@@ -15,7 +15,7 @@ from vidstyle.media.encode import output_path
 from vidstyle.media.images import shorten_name
 from vidstyle.media.sequences import written_paths
 from vidstyle.media.source import Source, open_source
-from vidstyle.paths import PathLike, is_path, resolve_missing_parents, to_path
+from vidstyle.paths import PathLike, to_path, to_paths
 from vidstyle.pipeline.workspace import Workspace
 
 
@@ -42,7 +42,14 @@ class Job:
         output: PathLike,
         settings: Settings,
     ) -> Self:
-        """Creates a job from the arguments of `vidstyle.stylize`.
+        """Creates a job from the arguments of `vidstyle.stylize`, with `~` expanded."""
+        return cls.from_paths(to_path(source), to_paths(styles), output_path(output), settings)
+
+    @classmethod
+    def from_paths(
+        cls, source: Path, styles: Sequence[Path], output: Path, settings: Settings
+    ) -> Self:
+        """Creates a job from paths that are taken literally.
 
         If `styles` is empty, the styles are taken from `style_schedule`. For texture synthesis (a
         content weight of 0), the style defaults to the source.
@@ -50,21 +57,18 @@ class Job:
         Raises:
             UsageError: there is no style, or there are both styles and a schedule.
         """
-        is_single = is_path(styles) or not isinstance(styles, Iterable)
-        names: Any = [styles] if is_single else styles
-        style_paths = [to_path(name) for name in names]
         if settings.style_schedule is not None:
-            if style_paths:
+            if styles:
                 raise UsageError(
                     "--style-schedule: already names the styles; "
-                    f"remove either {style_paths[0]} or the schedule"
+                    f"remove either {styles[0]} or the schedule"
                 )
-            style_paths = settings.scheduled_paths
-        if not style_paths and not settings.content_weight:
-            style_paths = [to_path(source)]
-        if settings.style_weight and not (style_paths or settings.keyframes):
+            styles = settings.scheduled_paths
+        if not styles and not settings.content_weight:
+            styles = [source]
+        if settings.style_weight and not (styles or settings.keyframes):
             raise UsageError("no style image given; pass one after the input video or image")
-        return cls(to_path(source), tuple(style_paths), output_path(output), settings)
+        return cls(source, tuple(styles), output, settings)
 
     @property
     def workspace_directory(self) -> Path:
@@ -78,8 +82,7 @@ class Job:
             # Outputs of the same name in different directories must not share a workspace.
             output = Path(os.path.normcase(os.path.realpath(self.output)))
             digest = hashlib.sha256(bytes(output)).hexdigest()
-            directory = resolve_missing_parents(self.settings.workspace)
-            stem = directory.absolute() / f"{digest[:8]}-{output.name}"
+            stem = self.settings.workspace.absolute() / f"{digest[:8]}-{output.name}"
         return stem.parent / f"{shorten_name(stem.name)}.vidstyle"
 
     @property

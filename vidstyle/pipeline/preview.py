@@ -68,7 +68,7 @@ def preview(
     jobs = {}
     for blend, preset in product(product(*alternatives), presets):
         names = [style.name for style in blend if style not in styles]
-        jobs[", ".join([*names, preset])] = Job.create(source, blend, sheet, presets[preset])
+        jobs[", ".join([*names, preset])] = Job.from_paths(source, blend, sheet, presets[preset])
     for job in jobs.values():
         info = check_inputs(job)
         check_no_overlap(job.outputs, job.inputs)
