@@ -34,7 +34,7 @@ HUB_MODELS = {
 HUB_DINOV2 = "facebook/dinov2-small", "ed25f3a31f01632728cabb09d1542f84ab7b0056"
 """Hugging Face repository and revision of DINOv2-S."""
 HUB_FILE = "model.safetensors"
-"""Name of the weights file in each repository of `HUB_MODELS` and `HUB_DINOV2`."""
+"""Name of the weights file in each repository of a model."""
 
 _CHECKSUMS = {HUB_MODELS["vgg16"][1]: 63181254397, HUB_DINOV2[1]: 475397869187}
 """Revision, which names a download's directory → the sum of the CRC-32 of the tensors that are
@@ -120,23 +120,26 @@ def _prefer_vgg19() -> str:
 
 def _download(model: str) -> Path:
     """Returns the file of a model in the Hugging Face cache, and downloads it if necessary."""
-    return _download_weights(_NAMES[model], *HUB_MODELS[model], "give a file with --model")
+    return download_model(_NAMES[model], *HUB_MODELS[model], "give a file with --model")
 
 
 def download_dinov2() -> Path:
     """Returns the file of DINOv2-S in the Hugging Face cache. Raises WeightsError on failure."""
     alternative = 'copy the model from another machine (see "Models" in docs/recipes.md)'
-    return _download_weights("DINOv2", *HUB_DINOV2, alternative)
+    return download_model("DINOv2", *HUB_DINOV2, alternative)
 
 
-def _download_weights(name: str, repository: str, revision: str, alternative: str) -> Path:
+def download_model(
+    name: str, repository: str, revision: str, alternative: str, file: str = HUB_FILE
+) -> Path:
     """Calls `download_file`, and turns a failure into a WeightsError that offers `alternative`."""
     try:
-        return download_file(repository, HUB_FILE, revision)
+        return download_file(repository, file, revision)
     except Exception as error:  # errors can come from several libraries
+        proxy = ", check the proxy (https_proxy)" if getproxies().keys() - {"no"} else ""
         raise WeightsError(
             f"cannot download {name} ({repository}): {describe_failure(error)}; "
-            f"{advise_on_download()}, or {alternative}"
+            f"fix that{proxy}, or {alternative}"
         ) from error
 
 
@@ -164,12 +167,6 @@ def download_file(repository: str, name: str, revision: str) -> Path:
         path.unlink(missing_ok=True)
         raise OSError("the file arrived damaged, and was deleted")
     return path
-
-
-def advise_on_download() -> str:
-    """Returns the advice for a failed download, which mentions the proxy if one is set."""
-    has_proxy = getproxies().keys() - {"no"}
-    return "fix that, check the proxy (https_proxy)" if has_proxy else "fix that"
 
 
 def describe_failure(error: BaseException | None) -> str:

@@ -64,7 +64,7 @@ def detect(image: ImageUint8, device: torch.device) -> list[tuple[str, list[floa
 
 @cache
 def _load_detector(device: torch.device) -> DetrForObjectDetection:
-    with open_pretrained("DETR", "finds objects by name", REPOSITORY, REVISION) as directory:
+    with open_pretrained("DETR for finding objects", REPOSITORY, REVISION) as directory:
         from transformers import DetrConfig, DetrForObjectDetection, ResNetConfig
 
         published, _ = DetrConfig.get_config_dict(directory)

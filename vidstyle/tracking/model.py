@@ -12,10 +12,9 @@ import torch
 
 from vidstyle.errors import WeightsError
 from vidstyle.networks.weights import (
-    advise_on_download,
     check_resources,
     describe_failure,
-    download_file,
+    download_model,
     normalize_imagenet,
 )
 from vidstyle.ops.convert import to_tensor
@@ -53,7 +52,7 @@ def preprocess(image: ImageUint8, size: Size, device: torch.device) -> torch.Ten
 
 @cache
 def _load_model(device: torch.device, side: int) -> Sam2VideoModel:
-    with open_pretrained("SAM 2", "selects and tracks objects", REPOSITORY, REVISION) as directory:
+    with open_pretrained("SAM 2 for tracking objects", REPOSITORY, REVISION) as directory:
         from transformers import Sam2VideoConfig, Sam2VideoModel
 
         config = Sam2VideoConfig.from_pretrained(directory)
@@ -66,33 +65,28 @@ def _load_model(device: torch.device, side: int) -> Sam2VideoModel:
 
 
 @contextmanager
-def open_pretrained(name: str, purpose: str, repository: str, revision: str) -> Iterator[Path]:
+def open_pretrained(name: str, repository: str, revision: str) -> Iterator[Path]:
     """Downloads a model on first use, and yields the directory from which the block loads it.
 
     Args:
-        name, purpose: what error messages call the model, and what they say that the model does.
+        name: what error messages call the model.
 
     Raises:
         UsageError: Transformers is not installed.
         WeightsError: the download fails, or the block raises an exception.
     """
     check_installed()
-    try:
-        download_file(repository, "config.json", revision)
-        directory = download_file(repository, "model.safetensors", revision).parent
-    except Exception as error:  # errors can come from several libraries
-        raise WeightsError(
-            f"cannot download {name} ({repository}), which {purpose}: "
-            f"{describe_failure(error)}; {advise_on_download()}, or give a mask for every frame"
-        ) from error
+    source = name, repository, revision, "give a mask for every frame"
+    download_model(*source, "config.json")
+    weights = download_model(*source)
     try:
         with _silence_transformers():
-            yield directory
+            yield weights.parent
     except Exception as error:  # errors can come from several libraries
-        check_resources(directory / "model.safetensors", error)
+        check_resources(weights, error)
         raise WeightsError(
             f"cannot load {name} ({describe_failure(error)}); run pip install -U transformers, "
-            f"or delete {directory.parents[1]} to download it again"
+            f"or delete {weights.parents[2]} to download it again"
         ) from error
 
 
