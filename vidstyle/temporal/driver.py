@@ -248,9 +248,11 @@ def _add_keyframes(
             is_flow_noisy = context.flow_estimator.is_noisy
             interval = interval.follow_camera(content or interval.frames[0].content, is_flow_noisy)
         last = interval.frames[-1]
-        if content is None or last.given_keyframe is not None:
+        if content is None or interval.has_given_keyframe:
             keyframe = optimizer.stylize(last)
-        elif has_keyframes and keyframe and interval.changed:
+        elif not has_keyframes:
+            keyframe = None
+        elif keyframe and interval.changed:
             keyframe = propagation.stylize_keyframe(interval, keyframe, optimizer)
         content = last.content
         return interval, keyframe
@@ -302,21 +304,18 @@ def _stylize_interval(
         state: the state after the previous interval. None at the start of a shot.
     """
     last, settings = interval.frames[-1], optimizer.context.settings
-    if state is None or last.given_keyframe is not None:
-        assert keyframe is not None  # either method stylizes such a frame like a still image
-        states = propagation.approach_keyframe(interval, state, keyframe, optimizer)
-    elif settings.video_mode.is_published:
-        states = ruder.stylize_interval(interval, state, optimizer)
-    else:
-        assert keyframe is not None
-        states = propagation.stylize_interval(interval, state, keyframe, optimizer)
-
     changed = interval.changed  # the frames that are neither black nor repeated
+    if keyframe:
+        stylizations = propagation.stylize_interval(interval, state, keyframe, optimizer)
+    else:
+        assert state is not None  # either method stylizes a shot's first frame as a keyframe
+        stylizations = (ruder.stylize_frame(frame, state, optimizer) for frame in changed)
+
     # Only the long-term loss of Ruder's method keeps a history.
     history = deque(state.history if state else (), max(settings.long_term_distances, default=0))
     for frame in interval.shown:
         if any(frame is other for other in changed):
-            state = next(states)
+            state = PropagationState(next(stylizations), keyframe)
         assert state is not None  # the first frame of a shot always counts as changed
         if frame.given_keyframe is not None:  # earlier strokes must not replace the user's paint
             history.clear()

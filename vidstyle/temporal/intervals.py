@@ -32,6 +32,11 @@ class Interval(NamedTuple):
     """Whether the keyframe is an `EndKeyframe`, which only follows the frames to stylize."""
 
     @property
+    def has_given_keyframe(self) -> bool:
+        """Whether the keyframe is a painting, or has been stylized elsewhere."""
+        return self.frames[-1].given_keyframe is not None
+
+    @property
     def shown(self) -> list[FrameAnalysis]:
         """The frames of the interval that are output: all but an `EndKeyframe`."""
         return self.frames[:-1] if self.has_end_keyframe else self.frames
@@ -43,7 +48,7 @@ class Interval(NamedTuple):
         Black frames are left out. So are repeated frames, unless the interval ends in a given
         keyframe, which is painted by the user or stylized elsewhere.
         """
-        if self.frames[-1].given_keyframe is None:
+        if not self.has_given_keyframe:
             return [frame for frame in self.frames if frame.has_changed]
         # Repeated frames must blend towards the given keyframe too, or a static shot would jump.
         return [frame for frame in self.frames if not frame.source.is_black]

@@ -42,8 +42,9 @@ import numpy as np
 
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
-from vidstyle.nst.schedule import plan_all_pixels, plan_keyframe
+from vidstyle.nst.schedule import plan_all_pixels, plan_keyframe, plan_new_pixels
 from vidstyle.ops.filters import blend_images
+from vidstyle.subjects.people import People
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
@@ -66,7 +67,7 @@ _ALL_PIXELS_KEYFRAME_WEIGHT = 0.5
 """`_KEYFRAME_WEIGHT` when all pixels are optimised, which leaves the previous frame two thirds.
 Without keyframes, the steps of consecutive frames would add up, until the strokes are wiry."""
 _GIVEN_KEYFRAME_DOMINANCE = 15
-"""Combined weight of the two keyframes in `approach_keyframe`, as a multiple of the previous
+"""Combined weight of the two keyframes before a given keyframe, as a multiple of the previous
 frame's weight. High, so that the frames reach a given keyframe without lag."""
 _MAX_LANCZOS_SCALE = 2
 """Multiple of the working resolution up to which the previous frame is warped by Lanczos
@@ -77,27 +78,36 @@ would restore the old strokes, whose sharpening would then add up from keyframe 
 
 
 def stylize_interval(
-    interval: Interval, state: PropagationState, end: Keyframe, optimizer: FrameOptimizer
-) -> Iterator[PropagationState]:
-    """Stylizes each frame of a keyframe interval in order, given `end` from `stylize_keyframe`.
+    interval: Interval, state: PropagationState | None, end: Keyframe, optimizer: FrameOptimizer
+) -> Iterator[Stylization]:
+    """Yields the stylization of each frame of `interval.changed`, given the interval's keyframe.
+
+    A keyframe that does not stem from the keyframe before is shown unblended: a painting, the start
+    of a loop or of the next segment, or the shot's first clear frame. The other frames then blend
+    quickly towards `end`, and optimise only new pixels, since other steps would end in a jump.
 
     Args:
-        state: the state after the previous interval.
-
-    Yields:
-        The state after each frame of `interval.changed`.
+        state: the state after the previous interval. None at the start of a shot.
     """
-    start, previous = state.keyframe, state.previous
-    skin_finder = NewSkinFinder(optimizer.context.people_detector)
-    optimizes_all = optimizer.context.settings.video_mode.name == "all pixels"
+    settings, frames = optimizer.context.settings, interval.changed
+    start, previous = (state.keyframe, state.previous) if state else (None, None)
+    is_independent = state is None or interval.has_given_keyframe
+    optimizes_all = settings.video_mode.name == "all pixels" and not is_independent
     weight = _ALL_PIXELS_KEYFRAME_WEIGHT if optimizes_all else _KEYFRAME_WEIGHT
-    references = warp_keyframes(interval.changed, start, end, weight, optimizer.oversample_keyframe)
+    if is_independent:
+        start = Keyframe.without_history(previous) if previous else None
+        weight = _GIVEN_KEYFRAME_DOMINANCE * settings.temporal_weight
+
+    skin_finder = NewSkinFinder(optimizer.context.people_detector)
+    references = warp_keyframes(frames, start, end, weight, optimizer.oversample_keyframe)
     with closing(references):
-        for frame, keyframes in references:
+        for frame, keyframes in islice(references, len(frames) - is_independent):
             previous = stylize_frame(
                 frame, previous, keyframes, optimizer, skin_finder, optimizes_all
             )
-            yield state._replace(previous=previous, keyframe=end)
+            yield previous
+    if is_independent:
+        yield end.stylization
 
 
 def stylize_frame(
@@ -106,7 +116,7 @@ def stylize_frame(
     keyframes: Sequence[Reference],
     optimizer: FrameOptimizer,
     skin_finder: NewSkinFinder,
-    optimizes_all: bool = False,
+    optimizes_all: bool,
 ) -> Stylization:
     """Stylizes a frame by blending warped stylized frames, and optimising new or all pixels.
 
@@ -139,10 +149,18 @@ def stylize_frame(
         # Only restarted pixels depict this frame. Elsewhere, slow changes must add up to be found.
         return warped.blend(optimized, new)._replace(image=optimized.image)
 
+    if not new.any():
+        return warped
+    if frame.stylizer.settings.refine:
+        skin = skin_finder.find(frame.content, warped.skin, new)
+        people = People(faces=skin, skin=skin)
+    else:  # new pixels are stylized as in a keyframe
+        people = optimizer.find_people(frame)
+
     # Restart the masked pixels from the content image plus the style's strokes, and optimise them.
     target = TemporalTarget(warped.image, confidence)
     start = WarmStart(warped.image, update=new, reinitialize=np.ceil(region), targets=[target])
-    return optimizer.optimize_new_pixels(frame, warped, start, skin_finder)
+    return warped.blend(optimizer.optimize(frame, warped, start, plan_new_pixels, people), new)
 
 
 def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimizer) -> Keyframe:
@@ -184,32 +202,3 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
         validity=1 - restart.deferred,
         surround=blend_images(surround, surround_mask(people), region),
     )
-
-
-def approach_keyframe(
-    interval: Interval, state: PropagationState | None, end: Keyframe, optimizer: FrameOptimizer
-) -> Iterator[PropagationState]:
-    """Stylizes an interval whose last frame is independent of the earlier frames.
-
-    The last frame is either a given keyframe (hand-painted, or the start of a loop or of the next
-    segment), or the shot's first clear frame, which is stylized like a still image.
-    That keyframe, `end`, is shown unblended. `stylize_frame` blends the other frames towards `end`.
-    Only new pixels are optimised, since steps on the other pixels would end in a jump at `end`.
-
-    Args:
-        state: the state after the previous interval. None at the start of a shot.
-
-    Yields:
-        The state after each frame of `interval.changed`.
-    """
-    previous = state.previous if state else None
-    start = Keyframe.without_history(previous) if previous else None
-    state = state or PropagationState(end.stylization, end)
-    weight = _GIVEN_KEYFRAME_DOMINANCE * optimizer.context.settings.temporal_weight
-    skin_finder = NewSkinFinder(optimizer.context.people_detector)
-    references = warp_keyframes(interval.changed, start, end, weight, optimizer.oversample_keyframe)
-    with closing(references):
-        for frame, keyframes in islice(references, len(interval.changed) - 1):
-            previous = stylize_frame(frame, previous, keyframes, optimizer, skin_finder)
-            yield state._replace(previous=previous, keyframe=end)
-    yield state._replace(previous=end.stylization, keyframe=end)

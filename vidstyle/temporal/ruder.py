@@ -12,15 +12,12 @@ losses are in `nst.losses`, and α, β and γ in `nst.schedule`. There is no mul
 
 `--preset ruder` selects this module, and also turns off vidstyle's other additions,
 such as colour transfer and patch replacement. That leaves `--keyframe-iterations` steps of L-BFGS
-against the unpruned network, at the output size. As in the default, `temporal.driver` has the
-first frame stylized by `propagation.approach_keyframe`, and copies repeated frames. The frames that
-lead up to a painting, or to the end of a loop, also go through
-`propagation.approach_keyframe`.
+against the unpruned network, at the output size. As in the default, `temporal.driver` copies
+repeated frames. The first frame, and the frames that lead up to a painting or to the end of a loop,
+go through `propagation.stylize_interval`.
 """
 
 from __future__ import annotations
-
-from collections.abc import Iterator
 
 import numpy as np
 import torch
@@ -31,25 +28,15 @@ from vidstyle.nst.schedule import plan_all_pixels
 from vidstyle.ops.convert import to_tensor
 from vidstyle.temporal.analysis import FrameAnalysis, estimate_flows
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
-from vidstyle.temporal.intervals import Interval
 from vidstyle.temporal.state import PropagationState, Stylization
 from vidstyle.temporal.warm_start import warp_reference
 from vidstyle.types import Flow, Mask
 
 
-def stylize_interval(
-    interval: Interval, state: PropagationState, optimizer: FrameOptimizer
-) -> Iterator[PropagationState]:
-    """Stylizes an interval, which has only one frame, i, as in Ruder et al. 2016.
-
-    Args:
-        state: the state after frame i − 1.
-
-    Yields:
-        The state after frame i.
-    """
-    (frame,) = interval.changed
-
+def stylize_frame(
+    frame: FrameAnalysis, state: PropagationState, optimizer: FrameOptimizer
+) -> Stylization:
+    """Stylizes frame i as in Ruder et al. 2016, given the state after frame i − 1."""
     # Start from the warped previous result (section 4.1), or where that is wrong, from the content.
     previous, new = _warp_result(frame, state.previous, frame.backward_flow)
 
@@ -74,8 +61,7 @@ def stylize_interval(
     # Minimise the content, style and temporal losses (eq. 7 and 9).
     start = WarmStart(previous.image, update=np.ones_like(new), reinitialize=new, targets=targets)
     people = optimizer.find_people(frame)
-    stylized = optimizer.optimize(frame, previous, start, plan_all_pixels, people)
-    yield state._replace(previous=stylized, keyframe=None)
+    return optimizer.optimize(frame, previous, start, plan_all_pixels, people)
 
 
 def _warp_result(frame: FrameAnalysis, result: Stylization, flow: Flow) -> tuple[Stylization, Mask]:
