@@ -1,11 +1,12 @@
 """Generates `options.md` and a list in `stability.md`: `python docs/make_options.py`."""
 
 import re
+import tomllib
 from pathlib import Path
 from typing import Any
 
 from vidstyle.config.flags import describe_flag
-from vidstyle.config.loading import presets
+from vidstyle.config.loading import preset_file, presets
 from vidstyle.config.settings import FLAG_TABLE
 
 HEADER = """\
@@ -41,7 +42,9 @@ def page() -> str:
         default = format_default(info.default)
         lines.append(f"| `{info.flag}` | {default} | {describe_flag(info)} |")
     lines += ["## Presets", "", "| preset | description |", "|---|---|"]
-    lines += [f"| `{name}` | {description} |" for name, description in presets().items()]
+    for name in presets():
+        description = tomllib.loads(preset_file(name).read_text("utf-8"))["description"]
+        lines.append(f"| `{name}` | {description} |")
     return "\n".join(lines).replace("|\n## ", "|\n\n## ") + "\n"
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
-from itertools import repeat
+from itertools import count, repeat
 from typing import NamedTuple
 
 import torch
@@ -99,7 +99,7 @@ class FrameFinisher:
         if has_alpha or self._composites:
             originals = output if self.needs_original(has_alpha) else source
             inputs = map(self._read_masks, source.frame_pairs(originals, first))
-        pairs = zip(source.to_frames(images, first), inputs, strict=False)
+        pairs = zip(map(source.to_frame, count(first), images), inputs, strict=False)
         return parallel_map(lambda pair: self._finish(*pair), pairs)
 
     def _read_masks(self, frames: tuple[Frame, Frame]) -> _Input:

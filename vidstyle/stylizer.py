@@ -382,7 +382,8 @@ def _open_paintings(
 
     def read(index: int) -> ImageArray:
         pixels, _ = to_pixels(images[index])
-        return flatten_painting(pixels, size, lambda: resize(backgrounds[index], size))
+        image = flatten_painting(pixels, size, lambda: resize(backgrounds[index], size))
+        return resize(image, render.size)
 
     size = render.output_size
     backgrounds: dict[int, ImageArray] = {}
@@ -391,8 +392,7 @@ def _open_paintings(
         check_painting_size(f"keyframe {index}", size_of(pixels), size)
         if pixels.shape[2] == 4:
             backgrounds[index] = first_frame
-    readers: dict[int, Callable[[], ImageArray]] = {index: partial(read, index) for index in images}
-    return LazyPaintings(readers, render.size), backgrounds
+    return LazyPaintings({index: partial(read, index) for index in images}), backgrounds
 
 
 def _stylize_shots(

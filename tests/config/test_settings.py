@@ -1,8 +1,10 @@
 """Tests of settings, presets and their validation."""
 
+import tomllib
+
 import pytest
 
-from vidstyle.config.loading import presets
+from vidstyle.config.loading import preset_file, presets
 from vidstyle.config.settings import (
     FLAG_TABLE,
     Position,
@@ -76,7 +78,9 @@ def test_error_in_a_settings_file_names_the_file(tmp_path):
 
 
 def test_every_preset_is_valid_and_has_a_description():
-    assert all(presets().values())
+    assert all(
+        tomllib.loads(preset_file(name).read_text("utf-8"))["description"] for name in presets()
+    )
     same_as_defaults = [name for name in presets() if Settings.load(name) == Settings()]
     assert same_as_defaults == ["balanced"]
 

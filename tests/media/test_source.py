@@ -134,7 +134,7 @@ def test_random_access_matches_sequential_decoding(tmp_path: Path, run: dict[str
     path = make_clip(tmp_path / "a.mkv", 120, rate=4, size=(32, 32), options={"g": "12"})
     source = open_source(path, SourceSettings(**run))
     all_frames = list(source.frames())
-    for frame in source.frames_at([0, 1, 50, 99]):
+    for frame in map(source.frame_at, [0, 1, 50, 99]):
         assert frame.time == all_frames[frame.index].time
         assert np.array_equal(frame.rgb, all_frames[frame.index].rgb)
 

@@ -35,7 +35,7 @@ _CHROMA_GAINS = (0.9, 1.4)
 _COLOR_TOLERANCE = 0.05
 """RGB distance by which skin may exceed the other limits, towards the colours of the style."""
 _TONE_CURVE_WIDTH = 0.4
-"""Range of input brightness above `FaceTone.grey_level`, in RGB units, over which the ceiling
+"""Range of input brightness above `FaceTone.brightness`, in RGB units, over which the ceiling
 of `limit_shadows` rises to white. With less, highlights on dark skin would be blotches."""
 _TONE_CELL_FRACTION = 1 / 32
 """Size of the areas whose mean colour is restored, relative to the frame's longer side. With less,
@@ -47,7 +47,7 @@ class FaceTone(NamedTuple):
 
     confidence: float = 0.0
     """Confidence that the shot shows a face, in [0, 1]."""
-    grey_level: float = 1.0
+    brightness: float = 1.0
     """Lower quartile of the faces' brightness, in [0, 1]. The darker of two faces thus decides."""
 
     @classmethod
@@ -69,8 +69,8 @@ class FaceTone(NamedTuple):
         confidence = np.clip(target.confidence, self.confidence - step, self.confidence + step)
         target_weight = step * target.confidence
         fraction = target_weight / (target_weight + self.confidence + 1e-9)
-        grey_level = self.grey_level + fraction * (target.grey_level - self.grey_level)
-        return FaceTone(float(confidence), grey_level)
+        brightness = self.brightness + fraction * (target.brightness - self.brightness)
+        return FaceTone(float(confidence), brightness)
 
 
 NO_FACE = FaceTone()
@@ -98,8 +98,8 @@ class SkinLimits:
         """
         if not face.confidence:
             return mapped
-        top = self._max_gain * face.grey_level + _COLOR_TOLERANCE
-        knots = 0, face.grey_level, face.grey_level + _TONE_CURVE_WIDTH
+        top = self._max_gain * face.brightness + _COLOR_TOLERANCE
+        knots = 0, face.brightness, face.brightness + _TONE_CURVE_WIDTH
         ceiling = np.interp(original.mean(dim=1).numpy(), knots, (top / 2, top, max(top, 1)))
         brightness = mapped.mean(dim=1, keepdim=True).clamp_min(1e-3)
         gain = (torch.from_numpy(ceiling).to(mapped) / brightness).clamp(max=1)

@@ -22,10 +22,9 @@ if not _PRESET_DIRECTORY.is_dir():  # a source checkout rather than an installed
     _PRESET_DIRECTORY = Path(__file__).parents[2] / "configs"
 
 
-def presets() -> dict[str, str]:
-    """Returns the names and descriptions of the built-in presets."""
-    paths = sorted(_PRESET_DIRECTORY.glob("[!.]*.toml"))
-    return {path.stem: _read_toml(path)["description"] for path in paths}
+def presets() -> list[str]:
+    """Returns the names of the built-in presets."""
+    return [path.stem for path in sorted(_PRESET_DIRECTORY.glob("[!.]*.toml"))]
 
 
 def preset_file(name: PathLike) -> Path:

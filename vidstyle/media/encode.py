@@ -29,9 +29,9 @@ from vidstyle.media.diagnostics import capture_ffmpeg_log
 from vidstyle.media.exr import import_openexr, is_exr
 from vidstyle.media.images import (
     ANIMATED_SUFFIXES,
+    DEEP_SUFFIXES,
     WRITABLE_SUFFIXES,
     atomic_write,
-    keeps_16_bits,
     read_metadata,
     stack_alpha,
     write_image,
@@ -121,7 +121,7 @@ def find_bit_depth(output: Path, settings: EncodeSettings) -> BitDepth:
     if kind == "frames" and not is_sequence(output):  # PNG, or the format of the input's frames
         return 16
     if kind != "video":
-        return 16 if keeps_16_bits(output) else 8
+        return 16 if output.suffix.lower() in DEEP_SUFFIXES else 8
     try:
         *_, pix_fmt = choose_encoder(output, settings)
         return 16 if count_bits(av.VideoFormat(pix_fmt)) > 8 else 8

@@ -13,7 +13,7 @@ from PIL import Image
 from vidstyle.errors import UsageError
 from vidstyle.media.images import check_aspect_ratio
 from vidstyle.media.pairing import pair_masks
-from vidstyle.media.source import Source, input_kind, open_source
+from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import Frame, Mask, Size, to_float
 
@@ -31,15 +31,15 @@ _MIN_MASK_WHITE = 0.9
 """Mask value in [0, 1] that some pixel must exceed, or `check_mask` warns of a missing white."""
 
 
-def _is_label_map(path: Path) -> bool:
+def _is_label_map(masks: Source) -> bool:
     """Returns whether a mask input holds only a few class numbers or palette colours on black.
 
     Every frame must qualify, since the dark start of a fade alone looks like class numbers. A video
     is never a label map.
     """
-    if input_kind(path) == "video":
+    if masks.info.kind == "video":
         return False
-    return all(map(_has_only_labels, open_source(path).frames()))
+    return all(map(_has_only_labels, masks.frames()))
 
 
 def _has_only_labels(frame: Frame) -> bool:
@@ -68,8 +68,9 @@ def _to_mask(frame: Frame, has_labels: bool) -> Mask:
 
 def read_masks(path: Path) -> Iterator[Mask]:
     """Yields the masks of an image, a video or an image sequence: (H, W) in [0, 1], not resized."""
-    has_labels = _is_label_map(path)
-    return (_to_mask(frame, has_labels) for frame in open_source(path).frames())
+    masks = open_source(path)
+    has_labels = _is_label_map(masks)
+    return (_to_mask(frame, has_labels) for frame in masks.frames())
 
 
 def check_mask(path: Path, frame_size: Size, invert: bool) -> None:
@@ -115,7 +116,7 @@ class MaskSequence:
     def __init__(self, path: Path, source: Source) -> None:
         self.source = open_source(path)
         self._mask_indices = pair_masks(self.source, source).numbers
-        self._has_labels = _is_label_map(path)
+        self._has_labels = _is_label_map(self.source)
         self._size = source.info.size
         self._frames = self.source.frames()
         self._cached_index = -1

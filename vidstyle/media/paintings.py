@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from collections import UserDict
+from collections.abc import Callable
+from typing import Any
 
 import numpy as np
 
@@ -12,30 +13,15 @@ from vidstyle.ops.resize import resize
 from vidstyle.types import ImageArray, Size, to_uint8
 
 
-@dataclass(frozen=True)
-class LazyPaintings(Mapping[int, ImageArray]):
-    """The user's paintings by frame index, each read when needed, so that memory stays bounded."""
+class LazyPaintings(UserDict[int, Any]):
+    """The user's paintings by frame index, each read when needed, so that memory stays bounded.
 
-    readers: dict[int, Callable[[], ImageArray]]
-    """Frame index → function that returns the painting, (H, W, 3) at the output size."""
-    size: Size
-    """The render size, (height, width), at which the paintings are returned."""
+    Store a function for each index, which returns the painting, (H, W, 3) at the render size.
+    """
 
     def __getitem__(self, index: int) -> ImageArray:
         """Reads the painting of a frame."""
-        return resize(self.readers[index](), self.size)
-
-    def __contains__(self, index: object) -> bool:
-        """Returns whether a frame has a painting, without reading the painting."""
-        return index in self.readers
-
-    def __iter__(self) -> Iterator[int]:
-        """Yields the indices of the painted frames."""
-        return iter(self.readers)
-
-    def __len__(self) -> int:
-        """Returns the number of paintings."""
-        return len(self.readers)
+        return self.data[index]()
 
 
 def check_painting_size(name: str, size: Size, frame_size: Size) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import copy
 from dataclasses import replace
 from fractions import Fraction
+from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
@@ -184,7 +185,7 @@ class Source:
 
     def frames(self, first: int = 0) -> Iterator[Frame]:
         """Yields the selected frames from index `first` onwards, at the size given in `info`."""
-        yield from self.to_frames(self.read(self.numbers[first:]), first)
+        yield from map(self.to_frame, count(first), self.read(self.numbers[first:]))
 
     def frame_pairs(self, other: Source, first: int = 0) -> Iterator[tuple[Frame, Frame]]:
         """Yields each frame from index `first` onwards at two sizes and bit depths, decoded once.
@@ -193,29 +194,23 @@ class Source:
             other: a result of `convert` for the same input, whose frame comes second in each pair.
         """
         for index, image in enumerate(self._read_filled(self.numbers[first:]), first):
-            (frame,) = self.to_frames([self._fit(image)], index)
+            frame = self.to_frame(index, self._fit(image))
             if other.info == self.info:
                 yield frame, frame
             else:
-                (other_frame,) = other.to_frames([other._fit(image)], index)
-                yield frame, other_frame
+                yield frame, other.to_frame(index, other._fit(image))
 
-    def to_frames(self, images: Iterable[AnyArray], first: int = 0) -> Iterator[Frame]:
-        """Wraps images, (H, W, 3 or 4), as `Frame`s with the times and names of this source.
-
-        Args:
-            first: the index of the selected frame to which the first image corresponds.
-        """
-        for index, scaled in enumerate(images, first):
-            yield Frame(
-                index,
-                self.times[index],
-                **split_alpha(scaled),
-                is_still=self.info.kind == "image",
-                name=self.names[index],
-                section=bisect_right(self._cuts, self.numbers[index]),
-                detect_cuts=self._detect_cuts,
-            )
+    def to_frame(self, index: int, image: AnyArray) -> Frame:
+        """Wraps an image, (H, W, 3 or 4), with the time and the name of a selected frame."""
+        return Frame(
+            index,
+            self.times[index],
+            **split_alpha(image),
+            is_still=self.info.kind == "image",
+            name=self.names[index],
+            section=bisect_right(self._cuts, self.numbers[index]),
+            detect_cuts=self._detect_cuts,
+        )
 
     def read(self, numbers: list[int]) -> Iterator[AnyArray]:
         """Yields frames by number as (H, W, 3 or 4) sRGB, at the size given in `info`.
@@ -254,10 +249,9 @@ class Source:
         black = (0, 0, 0, np.iinfo(scaled.dtype).max)
         return cv2.copyMakeBorder(scaled, top, top, left, left, cv2.BORDER_CONSTANT, value=black)
 
-    def frames_at(self, indices: Iterable[int]) -> Iterator[Frame]:
-        """Yields the selected frames at these indices, seeking to each frame separately."""
-        for index in indices:
-            yield next(self.frames(index))
+    def frame_at(self, index: int) -> Frame:
+        """Seeks to the selected frame with this index, and returns the frame."""
+        return next(self.frames(index))
 
     def downscale(self, max_side: int) -> Source:
         """Returns a copy of the source, scaled down so that no side exceeds `max_side` pixels."""

@@ -62,8 +62,7 @@ class JobInputs:
         self._painting_stamps = InputStamps(painting.file for painting in paintings.values())
         read = lru_cache(_CACHED_PAINTINGS)(self._read_painting)
         self._paintings = LazyPaintings(
-            {index: partial(read, item) for index, item in paintings.items()},
-            self.source.info.size,
+            {index: partial(read, item) for index, item in paintings.items()}
         )
         styles = [read_style(path) for path in job.styles]
         engine = Engine(styles, settings, job.people_detector, self._read_flow)
@@ -109,7 +108,7 @@ class JobInputs:
 
     def stylize_frame(self, index: int) -> StylizedFrame:
         """Stylizes one frame independently of its neighbours, and records the time in `seconds`."""
-        frame = next(self.source.frames(index))
+        frame = self.source.frame_at(index)
         if self._engine.styles or self._paintings:
             self._engine.load_networks()  # a download must not count as stylization
         start = time.monotonic()
@@ -126,12 +125,13 @@ class JobInputs:
         return finisher.finish(resize(stylized, size_of(frame.image)), frame, frame).image
 
     def _read_painting(self, painting: PaintingFile) -> ImageArray:
-        """Reads a painting at the output size. Raises MediaError if the file has changed."""
+        """Reads a painting at the render size. Raises MediaError if the file has changed."""
         image, source = read_image(painting.file), self.output_source
         self._painting_stamps.check(painting.file)
-        return flatten_painting(
+        image = flatten_painting(
             image, source.info.size, lambda: next(source.read([painting.number]))
         )
+        return resize(image, self.source.info.size)
 
     def _read_flow(self, file: Path) -> Flow:
         """Reads a .flo file. Raises MediaError if the file has changed during the job."""

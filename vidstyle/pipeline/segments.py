@@ -203,7 +203,7 @@ def _end_keyframe(inputs: JobInputs, segment: Segment, workspace: Workspace) -> 
         following = next(other for other in segments if other.frames.start == index)
         return next(_stylize(inputs, following, workspace, _decode(inputs, following.frames))).image
 
-    return EndKeyframe(next(inputs.source.frames(index)), read_or_stylize, scan)
+    return EndKeyframe(inputs.source.frame_at(index), read_or_stylize, scan)
 
 
 def _closes_loop(inputs: JobInputs, shot: range) -> bool:
@@ -212,5 +212,5 @@ def _closes_loop(inputs: JobInputs, shot: range) -> bool:
     if not (inputs.job.settings.loop and last in shot):
         return False
     # Reset `section`: the cuts of `--cuts` lie inside the video, not between its two ends.
-    ends = (replace(frame, section=0) for frame in inputs.source.frames_at([last, 0]))
+    ends = (replace(frame, section=0) for frame in map(inputs.source.frame_at, [last, 0]))
     return 0 in shot or len([*split_shots(ends)]) == 1

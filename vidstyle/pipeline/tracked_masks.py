@@ -158,7 +158,7 @@ def _describe_miss(source: Source, settings: Settings) -> str:
     """Says which frames lack the selected classes, and which classes a few of the frames show."""
     count = source.info.frames
     device = resolve_device(settings.device)
-    samples = source.frames_at({0, count // 2, count - 1})
+    samples = map(source.frame_at, {0, count // 2, count - 1})
     seen = {name for frame in samples for name, _ in detect(frame.rgb, device)}
     searched = format_frames(range(source.numbers[0], source.numbers[-1] + 1))
     return (
@@ -176,7 +176,7 @@ def open_masks(job: PreparedJob, source: Source) -> list[MaskReader]:
 
     @cache  # a preview composites its frame after every optimiser step
     def select_matte(select: ObjectSelector, index: int) -> Mask:
-        frame = next(source.frames(index))
+        frame = source.frame_at(index)
         device = resolve_device(settings.device)
         ((_, mask),) = track_shot(iter([frame]), settings.selected_names, device, select)
         return matte(frame.rgb, mask)

@@ -26,7 +26,7 @@ _MIN_CHANNEL_GAIN = 0.15
 """Illumination gain of a colour channel, as a fraction of the highest channel's gain, below which
 the channel is filled up with grey. Dividing by so small a gain would amplify only noise."""
 _PAINTED_PEAK_QUANTILE = 0.98
-"""Quantile of a painting's grey levels that must stay below white when the light returns. With
+"""Quantile of a painting's channel values that must stay below white when the light returns. With
 a higher value, a lamp or a small drawing in a dim painting would keep the whole shot dark."""
 
 

@@ -113,16 +113,16 @@ def cut_after_leader(frames: Iterable[Frame]) -> Iterator[Frame]:
     """
     frames = iter(frames)
     cuts = 0
-    part_start, max_grey_level = None, 0.0
+    part_start, max_highlight = None, 0.0
     for frame in frames:
-        grey_level = measure_highlight(frame.rgb)
-        if part_start is None or grey_level > max_grey_level:
+        highlight = measure_highlight(frame.rgb)
+        if part_start is None or highlight > max_highlight:
             if part_start is not None and frame.time - part_start > _OPENING_SECONDS / 2:
                 cuts += 1
             part_start = float(frame.time)
-            max_grey_level = min(grey_level + _MAX_LEADER_RISE_GREY_LEVELS, MAX_BLACK_LEVEL)
+            max_highlight = min(highlight + _MAX_LEADER_RISE_GREY_LEVELS, MAX_BLACK_LEVEL)
         yield replace(frame, section=frame.section + cuts)
-        if not is_black_highlight(grey_level):
+        if not is_black_highlight(highlight):
             break
     for frame in frames:
         yield replace(frame, section=frame.section + cuts)

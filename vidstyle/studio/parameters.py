@@ -153,4 +153,4 @@ class Parameters:
 
 @lru_cache
 def _read_preview_frame(source: Source, index: int) -> Frame:
-    return next(source.downscale(PREVIEW_SIDE_PX).frames(index))
+    return source.downscale(PREVIEW_SIDE_PX).frame_at(index)

@@ -58,7 +58,7 @@ class TrackedObject:
         self._source = source
         self._device = device
         self._pending = self._track_prompts()
-        for frame in source.frames_at(prompts):
+        for frame in map(source.frame_at, prompts):
             self.masks.write(frame, prompts[frame.index].mask)
 
     def track(self, until: int | None = None) -> Iterator[int]:
@@ -185,7 +185,7 @@ class Selection:
                 kept.append(_anchor(mask, points))
             points = kept + points
         torch_device = resolve_device(device)
-        image = next(source.frames(index)).rgb
+        image = source.frame_at(index).rgb
         prompt = Prompt(tuple(points), segment(image, points, torch_device, mask))
         objects.append(TrackedObject(source, {**prompts, index: prompt}, torch_device))
         previous = replace(self, starts_object=False) if self.starts_object else self

@@ -164,7 +164,7 @@ class Studio:
     def export_frame(self) -> Path:
         """Writes the previewed content frame as a full-size PNG, to be painted over."""
         source = self.parameters.source
-        frame = next(source.frames(self.parameters.frame))
+        frame = source.frame_at(self.parameters.frame)
         path = source.info.path.with_name(frame_name(frame.index))
         write_image(path, frame.image)
         return path
