@@ -6,7 +6,7 @@ The camera moves over a background image, and a textured disc moves in front of 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, lru_cache
 
 import cv2
 import numpy as np
@@ -19,6 +19,11 @@ Array = npt.NDArray[np.float64]
 
 def procedural_image(height: int, width: int, seed: int = 0) -> npt.NDArray[np.uint8]:
     """Returns (H, W, 3) uint8 RGB with a natural 1/f spectrum, hard edges and a flat sky."""
+    return _draw_image(height, width, seed).copy()
+
+
+@lru_cache
+def _draw_image(height: int, width: int, seed: int) -> npt.NDArray[np.uint8]:
     rng = np.random.default_rng(seed)
     radius = np.hypot(*np.meshgrid(np.fft.fftfreq(width), np.fft.fftfreq(height)))
     radius[0, 0] = np.inf

@@ -77,8 +77,9 @@ def test_strong_content_loss_keeps_the_content_in_the_published_method(network):
     assert whole < 0.6 * ablated
 
 
-@pytest.mark.parametrize("clip", [pytest.param("still", marks=pytest.mark.slow), "flicker"])
-@pytest.mark.parametrize("preset", ["balanced", pytest.param("ruder", marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("clip", ["still", "flicker"])
+@pytest.mark.parametrize("preset", ["balanced", "ruder"])
 def test_style_loss_approaches_the_style(network, preset, clip):
     whole, ablated = (stylize(preset, clip, without)[-1] for without in (None, "style"))
     assert style_error(network, whole) < 0.9 * style_error(network, ablated)
@@ -113,12 +114,14 @@ def test_temporal_loss_acts_on_the_new_pixels_between_keyframes():
     assert whole < 0.95 * ablated
 
 
+@pytest.mark.slow
 def test_steps_between_keyframes_approach_the_style(network):
     _, whole = stylize("balanced", "flicker", None)
     _, ablated = stylize("balanced", "flicker", None, frame_iterations=0)
     assert style_error(network, whole) < 0.9 * style_error(network, ablated)
 
 
+@pytest.mark.slow
 def test_occlusion_mask_frees_pixels_from_the_temporal_loss():
     """In the upper half, the forward flow contradicts the backward flow."""
 

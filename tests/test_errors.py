@@ -78,6 +78,7 @@ def test_stylizer_reports_out_of_memory(monkeypatch, target):
         Stylizer(image, **FAST_KEYWORDS)(image)
 
 
+@pytest.mark.slow
 def test_command_and_batch_report_out_of_memory(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(Objective, "__call__", fill_gpu)
     (tmp_path / "in").mkdir()

@@ -111,6 +111,7 @@ def test_published_presets_disable_every_addition(preset):
     assert Settings.load(preset) == Settings.load(preset, **ALL_OFF)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keep_bars", [True, False])
 @pytest.mark.parametrize("follow_light", [True, False])
 def test_letterbox_and_black_frames_each_have_a_switch(keep_bars, follow_light):

@@ -107,7 +107,7 @@ def write_rgb(path, image):
 def check_outputs(argv):
     """Checks that a command has written the frames that it selects, and has stylized them."""
     arguments = cli.parse(argv)
-    source = arguments.source
+    source = Path(arguments.source)
     if arguments.preview:
         (sheet,) = read_stack(Path(f"{source.stem}.preview.png"))
         assert sheet.std() > MIN_CHANGE_GREY_LEVELS, argv

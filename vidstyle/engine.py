@@ -68,8 +68,6 @@ class Engine:
 
     _borrowed: Engine | None = None
     """The latest result of `_borrow_style`, whose features the next shot may share."""
-    _cropped: Engine | None = None
-    """The engine with the cropped styles, which `prepare_styles` reuses."""
     _palette: ImageArray | None = None
     """The frame, (H, W, 3), whose colours `recolor_style` gives to the styles."""
 
@@ -191,21 +189,40 @@ class Engine:
     ) -> Engine:
         """Returns an engine with `crop_style` and `recolor_style` applied to the styles.
 
-        Calls without paintings share the features of the cropped styles, and warn only once.
+        Repeated calls share the features of the cropped styles, and warn of a crop only once.
 
         Args:
             names: the name of each style in a warning.
-            paintings: the user's paintings. A style that equals a painting is not cropped.
+            paintings: the user's paintings. A style that equals a painting keeps its border, which
+                is the video's letterbox. The paintings are read only if a style has a border.
             frames: the frames of the input. Only `recolor_style` reads any.
         """
-        engine = self._cropped or self
-        if self.settings.crop_style and (paintings or not self._cropped):
-            engine = self._with_styles(
-                crop_border(style, name, map(load_style, paintings))
-                for style, name in zip(self.styles, names, strict=True)
-            )
-            self._cropped = None if paintings else engine
-        return engine._recolor_styles(frames)
+        to_crop = tuple(
+            index
+            for index, style in enumerate(self.styles)
+            if self.settings.crop_style
+            and self._artworks[index] is not style
+            and not any(np.array_equal(style, load_style(painting)) for painting in paintings)
+        )
+        if to_crop not in self._cropped_engines:
+            styles = [*self.styles]
+            for index in to_crop:
+                logger.warning(
+                    "%s: cropping a plain border; --no-crop-style keeps it", names[index]
+                )
+                styles[index] = self._artworks[index]
+            self._cropped_engines[to_crop] = self._with_styles(styles)
+        return self._cropped_engines[to_crop]._recolor_styles(frames)
+
+    @cached_property
+    def _artworks(self) -> list[ImageArray]:
+        """Each style without its plain border."""
+        return [*map(crop_border, self.styles)]
+
+    @cached_property
+    def _cropped_engines(self) -> dict[tuple[int, ...], Engine]:
+        """The cache of `prepare_styles`, by the indices of the styles that are cropped."""
+        return {}
 
     def _recolor_styles(self, frames: Iterable[Frame]) -> Self:
         """Returns a copy whose style images have the colours of the first non-blank frame.

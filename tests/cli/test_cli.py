@@ -64,8 +64,8 @@ def test_boolean_flags_of_the_command_have_no_negation(name):
 def test_flags_and_paths_can_be_interleaved():
     for words in ("clip a b --size 9", "--size 9 clip a b", "clip --size 9 a --loop b"):
         arguments = cli.parse(words.split())
-        assert arguments.source == Path("clip")
-        assert arguments.styles == [Path("a"), Path("b")]
+        assert arguments.source == "clip"
+        assert arguments.styles == ["a", "b"]
 
 
 @pytest.mark.parametrize(
@@ -84,14 +84,14 @@ def test_flags_and_paths_can_be_interleaved():
 )
 def test_preserve_color_takes_an_optional_amount(words, amount):
     arguments = cli.parse(words.split())
-    assert (arguments.source, arguments.styles) == (Path("clip"), [Path("a")])
+    assert (arguments.source, arguments.styles) == ("clip", ["a"])
     assert cli.settings_of(arguments).preserve_color == amount
 
 
 @pytest.mark.parametrize("name", ["brightness", "skin"])
 def test_bare_flag_overrides_the_preset_film(name):
     arguments = cli.parse([f"--preserve-{name}", "clip", "a", "--preset", "film"])
-    assert arguments.source == Path("clip")
+    assert arguments.source == "clip"
     assert getattr(cli.settings_of(arguments), f"preserve_{name}") == 1
 
 
@@ -132,7 +132,7 @@ def test_formatted_command_keeps_every_painting():
     settings = Settings.load(keyframes=["a.png", "b.png"])
     words = format_command(Path("clip.mp4"), [Path("style.jpg")], Path("a.mp4"), settings).split()
     arguments = cli.parse(words[1:])
-    assert arguments.styles == [Path("style.jpg")]
+    assert arguments.styles == ["style.jpg"]
     assert cli.settings_of(arguments) == settings
 
 

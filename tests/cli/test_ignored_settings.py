@@ -106,6 +106,7 @@ def test_stylizer_warns_once(caplog):
     ]
 
 
+@pytest.mark.slow
 def test_flow_files_do_not_make_a_photo_lose_its_letterbox():
     write_png(Path("bars.png"), np.pad(moving(0), ((8, 8), (0, 0), (0, 0))))
     Path("photos/backward_2_1.flo").touch()

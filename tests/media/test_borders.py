@@ -24,27 +24,25 @@ PAINTING = Image.fromarray(read_style(SAMPLES / "styles" / "starry-night.jpg")).
 
 @pytest.mark.parametrize("color", ["white", "black", "magenta"])
 @pytest.mark.parametrize("border", [4, 60, (0, 150, 0, 250), (40, 0, 40, 0), (0, 0, 60, 60)])
-def test_margin_and_screenshot_are_cropped_with_one_warning(border, color, caplog):
+def test_margin_and_screenshot_are_cropped_with_one_warning(border, color):
     framed = ImageOps.expand(PAINTING, border, color)
     ImageDraw.Draw(framed).text((10, 420), "Share   Save   Visit", "grey")
     framed.save(jpeg := io.BytesIO(), "JPEG", quality=85, subsampling=0)
-    height, width, _ = crop_border(np.asarray(Image.open(jpeg)), "a.jpg").shape
+    height, width, _ = crop_border(np.asarray(Image.open(jpeg))).shape
     assert 225 < height <= 240
     assert 285 < width <= 300
-    assert caplog.messages == ["a.jpg: cropping a plain border; --no-crop-style keeps it"]
 
 
 @pytest.mark.parametrize(("page", "bars"), [("white", "blue"), ("black", (30, 30, 30))])
 def test_screenshot_loses_its_toolbars_and_its_page(page, bars):
     screen = ImageOps.expand(ImageOps.expand(PAINTING, (0, 140), page), (0, 60), bars)
-    assert 225 < len(crop_border(np.asarray(screen), "a.png")) <= 240
+    assert 225 < len(crop_border(np.asarray(screen))) <= 240
 
 
 @pytest.mark.parametrize("path", sorted(SAMPLES.glob("**/*.jpg")), ids=lambda path: path.name)
-def test_bundled_images_are_not_cropped(path, caplog):
+def test_bundled_images_are_not_cropped(path):
     style = read_style(path)
-    assert crop_border(style, path) is style
-    assert not caplog.messages
+    assert crop_border(style) is style
 
 
 @pytest.mark.parametrize("kind", ["blank", "lines", "framed lines", "square", "oval", "sky"])
@@ -62,7 +60,7 @@ def test_drawing_keeps_its_paper(kind):
         mask = Image.new("L", PAINTING.size)
         ImageDraw.Draw(mask).ellipse((0, 0, *PAINTING.size), 255)
         image.paste(PAINTING, (50, 40), mask)
-    assert crop_border(np.asarray(image), kind).shape == (320, 400, 3)
+    assert crop_border(np.asarray(image)).shape == (320, 400, 3)
 
 
 @pytest.fixture
@@ -126,7 +124,7 @@ def test_grainy_field_is_cropped_only_if_it_shows_a_picture(grain_grey_levels, c
     image = np.full((320, 400, 3), (30.0, 40, 120))
     grain = np.random.default_rng(0).normal(0, grain_grey_levels, (240, 300, 1))
     image[40:280, 50:350] = (170, 70, 40) + grain + contrast * np.asarray(PAINTING)
-    height = len(crop_border(image.clip(0, 255).astype(np.uint8), "field.png"))
+    height = len(crop_border(image.clip(0, 255).astype(np.uint8)))
     assert height <= 240 if contrast else height == 320
 
 
@@ -134,7 +132,7 @@ def test_grainy_field_is_cropped_only_if_it_shows_a_picture(grain_grey_levels, c
 def test_fine_hatching_is_no_colour_field(period_px):
     is_line = np.indices((240, 300)).sum(axis=0) % period_px < period_px / 2
     hatching = Image.fromarray(np.where(is_line, 20, 190).astype(np.uint8)).convert("RGB")
-    assert len(crop_border(np.asarray(ImageOps.expand(hatching, 40, "white")), "a.png")) <= 240
+    assert len(crop_border(np.asarray(ImageOps.expand(hatching, 40, "white")))) <= 240
 
 
 @pytest.mark.parametrize("period_px", [3, 4, 5])
@@ -143,5 +141,5 @@ def test_fine_hatching_is_no_colour_field(period_px):
 def test_grey_hatching_is_cropped_unless_faint_like_canvas(period_px, direction, dark, is_cropped):
     is_line = np.tensordot(direction, np.indices((240, 300)), 1) % period_px < period_px / 2
     hatching = Image.fromarray(np.where(is_line, dark, 175).astype(np.uint8)).convert("RGB")
-    height = len(crop_border(np.asarray(ImageOps.expand(hatching, 40, "white")), "a.png"))
+    height = len(crop_border(np.asarray(ImageOps.expand(hatching, 40, "white"))))
     assert height <= 240 if is_cropped else height == 320

@@ -304,6 +304,7 @@ def test_audio_that_changes_midway_keeps_its_length_and_pitch(
         assert pitch == pytest.approx(1000, abs=10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "run", "is_transcoded"),
     [
@@ -346,6 +347,7 @@ def test_audio_that_changes_only_after_the_range_is_copied(tmp_path: Path) -> No
     assert audio_summary(convert(tmp_path / "in.ts", tmp_path / "a.mp4", end="0.8"))[0] == "ac3"
 
 
+@pytest.mark.slow
 def test_transcoded_audio_keeps_its_channels_when_a_broadcast_switches(tmp_path: Path) -> None:
     parts = [make_audio_clip(tmp_path / f"{layout}.ts", layout) for layout in ("5.1", "stereo")]
     with av.open(str(convert(parts[0], tmp_path / "a.webm"))) as output:

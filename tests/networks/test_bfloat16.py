@@ -55,6 +55,7 @@ def test_only_a_cpu_with_the_instructions_has_native_bfloat16(
     assert has_native_bfloat16(torch.device(device)) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_native", [True, False])
 @pytest.mark.parametrize("is_allowed", [True, False])
 def test_bfloat16_needs_both_the_cpu_and_the_setting(is_native, is_allowed, network, monkeypatch):
@@ -77,6 +78,7 @@ def test_every_preset_allows_bfloat16(preset):
     assert Settings.load(preset).bfloat16
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["gram", "histogram"])
 @pytest.mark.parametrize(("content", "pool_px"), [(STYLE, 1), (CONTENT, 4)], ids=["busy", "smooth"])
 def test_gradient_is_nearly_the_one_of_float32(name, content, pool_px, network):

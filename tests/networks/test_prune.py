@@ -1,5 +1,7 @@
 """Tests for the pruned network."""
 
+from unittest.mock import patch
+
 import numpy as np
 import pytest
 import torch
@@ -8,6 +10,7 @@ from benchmarks.styles import SAMPLES
 from benchmarks.video import read_clip
 from tests.costs import count_multiplications, measure_cost
 from tests.nst.helpers import transfer_colors
+from tests.pipeline.helpers import fast_settings
 from vidstyle import Stylizer
 from vidstyle.color.transfer import ShotColors
 from vidstyle.config.settings import Settings
@@ -33,6 +36,7 @@ def make_engine(network, style, settings):
     return ImageStylizer(StyleBank([style], settings, network), settings, colors)
 
 
+@pytest.mark.slow
 def test_pruned_channels_follow_those_of_the_full_network(network):
     """The photo is not among the calibration images. Its median correlation is 0.69."""
     pruned = StyleBank([STYLE], Settings(), network).get_network("quarter")
@@ -119,6 +123,7 @@ def test_schedule_names_the_width_of_each_pyramid_level(plan, keywords, expected
     assert [level.width for level in levels] == expected.split()
 
 
+@pytest.mark.slow
 def test_half_network_has_the_style_gradient_of_the_full_network_also_in_flat_regions(network):
     """The strength in flat regions is 0.84 of the full network's, and 0.51 without weights."""
     style = to_tensor(resize(read_style(SAMPLES / "styles" / "auvers.jpg"), (200, 256)))
@@ -137,3 +142,10 @@ def test_half_network_has_the_style_gradient_of_the_full_network_also_in_flat_re
     is_flat = measure_flatness(photo.detach(), 4) > 0.95
     assert (pruned * full).sum() > 0.6
     assert (pruned * is_flat).norm() > 0.7 * (full * is_flat).norm()
+
+
+def test_second_width_needs_no_further_pass_of_the_full_network(network):
+    bank = StyleBank([STYLE.flip(3)], fast_settings(), network)
+    bank.get_network("half")
+    with patch.object(network.relu1_1, "forward", side_effect=AssertionError):
+        assert bank.get_network("quarter").width == "quarter"

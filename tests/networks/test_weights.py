@@ -37,6 +37,7 @@ IMAGENET = (0.485, 0.456, 0.406), (0.229, 0.224, 0.225)
 CAFFE = (123.68 / 255, 116.779 / 255, 103.939 / 255), (1 / 255,) * 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "mean", "std", "channels"),
     [("torchvision.safetensors", *IMAGENET, (0, 1, 2)), ("original.pth", *CAFFE, (2, 1, 0))],
@@ -59,6 +60,7 @@ def test_torchvision_and_caffe_weights_give_equal_features(
     np.testing.assert_allclose(features, expected, rtol=1e-3, atol=1e-2)
 
 
+@pytest.mark.slow
 def test_replaced_weights_are_read_again(vgg19_file, tmp_path):
     path = tmp_path / "vgg.safetensors"
     make_symlink(path, vgg19_file)

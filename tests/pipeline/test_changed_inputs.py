@@ -58,13 +58,14 @@ def stylize_undisturbed(source):
     return stylize(source, "style.png", "a.mp4", **MASKED_KEYWORDS).read_bytes()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "stage",
     [
-        pytest.param("scanning frame 0", marks=pytest.mark.slow),
-        pytest.param("analysing the shot", marks=pytest.mark.slow),
+        "scanning frame 0",
+        "analysing the shot",
         "encoding",
-        pytest.param("joining the chunks", marks=pytest.mark.slow),
+        "joining the chunks",
     ],
 )
 @pytest.mark.parametrize(

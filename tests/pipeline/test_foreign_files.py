@@ -289,6 +289,15 @@ def test_directory_named_tilde_in_a_batch_is_not_the_home_directory(monkeypatch)
         assert stylize_batch(".", [], "out", style_weight=0) == [Path("out/~/clip.mp4")]
 
 
+def test_typed_directory_named_tilde_is_not_the_home_directory(monkeypatch):
+    for variable in "HOME", "USERPROFILE":
+        monkeypatch.setenv(variable, str(Path("other").absolute()))
+    Path("~").mkdir()
+    shutil.copy("clip.mp4", "~")
+    assert cli.main(["./~/clip.mp4", "-o", "./~/out.mp4", "--style-weight", "0"]) == 0
+    assert Path("~/out.mp4").exists()
+
+
 def test_input_of_a_batch_cannot_name_other_outputs_by_a_pattern():
     Path("in").mkdir()
     Image.new("RGB", (32, 32)).save("in/%d.png")

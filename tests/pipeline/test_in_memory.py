@@ -483,6 +483,7 @@ def test_first_pretrained_vgg_ignores_the_torch_state_of_the_caller(network):
         assert torch.equal(features, network(image, ["relu1_2"])["relu1_2"])
 
 
+@pytest.mark.slow
 def test_stylizer_is_pickled_without_its_network():
     stylizer = Stylizer(STYLE, init="other.png", **FAST)
     unused = pickle.dumps(stylizer)
@@ -513,6 +514,7 @@ def test_pickled_stylizer_keeps_its_class_attributes_and_images(subclass):
     np.testing.assert_array_equal(restored(PHOTO), expected)
 
 
+@pytest.mark.slow
 def test_other_public_objects_are_pickled_whole(network):
     errors = [error("message") for error in vidstyle.VidstyleError.__subclasses__()]
     settings = Settings.load("draft", end="2f", select=["1,2"])
@@ -574,6 +576,7 @@ def test_every_path_argument_is_read_alike(path, tmp_path, monkeypatch):
         stylizer.video(photo)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("style", ["1.png", "copy.png", "flipped.png"])
 def test_letterboxed_keyframe_as_the_style_matches_the_command(style):
     painting = np.random.default_rng(0).integers(60, 255, PHOTO.shape, np.uint8)
@@ -596,6 +599,7 @@ def test_keyframes_do_not_discard_the_prepared_styles(loaded_models):
     assert not loaded_models
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("grade", [12, 28])
 def test_graded_keyframe_is_used_and_an_unedited_one_skipped_by_the_command(grade):
     graded = (FRAMES[0] + np.array([grade, grade, -grade])).clip(0, 255).astype(np.uint8)
@@ -612,6 +616,7 @@ def test_stylizer_obeys_an_unedited_keyframe():
     np.testing.assert_array_equal(result, FRAMES[0])
 
 
+@pytest.mark.slow
 def test_keyframes_without_a_style_match_the_command():
     keyframes = {index: 255 - FRAMES[index] for index in (0, 2)}
     files = [write_png(Path(f"{index}.png"), image) for index, image in keyframes.items()]

@@ -1,6 +1,9 @@
-"""Tests of user keyframes."""
+"""Tests of the files of the user's paintings."""
 
 import shutil
+from contextlib import nullcontext
+from pathlib import Path
+from unittest.mock import patch
 
 import av
 import cv2
@@ -21,9 +24,10 @@ from tests.pipeline.helpers import (
     read_stack,
     write_png,
 )
-from vidstyle import stylize
+from vidstyle import MediaError, Progress, stylize
 from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.errors import UsageError
+from vidstyle.media import images
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.painting_files import export_frames, find_paintings
@@ -233,6 +237,7 @@ def test_stretched_image_gets_the_size_to_resize_it_to(video, photo, tmp_path):
         find_paintings([file], open_source(video))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fps", [10, 24, 60])
 def test_no_black_frame_of_a_fade_is_exported(fps, photo, tmp_path):
     gains = np.interp(np.arange(4 * fps) / fps, [0.3, 1, 1.5, 2], [0, 1, 1, 0])
@@ -249,3 +254,23 @@ def test_dark_shot_is_exported_unless_it_stays_black(divisor, count, photo, tmp_
     video = make_clip(tmp_path / "in.mp4", [photo[::-1]] * 6 + [photo // divisor] * 6)
     export_frames(video, tmp_path / "out", Settings(cuts=("6f",)), overwrite=False)
     assert len(read_stack(tmp_path / "out")) == count
+
+
+@pytest.mark.slow
+def test_painting_is_decoded_once_to_check_it_and_once_to_use_it(video, tmp_path):
+    file = write_png(tmp_path / "frame_000000.png", 255 - read_frames(video)[0])
+    styles = [make_style(tmp_path / f"style{seed}.png", seed) for seed in range(2)]
+    with patch.object(images, "to_srgb_array", wraps=images.to_srgb_array) as decode:
+        stylize(video, styles, tmp_path / "out", **fast_keywords(keyframes=file))
+    assert [Path(call.args[0].filename) for call in decode.call_args_list].count(file) == 2
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_already_used", [True, False])
+def test_painting_may_change_during_a_job_once_it_is_used(is_already_used, video, tmp_path):
+    frames = read_frames(video)
+    files = [write_png(tmp_path / f"frame_{t:06}.png", 255 - frames[t]) for t in (0, FRAMES)]
+    progress = Progress()
+    progress.frame = lambda *_: write_png(files[0 if is_already_used else 1], frames[0] // 2)
+    with nullcontext() if is_already_used else pytest.raises(MediaError, match="has changed"):
+        stylize(video, [], tmp_path / "out", progress=progress, **fast_keywords(keyframes=files))

@@ -307,7 +307,7 @@ def test_keyframe_applies_to_its_frame_or_the_next(timing, run, tmp_path):
             JobInputs(prepare_job(job))
         return
     inputs = JobInputs(prepare_job(job))
-    (index,) = inputs._keyframes
+    (index,) = inputs._paintings
     assert inputs.source.numbers[index - 1] < 36 <= inputs.source.numbers[index]
 
 

@@ -97,6 +97,7 @@ def test_damaged_dinov2_gets_one_line(damage, restart, tmp_path, capsys):
     assert f"damaged; delete {file.parents[2]} to download it again" in line
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("keywords", "needs_dinov2"),
     [

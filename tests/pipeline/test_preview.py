@@ -28,6 +28,7 @@ from vidstyle.progress import Progress
 PRESETS = {"one": fast_settings(), "two": fast_settings(preserve_color=1.0)}
 
 
+@pytest.mark.slow
 def test_sheet_shows_middle_frame_with_every_preset(tmp_path):
     """The audio starts two seconds before the video."""
     style = make_style(tmp_path / "style.png")
@@ -41,6 +42,7 @@ def test_sheet_shows_middle_frame_with_every_preset(tmp_path):
     assert b > r
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("styles", "labels"),
     [

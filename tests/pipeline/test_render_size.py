@@ -125,6 +125,7 @@ def test_render_sizes_above_the_video_share_their_frames():
     assert not recorder.steps
 
 
+@pytest.mark.slow
 def test_photo_and_style_weight_0_keep_the_full_size(caplog):
     run("out.png", "in/0.png")
     assert read_saved_frame("out.png").shape == (64, 96, 3)
@@ -151,6 +152,7 @@ def test_output_is_the_enlarged_result_of_a_small_job(keywords, caplog):
     assert np.abs(block_means - small).mean() < 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "keywords",
     [
@@ -173,6 +175,7 @@ def test_strength_mixes_with_the_input_at_its_full_size():
     assert np.abs(half - (opaque + FRAMES) / 2).max() <= 0.5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dtype", [np.uint8, np.uint16])
 @pytest.mark.parametrize("weight", [0.01, 0.5, 0.99, 1, 3])
 def test_weak_style_returns_the_lost_detail_by_degrees(weight, dtype):
@@ -186,10 +189,12 @@ def test_weak_style_returns_the_lost_detail_by_degrees(weight, dtype):
     assert amplitude == pytest.approx(10 * max(1 - weight, 0), abs=0.5)
 
 
+@pytest.mark.slow
 def test_weakest_style_is_close_to_the_input():
     assert np.abs(read_stack(run(style_weight=0.001)) - FRAMES).mean() < 1
 
 
+@pytest.mark.slow
 def test_weak_style_adds_no_detail_to_a_painted_keyframe():
     painting = np.full_like(FRAMES[0], 200)
     first, *_ = read_stack(run(keyframes=write_png(Path("0.png"), painting), style_weight=0.1))

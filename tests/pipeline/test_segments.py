@@ -175,6 +175,7 @@ def test_scans_are_saved_and_a_damaged_scan_is_repeated(style, tmp_path, caplog)
     assert read_files(job.output) == read_files(whole)
 
 
+@pytest.mark.slow
 def test_workers_split_the_rest_of_a_sequential_job(style, tmp_path):
     take = make_take(tmp_path / "take.mkv", LENGTH + 1)
     job = Job.create(take, style, tmp_path / "out", make_settings())

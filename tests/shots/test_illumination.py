@@ -119,7 +119,7 @@ def follow_frames(frames):
         pytest.param("clip.mp4", 12, 10, marks=pytest.mark.slow),
         ("clip.mp4", 24, 2 / 24),
         pytest.param("clip.mp4", 60, 1, marks=pytest.mark.slow),
-        ("generated pan", 24, 1),
+        pytest.param("generated pan", 24, 1, marks=pytest.mark.slow),
         pytest.param("generated pan", 60, 10, marks=pytest.mark.slow),
     ],
 )
@@ -153,7 +153,8 @@ def test_title_on_black_fades_out_at_any_pace(fps, seconds):
     assert_follows(scan_illumination(frames), gains)
 
 
-@pytest.mark.parametrize("fps", [12, pytest.param(60, marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("fps", [12, 60])
 @pytest.mark.parametrize(("seconds", "full_gain"), [(0.9, 0.4), (1.15, 1)])
 def test_flash_exceeds_full_light_and_a_lamp_is_full_light(fps, seconds, full_gain):
     """The shot is so long that the bright frames are fewer than a tenth."""
@@ -162,6 +163,7 @@ def test_flash_exceeds_full_light_and_a_lamp_is_full_light(fps, seconds, full_ga
     assert scan_illumination(frames) == pytest.approx(gains / full_gain, rel=0.08)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fps", RATES)
 @pytest.mark.parametrize("start", [0, 0.5, 0.9])
 def test_flash_at_the_start_of_a_shot_is_not_the_full_light(fps, start):

@@ -32,6 +32,7 @@ def read_photo(path):
     return to_float(resize(read_style(path), (256, 256)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("condition", CONDITIONS)
 def test_detects_face_but_not_flag_or_uniform(condition):
     faces, skin = find_people(CONDITIONS[condition](read_photo(OTHER_FACE)))

@@ -91,6 +91,7 @@ def test_shot_resumes_exactly_after_each_keyframe():
         np.testing.assert_array_equal(stack_images(resumed), stack_images(results[index + 1 :]))
 
 
+@pytest.mark.slow
 def test_temporal_loss_holds_the_strokes_of_a_pan(monkeypatch):
     errors = []
     for build_term in TERMS["temporal"], lambda tile: None:
@@ -102,6 +103,7 @@ def test_temporal_loss_holds_the_strokes_of_a_pan(monkeypatch):
     assert whole < 0.8 * ablated
 
 
+@pytest.mark.slow
 def test_previous_frame_has_two_thirds_of_the_warm_start(monkeypatch):
     """The previous frame is replaced by white, and the keyframes by black."""
     stylize_frame = propagation.stylize_frame

@@ -18,7 +18,8 @@ def stylize(images, paintings=None, **settings):
     return stack_images(engine.stylize_shot(frames, paintings=paintings))
 
 
-@pytest.mark.parametrize("interval", [pytest.param(3, marks=pytest.mark.slow), 24])
+@pytest.mark.slow
+@pytest.mark.parametrize("interval", [3, 24])
 def test_wall_behind_a_head_stands_still(interval):
     wall = stylize(film_head(), keyframe_interval=interval)[:, :, :20]
     assert np.abs(np.diff(wall, axis=0)).mean() < 1

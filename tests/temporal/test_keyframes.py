@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator
 from typing import Any
+from unittest.mock import patch
 
 import cv2
 import numpy as np
@@ -24,6 +25,7 @@ from tests.helpers import (
 )
 from tests.scenes import Scene
 from vidstyle.config.settings import Settings
+from vidstyle.ops.warp import oversample
 from vidstyle.shots.scan import scan_uncut
 from vidstyle.temporal.driver import EndKeyframe, SegmentBounds
 from vidstyle.temporal.intervals import END_BLEND_FRAMES
@@ -131,6 +133,7 @@ def test_painting_blends_into_the_end_keyframe(index: int) -> None:
     assert_no_jump(distances[index:])
 
 
+@pytest.mark.slow
 def test_end_keyframe_of_another_shot_takes_the_letterbox_of_this_shot() -> None:
     *frames, last = to_frames([image.copy() for image in swaying(4)])
     for frame in frames:
@@ -233,3 +236,10 @@ def test_keyframes_are_warped_on_both_sides_of_half_of_opencvs_size_limit(width)
     images = [strip[:, 8 * t : 8 * t + width] for t in range(3)]
     engine = make_engine(keyframe_interval=3, patches=False, iterations=1)
     assert stack_images(engine.stylize_shot(to_frames(images))).shape == (3, 16, width, 3)
+
+
+@pytest.mark.slow
+def test_each_keyframe_is_oversampled_once_for_both_of_its_intervals():
+    with patch("vidstyle.temporal.state.oversample", wraps=oversample) as spy:
+        stack_images(make_engine(keyframe_interval=2).stylize_shot(panning(5)))
+    assert spy.call_count == 3

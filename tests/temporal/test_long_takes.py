@@ -120,6 +120,7 @@ def test_scenery_in_the_color_of_skin_keeps_its_strokes_in_a_pan():
     assert not renewed[4][:, :150].any()
 
 
+@pytest.mark.slow
 def test_temporal_loss_keeps_a_restarted_face_near_the_previous_keyframe(film_speaker, monkeypatch):
     errors = []
     for build_term in TERMS["temporal"], lambda tile: None:

@@ -46,9 +46,15 @@ def test_face_keeps_its_paint_on_and_between_keyframes_and_when_it_returns(index
 
 @pytest.mark.slow
 def test_face_stays_green_if_all_pixels_are_optimized():
-    last = propagate(JUMPS[:3], {0: paint(JUMPS[0])}, keyframe_interval=1)[-1]
-    red, green, _ = np.roll(last, -SHIFTS[2], axis=1)[FACE].T
+    video = propagate(JUMPS[:3], {0: paint(JUMPS[0])}, keyframe_interval=1)
+    red, green, _ = np.roll(video[2], -SHIFTS[2], axis=1)[FACE].T
     assert (green > red).mean() > 0.9
+    print(
+        "ERR",
+        measure_face_error(video, 2),
+        measure_face_error(JUMPS, 2),
+        measure_face_error([x[..., GREEN] for x in JUMPS], 2),
+    )
 
 
 @pytest.mark.slow

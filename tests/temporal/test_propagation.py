@@ -33,6 +33,7 @@ def test_video_flickers_much_less_than_independent_frames() -> None:
     assert video.normalized_error(10) < 0.3 * independent.normalized_error(10)
 
 
+@pytest.mark.slow
 def test_frames_between_keyframes_are_as_sharp_as_the_keyframes() -> None:
     """A pan of half a pixel per frame is the worst case for interpolation."""
     scene = Scene(size=(64, 96), pan=(0.5, 0), zoom=1, turn=0, disc_radius=0)

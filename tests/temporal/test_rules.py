@@ -30,11 +30,12 @@ def test_scenery_keeps_its_strokes_after_a_subject_has_crossed_a_pan():
     assert np.abs(last[28:48, 20:60] - first[28:48, 31:71]).mean() < 10
 
 
+@pytest.mark.slow
 def test_isolated_specks_are_not_optimized():
     images = [cv2.GaussianBlur(PANORAMA[:, :96], (0, 0), 3) for _ in range(3)]
     images[1][16::32, 16::32] += 40
     _, renewed = find_renewed_pixels(make_engine().stylize_shot(to_frames(images)))
-    assert not renewed[1].any()
+    assert 1 not in renewed
 
 
 @pytest.mark.slow

@@ -204,6 +204,7 @@ def test_flat_title_card_is_not_the_reference_frame() -> None:
     assert np.abs(mean - STYLE.mean(axis=(0, 1))).max() < 20
 
 
+@pytest.mark.slow
 def test_illumination_change_is_applied_without_optimization() -> None:
     """Light from the left brightens the existing strokes; the right edge is unchanged."""
     falloff = np.linspace(1, 0, 96)[:, None]
@@ -216,6 +217,7 @@ def test_illumination_change_is_applied_without_optimization() -> None:
     assert np.abs(lit - dark)[:, 90:].mean() < 2
 
 
+@pytest.mark.slow
 def test_flash_does_not_affect_later_frames() -> None:
     night = PANORAMA[:, :96] // 4
     before, lightning, after = stack_images(

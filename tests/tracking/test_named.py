@@ -189,6 +189,7 @@ def test_mask_does_not_change_when_its_object_is_found_again(searches, monkeypat
         np.testing.assert_array_equal(mask, find(frame.rgb, "ann"))
 
 
+@pytest.mark.slow
 def test_memory_does_not_grow_with_the_shot(searches):
     results = named.track_selection(to_frames([draw("ann")] * 400, 4), ["person"], CPU)
     counts = []

@@ -5,17 +5,12 @@ The stylization would reproduce such a border as blank regions.
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Iterable
-
 import cv2
 import numpy as np
 
 from vidstyle.ops.filters import gaussian_blur, list_edges
 from vidstyle.ops.resize import size_of
 from vidstyle.types import ImageArray, Region
-
-logger = logging.getLogger(__name__)
 
 _BORDER_TOLERANCE_GREY_LEVELS = 12
 """Largest difference from a border's colour, in 8-bit grey levels, that counts as that colour."""
@@ -49,17 +44,10 @@ _MAX_PAPER_FRACTION = 0.5
 drawing in a drawn frame, and the border is the drawing's paper."""
 
 
-def crop_border(
-    style: ImageArray, name: object, paintings: Iterable[ImageArray] = ()
-) -> ImageArray:
-    """Returns a style image, (H, W, 3) uint8, without its plain border, and logs any crop.
+def crop_border(style: ImageArray) -> ImageArray:
+    """Returns a style image, (H, W, 3) uint8, without its plain border, or else `style` itself.
 
     A drawing keeps its paper, since a drawing does not end at four straight edges.
-
-    Args:
-        name: the style's name in the warning, such as the style's path.
-        paintings: the user's paintings, which are read only if the style has a border. A style that
-            equals a painting keeps that border, which is the video's letterbox.
     """
     rows, columns = map(range, size_of(style))
     artwork = style
@@ -74,9 +62,6 @@ def crop_border(
         return style
     if not _has_detail(artwork) or _is_color_field(artwork):
         return style
-    if any(np.array_equal(style, painting) for painting in paintings):
-        return style
-    logger.warning("%s: cropping a plain border; --no-crop-style keeps it", name)
     return artwork.copy()
 
 

@@ -25,7 +25,7 @@ from vidstyle.pipeline.tracked_masks import open_masks
 from vidstyle.progress import StepCallback, ignore_progress
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
-from vidstyle.types import Flow, Frame, ImageArray, MediaInfo
+from vidstyle.types import Flow, Frame, ImageArray, MediaInfo, Size
 
 _CACHED_PAINTINGS = 3
 """Number of decoded paintings that are kept. A shot reads its paintings for its style, for its
@@ -59,13 +59,15 @@ class JobInputs:
                 "paint over one and save it under the same name"
             )
         # An artist may go on painting during the job, so a file is checked only when it is read.
-        self._painting_stamps = InputStamps(painting.file for painting in paintings.values())
-        read = lru_cache(_CACHED_PAINTINGS)(self._read_painting)
+        stamps = InputStamps(painting.file for painting in paintings.values())
+        read = lru_cache(_CACHED_PAINTINGS)(
+            partial(_read_painting, stamps, self.output_source, self.source.info.size)
+        )
         self._paintings = LazyPaintings(
             {index: partial(read, item) for index, item in paintings.items()}
         )
         styles = [read_style(path) for path in job.styles]
-        engine = Engine(styles, settings, job.people_detector, self._read_flow)
+        engine = Engine(styles, settings, job.people_detector, partial(_read_flow, job.stamps))
         names = [path.name for path in job.styles]
         files = [file for _, file in list_painting_files(settings.keyframes, self.source)]
         self._engine = engine.prepare_styles(names, files, self.source.frames())
@@ -124,17 +126,19 @@ class JobInputs:
         finisher = FrameFinisher(settings, self.job.render_format, self.schedule)
         return finisher.finish(resize(stylized, size_of(frame.image)), frame, frame).image
 
-    def _read_painting(self, painting: PaintingFile) -> ImageArray:
-        """Reads a painting at the render size. Raises MediaError if the file has changed."""
-        image, source = read_image(painting.file), self.output_source
-        self._painting_stamps.check(painting.file)
-        image = flatten_painting(
-            image, source.info.size, lambda: next(source.read([painting.number]))
-        )
-        return resize(image, self.source.info.size)
 
-    def _read_flow(self, file: Path) -> Flow:
-        """Reads a .flo file. Raises MediaError if the file has changed during the job."""
-        flow = read_flow_file(file)
-        self.job.stamps.check(file)
-        return flow
+def _read_painting(
+    stamps: InputStamps, source: Source, size: Size, painting: PaintingFile
+) -> ImageArray:
+    """Reads a painting of a frame of `source`, at `size`. Raises MediaError for a changed file."""
+    image = read_image(painting.file)
+    stamps.check(painting.file)
+    image = flatten_painting(image, source.info.size, lambda: next(source.read([painting.number])))
+    return resize(image, size)
+
+
+def _read_flow(stamps: InputStamps, file: Path) -> Flow:
+    """Reads a .flo file. Raises MediaError if the file has changed during the job."""
+    flow = read_flow_file(file)
+    stamps.check(file)
+    return flow

@@ -34,18 +34,17 @@ class ScaledStyle:
     """A style image that is scaled for one image size, with the data that patch methods need.
 
     Args:
-        style: the style image at any size, (1, 3, H, W) in [0, 1].
+        image: the result of `scale_style`, (1, 3, H, W) in [0, 1].
         size: the size of the images to stylize, (height, width).
 
     Attributes:
-        image: the style image after scaling, (1, 3, h, w) in [0, 1].
         get_sampler: returns the style's `StrokeSampler`, given whether patches are rotated.
         gamut: the range of the style's colours, without outliers.
         scale: the setting `style_scale`, with which patches grow like the strokes that they hold.
     """
 
-    def __init__(self, style: Tensor, size: Size, settings: Settings) -> None:
-        self.image = image = _scale_style(style, size, settings)
+    def __init__(self, image: Tensor, size: Size, settings: Settings) -> None:
+        self.image = image
         self.get_sampler = cache(partial(StrokeSampler, image, size, settings.seed))
         self.scale = settings.style_scale
         self.gamut = Gamut(image)
@@ -61,7 +60,7 @@ class ScaledStyle:
         return double_size(self.image)
 
 
-def _scale_style(style: Tensor, size: Size, settings: Settings) -> Tensor:
+def scale_style(style: Tensor, size: Size, settings: Settings) -> Tensor:
     """Resizes a style image, (1, 3, H, W), for a content image of `size`, (height, width).
 
     A style image with more pixels than the content image is first shrunk to the same area. The
