@@ -27,7 +27,7 @@ from tests.pipeline.helpers import (
 )
 from tests.tracking.helpers import COLORS, draw, find, replace_models, write_video
 from vidstyle import Stylizer, UsageError, WeightsError, cli, stylize, stylize_batch
-from vidstyle.config.classes import CLASS_NAMES
+from vidstyle.config.object_names import CLASS_NAMES
 from vidstyle.config.settings import Settings
 from vidstyle.pipeline.fingerprint import find_workspace
 from vidstyle.pipeline.job import Job

@@ -13,7 +13,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.ops.resize import resize, shrink, size_of
 from vidstyle.shots.black import is_black
 from vidstyle.shots.color_reference import ColorReference
-from vidstyle.shots.faces import FaceMeasurer, ShotFaces
+from vidstyle.shots.face_tone import FaceMeasurer, ShotFaces
 from vidstyle.shots.noise import Noise, measure_noise
 from vidstyle.shots.normalization import NormalizedFrame
 from vidstyle.shots.scan import MAX_HELD_FRAMES

@@ -10,7 +10,7 @@ from vidstyle.config.settings import Settings
 from vidstyle.flow.estimators import FlowEstimator
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.progress import StepCallback
-from vidstyle.shots.faces import FaceMeasurer
+from vidstyle.shots.face_tone import FaceMeasurer
 from vidstyle.shots.shot_state import Painting
 from vidstyle.synthesis.analogy import Analogy
 from vidstyle.temporal.style_schedule import StyleSchedule

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import torch
 
-from vidstyle.config.classes import CLASS_NAMES
+from vidstyle.config.object_names import CLASS_NAMES
 from vidstyle.ops.resize import fit_size, scale_size, size_of
 from vidstyle.tracking.model import open_pretrained, preprocess
 from vidstyle.types import ImageUint8

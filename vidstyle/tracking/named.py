@@ -74,7 +74,7 @@ def track_shot(
 
     Args:
         frames: one or more consecutive frames. Without `names`, the order may be reversed.
-        names: the classes to search for, from `config.classes.CLASS_NAMES`. May be empty.
+        names: the classes to search for, from `config.object_names.CLASS_NAMES`. May be empty.
         select: a function that returns the mask of further objects in the first frame.
         resume: the `Prompt.mask` of an earlier call. `frames` must begin at the prompt's frame.
         on_prompt: a function that receives each prompt, once all earlier frames have been yielded.
