@@ -127,3 +127,11 @@ def test_no_two_modules_share_a_name(graph):
 def test_every_package_has_a_directory_of_tests():
     for path in (ROOT / "vidstyle").glob("*/__init__.py"):
         assert any((ROOT / "tests" / path.parent.name).glob("test_*.py")), path
+
+
+def test_architecture_page_names_only_what_exists():
+    text = (ROOT / "docs" / "architecture.md").read_text("utf-8")
+    for module, names in re.findall(r"`(?!tests)(\w+/\w+)([\w.]*)`", text):
+        source = (ROOT / "vidstyle" / f"{module}.py").read_text("utf-8")
+        for name in names.removesuffix(".py").split(".")[1:]:
+            assert re.search(rf"^ *(def |class |){name}\b", source, re.MULTILINE), name

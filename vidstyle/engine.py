@@ -26,7 +26,7 @@ from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator, read_
 from vidstyle.media.arrays import ImageLike, load_style
 from vidstyle.media.borders import crop_border
 from vidstyle.media.images import MAX_INIT_PIXELS, read_style
-from vidstyle.networks.weights import load_dinov2, load_vgg
+from vidstyle.networks.weights import load_vgg
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.convert import to_array, to_tensor
@@ -34,7 +34,7 @@ from vidstyle.progress import StepCallback, ignore_progress
 from vidstyle.shots.illumination import measure_contrast
 from vidstyle.shots.scan import ShotScan, scan_uncut
 from vidstyle.shots.shot_state import Painting
-from vidstyle.subjects.people import PROBE_BLOCKS, choose_detector, find_people
+from vidstyle.subjects.people import choose_detector, find_people, load_detector
 from vidstyle.synthesis.analogy import Analogy
 from vidstyle.temporal import driver
 from vidstyle.temporal.context import ShotContext
@@ -181,8 +181,7 @@ class Engine:
         """Loads the networks on the calling thread, where Ctrl-C stops a download."""
         with suggest_cpu(self.device):
             _ = self._style_bank
-        if self._get_detector() == "dinov2":
-            load_dinov2(max(PROBE_BLOCKS))
+        load_detector(self._get_detector())
 
     def prepare_styles(
         self, names: Sequence[str], paintings: Collection[ImageLike], frames: Iterable[Frame]

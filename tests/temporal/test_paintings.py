@@ -49,12 +49,7 @@ def test_face_stays_green_if_all_pixels_are_optimized():
     video = propagate(JUMPS[:3], {0: paint(JUMPS[0])}, keyframe_interval=1)
     red, green, _ = np.roll(video[2], -SHIFTS[2], axis=1)[FACE].T
     assert (green > red).mean() > 0.9
-    print(
-        "ERR",
-        measure_face_error(video, 2),
-        measure_face_error(JUMPS, 2),
-        measure_face_error([x[..., GREEN] for x in JUMPS], 2),
-    )
+    assert measure_face_error(video, 2) < 7.5
 
 
 @pytest.mark.slow

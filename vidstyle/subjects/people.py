@@ -121,6 +121,12 @@ def choose_detector(settings: Settings) -> PeopleDetector:
     return _prefer_dinov2() if settings.protects_people else "none"
 
 
+def load_detector(detector: PeopleDetector) -> None:
+    """Loads the model of a detector, if any, which `find_people` would load on first use."""
+    if detector == "dinov2":
+        load_dinov2(max(PROBE_BLOCKS))
+
+
 def prepare_image(frame: FloatArray, patch_px: float) -> FloatArray:
     """Resizes a frame to whole patches of DINOv2, and undoes fog and underexposure.
 
