@@ -107,6 +107,7 @@ def test_temporal_loss_lowers_the_warping_error_of_real_footage(monkeypatch):
     assert whole < 0.85 * ablated
 
 
+@pytest.mark.slow
 def test_temporal_loss_acts_on_the_new_pixels_between_keyframes():
     """A patch changes for one frame. The loss pulls the patch towards the earlier strokes."""
     videos = (stylize("balanced", "tint", loss, frame_iterations=8) for loss in (None, "temporal"))

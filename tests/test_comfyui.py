@@ -149,6 +149,7 @@ def test_nodes_pin_this_version(name):
     assert f"vidstyle[tracking]=={__version__}" in text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("as_video", [True, False])
 def test_render_size_applies_to_video_frames_only(options, as_video, caplog):
     images = torch.from_numpy(moving(0) / 255).float().expand(2, -1, -1, -1)

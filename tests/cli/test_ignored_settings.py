@@ -32,6 +32,7 @@ def find_flags(text):
     return sorted(re.findall("--[a-z-]+", text))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "ignored"),
     [

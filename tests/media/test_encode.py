@@ -163,6 +163,7 @@ def test_ten_bit_depth_is_preserved(tmp_path: Path) -> None:
     assert len(np.unique(frame.image[..., 1])) > 45
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", ["a.webm", "a.mov", "a.mkv", "a.webp", "a.apng", "a.gif", "frames"]
 )

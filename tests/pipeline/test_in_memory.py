@@ -503,6 +503,7 @@ class SlottedStylizer(LabeledStylizer):
     __slots__ = ("label",)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("subclass", [LabeledStylizer, SlottedStylizer])
 def test_pickled_stylizer_keeps_its_class_attributes_and_images(subclass):
     stylizer = subclass("oil")

@@ -43,6 +43,7 @@ def create_job(source, **keywords):
     return Job.create(source, style, source.with_name("out.mp4"), fast_settings(**keywords))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("run", SELECTIONS, ids=str)
 @pytest.mark.parametrize("kind", ["video", "directory"])
 @pytest.mark.parametrize("timing", TIMINGS)
@@ -86,6 +87,7 @@ def expect_refusal(problem):
     return pytest.raises(UsageError, match=rf"^--mask: .* ({problem}).*; give one mask for each")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("run", "masked", "problem"),
     [
@@ -138,6 +140,7 @@ def test_frames_that_ffmpeg_extracts_are_paired_by_time(timing, run, tmp_path):
     assert_paired(video, masks, **run)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("run", SELECTIONS, ids=str)
 def test_masks_that_fill_the_duration_are_paired_by_time(run, tmp_path, caplog):
     shown = {slot: slot - (slot % 5 == 3) for slot in range(COUNT)}
@@ -347,6 +350,7 @@ def record_late(directory, rate, delay_ms, jitter_ms=0):
     return make_clip(directory / "in.mkv", [*map(draw_bar, range(20))], **timing, **LOSSLESS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("run", [{}, {"start": "7f", "fps": 12}], ids=str)
 @pytest.mark.parametrize(
     ("rate", "delay_ms", "repeats"),

@@ -221,6 +221,7 @@ def test_alpha_keeps_its_detail():
     np.testing.assert_array_equal(last, result)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keywords", [{}, {"preserve_brightness": 0.6, "strength": 0.8}])
 def test_letterbox_stays_black(keywords):
     frames = FRAMES.copy()
@@ -231,6 +232,7 @@ def test_letterbox_stays_black(keywords):
     assert not result[:, -11:].any()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rotation", [0, 90])
 def test_odd_and_rotated_video_keeps_its_shape(rotation):
     image = quadrants(97, 65)
@@ -311,6 +313,7 @@ def test_enlarged_edge_is_steeper_than_bicubic_without_a_larger_halo(dtype):
 DEEP_FRAMES = 256 * FRAMES.astype(np.uint16) + GRAIN[:, :96]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("output", "keywords", "dtype"),
     [

@@ -184,6 +184,7 @@ def test_workers_split_the_rest_of_a_sequential_job(style, tmp_path):
     assert [segment.frames.start for segment in plan(job, workers=2)] == [SEAM + 1, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("region", [np.s_[:], np.s_[10:20, 20:30]], ids=["whole", "small"])
 def test_shot_with_painting_is_not_split(region, take, style, tmp_path):
     image = read_stack(take)[0].astype(np.uint8)

@@ -182,6 +182,7 @@ def test_white_light_after_blue_light_is_white_at_once():
     assert video[14] / video[0] == pytest.approx(white, abs=0.1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_letterbox", [False, True])
 @pytest.mark.parametrize("kind", ["lettering", "dark ceiling and floor"])
 @pytest.mark.parametrize("fade_frames", [6, 90])

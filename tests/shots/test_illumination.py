@@ -135,6 +135,7 @@ def test_gain_follows_a_change_forwards_and_backwards(name, fps, seconds, change
         assert illumination[-1] == pytest.approx(illumination[0], abs=0.04)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [SAMPLES / "clip.mp4", Path("benchmarks/cockatoo.mp4")], ids=str)
 def test_ordinary_footage_is_in_full_light(path):
     assert (illumination_of([resize(image, (72, 128)) for image in read_frames(path)]) == 1).all()
@@ -186,6 +187,7 @@ def test_fade_that_hovers_around_black_does_not_flash():
     assert illumination[30:].max() < 0.2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("grey_level", [0, 18])
 def test_short_picture_between_long_black_is_in_full_light(grey_level):
     picture = read_footage("clip.mp4")[0]
@@ -226,6 +228,7 @@ def test_dark_scene_fades_all_the_way_to_black(name):
     assert not illumination[36:].any()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["lamp", "fade-in"])
 def test_letterbox_and_its_subtitles_are_no_part_of_the_gain(change):
     """The letterbox covers most of the frame, and the fade-in hides it for many frames."""

@@ -139,6 +139,7 @@ def test_any_file_name_can_be_read_and_written(stem, capsys):
     assert len(os.listdir("out")) == 3
 
 
+@pytest.mark.slow
 def test_help_and_summary_in_an_ascii_locale():
     program = (
         "from vidstyle.cli import main\n"

@@ -57,6 +57,7 @@ def test_masks_are_contrast_invariant():
     np.testing.assert_allclose(find_people(0.7 + 0.25 * clear), find_people(clear), atol=0.05)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sky_rows", [0, 128])
 def test_building_and_pale_sky_are_neither_face_nor_skin(sky_rows):
     photo = read_photo(SAMPLES / "photo.jpg")

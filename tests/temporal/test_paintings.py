@@ -119,6 +119,7 @@ def test_drawing_returns_before_a_static_camera_and_tints_nothing_else():
     assert np.abs(image - later)[40:].max() < 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("painter", [np.copy, paint])
 @pytest.mark.parametrize("grain", [0, 3])
 def test_drawing_on_a_plain_wall_is_not_copied(painter, grain):

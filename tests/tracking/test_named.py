@@ -76,6 +76,7 @@ def test_plurals_name_their_class(text, name):
     assert Settings.load(select=[text]).selected_names == [name]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fps", [4, 12, 60])
 def test_everyone_is_covered_in_every_frame_of_every_shot(fps, searches):
     images = edit_film(fps)
