@@ -118,7 +118,6 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     add(
         "--export-keyframes",
         metavar="DIR",
-        type=to_path,
         help="export frames to paint over by hand and pass to --keyframes",
     )
     add_boolean("--batch", help="stylize every video and image in the directory INPUT")
@@ -485,5 +484,5 @@ def _run_frame_export(arguments: argparse.Namespace) -> str:
 
     directory, settings = arguments.export_keyframes, settings_of(arguments)
     source, styles = to_path(arguments.source), to_paths(arguments.styles)
-    export_frames(source, directory, settings, arguments.overwrite, styles)
+    export_frames(source, to_path(directory), settings, arguments.overwrite, styles)
     return f"Paint over one or more of the images in {directory}, then add --keyframes {directory}"

@@ -147,6 +147,7 @@ class Engine:
                     runs_ahead and self.device.type == "cpu",  # MPS allows only one thread
                 )
                 yield from self._run_driver(frames, shot_scan, context, bounds)
+                engine._style_bank.free_calibration()  # a still image needs no second width
 
     def count_styles(self, has_paintings: bool) -> int:
         """Returns the number of styles in each shot. A painting stands in for a missing style."""

@@ -10,17 +10,18 @@ from benchmarks.styles import SAMPLES
 from benchmarks.video import read_clip
 from tests.costs import count_multiplications, measure_cost
 from tests.nst.helpers import transfer_colors
-from tests.pipeline.helpers import fast_settings
+from tests.pipeline.helpers import fast_settings, stylize_still
 from vidstyle import Stylizer
 from vidstyle.color.transfer import ShotColors
 from vidstyle.config.settings import Settings
+from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import WarmStart
 from vidstyle.nst.losses import gram, gram_loss
 from vidstyle.nst.schedule import plan_all_pixels, plan_image, plan_keyframe, plan_new_pixels
 from vidstyle.nst.style_bank import StyleBank
-from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.pipeline.preview import preview_settings
@@ -149,3 +150,11 @@ def test_second_width_needs_no_further_pass_of_the_full_network(network):
     bank.get_network("half")
     with patch.object(network.relu1_1, "forward", side_effect=AssertionError):
         assert bank.get_network("quarter").width == "quarter"
+
+
+@pytest.mark.slow
+def test_still_image_leaves_no_calibration_in_memory():
+    engine = Engine([to_array(STYLE)], fast_settings(working_size=72))
+    stylize_still(engine, to_array(PHOTO))
+    assert engine._style_bank._networks.keys() == {"full", "half"}
+    assert not engine._style_bank._traces

@@ -267,7 +267,7 @@ def test_painting_is_decoded_once_to_check_it_and_once_to_use_it(video, tmp_path
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_already_used", [True, False])
-def test_painting_may_change_during_a_job_once_it_is_used(is_already_used, video, tmp_path):
+def test_changed_painting_stops_only_a_job_that_still_needs_it(is_already_used, video, tmp_path):
     frames = read_frames(video)
     files = [write_png(tmp_path / f"frame_{t:06}.png", 255 - frames[t]) for t in (0, FRAMES)]
     progress = Progress()

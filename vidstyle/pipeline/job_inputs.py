@@ -69,7 +69,9 @@ class JobInputs:
         styles = [read_style(path) for path in job.styles]
         engine = Engine(styles, settings, job.people_detector, partial(_read_flow, job.stamps))
         names = [path.name for path in job.styles]
-        files = [file for _, file in list_painting_files(settings.keyframes, self.source)]
+        files = [
+            file.absolute() for _, file in list_painting_files(settings.keyframes, self.source)
+        ]
         self._engine = engine.prepare_styles(names, files, self.source.frames())
         self._on_step = on_step
 

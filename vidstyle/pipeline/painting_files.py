@@ -14,13 +14,15 @@ from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.edits import is_edited
 from vidstyle.media.encode import check_no_overlap, check_parent_writable
-from vidstyle.media.images import write_image
+from vidstyle.media.images import read_image, read_image_size, write_image
+from vidstyle.media.paintings import check_painting_size
 from vidstyle.media.sequences import (
     check_sequence_output,
     frame_files,
     warn_about_stale_frames,
 )
 from vidstyle.media.source import Source, open_source
+from vidstyle.ops.resize import size_of
 from vidstyle.shots.cuts import split_shots
 
 logger = logging.getLogger(__name__)
@@ -65,6 +67,13 @@ def export_frames(
     for index, image in zip(indices, images, strict=True):
         write_image(files[index], image[..., :3])
     warn_about_stale_frames(directory, [files[index] for index in indices])
+
+
+def check_paintings(paths: Iterable[str], source: Source) -> None:
+    """Validates the names and sizes of paintings, without decoding a file of the usual size."""
+    for _, file in list_painting_files(paths, source):
+        if read_image_size(file) != source.input_size:  # decoding applies any EXIF rotation
+            check_painting_size(file.name, size_of(read_image(file)), source.info.size)
 
 
 def find_paintings(paths: Iterable[str], source: Source) -> dict[int, PaintingFile]:

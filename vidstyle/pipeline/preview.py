@@ -77,9 +77,7 @@ def preview(
     job.settings.warn_about_ignored(keywords, find_unmet_needs(job))
     report_blend(job, source)
 
-    from vidstyle.pipeline.job_inputs import (
-        JobInputs,  # after validation: torch takes seconds to load
-    )
+    from vidstyle.pipeline.job_inputs import JobInputs  # loads torch, which takes seconds
 
     cache = {}
     cells: list[tuple[ImageArray, str]] = []

@@ -19,7 +19,7 @@ from vidstyle.media.sequences import existing_frames, is_sequence, warn_about_ga
 from vidstyle.media.source import check_init_image, input_kind, open_source
 from vidstyle.paths import advise_directory
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.painting_files import list_painting_files
+from vidstyle.pipeline.painting_files import check_paintings
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.tracking import check_installed
 from vidstyle.types import MediaInfo
@@ -77,7 +77,7 @@ def check_inputs(job: Job) -> MediaInfo:
     source = job.open_source()
     warn_about_gaps(existing_frames(job.source))
     check_styles(job)
-    list_painting_files(job.settings.keyframes, source)  # raises if a name matches no frame
+    check_paintings(job.settings.keyframes, source)
     for mask in map(Path, job.settings.mask):
         check_mask(mask, source.info.size, job.settings.mask_invert)
         report_pairing(open_source(mask), source, job.settings.mask_track)

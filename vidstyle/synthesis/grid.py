@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+import numpy as np
 import torch
 
 from vidstyle.ops.filters import box_blur, dilate
@@ -156,5 +157,5 @@ def double_size(image: torch.Tensor) -> torch.Tensor:
 
 def find_principal_axes(patches: torch.Tensor, count: int) -> torch.Tensor:
     """Returns the leading principal axes of patches, (N, D), as (D, count) float32."""
-    _, axes = torch.linalg.eigh(torch.cov(patches.T).double())
-    return axes[:, -count:].float()
+    _, axes = np.linalg.eigh(torch.cov(patches.T).double().numpy())
+    return torch.from_numpy(axes[:, -count:]).float()

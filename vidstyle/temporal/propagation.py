@@ -19,7 +19,7 @@ usually `--keyframe-interval` frames. For each interval:
    made, such as lighting, and restores the contrast of the strokes. These corrections are not
    carried to the next frame.
 
-In a shot with a painting, `temporal.new_paint` first fills the new pixels that it shows.
+`temporal.new_paint` first fills the new pixels that a shot's paintings show, if there are any.
 
 `--temporal-weight` scales both the temporal loss and the previous frame's weight in the blend.
 In keyframes, a value above 1 does not raise the loss further.
