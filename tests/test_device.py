@@ -16,15 +16,19 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_iter, tree_map
 from torch.utils.backend_registration import _setup_privateuseone_for_python_backend
 
-from tests.helpers import make_engine, random_blocks, to_frames
+from benchmarks import report
+from tests.helpers import make_engine, random_blocks, stack_images, to_frames
 from tests.pipeline.helpers import stylize_still
 from tests.scenes import Scene, procedural_image
 from vidstyle.blocks import gram, non_occlusion_mask, warp
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
+from vidstyle.media.images import read_image
+from vidstyle.ops.filters import box_blur
 from vidstyle.ops.resize import _MAX_SHRINK_FACTORS, resize
 from vidstyle.ops.sinkhorn import SinkhornTransport
-from vidstyle.types import Frame
+from vidstyle.subjects.people import find_people
+from vidstyle.types import Frame, to_float
 
 aten = torch.ops.aten
 _setup_privateuseone_for_python_backend("fake")
@@ -94,6 +98,7 @@ class FakeDevice(TorchDispatchMode):
                 tensor for tensor in tensors if not isinstance(tensor, FakeTensor) and tensor.dim()
             ]
             assert not cpu_tensors, f"{operator} mixes devices"
+            self.counts["operators"] += 1
             fails = fails_on_cuda if self.backend == "cuda" else fails_on_mps
             assert not fails(operator, args), f"{operator} fails on {self.backend}"
         if operator is aten.copy_.default:
@@ -206,6 +211,46 @@ def test_video_matches_cpu_result(device, loss):
     error = np.abs(stylize_video(device, loss) - stylize_video_cached("cpu", loss)) / 257
     assert error.mean() < 0.1
     assert np.quantile(error, 0.999) <= 3  # optimiser steps amplify rounding errors
+
+
+def stylize_person(device, case):
+    """Stylizes a portrait that enters a pan, at a size at which the network is pruned."""
+    interval = 1 if case == "all pixels" else 2
+    engine = make_engine(device=device, working_size=48, keyframe_interval=interval)
+    portrait = resize(read_image(report.SAMPLES / "face.jpg"), (80, 80))
+    wall = random_blocks(0, (80, 24))
+    images = [np.hstack([wall, portrait])[:, 8 * t : 8 * t + 80] for t in range(4)]
+    assert find_people(to_float(images[0])).faces.max() == 1
+    paintings = {1: images[1][..., ::-1].copy()} if case == "painting" else {}
+    return stack_images(engine.stylize_shot(to_frames(images), paintings=paintings))
+
+
+stylize_person_cached = cache(stylize_person)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("case", ["keyframes", "all pixels", "painting"])
+def test_video_of_a_person_matches_cpu_result(simulator, case):
+    result = stylize_person("fake", case)
+    assert simulator.convolution_shapes
+    error = np.abs(result - stylize_person_cached("cpu", case))
+    assert error.mean() < 0.1
+    assert np.quantile(error, 0.999) <= 3
+
+
+@pytest.mark.parametrize("channels", [1, 3])
+def test_box_blur_takes_few_operators_and_matches_cpu_result(simulator, channels):
+    pixels = torch.rand(1, 20, 31, channels, generator=torch.Generator().manual_seed(0))
+    image = pixels.movedim(3, 1).requires_grad_()
+    variable = image.detach().to(FAKE).requires_grad_()
+    simulator.counts.clear()
+    result = box_blur(variable, 9)
+    assert simulator.counts["operators"] <= 2
+    expected = box_blur(image, 9)
+    torch.testing.assert_close(result.cpu(), expected)
+    (gradient,) = torch.autograd.grad(result.square().sum(), variable)
+    (expected_gradient,) = torch.autograd.grad(expected.square().sum(), image)
+    torch.testing.assert_close(gradient.cpu(), expected_gradient)
 
 
 @pytest.mark.parametrize("mode", ["nearest", "bilinear", "bicubic", "area"])
