@@ -13,8 +13,8 @@ import pytest
 from PIL import Image
 
 from tests.clips import make_clip
-from tests.pipeline.helpers import Recorder, make_symlink, read_files, read_stack
-from vidstyle import BatchError, UsageError, WorkspaceError, cli, stylize, stylize_batch
+from tests.pipeline.helpers import Recorder, make_style, make_symlink, read_files, read_stack
+from vidstyle import BatchError, Progress, UsageError, WorkspaceError, cli, stylize, stylize_batch
 from vidstyle.pipeline.chunks import ChunkRecord
 from vidstyle.pipeline.workspace import Workspace
 
@@ -221,6 +221,17 @@ def test_cleaning_up_does_not_follow_a_link_that_has_appeared_meanwhile():
             workspace.remove()
 
 
+def test_link_that_appears_in_the_workspace_does_not_fail_a_finished_job(caplog):
+    class Linker(Progress):
+        def stage(self, name, done=0, total=0):
+            if name == "joining the chunks":
+                make_symlink(WORKSPACE / "shortcut", Path("other").absolute())
+
+    assert len(read_stack(run(progress=Linker()))) == 2
+    (warning,) = caplog.messages
+    assert "shortcut" in warning
+
+
 def test_worker_checks_the_workspace_on_its_own_machine():
     from vidstyle.config.settings import Settings
     from vidstyle.pipeline import cluster
@@ -305,6 +316,49 @@ def test_input_of_a_batch_cannot_name_other_outputs_by_a_pattern():
     with pytest.raises(BatchError):
         stylize_batch("in", [], "out", style_weight=0, overwrite=True)
     assert read_tree("out") == {Path("out/0.png"): b"precious"}
+
+
+@pytest.mark.parametrize("name", ["50%discount.mp4", "%d.mkv", "take%02d.MOV"])
+def test_video_of_a_batch_is_no_pattern(name):
+    Path("in").mkdir()
+    for copy in name, name % 1:
+        shutil.copy("clip.mp4", Path("in", copy))
+    for _ in range(2):  # the second time, one output is there already
+        outputs = stylize_batch("in", [], "out", style_weight=0, overwrite=True)
+        assert [len(read_stack(output)) for output in outputs] == [2, 2]
+        next(output for output in outputs if output.name.startswith(name)).unlink()
+
+
+@pytest.mark.parametrize(
+    ("name", "command"),
+    [
+        (".out.part.mp4", "{} -o out.mp4"),
+        ("disk/.target.part.mp4", "{} -o link.mp4"),
+        (".out.part.mp4", "clip.mp4 style.png --mask {} -o out.mp4"),
+        (".sheet.part.png", "clip.mp4 {} --preview -o sheet.png"),
+        (".clip.preview.part.png", "clip.mp4 {} --preview"),
+        ("disk/.frame_000000.part.png", "clip.mp4 {} --export-keyframes disk"),
+        ("disk/.frame_000001.part.png", "clip.mp4 {} -o disk"),
+        ("disk/.shot1.part.png", "clip.mp4 {} -o disk/shot%d.png"),
+    ],
+)
+def test_input_with_the_name_of_a_temporary_file_is_refused(name, command, capsys):
+    """Frames need a temporary file if the workspace is on another disk."""
+    Path("disk").mkdir()
+    if "link" in command:
+        make_symlink(Path("link.mp4"), "disk/target.mp4")
+    make_style(Path("style.png"))
+    shutil.copy("style.png" if name.endswith(".png") else "clip.mp4", name)
+    before = read_tree(".")
+    flags = [] if "--export" in command else ["--style-weight", "0"]
+    assert cli.main([*command.format(name).split(), *flags, "-y"]) == 2
+    assert Path(name).name in capsys.readouterr().err.splitlines()[-1]
+    assert read_tree(".") == before
+
+
+def test_input_with_the_name_of_another_outputs_temporary_file_is_stylized():
+    shutil.copy("clip.mp4", ".a.part.mp4")
+    assert stylize(".a.part.mp4", [], "b.mp4", style_weight=0).exists()
 
 
 @pytest.mark.parametrize(

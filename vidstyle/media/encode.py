@@ -32,6 +32,7 @@ from vidstyle.media.images import (
     DEEP_SUFFIXES,
     WRITABLE_SUFFIXES,
     atomic_write,
+    name_temporary_file,
     read_metadata,
     stack_alpha,
     write_image,
@@ -200,19 +201,33 @@ def check_file(path: Path, overwrite: bool) -> None:
 def check_no_overlap(outputs: Iterable[Path], inputs: Iterable[Path]) -> None:
     """Raises UsageError if an output is an input or another output, even under another name.
 
+    The temporary file of an output must not be an input either.
+
     Args:
         outputs: every path that the job writes or deletes, such as the result of `written_paths`.
         inputs: the files, directories of frames and numbered sequences that the job reads.
     """
-    read = {identify_file(file) for path in inputs for file in (path, *existing_frames(path))}
+    read = {*map(identify_file, _add_frames(inputs))}
     written = set()
     for output in outputs:
         if identify_file(output) in read:
             raise UsageError(f"{output} is also an input of this job; choose another name")
-        target = os.path.realpath(output)
+        target = Path(os.path.realpath(output))
         if target in written:
             raise UsageError(f"{output} is also the output; choose another name")
         written.add(target)
+        # An output that is a link is either replaced or written through.
+        for temporary in _add_frames(map(name_temporary_file, [output, target])):
+            if identify_file(temporary) in read:
+                raise UsageError(
+                    f"{temporary} is an input of this job, but also the temporary file of "
+                    f"{output}; rename the input, or choose another output"
+                )
+
+
+def _add_frames(paths: Iterable[Path]) -> list[Path]:
+    """Returns the paths, and the frames of each path that is a directory or a numbered sequence."""
+    return [file for path in paths for file in (path, *existing_frames(path))]
 
 
 def _check_video(path: Path, settings: EncodeSettings, info: MediaInfo) -> None:

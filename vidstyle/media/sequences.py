@@ -22,6 +22,11 @@ from vidstyle.paths import identify_file
 from vidstyle.types import Frame, MediaInfo
 
 logger = logging.getLogger(__name__)
+VIDEO_SUFFIXES = frozenset(
+    {".mp4", ".m4v", ".mov", ".mkv", ".webm", ".avi", ".mpg", ".mpeg", ".ts", ".mts", ".m2ts"}
+    | {".mxf", ".wmv", ".flv", ".ogv", ".3gp"}
+)
+"""Lower-case suffixes by which videos are recognised without opening them."""
 _FRAME_PATTERN = "frame_%06d.png"
 """Pattern of the file names of a video's frames."""
 _STREAM_NAME = re.compile(r"(-|pipe:\d*|/dev/std(in|out|err))(/|$)|[a-zA-Z][a-zA-Z0-9+]+:/")
@@ -65,9 +70,9 @@ def list_images(directory: Path) -> list[Path]:
 
 
 def is_sequence(path: Path) -> bool:
-    """Returns whether a path is a pattern such as `shot.%04d.png`, and not an existing file."""
-    has_number = re.fullmatch("[^%]*%(0[1-9])?d[^%]*", path.name)
-    return has_number is not None and not path.exists()
+    """Returns whether a path is a pattern such as `shot.%04d.png`, and not a video or a file."""
+    has_number = re.fullmatch("[^%]*%(0[1-9])?d[^%]*", path.name) is not None
+    return has_number and path.suffix.lower() not in VIDEO_SUFFIXES and not path.exists()
 
 
 def frame_files(path: Path) -> dict[int, Path]:
@@ -171,11 +176,12 @@ def written_paths(output: Path, source: Path) -> list[Path]:
     """Lists the paths that writing the frames of `source` to `output` can replace.
 
     The list has `output` itself and, for a directory or a numbered sequence, the frame files.
+    For a directory, the list also has the pattern of a video's frames.
     """
     target = Path(os.path.realpath(output))
     if not target.is_dir():
         return [output, *existing_frames(target)]
-    names = {file.name for file in existing_frames(target / _FRAME_PATTERN)}
+    names = {_FRAME_PATTERN, *(file.name for file in existing_frames(target / _FRAME_PATTERN))}
     for file in existing_frames(source) or [source]:
         if file.suffix.lower() in READABLE_SUFFIXES:
             names.add(_with_writable_suffix(file).name)

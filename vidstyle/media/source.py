@@ -33,6 +33,7 @@ from vidstyle.media.images import (
     to_srgb_array,
 )
 from vidstyle.media.sequences import (
+    VIDEO_SUFFIXES,
     check_not_stream,
     frame_files,
     frame_name,
@@ -60,11 +61,6 @@ from vidstyle.types import (
 
 logger = logging.getLogger(__name__)
 
-VIDEO_SUFFIXES = frozenset(
-    {".mp4", ".m4v", ".mov", ".mkv", ".webm", ".avi", ".mpg", ".mpeg", ".ts", ".mts", ".m2ts"}
-    | {".mxf", ".wmv", ".flv", ".ogv", ".3gp"}
-)
-"""Lower-case suffixes by which videos are recognised in a directory."""
 DEFAULT_FPS = 24.0
 """Frames per second of an image sequence, unless `--fps` is given."""
 _MIN_RENDER_SIDE_PX = 16

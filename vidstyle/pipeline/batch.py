@@ -15,8 +15,13 @@ from vidstyle.config.settings import Settings
 from vidstyle.errors import BatchError, MediaError, UsageError, VidstyleError
 from vidstyle.media.encode import check_no_overlap, output_kind, output_path
 from vidstyle.media.images import READABLE_SUFFIXES, is_animated, read_image_size
-from vidstyle.media.sequences import check_not_stream, frame_files, is_sequence, list_images
-from vidstyle.media.source import VIDEO_SUFFIXES
+from vidstyle.media.sequences import (
+    VIDEO_SUFFIXES,
+    check_not_stream,
+    frame_files,
+    is_sequence,
+    list_images,
+)
 from vidstyle.paths import PathLike, identify_file, to_path, to_paths
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.run import run_job, to_progress

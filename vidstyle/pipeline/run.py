@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from vidstyle.config.loading import Presets
 from vidstyle.config.settings import Settings
 from vidstyle.console import ProgressBar
-from vidstyle.errors import WorkspaceError, translate_memory_errors
+from vidstyle.errors import UsageError, WorkspaceError, translate_memory_errors
 from vidstyle.paths import PathLike
 from vidstyle.pipeline.chunks import ChunkStore, is_output_partly_moved
 from vidstyle.pipeline.fingerprint import find_workspace
@@ -125,8 +125,11 @@ def run_job(
             except Exception:  # a half-written input causes errors of any kind
                 job.stamps.check_all()
                 raise
-            if not keep_workspace:
-                workspace.remove()
+            try:
+                if not keep_workspace:
+                    workspace.remove()
+            except UsageError as error:
+                logger.warning("the output is complete, but the workspace stays: %s", error)
     return job.output
 
 
