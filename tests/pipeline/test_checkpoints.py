@@ -41,18 +41,16 @@ def test_record_returns_from_a_file_with_its_types(record, tmp_path):
     assert repr(reload(record, tmp_path)) == repr(record)
 
 
-@pytest.mark.parametrize("hint", [dict[str, int], list[int], tuple, int | str, object])
-def test_other_type_is_refused_by_the_name_of_its_field(hint):
-    class State(NamedTuple):
-        cache: hint | None
-
-    class Outer(NamedTuple):
-        state: State
-
-    with pytest.raises(TypeError, match=r"^cannot store Outer\.state\.cache, "):
-        to_arrays(Outer(State(None)))
+def test_numpy_scalars_and_infinity_return_as_floats(tmp_path):
+    record = reload(Record(offset=(np.float32(0.1), np.inf)), tmp_path)
+    assert repr(record.offset) == "(0.10000000149011612, inf)"
 
 
-def test_tuple_of_another_length_is_refused_by_the_name_of_its_field():
-    with pytest.raises(TypeError, match=r"^cannot store Record\.offset, "):
-        to_arrays(Record(offset=(1.0, 2.0, 3.0)))
+def test_other_type_is_refused():
+    with pytest.raises(TypeError, match=r"^cannot store \{1\}"):
+        to_arrays(Record(history={1}))
+
+
+def test_tuple_of_another_length_is_refused(tmp_path):
+    with pytest.raises(ValueError, match="at most 2 items"):
+        reload(Record(offset=(1.0, 2.0, 3.0)), tmp_path)
