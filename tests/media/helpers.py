@@ -12,7 +12,8 @@ import numpy.typing as npt
 
 from tests.clips import moving
 from vidstyle.config.settings import EncodeSettings, SourceSettings
-from vidstyle.media.encode import check_output, join_chunks, write_chunk
+from vidstyle.media.encode import check_output, join_chunks, output_kind, write_chunk
+from vidstyle.media.sequences import name_output_frames
 from vidstyle.media.source import open_source
 from vidstyle.types import Frame, MediaInfo
 
@@ -23,13 +24,22 @@ def read(path: Path, **run: Any) -> list[Frame]:
 
 
 def write_frames(
-    path: Path, frames: Iterable[Frame], info: MediaInfo, encode: EncodeSettings
+    path: Path,
+    frames: Iterable[Frame],
+    info: MediaInfo,
+    encode: EncodeSettings,
+    input_names: Any = (),
 ) -> None:
     """Writes frames to a video, an image or an image sequence, as a job of one chunk does."""
     frames = [*frames]
     times = [frame.time for frame in frames]
+    names = [path.name]
+    if output_kind(path) == "frames":
+        numbered = [f"{frame.index}.png" for frame in frames]
+        names = name_output_frames(path, input_names or numbered, info)
     with TemporaryDirectory() as directory:
-        files = write_chunk(Path(directory), path.stem, path, frames.copy, times, info, encode)
+        files = [Path(directory, name) for name in names]
+        write_chunk(files, path, frames.copy, times, info, encode)
         join_chunks(path, files, times, info)
 
 
@@ -44,7 +54,7 @@ def convert(
     encoding = EncodeSettings(**(encode or {}))
     opened = open_source(source, SourceSettings(**run))
     check_output(output, encoding, overwrite, opened.info)
-    write_frames(output, opened.frames(), opened.info, encoding)
+    write_frames(output, opened.frames(), opened.info, encoding, opened.names)
     return output
 
 

@@ -57,9 +57,9 @@ def convert_in_chunks(source: Path, output: Path, *settings: dict[str, Any]) -> 
         directory = output.with_name(f"chunk{number}")
         directory.mkdir()
         encode = EncodeSettings(**settings[number % len(settings)])
-        files += write_chunk(
-            directory,
-            "a",
+        files.append(directory / f"a{output.suffix}")
+        write_chunk(
+            files[-1:],
             output,
             partial(islice, frames, length),
             opened.times,

@@ -396,3 +396,12 @@ def test_deeply_nested_manifest_counts_as_damaged():
     (WORKSPACE / "job.json").write_text(100_000 * "[")
     with pytest.raises(WorkspaceError, match="damaged"):
         run(overwrite=True)
+
+
+def test_frames_that_would_get_one_name_are_refused():
+    Path("in").mkdir()
+    for name in "a.png", "a.ppm":
+        Image.new("RGB", (32, 32)).save(f"in/{name}")
+    with pytest.raises(UsageError, match=r"a\.png"):
+        stylize("in", [], "out", style_weight=0)
+    assert len([*stylize("in", [], "out/%d.png", style_weight=0).parent.glob("*.png")]) == 2

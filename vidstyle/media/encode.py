@@ -43,7 +43,6 @@ from vidstyle.media.sequences import (
     existing_frames,
     is_sequence,
     warn_about_stale_frames,
-    write_sequence_chunk,
 )
 from vidstyle.media.tracks import lost_tracks, warn_about_transcoding
 from vidstyle.media.video import (
@@ -255,49 +254,34 @@ def _check_video(path: Path, settings: EncodeSettings, info: MediaInfo) -> None:
 
 
 def write_chunk(
-    directory: Path,
-    stem: str,
+    files: Sequence[Path],
     output: Path,
     read_frames: Callable[[], Iterable[Frame]],
     times: Sequence[Fraction],
     info: MediaInfo,
     settings: EncodeSettings,
-) -> list[Path]:
+) -> None:
     """Encodes consecutive frames in the format of `output`, which must have passed `check_output`.
 
     An image or an animation cannot be joined from parts, so all frames must be in one chunk.
 
     Args:
-        directory: an empty directory, which receives the files.
-        stem: the name of the chunk's file without a suffix. Not used for an image sequence, whose
-            frames get their final names.
+        files: the files to write: one per frame for an image sequence, and otherwise just one.
         read_frames: a function that returns the chunk's frames, at the size given in `info`. Only
             a GIF calls the function twice.
         times: the presentation time of each frame of the whole source, in seconds.
         info: the properties of the whole source.
-
-    Returns:
-        The written files: a file per frame for an image sequence, and otherwise a single file.
     """
     kind = output_kind(output)
-    if kind == "frames":
-        return write_sequence_chunk(directory, output, read_frames(), info)
-    file = directory / name_chunk_file(stem, output)
-    if kind == "image" and info.frames > 1:
-        write_animation(file, read_frames, times, info)
-    elif kind == "image":
-        (frame,) = read_frames()
-        metadata = read_metadata(info.path) if info.kind == "image" else {}
-        write_image(file, stack_alpha(frame), **metadata)
-    else:
-        with atomic_write(file) as temporary:
+    if kind == "video":
+        with atomic_write(files[0]) as temporary:
             encode_video_chunk(temporary, output, read_frames(), info, settings)
-    return [file]
-
-
-def name_chunk_file(stem: str, output: Path) -> str:
-    """Returns the name of a chunk's file, for an output that is a video or an image."""
-    return stem + output.suffix.lower()
+    elif kind == "image" and info.frames > 1:
+        write_animation(files[0], read_frames, times, info)
+    else:
+        metadata = read_metadata(info.path) if kind == info.kind == "image" else {}
+        for file, frame in zip(files, read_frames(), strict=True):
+            write_image(file, stack_alpha(frame), **metadata)
 
 
 def join_chunks(
@@ -313,7 +297,7 @@ def join_chunks(
     An image that an interrupted call has moved already is skipped.
 
     Args:
-        files: the results of `write_chunk`, in the order of the chunks.
+        files: the files that `write_chunk` has written, in the order of the chunks.
         times: the presentation time of each frame in the source, in seconds.
         info: the properties of the source, whose audio, subtitles and metadata a video output gets.
         check_source: a function that raises an error if the source has changed. The function runs

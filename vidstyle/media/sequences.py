@@ -6,6 +6,7 @@ import logging
 import os
 import re
 import sys
+from collections import Counter
 from collections.abc import Iterable
 from itertools import groupby, pairwise, zip_longest
 from pathlib import Path
@@ -15,11 +16,9 @@ from vidstyle.errors import UsageError
 from vidstyle.media.images import (
     READABLE_SUFFIXES,
     WRITABLE_SUFFIXES,
-    stack_alpha,
-    write_image,
 )
 from vidstyle.paths import identify_file
-from vidstyle.types import Frame, MediaInfo
+from vidstyle.types import MediaInfo
 
 logger = logging.getLogger(__name__)
 VIDEO_SUFFIXES = frozenset(
@@ -210,29 +209,21 @@ def frame_name(number: int) -> str:
     return _FRAME_PATTERN % number
 
 
-def write_sequence_chunk(
-    directory: Path, output: Path, frames: Iterable[Frame], info: MediaInfo
-) -> list[Path]:
-    """Writes frames into `directory`, under the names that the frames will have in `output`.
-
-    Returns:
-        The written files, sorted by name. The system may add others, such as `._NAME` on macOS.
-    """
-    files = set()
-    for frame in frames:
-        file = directory / name_output_frame(output, frame.index, frame.name, info)
-        write_image(file, stack_alpha(frame))
-        files.add(file)
-    return sorted(files)
-
-
-def name_output_frame(output: Path, index: int, input_name: str, info: MediaInfo) -> str:
-    """Returns the file name of a frame in an output directory or a numbered sequence.
+def name_output_frames(output: Path, input_names: list[str], info: MediaInfo) -> list[str]:
+    """Returns the file name of each frame in an output directory or a numbered sequence.
 
     Args:
-        index, input_name: the `Frame.index` and the `Frame.name`.
+        input_names: the `Source.names` of the selected frames.
         info: the properties of the source, whose frame numbers a numbered sequence keeps.
+
+    Raises:
+        UsageError: two frames would get the same name.
     """
-    number = info.file_offset + info.number + index
-    name = output.name % number if is_sequence(output) else input_name
-    return _with_writable_suffix(Path(name)).name
+    if is_sequence(output):
+        first = info.file_offset + info.number
+        input_names = [output.name % (first + index) for index in range(len(input_names))]
+    names = [_with_writable_suffix(Path(name)).name for name in input_names]
+    name, count = Counter(names).most_common(1)[0]
+    if count > 1:
+        raise UsageError(f"{info.path}: several frames would be written as {name}; rename one")
+    return names

@@ -25,9 +25,9 @@ from typing import NamedTuple
 from tqdm import tqdm
 
 from vidstyle.errors import UsageError
-from vidstyle.media.encode import final_path, join_chunks, name_chunk_file, output_kind
+from vidstyle.media.encode import final_path, join_chunks, output_kind
 from vidstyle.media.images import atomic_write
-from vidstyle.media.sequences import name_output_frame, written_paths
+from vidstyle.media.sequences import name_output_frames, written_paths
 from vidstyle.media.source import Source
 from vidstyle.media.video import MIN_CHUNK_FRAMES, estimate_video_bytes
 from vidstyle.paths import (
@@ -110,9 +110,10 @@ class ChunkStore:
         self._job = job
         self._settings = list_chunk_settings(job)
         self._info = info = source.info
-        self._frame_names = source.names
         self._keep_frames = keep_frames
         self._kind = output_kind(job.output)
+        if self._kind == "frames":
+            self._frame_names = name_output_frames(job.output, source.names, info)
         length = info.frames if self._kind == "image" else CHUNK_FRAMES
         # A remainder that is too short to encode goes to the chunk before it.
         later_starts = range(length, info.frames - MIN_CHUNK_FRAMES + 1, length)
@@ -157,12 +158,11 @@ class ChunkStore:
             self.discard_damaged()
             self._delete_frames(self.workspace.encoded_chunks())  # a killed run leaves frames
 
-    def store(self, chunk: range, write: Callable[[Path, str], list[Path]]) -> None:
+    def store(self, chunk: range, write: Callable[[list[Path]], None]) -> None:
         """Writes, flushes and records a chunk, and only then deletes the chunk's saved frames.
 
         Args:
-            write: a function that encodes the chunk. Like `write_chunk`, it receives a directory
-                and a file stem, and returns the files that it has written there.
+            write: a function that encodes the chunk into the given files, like `write_chunk`.
         """
         directory = self.workspace.chunk_directory
         record_file = self.workspace.record_file(chunk)
@@ -172,7 +172,8 @@ class ChunkStore:
             staging = self.workspace.name_staging_directory()
             staging.mkdir()
             try:
-                files = write(staging, record_file.stem)
+                files = [staging / file.name for file in self._list_files(chunk)]
+                write(files)
                 self._job.stamps.check_all()
                 digests = {file.name: hash_file(file) for file in files}
                 record = ChunkRecord(self._settings, digests)
@@ -256,14 +257,10 @@ class ChunkStore:
 
     def _list_files(self, chunk: range) -> list[Path]:
         """Returns the paths of the files into which this job encodes one of its chunks."""
-        output = self._job.output
         if self._kind == "frames":
-            names = [
-                name_output_frame(output, index, self._frame_names[index], self._info)
-                for index in chunk
-            ]
+            names = self._frame_names[chunk.start : chunk.stop]
         else:
-            names = [name_chunk_file(self.workspace.record_file(chunk).stem, output)]
+            names = [self.workspace.record_file(chunk).stem + self._job.output.suffix.lower()]
         return [self.workspace.chunk_directory / name for name in names]
 
     def _find_damaged_file(self, chunk: range) -> Path | None:

@@ -9,19 +9,15 @@ from pathlib import Path
 from typing import Self
 
 from vidstyle.concurrency import TaskQueue, parallel_map, stop_if_abandoned
-from vidstyle.errors import MediaError
 from vidstyle.finisher import FrameFinisher
 from vidstyle.media.encode import write_chunk
 from vidstyle.pipeline.chunks import MAX_BACKLOG_FRAMES, ChunkStore
 from vidstyle.pipeline.job_inputs import JobInputs
+from vidstyle.pipeline.workspace import UnreadableFrameError
 from vidstyle.progress import Progress, timed
-from vidstyle.types import Frame, ImageArray
+from vidstyle.types import Frame
 
 logger = logging.getLogger(__name__)
-
-
-class _UnreadableFrameError(Exception):
-    """A saved frame is damaged, or another worker has encoded and deleted the frame."""
 
 
 class ChunkEncoder:
@@ -83,7 +79,7 @@ class ChunkEncoder:
         try:
             with timed("encoding"):
                 self._chunks.store(chunk, partial(self._write, chunk, progress))
-        except _UnreadableFrameError:
+        except UnreadableFrameError:
             if not self._chunks.is_encoded(chunk):
                 self.delete_damaged_frames(chunk)
 
@@ -92,7 +88,7 @@ class ChunkEncoder:
         for index in indices:
             try:
                 self.workspace.read_frame(index)
-            except MediaError:
+            except UnreadableFrameError:
                 file = self.workspace.frame_file(index)
                 logger.warning("%s is damaged; the frame has to be recomputed", file)
                 file.unlink(missing_ok=True)
@@ -110,12 +106,12 @@ class ChunkEncoder:
         for _ in self._background.results(max_pending=0 if wait else 1):
             pass
 
-    def _write(self, chunk: range, progress: Progress, directory: Path, stem: str) -> list[Path]:
-        """Finishes and encodes a chunk into `directory`, and returns the files written."""
+    def _write(self, chunk: range, progress: Progress, files: list[Path]) -> None:
+        """Finishes the frames of a chunk, and encodes them into `files`."""
         inputs, info = self._inputs, self._inputs.output_info
 
         def report_frames() -> Iterator[Frame]:
-            images = parallel_map(self._read_frame, chunk)
+            images = parallel_map(self.workspace.read_frame, chunk)
             sources = inputs.source, inputs.output_source
             for frame in self._finisher.finish_all(images, chunk.start, *sources, info.has_alpha):
                 stop_if_abandoned()
@@ -123,7 +119,7 @@ class ChunkEncoder:
                 yield frame
 
         job, times = inputs.job, inputs.source.times
-        return write_chunk(directory, stem, job.output, report_frames, times, info, job.settings)
+        write_chunk(files, job.output, report_frames, times, info, job.settings)
 
     @cached_property
     def _finisher(self) -> FrameFinisher:
@@ -132,9 +128,3 @@ class ChunkEncoder:
         return FrameFinisher(
             job.settings, job.render_format, schedule, bool(job.settings.keyframes)
         )
-
-    def _read_frame(self, index: int) -> ImageArray:
-        try:
-            return self.workspace.read_frame(index)
-        except MediaError:
-            raise _UnreadableFrameError from None

@@ -78,6 +78,10 @@ _PNG_OPTIONS = cv2.IMWRITE_PNG_COMPRESSION, 0, cv2.IMWRITE_PNG_FILTER, cv2.IMWRI
 the space, and takes ten times as long."""
 
 
+class UnreadableFrameError(MediaError):
+    """A saved frame is damaged, or another worker has encoded and deleted the frame."""
+
+
 def read_manifest(directory: Path) -> dict[str, Any]:
     """Returns the contents of a workspace's `job.json`, or an empty dict if the file is missing.
 
@@ -303,7 +307,7 @@ class Workspace:
         """Reads a saved frame, (H, W, 3).
 
         Raises:
-            MediaError: the frame's file is missing or damaged.
+            UnreadableFrameError: the frame's file is missing or damaged.
             WorkspaceError: the file cannot be read.
         """
         file = self.frame_file(index)
@@ -311,7 +315,7 @@ class Workspace:
         try:
             PngImageFile(BytesIO(data)).verify()  # OpenCV would print its errors
         except (OSError, SyntaxError, ValueError, IndexError):
-            raise MediaError(f"{file} is missing or damaged") from None
+            raise UnreadableFrameError(f"{file} is missing or damaged") from None
         pixels = np.frombuffer(data, np.uint8)
         return np.asarray(cv2.imdecode(pixels, cv2.IMREAD_COLOR_RGB | cv2.IMREAD_ANYDEPTH))
 
