@@ -36,12 +36,17 @@ from vidstyle.ops.resize import resize
 ROOT = Path(__file__).parent.parent
 SAMPLES = ROOT / "sample_media"
 GOLDEN_DIRECTORY = ROOT / "tests" / "golden"
+SMALL = {"size": 96}
+LARGE = {"size": 256, "iterations": 6, "patches": False}
+"""Settings that reach the half and the quarter network, as a video of the usual size does. With
+patches, rounding alone would change so large a result by up to 8 grey levels."""
 GOLDEN_CASES = {
-    "photo_starry-night": ("photo.jpg", "starry-night.jpg", 1),
-    "face_linocut": ("face.jpg", "linocut.jpg", 1),
-    "video_starry-night": ("photo.jpg", "starry-night.jpg", 9),
+    "photo_starry-night": ("photo.jpg", "starry-night.jpg", 1, SMALL),
+    "face_linocut": ("face.jpg", "linocut.jpg", 1, SMALL),
+    "video_starry-night": ("photo.jpg", "starry-night.jpg", 9, SMALL),
+    "large-video_linocut": ("face.jpg", "linocut.jpg", 2, LARGE),
 }
-"""Name of a golden file → its photo, style and number of frames."""
+"""Name of a golden file → its photo, style, number of frames and settings."""
 MAX_CPU_DIFFERENCE = 3.0
 """Mean, in 8-bit grey levels. Rounding moves strokes: other instruction sets give up to 2, whereas
 `--content-weight 1.5` gives 3.3 to 4.4."""
@@ -55,8 +60,8 @@ def stylize_golden_case(
     """Returns the frames of a case one below the other, as the golden file has them."""
     from vidstyle import Stylizer
 
-    photo, style, count = GOLDEN_CASES[name]
-    keywords = {"size": 96, "device": device, "model": model, "bfloat16": bfloat16}
+    photo, style, count, settings = GOLDEN_CASES[name]
+    keywords = {**settings, "device": device, "model": model, "bfloat16": bfloat16}
     stylizer = Stylizer(SAMPLES / "styles" / style, **keywords)
     return np.vstack([*stylizer.video(render_video(read_image(SAMPLES / photo), count))])
 

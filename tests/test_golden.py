@@ -11,10 +11,17 @@ import pytest
 from PIL import Image
 
 from benchmarks import report
+from vidstyle.nst.levels import LevelRunner
 from vidstyle.nst.optimizers import OPTIMIZERS, lbfgs
 
 
-@pytest.mark.parametrize("name", report.GOLDEN_CASES)
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=[pytest.mark.slow] if settings is report.LARGE else [])
+        for name, (*_, settings) in report.GOLDEN_CASES.items()
+    ],
+)
 def test_result_matches_golden_file(name):
     result = report.stylize_golden_case(name, "cpu")
     if os.environ.get("UPDATE_GOLDEN"):
@@ -36,6 +43,21 @@ def test_golden_video_needs_the_steps_after_its_first_frame(monkeypatch):
     result = report.stylize_golden_case(name, "cpu")
     first = report.read_image(report.GOLDEN_DIRECTORY / f"{name}.png")[:64]
     assert abs(result[:64] - first.astype(int)).mean() < report.MAX_CPU_DIFFERENCE
+    assert report.golden_difference(name, result) > report.MAX_GPU_DIFFERENCE
+
+
+@pytest.mark.slow
+def test_large_golden_video_needs_the_half_network_and_reaches_the_quarter(monkeypatch):
+    widths = set()
+
+    def skip_half(self, tile, on_step, minimize=LevelRunner._minimize):
+        widths.add(tile.network.width)
+        return tile.initial if tile.network.width == "half" else minimize(self, tile, on_step)
+
+    monkeypatch.setattr(LevelRunner, "_minimize", skip_half)
+    name = "large-video_linocut"
+    result = report.stylize_golden_case(name, "cpu")
+    assert widths == {"full", "half", "quarter"}
     assert report.golden_difference(name, result) > report.MAX_GPU_DIFFERENCE
 
 
