@@ -194,7 +194,8 @@ def _check_files_not_taken(arguments: argparse.Namespace) -> None:
     has_style = arguments.styles or arguments.keyframes
     for info in FLAG_TABLE.values():
         values = getattr(arguments, info.keyword)
-        if not isinstance(values, list) or (info.is_path and has_style and arguments.source):
+        takes_files = info.keyword == "mask" and has_style and arguments.source
+        if not isinstance(values, list) or info.has_single_values or takes_files:
             continue
         for file in filter(os.path.isfile, values[1:]):
             raise UsageError(f"{info.flag} took {file} as a value; put INPUT and STYLE first")

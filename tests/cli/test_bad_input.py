@@ -144,6 +144,12 @@ def test_misplaced_files(words, expected, capfd):
     assert expected in capfd.readouterr().err
 
 
+def test_repeated_flag_takes_no_file():
+    Path("person").touch()
+    words = "photo.png photo.png -o out.png --select dog --select person"
+    assert cli.parse(words.split()).select == ["dog", "person"]
+
+
 def test_mask_without_white(capfd):
     write_image(Path("mask.png"), moving(0) // 3)
     cli.main(["photo.png", "photo.png", "--style-weight", "0", "--mask", "mask.png", "-o", "a.png"])

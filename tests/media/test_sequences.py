@@ -52,6 +52,12 @@ def test_numbered_sequence_is_matched_by_pattern(tmp_path: Path) -> None:
         read(path / "s.%04d.png")
 
 
+def test_huge_gap_in_a_sequence_gets_a_short_error(tmp_path: Path) -> None:
+    path = make_sequence(tmp_path / "in", "IMG_1.png", "IMG_240101.png")
+    with pytest.raises(UsageError, match=r"missing: 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, …; "):
+        read(path / "IMG_%d.png")
+
+
 def test_mixed_sizes_or_no_images_raise_media_error(tmp_path: Path) -> None:
     path = make_sequence(tmp_path / "in", "a.png", "b.png")
     write_image(path / "c.png", moving(0, 48, 64))

@@ -42,6 +42,12 @@ def test_sheet_shows_middle_frame_with_every_preset(tmp_path):
     assert b > r
 
 
+def test_each_preset_shows_the_middle_of_its_own_range(tmp_path):
+    presets = {end: Settings.load(style_weight=0, end=end) for end in ("1f", "6f")}
+    preview(make_clip(tmp_path / "clip.mp4", 6), [], presets, tmp_path / "sheet.png", Progress())
+    assert (tmp_path / "sheet.png").exists()
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("styles", "labels"),

@@ -1019,3 +1019,8 @@ def test_studio_with_a_host_answers_any_name_after_the_password(server, redirect
     tab.fill("input[type=password]", "password")
     tab.click("button:has-text('Login')")
     open_video(tab, make_clip(tmp_path / "clip.mp4", 2))
+
+
+def test_style_in_a_directory_named_tilde_is_not_expanded_again(studio):
+    parameters = replace(studio.parameters, styles=["~/style.png"])
+    assert parameters.job.styles[0].parts == ("~", "style.png")

@@ -58,13 +58,13 @@ class Gamut:
     """The range of an image's colours: a box in RGB space along the colours' principal axes.
 
     Args:
-        image: the image whose colours are measured, (1, 3, H, W) in [0, 1].
+        image: the image whose colours are measured, (1, 3, H, W) in [0, 1], on the CPU.
         outlier_fraction: the fraction of pixels that is ignored at each end of an axis.
     """
 
     def __init__(self, image: torch.Tensor, outlier_fraction: float = 0.01) -> None:
         stride = max(size_of(image)) // 128 + 1
-        sample = image[..., ::stride, ::stride].cpu()
+        sample = image[..., ::stride, ::stride]
         _, covariance = _color_statistics(sample)
         self._axes = torch.linalg.eigh(covariance)[1].float()  # by increasing variance
         quantiles = sample.new_tensor([outlier_fraction, 1 - outlier_fraction])
@@ -77,12 +77,11 @@ class Gamut:
         The gamut of a grey image, for example, makes every image grey. With `keep_main_axis`, the
         axis of the largest variance, usually luminance, is not clamped to the gamut.
         """
-        axes = self._axes.to(image)
-        coordinates = axes.T @ image[0].flatten(1)
-        clamped = coordinates.clamp(self._lower.to(image), self._upper.to(image))
+        coordinates = self._axes.T @ image[0].flatten(1)
+        clamped = coordinates.clamp(self._lower, self._upper)
         if keep_main_axis:
             clamped[2] = coordinates[2]
-        return (axes @ clamped).view_as(image).clamp(0, 1)
+        return (self._axes @ clamped).view_as(image).clamp(0, 1)
 
 
 def transfer_luminance(stylized: torch.Tensor, content: torch.Tensor) -> torch.Tensor:

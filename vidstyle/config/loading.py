@@ -48,21 +48,16 @@ def is_built_in(file: Path) -> bool:
 
 def preset_values(file: Path) -> dict[str, Any]:
     """Reads a preset or a settings file as unvalidated `{keyword: value}`."""
-    values = _read_toml(file)
-    values.pop("description", None)
-    return values
-
-
-def _read_toml(path: Path) -> dict[str, Any]:
     try:
-        data = path.read_bytes()
+        data = file.read_bytes()
         values = tomllib.loads(data.decode(json.detect_encoding(data)))  # Windows may write UTF-16
         repr(values)  # raises for an integer that is too long for an error message
+        values.pop("description", None)
         return values
     except OSError as error:
-        raise UsageError(f"cannot read {path}: {error.strerror}; choose another file") from None
+        raise UsageError(f"cannot read {file}: {error.strerror}; choose another file") from None
     except (ValueError, RecursionError) as error:
-        raise UsageError(f"{path}: invalid TOML: {error}") from None
+        raise UsageError(f"{file}: invalid TOML: {error}") from None
 
 
 _REQUIREMENTS = {

@@ -8,7 +8,7 @@ import re
 import sys
 from collections import Counter
 from collections.abc import Iterable
-from itertools import groupby, pairwise, zip_longest
+from itertools import groupby, islice, pairwise, zip_longest
 from pathlib import Path
 from unicodedata import normalize
 
@@ -91,9 +91,10 @@ def frame_files(path: Path) -> dict[int, Path]:
             f"{path}: found no files named like {path.name % 1};"
             " check the name and the number of digits"
         )
-    missing = [number for number in range(min(files), max(files)) if number not in files]
-    if missing:
-        raise UsageError(f"{path}: frames are missing: {', '.join(map(str, missing))}; add them")
+    missing = (str(number) for number in range(min(files), max(files)) if number not in files)
+    if listed := ", ".join(islice(missing, 10)):  # a date in a name leaves a gap of millions
+        more = ", …" if any(missing) else ""
+        raise UsageError(f"{path}: frames are missing: {listed}{more}; add them")
     return files
 
 

@@ -64,7 +64,6 @@ class ChunkEncoder:
         Progress is reported as the stage "encoding".
         """
         self._collect(wait=True)
-        self._current_chunk = None
         for chunk in self._chunks.ranges:
             self.encode(chunk, progress)
 

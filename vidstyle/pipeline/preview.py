@@ -70,7 +70,7 @@ def preview(
         names = [style.name for style in blend if style not in styles]
         jobs[", ".join([*names, preset])] = Job.from_paths(source, blend, sheet, presets[preset])
     for job in jobs.values():
-        info = check_inputs(job)
+        check_inputs(job)
         check_no_overlap(job.outputs, job.inputs)
     check_parent_writable(sheet)
     check_file(sheet, overwrite)
@@ -87,7 +87,7 @@ def preview(
         preview_job = replace(job, settings=preview_settings(settings))
         inputs = JobInputs(prepare_preview(preview_job, _MAX_THUMBNAIL_SIDE_PX))
         is_prompted = settings.selected_points or settings.mask_track  # prompts refer to frame 0
-        index = 0 if settings.start or is_prompted else info.frames // 2
+        index = 0 if settings.start or is_prompted else inputs.source.info.frames // 2
         cache_key = str((job.styles, settings.frame_values()))
         if cache_key not in cache:  # presets that differ only in compositing share one result
             cache[cache_key] = inputs.stylize_frame(index)

@@ -58,8 +58,8 @@ class NormalizedFrame(Frame):
         """Returns the output frame, with the display gain, and the input's letterbox and bit depth.
 
         No surface reflects more light than falls on it, so a pixel that is brighter than
-        `display_gain` shines by itself, like a lamp or a subtitle. Such a pixel has its own grey
-        level as its gain. A gain above 1 brightens the shadows most, and keeps white, so that no
+        `display_gain` shines by itself, like a lamp or a subtitle. Such a pixel has its own value
+        as its gain. A gain above 1 brightens the shadows most, and keeps white, so that no
         highlight clips.
 
         Args:

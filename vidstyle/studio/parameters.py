@@ -148,7 +148,7 @@ class Parameters:
                 styles = styles or paintings[:1]
                 styles.append(self.mask_mode)  # a style without a mask fills the remaining region
         settings = Settings.load(self.preset, device=self.device, **keywords)
-        return Job.create(self.source.info.path, styles, output, settings)
+        return Job.from_paths(self.source.info.path, [*map(Path, styles)], Path(output), settings)
 
 
 @lru_cache

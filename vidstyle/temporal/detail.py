@@ -14,7 +14,7 @@ import math
 import cv2
 import numpy as np
 
-from vidstyle.ops.filters import add_saturated
+from vidstyle.ops.filters import add_saturated, grow_mask, shrink_mask
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.types import AnyArray, ImageUint8, Size
 
@@ -127,8 +127,8 @@ def replace_detail(
 
 def _distance_from_range(detail: Detail, other: Detail) -> AnyArray:
     """Returns how far each pixel of `detail` lies outside the 3 × 3 value range of `other`."""
-    above = cv2.subtract(detail, cv2.dilate(other, np.ones((3, 3))))
-    below = cv2.subtract(cv2.erode(other, np.ones((3, 3))), detail)
+    above = cv2.subtract(detail, grow_mask(other, 1))
+    below = cv2.subtract(shrink_mask(other, 1), detail)
     return cv2.max(above, below)
 
 
