@@ -88,6 +88,8 @@ class Frame:
     """Presentation time in seconds."""
     image: ImageArray = field(repr=False)
     """RGB pixels, (H, W, 3) uint8 or uint16."""
+    name: str = ""
+    """File name without the directory, for messages. Video frames get numbered names."""
     alpha: ImageArray | None = field(default=None, repr=False)
     """Opacity, (H, W). None if the frame is opaque."""
     is_still: bool = False

@@ -56,7 +56,7 @@ def make_info(images: list[Any]) -> MediaInfo:
 def frames(images: list[Any]) -> Iterator[Frame]:
     for number, image in enumerate(images):
         alpha = image[..., 3] if image.shape[2] == 4 else None
-        yield Frame(number, Fraction(number, 25), image[..., :3], alpha)
+        yield Frame(number, Fraction(number, 25), image[..., :3], f"{number}.png", alpha)
 
 
 def interrupt_after(images: list[Any]) -> Iterator[Frame]:

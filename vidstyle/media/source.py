@@ -197,12 +197,13 @@ class Source:
                 yield frame, other.to_frame(index, other._fit(image))
 
     def to_frame(self, index: int, image: AnyArray) -> Frame:
-        """Wraps an image, (H, W, 3 or 4), with the time of a selected frame."""
+        """Wraps an image, (H, W, 3 or 4), with the time and the name of a selected frame."""
         return Frame(
             index,
             self.times[index],
             **split_alpha(image),
             is_still=self.info.kind == "image",
+            name=self.names[index],
             section=bisect_right(self._cuts, self.numbers[index]),
             detect_cuts=self._detect_cuts,
         )
