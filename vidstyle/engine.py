@@ -192,14 +192,14 @@ class Engine:
         Repeated calls share the features of the cropped styles, and warn of a crop only once.
 
         Args:
-            names: the name of each style in a warning.
+            names: the name of each style in a warning. Styles without a name are not cropped.
             paintings: the user's paintings. A style that equals a painting keeps its border, which
                 is the video's letterbox. The paintings are read only if a style has a border.
             frames: the frames of the input. Only `recolor_style` reads any.
         """
         to_crop = tuple(
             index
-            for index, style in enumerate(self.styles)
+            for index, style in enumerate(self.styles[: len(names)])
             if self.settings.crop_style
             and self._artworks[index] is not style
             and not any(np.array_equal(style, load_style(painting)) for painting in paintings)

@@ -24,6 +24,7 @@ from tests.pipeline.helpers import (
     read_stack,
     write_png,
 )
+from tests.scenes import procedural_image
 from vidstyle import MediaError, Progress, stylize
 from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.errors import UsageError
@@ -274,3 +275,21 @@ def test_changed_painting_stops_only_a_job_that_still_needs_it(is_already_used, 
     progress.frame = lambda *_: write_png(files[0 if is_already_used else 1], frames[0] // 2)
     with nullcontext() if is_already_used else pytest.raises(MediaError, match="has changed"):
         stylize(video, [], tmp_path / "out", progress=progress, **fast_keywords(keyframes=files))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("flag", ["style_blend", "mask"])
+def test_weights_or_masks_without_a_style_apply_to_the_paintings(flag, video, keyframes, tmp_path):
+    """As in 1.4.0, the paintings are then the styles, in the order of their frames."""
+    files = sorted(keyframes.iterdir())
+    for seed, file in enumerate(files):
+        write_png(file, procedural_image(32, 48, seed))
+    left = np.tile(np.uint8([255, 0]).repeat(24), (32, 1))
+    masks = [write_png(tmp_path / f"{n}.png", mask) for n, mask in enumerate([left, ~left])]
+    values = {"style_blend": [1, 3], "mask": masks}
+    keywords = fast_keywords(keyframes=keyframes, temporal_weight=0, **{flag: values[flag]})
+    without_style, with_styles = (
+        read_stack(stylize(video, styles, tmp_path / name, **keywords))
+        for name, styles in [("a", []), ("b", files)]
+    )
+    assert np.array_equal(without_style, with_styles)

@@ -67,6 +67,8 @@ class JobInputs:
             {index: partial(read, item) for index, item in paintings.items()}
         )
         styles = [read_style(path) for path in job.styles]
+        if not styles and max(len(settings.style_blend or ()), settings.mask_count) > 1:
+            styles = [*self._paintings.values()]  # one weight or mask per painting
         engine = Engine(styles, settings, job.people_detector, partial(_read_flow, job.stamps))
         names = [path.name for path in job.styles]
         files = [
