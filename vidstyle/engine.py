@@ -120,7 +120,7 @@ class Engine:
                 between two results too, so `default_torch_state` must span the whole shot.
         """
         settings = self.settings
-        if not (settings.style_weight or paintings or settings.init != "content"):
+        if not settings.changes_frames(bool(paintings)):
             yield from (StylizedFrame(frame, frame.image) for frame in frames)
             return
         self.load_networks()

@@ -219,7 +219,7 @@ def test_two_edits_of_one_frame_are_named(video, keyframes, caplog):
     assert f"{first} and {second} are edits of the same frame; using the second" in caplog.text
 
 
-@pytest.mark.parametrize("name", ["1-2", "1_2_", "1-1", "1_v2", "1-7"])
+@pytest.mark.parametrize("name", ["1-2", "1_2_", "1-1", "1_v2", "1-7", "1 (2)"])
 def test_name_of_two_frames_is_refused(name, photo, tmp_path):
     for number in range(3):
         write_png(tmp_path / f"{number}.png", photo)
@@ -274,6 +274,16 @@ def test_changed_painting_stops_only_a_job_that_still_needs_it(is_already_used, 
     progress = Progress()
     progress.frame = lambda *_: write_png(files[0 if is_already_used else 1], frames[0] // 2)
     with nullcontext() if is_already_used else pytest.raises(MediaError, match="has changed"):
+        stylize(video, [], tmp_path / "out", progress=progress, **fast_keywords(keyframes=files))
+
+
+@pytest.mark.slow
+def test_deleted_painting_is_reported_as_changed(video, tmp_path):
+    frames = read_frames(video)
+    files = [write_png(tmp_path / f"frame_{t:06}.png", 255 - frames[t]) for t in (0, FRAMES)]
+    progress = Progress()
+    progress.frame = lambda *_: files[1].unlink(missing_ok=True)
+    with pytest.raises(MediaError, match="put the earlier file back"):
         stylize(video, [], tmp_path / "out", progress=progress, **fast_keywords(keyframes=files))
 
 

@@ -55,6 +55,12 @@ def test_job_without_dinov2_warns_once_and_protects_the_hue_of_skin(run, restart
     assert "cannot download DINOv2 (facebook/dinov2-small)" in warning
 
 
+def test_job_that_stylizes_nothing_does_not_ask_for_dinov2(run, restart, caplog):
+    restart(has_models=False)
+    run("copy", style_weight=0)
+    assert "DINOv2" not in caplog.text
+
+
 @pytest.mark.slow
 def test_job_that_began_without_dinov2_is_finished_without(run, restart, caplog):
     restart(has_models=False)

@@ -135,8 +135,10 @@ def _read_painting(
     stamps: InputStamps, source: Source, size: Size, painting: PaintingFile
 ) -> ImageArray:
     """Reads a painting of a frame of `source`, at `size`. Raises MediaError for a changed file."""
-    image = read_image(painting.file)
-    stamps.check(painting.file)
+    try:
+        image = read_image(painting.file)
+    finally:  # a missing or half-written file counts as changed, not as another format
+        stamps.check(painting.file)
     image = flatten_painting(image, source.info.size, lambda: next(source.read([painting.number])))
     return resize(image, size)
 

@@ -143,7 +143,8 @@ def list_painting_files(paths: Iterable[str], source: Source) -> list[tuple[int,
                 f"{file.name}: {source.info.path.name} has no frame with this name; "
                 f"keep the name of the frame, such as {source.names[0]}"
             )
-        appended = file.stem.removeprefix(name)
+        # A browser or a file manager numbers a copy as in `3 (1).png`.
+        appended = re.sub(r"\(\d+\)", "", file.stem.removeprefix(name))
         for separator in re.finditer(r"[\W_]", appended):
             other = _match_start(appended[separator.end() :], numbers)
             if other and other != name:

@@ -81,6 +81,8 @@ def prepare_job(job: Job, has_workers: bool = False, fresh: bool = False) -> Pre
     source = job.open_source()
     is_still, has_paintings = source.info.kind == "image", bool(settings.keyframes)
     render = choose_render_format(source.input_size, settings, is_still, has_paintings, bit_depth)
+    if not settings.changes_frames(has_paintings):
+        detector = "none"
     return PreparedJob(**vars(job), render_format=render, stamps=stamps, people_detector=detector)
 
 
