@@ -38,6 +38,7 @@ def run_method(frames: list[Frame], keywords: dict) -> tuple[list[np.ndarray], f
     from vidstyle.temporal.frame_optimizer import FrameOptimizer
 
     stylize, optimize = FrameOptimizer.stylize, FrameOptimizer.optimize
+    optimize_new_pixels = FrameOptimizer.optimize_new_pixels
     is_optimized = [False] * len(frames)  # a mask for each; a keyframe is optimised twice
 
     def record_stylize(self, frame):
@@ -50,8 +51,18 @@ def run_method(frames: list[Frame], keywords: dict) -> tuple[list[np.ndarray], f
             is_optimized[frame.source.index] |= start.update > 0
         return optimize(self, frame, warped, start, plan, people)
 
+    def record_new_pixels(self, frame, warped, start, skin):
+        if self.context.settings.frame_iterations:
+            is_optimized[frame.source.index] |= start.update > 0
+        return optimize_new_pixels(self, frame, warped, start, skin)
+
     stylizer = Stylizer(SAMPLES / "styles" / "auvers.jpg", model="vgg16", **keywords)
-    with patch.multiple(FrameOptimizer, stylize=record_stylize, optimize=record_optimize):
+    with patch.multiple(
+        FrameOptimizer,
+        stylize=record_stylize,
+        optimize=record_optimize,
+        optimize_new_pixels=record_new_pixels,
+    ):
         start = time.perf_counter()
         images = list(stylizer.video(frame.rgb for frame in frames))
         seconds = time.perf_counter() - start

@@ -15,14 +15,16 @@ def find_renewed_pixels(results):
     """Consumes stylized frames, and returns them with the masks of new strokes by frame index."""
     renewed = defaultdict(float)
 
-    optimize = FrameOptimizer.optimize
+    def record(method):
+        def optimize_and_record(self, frame, warped, start, *options):
+            is_between = method.__name__ == "optimize_new_pixels" or options[0] is plan_new_pixels
+            mask = start.update if is_between else start.reinitialize
+            renewed[frame.source.index] = np.maximum(renewed[frame.source.index], mask)
+            return method(self, frame, warped, start, *options)
 
-    def record(self, frame, warped, start, plan, people):
-        mask = start.update if plan is plan_new_pixels else start.reinitialize
-        renewed[frame.source.index] = np.maximum(renewed[frame.source.index], mask)
-        return optimize(self, frame, warped, start, plan, people)
+        return patch.object(FrameOptimizer, method.__name__, optimize_and_record)
 
-    with patch.object(FrameOptimizer, "optimize", record):
+    with record(FrameOptimizer.optimize), record(FrameOptimizer.optimize_new_pixels):
         return [*results], dict(renewed)
 
 

@@ -41,8 +41,10 @@ def test_atlases_and_rounded_tiles_cover_any_mask_in_few_shapes():
         mask = torch.zeros(1, 1, 216, 384)
         for top, left, height, width in random.integers(1, (216, 384, 120, 200), (2, 4)):
             mask[..., top : top + height, left : left + width] = 1
-        atlas = Atlas(mask, (216, 384))
-        assert torch.equal(mask * atlas.unpack(atlas.pack(image), 0 * image), mask * image)
+        atlas = Atlas(mask[0, 0].numpy(), (216, 384))
+        window, result = atlas.crop(image), 0 * image
+        atlas.crop(result)[:] = atlas.unpack(atlas.pack(window), 0 * window)
+        assert torch.equal(mask * result, mask * image)
         atlas_shapes.add(atlas.weights.shape)
         for tile in split_into_tiles(mask, is_rounded=True):
             tile_shapes.add(crop(mask, tile).zero_().shape)

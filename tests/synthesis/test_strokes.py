@@ -15,6 +15,8 @@ from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.networks.vgg import VGG
 from vidstyle.nst.levels import LevelRunner
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.tiling import crop
 from vidstyle.synthesis.strokes import StrokeSampler
 
 RAMP = torch.linspace(0.2, 0.8, 96).view(96, 1).repeat(1, 3, 1, 96)
@@ -23,14 +25,14 @@ RAMP = torch.linspace(0.2, 0.8, 96).view(96, 1).repeat(1, 3, 1, 96)
 def test_strokes_follow_the_contours_within_the_mask():
     mask = torch.zeros(1, 1, 96, 96)
     mask[..., :48] = 1
-    strokes = StrokeSampler(stripes(64), (96, 96)).sample(RAMP, RAMP, mask)
+    strokes = StrokeSampler(stripes(64), (96, 96)).sample(RAMP, RAMP, mask, np.s_[0:96, 0:96])
     assert not strokes[..., 48:].any()
     assert strokes.diff(dim=2).std() > 1.5 * strokes.diff(dim=3).std()
 
 
 def test_flat_style_adds_no_strokes():
     sampler = StrokeSampler(torch.full((1, 3, 16, 16), 0.5), (96, 96))
-    assert sampler.sample(RAMP, RAMP, RAMP[:, :1]).abs().max() < 1e-4
+    assert sampler.sample(RAMP, RAMP, RAMP[:, :1], np.s_[0:96, 0:96]).abs().max() < 1e-4
 
 
 @pytest.mark.slow
@@ -112,3 +114,14 @@ def test_equal_calls_give_equal_pixels():
     frames = [PANORAMA[:42, left : left + 70] / np.float32(255) for left in (0, 2, 5)]
     stylizer = Stylizer(PANORAMA, preset="draft", keyframe_interval=1)
     assert len({np.stack([*stylizer.video(frames)]).tobytes() for _ in range(8)}) == 1
+
+
+def test_strokes_in_a_region_are_those_of_the_whole_frame():
+    """Otherwise, the strokes would flicker as the window around the new pixels moves."""
+    sampler = StrokeSampler(to_tensor(PANORAMA), (180, 240), rotates=False)
+    grey = torch.full((1, 3, 180, 240), 0.5)
+    whole = sampler.sample(grey, grey, grey[:, :1], np.s_[0:180, 0:240])
+    region = np.s_[31:120, 59:170]
+    part = crop(grey, region)
+    difference = sampler.sample(part, part, part[:, :1], region) - crop(whole, region)
+    assert difference[..., 12:-12, 12:-12].abs().mean() < 0.01 * whole.abs().mean()

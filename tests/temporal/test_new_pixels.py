@@ -26,6 +26,7 @@ def test_small_change_is_stylized_in_an_atlas_and_pasted_in_its_place(corner):
         )
 
     assert spy.call_args_list[0].args[1][0, 0].numel() < 0.15 * 251 * 440
+    assert spy.call_args_list[0].args[2][0, 0].numel() < 0.45 * 251 * 440
     terms = {name for step in steps if step.frame == 1 for name in step.losses}
     assert terms >= {"content", "style", "temporal"}
     change = (second - first).mean(axis=2)

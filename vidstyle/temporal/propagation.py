@@ -44,7 +44,6 @@ from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
 from vidstyle.nst.schedule import plan_all_pixels, plan_keyframe, plan_new_pixels
 from vidstyle.ops.filters import blend_images
-from vidstyle.subjects.people import People
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
@@ -151,15 +150,14 @@ def stylize_frame(
 
     if not new.any():
         return warped
-    if frame.stylizer.settings.refine:
-        skin = skin_finder.find(frame.content, warped.skin, new)
-        people = People(faces=skin, skin=skin)
-    else:  # new pixels are stylized as in a keyframe
-        people = optimizer.find_people(frame)
 
     # Restart the masked pixels from the content image plus the style's strokes, and optimise them.
     target = TemporalTarget(warped.image, confidence)
     start = WarmStart(warped.image, update=new, reinitialize=np.ceil(region), targets=[target])
+    if frame.stylizer.settings.refine:
+        skin = skin_finder.find(frame.content, warped.skin, new)
+        return optimizer.optimize_new_pixels(frame, warped, start, skin)
+    people = optimizer.find_people(frame)  # without refinement, as in a keyframe
     return warped.blend(optimizer.optimize(frame, warped, start, plan_new_pixels, people), new)
 
 
