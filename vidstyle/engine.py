@@ -146,8 +146,10 @@ class Engine:
                     on_step,
                     runs_ahead and self.device.type == "cpu",  # MPS allows only one thread
                 )
-                yield from self._run_driver(frames, shot_scan, context, bounds)
-                engine._style_bank.free_calibration()  # a still image needs no second width
+                try:
+                    yield from self._run_driver(frames, shot_scan, context, bounds)
+                finally:  # a still image needs no second width, and its caller may stop early
+                    engine._style_bank.free_calibration()
 
     def count_styles(self, has_paintings: bool) -> int:
         """Returns the number of styles in each shot. A painting stands in for a missing style."""
