@@ -8,6 +8,7 @@ numbers refer to pytorch/pytorch.
 from collections import Counter
 from fractions import Fraction
 from functools import cache
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -283,7 +284,7 @@ def test_gram_matrices_of_large_activations_are_correct(device):
 def test_mps_cache_is_emptied_now_and_then(name, expected, temporal_weight, monkeypatch):
     """Black frames are passed through, so they need no real device."""
     engine = make_engine(temporal_weight=temporal_weight)
-    engine.device, engine.load_networks = torch.device(name), lambda: None
+    engine.device, engine._style_bank = torch.device(name), Mock()
     finished, emptied_at = [], []
     monkeypatch.setattr(torch.mps, "empty_cache", lambda: emptied_at.append(len(finished)))
     for result in engine.stylize_shot(to_frames([np.zeros((32, 32, 3), np.uint8)] * 52)):
