@@ -35,16 +35,17 @@ def test_directory_is_read_in_natural_order(tmp_path: Path) -> None:
     path = make_sequence(tmp_path / "in", "f1.png", "f2.png", "F9.PNG", "f10.png")
     (path / "notes.txt").write_text("not an image")
     decoded = read(path, fps=12.5)
-    assert open_source(path).names == ["f1.png", "f2.png", "F9.PNG", "f10.png"]
+    assert [frame.name for frame in decoded] == ["f1.png", "f2.png", "F9.PNG", "f10.png"]
     assert [frame.time for frame in decoded] == [Fraction(2 * number, 25) for number in range(4)]
     assert all(np.array_equal(frame.rgb, moving(frame.index)) for frame in decoded)
-    trimmed = open_source(path, SourceSettings(start="1f", end="0.09"))  # at the default 24 fps
-    assert trimmed.names == ["f2.png", "F9.PNG"]
+    trimmed = read(path, start="1f", end="0.09")  # at the default 24 fps
+    assert [frame.name for frame in trimmed] == ["f2.png", "F9.PNG"]
 
 
 def test_numbered_sequence_is_matched_by_pattern(tmp_path: Path) -> None:
     path = make_sequence(tmp_path / "in", "s.099.png", "s.100.png", "s.9.png", "other.png")
-    assert open_source(path / "s.%03d.png").names == ["s.099.png", "s.100.png"]
+    decoded = read(path / "s.%03d.png")
+    assert [frame.name for frame in decoded] == ["s.099.png", "s.100.png"]
     write_image(path / "s.103.png", moving(0))
     with pytest.raises(UsageError, match="frames are missing: 101, 102; "):
         read(path / "s.%03d.png")

@@ -80,7 +80,7 @@ class Atlas:
 
     @property
     def region(self) -> Region:
-        """The window's rows and columns in the frame, at the size at which it is optimised."""
+        """The window's rows and columns in a frame of the optimised size, `frame_size`."""
         return self._scale_window(self._frame_size)
 
     @property
@@ -89,9 +89,9 @@ class Atlas:
         return measure_region(self.region)
 
     def crop(self, image: ImageT) -> ImageT:
-        """Returns a view of the window in a frame of any size, (H, W, ...) or (..., H, W).
+        """Returns a view of the window in an array, (H, W, ...), or a tensor, (..., H, W).
 
-        The first shape is that of an array, and the second shape that of a tensor.
+        `image` shows the whole frame, at any resolution.
         """
         region = self._scale_window(size_of(image))
         return crop(image, region) if isinstance(image, torch.Tensor) else image[region]
