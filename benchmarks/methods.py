@@ -35,10 +35,11 @@ METHODS = {
 def run_method(frames: list[Frame], keywords: dict) -> tuple[list[np.ndarray], float, float]:
     """Returns the stylized frames, their time in seconds, and the fraction of pixels optimised."""
     from vidstyle import Stylizer
+    from vidstyle.nst.schedule import plan_frame
     from vidstyle.temporal.frame_optimizer import FrameOptimizer
 
     stylize, optimize = FrameOptimizer.stylize, FrameOptimizer.optimize
-    optimize_new_pixels = FrameOptimizer.optimize_new_pixels
+    optimize_frame = FrameOptimizer.optimize_frame
     is_optimized = [False] * len(frames)  # a mask for each; a keyframe is optimised twice
 
     def record_stylize(self, frame):
@@ -51,17 +52,17 @@ def run_method(frames: list[Frame], keywords: dict) -> tuple[list[np.ndarray], f
             is_optimized[frame.source.index] |= start.update > 0
         return optimize(self, frame, warped, start, plan, people)
 
-    def record_new_pixels(self, frame, warped, start, skin):
-        if self.context.settings.frame_iterations:
+    def record_frame(self, frame, initial, start):
+        if plan_frame(self.context.settings, frame.size).steps:
             is_optimized[frame.source.index] |= start.update > 0
-        return optimize_new_pixels(self, frame, warped, start, skin)
+        return optimize_frame(self, frame, initial, start)
 
     stylizer = Stylizer(SAMPLES / "styles" / "auvers.jpg", model="vgg16", **keywords)
     with patch.multiple(
         FrameOptimizer,
         stylize=record_stylize,
         optimize=record_optimize,
-        optimize_new_pixels=record_new_pixels,
+        optimize_frame=record_frame,
     ):
         start = time.perf_counter()
         images = list(stylizer.video(frame.rgb for frame in frames))

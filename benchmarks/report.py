@@ -44,6 +44,7 @@ GOLDEN_CASES = {
     "photo_starry-night": ("photo.jpg", "starry-night.jpg", 1, SMALL),
     "face_linocut": ("face.jpg", "linocut.jpg", 1, SMALL),
     "video_starry-night": ("photo.jpg", "starry-night.jpg", 9, SMALL),
+    "video_linocut": ("photo.jpg", "linocut.jpg", 4, SMALL),
     "large-video_linocut": ("face.jpg", "linocut.jpg", 2, LARGE),
 }
 """Name of a golden file → its photo, style, number of frames and settings."""

@@ -7,24 +7,29 @@ import numpy as np
 
 from vidstyle.networks.vgg import block_of
 from vidstyle.nst.objective import Objective
-from vidstyle.nst.schedule import plan_new_pixels
+from vidstyle.nst.schedule import plan_unrefined_new_pixels
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 
 
 def find_renewed_pixels(results):
     """Consumes stylized frames, and returns them with the masks of new strokes by frame index."""
     renewed = defaultdict(float)
+    optimize, initialize = FrameOptimizer.optimize, FrameOptimizer.initialize_new_pixels
 
-    def record(method):
-        def optimize_and_record(self, frame, warped, start, *options):
-            is_between = method.__name__ == "optimize_new_pixels" or options[0] is plan_new_pixels
-            mask = start.update if is_between else start.reinitialize
-            renewed[frame.source.index] = np.maximum(renewed[frame.source.index], mask)
-            return method(self, frame, warped, start, *options)
+    def record(frame, mask):
+        renewed[frame.source.index] = np.maximum(renewed[frame.source.index], mask)
 
-        return patch.object(FrameOptimizer, method.__name__, optimize_and_record)
+    def record_optimize(self, frame, warped, start, plan, people):
+        record(frame, start.update if plan is plan_unrefined_new_pixels else start.reinitialize)
+        return optimize(self, frame, warped, start, plan, people)
 
-    with record(FrameOptimizer.optimize), record(FrameOptimizer.optimize_new_pixels):
+    def record_initialize(self, frame, start, skin):
+        record(frame, start.update)
+        return initialize(self, frame, start, skin)
+
+    with patch.multiple(
+        FrameOptimizer, optimize=record_optimize, initialize_new_pixels=record_initialize
+    ):
         return [*results], dict(renewed)
 
 

@@ -19,7 +19,7 @@ from vidstyle.media.images import read_style
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.inputs import WarmStart
 from vidstyle.nst.losses import gram, gram_loss
-from vidstyle.nst.schedule import plan_all_pixels, plan_image, plan_keyframe, plan_new_pixels
+from vidstyle.nst.schedule import plan_frame, plan_image, plan_keyframe
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
@@ -113,8 +113,6 @@ def test_preset_uses_the_full_network_even_in_a_preview(preset):
         (plan_image, {"network_width": "pruned"}, "quarter quarter quarter quarter"),
         (plan_keyframe, {}, "full full quarter quarter half"),
         (plan_keyframe, {"network_width": "full"}, "full full full full full"),
-        (plan_all_pixels, {}, "full full quarter half"),
-        (plan_new_pixels, {}, "quarter"),
     ],
 )
 def test_schedule_names_the_width_of_each_pyramid_level(plan, keywords, expected):
@@ -122,6 +120,11 @@ def test_schedule_names_the_width_of_each_pyramid_level(plan, keywords, expected
     _, coarse, fine = plan(Settings.load(**keywords), (360, 640))
     levels = filter(None, [*coarse, *fine, fine[-1].people_level])
     assert [level.width for level in levels] == expected.split()
+
+
+@pytest.mark.parametrize("interval", [1, 24])
+def test_frames_are_optimized_on_the_quarter_network(interval):
+    assert plan_frame(Settings.load(keyframe_interval=interval), (360, 640)).width == "quarter"
 
 
 @pytest.mark.slow

@@ -62,11 +62,11 @@ def test_later_keyframes_draw_shapes_like_the_first_frame(preset):
 
 
 def test_frames_without_keyframes_keep_their_step_count():
-    levels = schedule.plan_all_pixels(Settings.load("motifs", keyframe_iterations=2), (360, 640))
-    assert [level.steps for level in levels.coarse + levels.fine] == [2, 2, 0, 2]
+    settings = Settings.load("motifs", keyframe_interval=1, keyframe_iterations=2)
+    assert schedule.plan_frame(settings, (360, 640)).steps == 2
 
 
-@pytest.mark.parametrize("plan", [schedule.plan_image, schedule.plan_all_pixels])
+@pytest.mark.parametrize("plan", [schedule.plan_image, schedule.plan_published_frame])
 @pytest.mark.parametrize("preset", ["gatys", "ruder"])
 def test_published_methods_ignore_motifs(preset, plan):
     off, on = (plan(Settings.load(preset, motifs=motifs), (90, 160)) for motifs in (False, True))

@@ -1,10 +1,9 @@
-"""Tests that tiles and atlases cover their masks."""
+"""Tests that tiles cover their masks."""
 
 import numpy as np
 import pytest
 import torch
 
-from vidstyle.ops.atlas import Atlas
 from vidstyle.ops.tiling import crop, feather_weights, split_into_tiles
 
 
@@ -33,23 +32,16 @@ def test_tiles_cover_large_image_without_seams(size):
     assert coverage.min() == 1
 
 
-def test_atlases_and_rounded_tiles_cover_any_mask_in_few_shapes():
+def test_rounded_tiles_cover_any_mask_in_few_shapes():
     random = np.random.default_rng(0)
-    image = torch.rand(1, 3, 216, 384)
-    atlas_shapes, tile_shapes = set(), set()
+    tile_shapes = set()
     for _ in range(60):
         mask = torch.zeros(1, 1, 216, 384)
         for top, left, height, width in random.integers(1, (216, 384, 120, 200), (2, 4)):
             mask[..., top : top + height, left : left + width] = 1
-        atlas = Atlas(mask[0, 0].numpy(), (216, 384))
-        window, result = atlas.crop(image), 0 * image
-        atlas.crop(result)[:] = atlas.unpack(atlas.pack(window), 0 * window)
-        assert torch.equal(mask * result, mask * image)
-        atlas_shapes.add(atlas.weights.shape)
         for tile in split_into_tiles(mask, is_rounded=True):
             tile_shapes.add(crop(mask, tile).zero_().shape)
         assert not mask.any()
-    assert len(atlas_shapes) <= 6
     assert len(tile_shapes) <= 16
 
 

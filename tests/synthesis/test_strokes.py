@@ -15,8 +15,6 @@ from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.networks.vgg import VGG
 from vidstyle.nst.levels import LevelRunner
-from vidstyle.ops.convert import to_tensor
-from vidstyle.ops.tiling import crop
 from vidstyle.synthesis.strokes import StrokeSampler
 
 RAMP = torch.linspace(0.2, 0.8, 96).view(96, 1).repeat(1, 3, 1, 96)
@@ -25,14 +23,14 @@ RAMP = torch.linspace(0.2, 0.8, 96).view(96, 1).repeat(1, 3, 1, 96)
 def test_strokes_follow_the_contours_within_the_mask():
     mask = torch.zeros(1, 1, 96, 96)
     mask[..., :48] = 1
-    strokes = StrokeSampler(stripes(64), (96, 96)).sample(RAMP, RAMP, mask, np.s_[0:96, 0:96])
+    strokes = StrokeSampler(stripes(64), (96, 96)).sample(RAMP, RAMP, mask)
     assert not strokes[..., 48:].any()
     assert strokes.diff(dim=2).std() > 1.5 * strokes.diff(dim=3).std()
 
 
 def test_flat_style_adds_no_strokes():
     sampler = StrokeSampler(torch.full((1, 3, 16, 16), 0.5), (96, 96))
-    assert sampler.sample(RAMP, RAMP, RAMP[:, :1], np.s_[0:96, 0:96]).abs().max() < 1e-4
+    assert sampler.sample(RAMP, RAMP, RAMP[:, :1]).abs().max() < 1e-4
 
 
 @pytest.mark.slow
@@ -91,22 +89,22 @@ def test_keyframes_repeat_their_convolution_shapes(monkeypatch):
 
 
 @pytest.mark.slow
-def test_new_pixels_of_any_size_are_optimized_as_a_square_or_the_whole_frame(monkeypatch):
+def test_new_pixels_of_any_size_are_optimized_in_few_shapes(monkeypatch):
     shapes = set()
-    optimize = LevelRunner.optimize_tile
+    optimize = LevelRunner._optimize_tile
 
     def record(self, level, image, *arguments):
-        if level.stroke_blend and not level.patch_blend:
+        if not level.patch_blend:
             shapes.add(image.shape[2:])
         return optimize(self, level, image, *arguments)
 
-    monkeypatch.setattr(LevelRunner, "optimize_tile", record)
+    monkeypatch.setattr(LevelRunner, "_optimize_tile", record)
     images = [PANORAMA.copy() for _ in range(6)]
     for seed, width in enumerate([14, 50, 60, 70], 1):
         images[seed][:, :width] = random_blocks(seed, (64, width))
     stack_images(make_engine(flow="none", working_size=160).stylize_shot(to_frames(images)))
     assert shapes
-    assert shapes <= {(60, 60), (64, 160)}
+    assert shapes <= {(64, 72), (64, 112), (64, 152), (64, 160)}  # quarters, plus margins
 
 
 @pytest.mark.slow
@@ -114,14 +112,3 @@ def test_equal_calls_give_equal_pixels():
     frames = [PANORAMA[:42, left : left + 70] / np.float32(255) for left in (0, 2, 5)]
     stylizer = Stylizer(PANORAMA, preset="draft", keyframe_interval=1)
     assert len({np.stack([*stylizer.video(frames)]).tobytes() for _ in range(8)}) == 1
-
-
-def test_strokes_in_a_region_are_those_of_the_whole_frame():
-    """Otherwise, the strokes would flicker as the window around the new pixels moves."""
-    sampler = StrokeSampler(to_tensor(PANORAMA), (180, 240), rotates=False)
-    grey = torch.full((1, 3, 180, 240), 0.5)
-    whole = sampler.sample(grey, grey, grey[:, :1], np.s_[0:180, 0:240])
-    region = np.s_[31:120, 59:170]
-    part = crop(grey, region)
-    difference = sampler.sample(part, part, part[:, :1], region) - crop(whole, region)
-    assert difference[..., 12:-12, 12:-12].abs().mean() < 0.01 * whole.abs().mean()

@@ -117,9 +117,9 @@ def test_previous_frame_has_two_thirds_of_the_warm_start(monkeypatch):
 
     monkeypatch.setattr(propagation, "stylize_frame", stylize_marked)
     images = [panning(4)[index].image for index in (0, 1, 1, 2, 3)]
-    with patch.object(FrameOptimizer, "optimize", side_effect=lambda _, warped, *__: warped) as spy:
+    with patch.object(FrameOptimizer, "optimize_frame", side_effect=lambda *args: args[1]) as spy:
         stack_images(make_engine(keyframe_interval=1).stylize_shot(to_frames(images)))
-    _keyframe, *calls = (call.args for call in spy.call_args_list)
+    calls = [call.args for call in spy.call_args_list]
     assert [frame.source.index for frame, *_ in calls] == [1, 3, 4]
     for _, _, start, *_ in calls:
         assert start.update.all()

@@ -1,32 +1,24 @@
-"""The work on a frame between keyframes follows the frame's new pixels."""
-
-from unittest.mock import patch
+"""The new pixels of a frame between keyframes are initialised and optimised in their place."""
 
 import numpy as np
 import pytest
 
 from tests.helpers import make_engine, random_blocks, stack_images, to_frames
-from vidstyle.ops.atlas import Atlas
 from vidstyle.ops.filters import list_edges
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("corner", [(0, 0), (110, 201), (227, 425)])
-def test_small_change_is_stylized_in_an_atlas_and_pasted_in_its_place(corner):
+def test_small_change_is_stylized_in_its_place(corner):
     """The frame, the optimised pixels and the masks have three sizes without a common factor."""
     images = [random_blocks(0, (263, 461), 16) // 2 for _ in range(3)]
     top, left = corner
     square = np.s_[top : top + 36, left : left + 36]
     images[1][square] = 255
-    method, steps = Atlas.unpack, []
+    steps = []
     engine = make_engine(working_size=176, flow="none", saliency=False, iterations=1)
-    with patch.object(Atlas, method.__name__, autospec=True, side_effect=method) as spy:
-        first, second, _ = stack_images(
-            engine.stylize_shot(to_frames(images), on_step=steps.append)
-        )
+    first, second, _ = stack_images(engine.stylize_shot(to_frames(images), on_step=steps.append))
 
-    assert spy.call_args_list[0].args[1][0, 0].numel() < 0.15 * 251 * 440
-    assert spy.call_args_list[0].args[2][0, 0].numel() < 0.45 * 251 * 440
     terms = {name for step in steps if step.frame == 1 for name in step.losses}
     assert terms >= {"content", "style", "temporal"}
     change = (second - first).mean(axis=2)

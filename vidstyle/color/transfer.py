@@ -109,7 +109,6 @@ class ColorTransfer:
         face: FaceTone = NO_FACE,
         skin: Tensor | None = None,
         use_palette: bool = True,
-        frame_fraction: float = 1,
     ) -> Tensor:
         """Returns an image in the colours of the style, (1, 3, H, W) in [0, 1].
 
@@ -123,11 +122,10 @@ class ColorTransfer:
             skin: the mask of skin, (1, 1, h, w) of any size, or None to protect no skin.
             use_palette: whether colours move towards the palette. Turn this off to compare frames,
                 since the palette amplifies small differences.
-            frame_fraction: the longer side of `image` relative to the frame's, for a crop.
         """
         mapped = self._map_preserving_shadows(image)
         small = _to_analysis_size(mapped)
-        target = _boost_detail(small, frame_fraction)
+        target = _boost_detail(small)
         if use_palette:
             target = (target + _apply_lut(self._palette, target)) / 2  # the full LUT flattens faces
         original = _to_analysis_size(image)
@@ -212,17 +210,13 @@ class ShotColors:
         face: FaceTone = NO_FACE,
         skin: Tensor | None = None,
         use_palette: bool = True,
-        frame_fraction: float = 1,
     ) -> Tensor:
         """Returns an image, (1, 3, H, W) in [0, 1], in the blended colours of the styles.
 
         The image is unchanged if colour transfer is disabled. For the options, see
         `ColorTransfer.apply`.
         """
-        versions = [
-            transfer.apply(image, face, skin, use_palette, frame_fraction)
-            for transfer in self.transfers
-        ]
+        versions = [transfer.apply(image, face, skin, use_palette) for transfer in self.transfers]
         return self._blend(image, versions, blend)
 
     def clamp_chroma(self, image: Tensor, blend: StyleBlend) -> Tensor:
@@ -304,13 +298,13 @@ def _apply_lut(table: Tensor, image: Tensor) -> Tensor:
     return functional.grid_sample(table, coordinates, align_corners=True)[:, :, 0]
 
 
-def _boost_detail(image: Tensor, frame_fraction: float = 1) -> Tensor:
+def _boost_detail(image: Tensor) -> Tensor:
     """Doubles weak detail, so that low-contrast objects stay visible among strokes.
 
     A guided filter avoids halos at strong edges. Grain is not amplified.
     """
     luminance = image[0].mean(dim=0).numpy()
-    radius = _DETAIL_RADIUS_FRACTION * max(luminance.shape) / frame_fraction
+    radius = _DETAIL_RADIUS_FRACTION * max(luminance.shape)
     detail = luminance - guided_filter(luminance, luminance, math.ceil(radius), _EDGE_CONTRAST**2)
     denoised = gaussian_blur(detail, _GRAIN_RADIUS_FRACTION * radius)
     return (image + torch.from_numpy(denoised)).clamp(0, 1)

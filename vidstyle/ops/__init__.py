@@ -11,6 +11,5 @@ or (H, W, C), tensors are (N, C, H, W), and sizes are (height, width).
 - `contours`: the local orientation of an image, and smoothing along contours.
 - `sinkhorn`: optimal transport between two sets of colours or patches.
 - `tiling`: overlapping tiles, to process a large image piece by piece in bounded memory.
-- `atlas`: the changed regions of a frame, as a window, and packed into one small image.
 - `style_blend`: the weight of each style in a frame.
 """

@@ -58,11 +58,11 @@ def split_into_tiles(
 
     def cost(regions: Iterable[Region]) -> int:
         """Returns the total area, in pixels, of the tiles that cover the mask in these regions."""
-        return sum(_area(enlarge(find_bounding_tile(region, binary))) for region in regions)
+        return sum(_area(enlarge(_find_bounding_tile(region, binary))) for region in regions)
 
     def cover(region: Region) -> list[Region]:
         """Returns the tiles of a region, which is split if too large, or if that saves pixels."""
-        tile = find_bounding_tile(region, binary)
+        tile = _find_bounding_tile(region, binary)
         if not _area(tile):
             return []
         # Each part gets a margin of its own, and so can outgrow the tile. Only splits that shrink
@@ -70,7 +70,7 @@ def split_into_tiles(
         splits = [
             split
             for split in _candidate_splits(tile)
-            if all(_area(find_bounding_tile(half, binary)) < _area(tile) for half in split)
+            if all(_area(_find_bounding_tile(half, binary)) < _area(tile) for half in split)
         ]
         if not splits:
             return [enlarge(tile)]
@@ -144,15 +144,15 @@ def _candidate_splits(region: Region) -> Iterator[tuple[Region, Region]]:
         yield (rows, slice(columns.start, column)), (rows, slice(column, columns.stop))
 
 
-def find_bounding_tile(region: Region, mask: AnyArray, margin_px: int = _MARGIN_PX) -> Region:
+def _find_bounding_tile(region: Region, mask: AnyArray) -> Region:
     """Returns the bounding box of a mask, (H, W) uint8, within a region, plus a margin."""
     left, top, width, height = cv2.boundingRect(mask[region])
     if not width:
         return slice(0, 0), slice(0, 0)
     top += region[0].start
     left += region[1].start
-    rows = slice(max(top - margin_px, 0), min(top + height + margin_px, mask.shape[0]))
-    columns = slice(max(left - margin_px, 0), min(left + width + margin_px, mask.shape[1]))
+    rows = slice(max(top - _MARGIN_PX, 0), min(top + height + _MARGIN_PX, mask.shape[0]))
+    columns = slice(max(left - _MARGIN_PX, 0), min(left + width + _MARGIN_PX, mask.shape[1]))
     return rows, columns
 
 

@@ -96,7 +96,6 @@ class PatchGrid:
         stride: the distance between the patches, in pixels.
         generator: if given, moves each patch to a random pixel of its grid cell. On a regular grid,
             a flat region gets copies of one patch, which form a lattice of dots.
-        origin: (row, column) of the image's corner in a larger frame, to which the grid is aligned.
 
     Attributes:
         indices: the row-major index of each selected patch in the whole grid, (N,).
@@ -109,12 +108,8 @@ class PatchGrid:
         mask: torch.Tensor,
         stride: int,
         generator: torch.Generator | None = None,
-        origin: tuple[int, int] = (0, 0),
     ) -> None:
-        rows, columns = (
-            torch.arange(-start % stride, side + stride, stride)
-            for start, side in zip(origin, size_of(angles), strict=True)
-        )
+        rows, columns = (torch.arange(0, side + stride, stride) for side in size_of(angles))
         covered = dilate(resize(mask, (len(rows), len(columns)), "bilinear"), 2)
         self.indices = covered.flatten().nonzero()[:, 0]
         centers = torch.cartesian_prod(rows, columns)

@@ -16,9 +16,8 @@ from torch import Tensor
 from vidstyle.ops.contours import contour_angles, orientation_field
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import blur, fit_size, resize, size_of
-from vidstyle.ops.tiling import measure_region
 from vidstyle.synthesis.grid import PatchGrid, Poses, double_size
-from vidstyle.types import FloatArray, Region, Size
+from vidstyle.types import FloatArray, Size
 
 _CELLS_PER_SIDE = 36
 """Number of grid cells along the side of a square image. Other aspect ratios get the same number of
@@ -88,27 +87,22 @@ class StrokeSampler:
         jitter = torch.rand(_JITTER_PERIOD_CELLS, len(self._keys), generator=generator)
         self._jitter = _JITTER_DISTANCE * jitter
 
-    def sample(self, image: Tensor, content: Tensor, mask: Tensor, region: Region) -> Tensor:
+    def sample(self, image: Tensor, content: Tensor, mask: Tensor) -> Tensor:
         """Returns strokes as a high-frequency residual, (1, 3, H, W), to add to an image.
 
-        The residual has the size of `region`. The three images may be at a lower resolution.
+        The residual has the sampler's size. The three images may be at a lower resolution.
 
         Args:
             image: the image whose colours select the style patches, (1, 3, h, w) in [0, 1].
             content: the content image whose contours the strokes follow, (1, 3, h, w) in [0, 1].
             mask: the amplitude of the strokes, (1, 1, h, w) at the size of `content`.
-            region: the part of a frame of the sampler's size that the images show. The grid and the
-                random offsets belong to the frame, so strokes change little as the region moves.
         """
-        size, origin = measure_region(region), (region[0].start, region[1].start)
-        small_side = round(_ORIENTATION_SIDE_PX * max(size) / max(self._size))
-        small = resize(content, fit_size(size, small_side), "bilinear")
+        size = self._size
+        small = resize(content, fit_size(size, _ORIENTATION_SIDE_PX), "bilinear")
         angles = resize(self._find_angles(to_array(small, np.float32)), size, "nearest")
-        grid = PatchGrid(angles, mask, self._cell_px, origin=origin)
+        grid = PatchGrid(angles, mask, self._cell_px)
         distances = torch.cdist(self._cut_keys(image, grid.poses), self._keys)
-        rows, columns = (grid.poses.centers + torch.tensor(origin)).T // self._cell_px
-        cells_per_row = math.ceil(self._size[1] / self._cell_px) + 1
-        distances += self._jitter[(rows * cells_per_row + columns) % _JITTER_PERIOD_CELLS]
+        distances += self._jitter[grid.indices % _JITTER_PERIOD_CELLS]
         poses = self._sources.align(distances.argmin(dim=1), grid.poses)
         side = 2 * self._cell_px
         # The squares of this window sum to 1, which keeps the variance (Heitz & Neyret 2018).

@@ -1,4 +1,4 @@
-"""The default video method: reuse the stylized pixels that the flow carries, optimise the rest.
+"""The default video method: warp the previous frame, initialise the new pixels, and optimise.
 
 The first frame of a shot is stylized like a still image. The other frames come in intervals of
 usually `--keyframe-interval` frames. For each interval:
@@ -10,16 +10,18 @@ usually `--keyframe-interval` frames. For each interval:
    sides (`stylize_frame`). The keyframes keep repeated warping from blurring the strokes. Their
    weight moves linearly to the later keyframe, which is warped along the inverted flow. The last
    frame thus blends only its own keyframe with the previous frame.
-3. Pixels that no reference shows restart from the content image, plus brush texture from the style
-   image. These pixels are optimised against a quarter of VGG, under the content, style and temporal
-   losses (except in the `draft` preset). All other pixels are reused.
-   With `--keyframe-interval 1`, all pixels are optimised instead, and the previous frame has
-   two thirds of the weight in the blend.
-4. For the output, `Stylization.render` adds what has changed in the content since the strokes were
+3. New pixels, which no reference shows, are initialised from the content image, plus brush texture
+   from the style image.
+4. All pixels that are new or have moved are optimised against a quarter of VGG, under the content,
+   style and temporal losses (except in the `draft` preset). Resting pixels stay as they are.
+   With `--keyframe-interval 1`, resting pixels are optimised too, and the previous frame has two
+   thirds of the weight in the blend.
+5. For the output, `Stylization.render` adds what has changed in the content since the strokes were
    made, such as lighting, and restores the contrast of the strokes. These corrections are not
    carried to the next frame.
 
-`temporal.new_paint` first fills the new pixels that a shot's paintings show, if there are any.
+`temporal.new_paint` first fills the new pixels that a shot's paintings show, if there are any. Only
+the other new pixels are optimised then, since steps would alter the user's paint.
 
 `--temporal-weight` scales both the temporal loss and the previous frame's weight in the blend.
 In keyframes, a value above 1 does not raise the loss further.
@@ -37,13 +39,15 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from itertools import islice
+from typing import Literal
 
 import numpy as np
 
+from vidstyle.config.settings import Settings
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
-from vidstyle.nst.schedule import plan_all_pixels, plan_keyframe, plan_new_pixels
-from vidstyle.ops.filters import blend_images
+from vidstyle.nst.schedule import plan_keyframe, plan_unrefined_new_pixels
+from vidstyle.ops.filters import blend_images, max_channel
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
@@ -56,8 +60,13 @@ from vidstyle.temporal.warm_start import (
     Reference,
     blend_references,
     find_new_pixels,
+    measure_support,
     warp_reference,
 )
+from vidstyle.types import AnyArray, Mask
+
+_Scope = Literal["new pixels", "moving pixels", "all pixels"]
+"""The pixels of a frame that are optimised. "moving pixels" includes the new pixels."""
 
 _KEYFRAME_WEIGHT = 1.5
 """Combined weight of the two keyframes in the blend that starts a frame. The previous frame has the
@@ -91,19 +100,20 @@ def stylize_interval(
     settings, frames = optimizer.context.settings, interval.changed
     start, previous = (state.keyframe, state.previous) if state else (None, None)
     is_independent = state is None or interval.has_given_keyframe
-    optimizes_all = settings.video_mode.name == "all pixels" and not is_independent
-    weight = _ALL_PIXELS_KEYFRAME_WEIGHT if optimizes_all else _KEYFRAME_WEIGHT
     if is_independent:
-        start = Keyframe.without_history(previous) if previous else None
+        scope: _Scope = "new pixels"
         weight = _GIVEN_KEYFRAME_DOMINANCE * settings.temporal_weight
+        start = Keyframe.without_history(previous) if previous else None
+    elif settings.video_mode.name == "all pixels":
+        scope, weight = "all pixels", _ALL_PIXELS_KEYFRAME_WEIGHT
+    else:
+        scope, weight = "moving pixels", _KEYFRAME_WEIGHT
 
     skin_finder = NewSkinFinder(optimizer.context.people_detector)
     references = warp_keyframes(frames, start, end, weight, optimizer.oversample_keyframe)
     with closing(references):
         for frame, keyframes in islice(references, len(frames) - is_independent):
-            previous = stylize_frame(
-                frame, previous, keyframes, optimizer, skin_finder, optimizes_all
-            )
+            previous = stylize_frame(frame, previous, keyframes, optimizer, skin_finder, scope)
             yield previous
     if is_independent:
         yield end.stylization
@@ -115,50 +125,89 @@ def stylize_frame(
     keyframes: Sequence[Reference],
     optimizer: FrameOptimizer,
     skin_finder: NewSkinFinder,
-    optimizes_all: bool,
+    scope: _Scope,
 ) -> Stylization:
-    """Stylizes a frame by blending warped stylized frames, and optimising new or all pixels.
+    """Stylizes a frame: warps the previous frame, initialises the new pixels, and optimises.
 
     Args:
         previous: the previous stylized frame, not yet warped. None at the start of a shot.
         keyframes: the keyframes, already warped to `frame` and weighted by `warp_keyframes`.
-        optimizes_all: whether all pixels are optimised, and not only the new pixels.
+        scope: the pixels to optimise. In a shot with paintings, only new pixels are optimised.
     """
-    # Warp the previous frame, and blend it with the keyframes by warp confidence.
+    # 1. Warp the previous frame, and blend it with the keyframes by warp confidence.
     references = [*keyframes]
     if previous is not None:
-        is_small = len(previous.image) <= _MAX_LANCZOS_SCALE * len(frame.backward_flow)
-        pixels = None if is_small else previous.oversample()
-        reference = warp_reference(frame, previous, frame.backward_flow, oversampled=pixels)
-        references.append(reference._replace(weight=optimizer.context.settings.temporal_weight))
+        references.append(_warp_previous(frame, previous, optimizer.context.settings))
     warped, confidence = blend_references(references)
 
-    # Mask what no reference shows: disocclusions, and changed detail such as text.
+    # 2. Initialise what no reference shows: disocclusions, and changed detail such as text.
     new = find_new_pixels(frame, warped, confidence)
-    region = clean_mask(new)  # isolated pixels are not worth optimising
-    new = np.minimum(new, region)
-    warped, new = copy_paint(frame, warped, new, optimizer.context, confidence)
+    region = clean_mask(new)  # isolated pixels are not worth new strokes
+    warped, new = copy_paint(frame, warped, np.minimum(new, region), optimizer.context, confidence)
+    start = WarmStart(warped.image, update=new, reinitialize=np.ceil(region))
+    initial = _initialize_new_pixels(frame, warped, confidence, start, optimizer, skin_finder)
 
-    if optimizes_all:
-        # Restart the masked pixels, and tie the others to the blend by the temporal loss.
-        target = TemporalTarget(warped.image, 1 - new)
-        start = WarmStart(warped.image, np.ones_like(new), reinitialize=new, targets=[target])
-        people = optimizer.find_people(frame)
-        optimized = optimizer.optimize(frame, warped, start, plan_all_pixels, people)
-        # Only restarted pixels depict this frame. Elsewhere, slow changes must add up to be found.
-        return warped.blend(optimized, new)._replace(image=optimized.image)
+    # 3. Optimise. The temporal loss ties the frame to the warped blend wherever the warp is valid.
+    update = new
+    if scope != "new pixels" and not frame.shot.paintings:
+        update = np.maximum(new, _select_warped_pixels(keyframes, references, scope))
+    target = TemporalTarget(warped.image, weights=confidence * (1 - new))
+    start = WarmStart(initial.image, update, reinitialize=new, targets=[target])
+    return optimizer.optimize_frame(frame, initial, start)
 
+
+def _warp_previous(frame: FrameAnalysis, previous: Stylization, settings: Settings) -> Reference:
+    """Warps the previous stylized frame to `frame`, with the blend weight `temporal_weight`."""
+    is_small = len(previous.image) <= _MAX_LANCZOS_SCALE * len(frame.backward_flow)
+    pixels = None if is_small else previous.oversample()
+    reference = warp_reference(frame, previous, frame.backward_flow, oversampled=pixels)
+    return reference._replace(weight=settings.temporal_weight)
+
+
+def _initialize_new_pixels(
+    frame: FrameAnalysis,
+    warped: Stylization,
+    confidence: Mask,
+    start: WarmStart[AnyArray],
+    optimizer: FrameOptimizer,
+    skin_finder: NewSkinFinder,
+) -> Stylization:
+    """Returns `warped` with the content image plus new strokes in the mask `start.update`.
+
+    The strokes are copied from the style. With refinement disabled, as in the preset `ruder`, the
+    coarse levels of a keyframe draw the strokes instead.
+
+    Args:
+        confidence: the warp confidence of `warped`, (h, w) in [0, 1].
+    """
+    new = start.update
     if not new.any():
         return warped
-
-    # Restart the masked pixels from the content image plus the style's strokes, and optimise them.
-    target = TemporalTarget(warped.image, confidence)
-    start = WarmStart(warped.image, update=new, reinitialize=np.ceil(region), targets=[target])
     if frame.stylizer.settings.refine:
         skin = skin_finder.find(frame.content, warped.skin, new)
-        return optimizer.optimize_new_pixels(frame, warped, start, skin)
-    people = optimizer.find_people(frame)  # without refinement, as in a keyframe
-    return warped.blend(optimizer.optimize(frame, warped, start, plan_new_pixels, people), new)
+        return warped.blend(optimizer.initialize_new_pixels(frame, start, skin), new)
+    start = start._replace(targets=[TemporalTarget(warped.image, confidence)])
+    people = optimizer.find_people(frame)
+    optimized = optimizer.optimize(frame, warped, start, plan_unrefined_new_pixels, people)
+    return warped.blend(optimized, new)
+
+
+def _select_warped_pixels(
+    keyframes: Sequence[Reference], references: Sequence[Reference], scope: _Scope
+) -> Mask:
+    """Returns the fraction of the optimiser's change that each warped pixel gets, (h, w) in [0, 1].
+
+    The keyframes in the blend undo a part of all earlier steps. Where no keyframe is blended in,
+    the steps of consecutive frames would add up to scribbles, so such pixels get no change.
+
+    Args:
+        references: `keyframes`, and then the warped previous frame.
+    """
+    support = measure_support(keyframes, references)
+    if scope == "all pixels":
+        return support
+    has_moved = max_channel(np.abs(references[-1].flow)) > 0
+    return support * has_moved * clean_mask(has_moved.astype(np.float32))
 
 
 def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimizer) -> Keyframe:

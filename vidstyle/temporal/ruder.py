@@ -24,7 +24,7 @@ import torch
 
 from vidstyle.flow.occlusion import disocclusion_mask, long_term_weights, non_occlusion_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
-from vidstyle.nst.schedule import plan_all_pixels
+from vidstyle.nst.schedule import plan_published_frame
 from vidstyle.ops.convert import to_tensor
 from vidstyle.temporal.analysis import FrameAnalysis, estimate_flows
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
@@ -61,7 +61,7 @@ def stylize_frame(
     # Minimise the content, style and temporal losses (eq. 7 and 9).
     start = WarmStart(previous.image, update=np.ones_like(new), reinitialize=new, targets=targets)
     people = optimizer.find_people(frame)
-    return optimizer.optimize(frame, previous, start, plan_all_pixels, people)
+    return optimizer.optimize(frame, previous, start, plan_published_frame, people)
 
 
 def _warp_result(frame: FrameAnalysis, result: Stylization, flow: Flow) -> tuple[Stylization, Mask]:

@@ -38,6 +38,12 @@ class Reference(NamedTuple):
     weight: float = 1.0
     """Weight of this reference in `blend_references`, relative to the other references."""
 
+    @property
+    def pixel_weights(self) -> Mask:
+        """The weight of each pixel in `blend_references`, (h, w) above 0."""
+        trust: AnyArray = cv2.pow(self.confidence, _CONFIDENCE_EXPONENT)
+        return self.weight * (trust + 1e-9)
+
 
 @timed("warping")
 def warp_reference(
@@ -92,10 +98,25 @@ def blend_references(references: Sequence[Reference]) -> tuple[Stylization, Mask
     result = references[0].warped
     total: Any = 0
     for reference in references:
-        weights = reference.weight * (cv2.pow(reference.confidence, _CONFIDENCE_EXPONENT) + 1e-9)
+        weights = reference.pixel_weights
         total = total + weights
         result = result.blend(reference.warped, weights / total)
     return result, np.maximum.reduce([reference.confidence for reference in references])
+
+
+def measure_support(keyframes: Sequence[Reference], references: Sequence[Reference]) -> Mask:
+    """Returns the keyframes' share of a blend, relative to their share at equal warp confidence.
+
+    The result, (h, w) in [0, 1], is 0 where only the previous frame matches the current frame.
+
+    Args:
+        references: all references of the blend, including `keyframes`.
+    """
+    keyframe_trust, blend_trust = (
+        sum(item.pixel_weights for item in group) / sum(item.weight for item in group)
+        for group in (keyframes, references)
+    )
+    return np.asarray(np.minimum(keyframe_trust / blend_trust, 1), np.float32)
 
 
 def find_new_pixels(frame: FrameAnalysis, warped: Stylization, confidence: Mask) -> Mask:
