@@ -29,12 +29,6 @@ _MARGIN_PX = 16
 in this margin."""
 
 
-def measure_region(region: Region) -> Size:
-    """Returns the (height, width) of a region whose slices have a start and a stop."""
-    rows, columns = region
-    return rows.stop - rows.start, columns.stop - columns.start
-
-
 def split_into_tiles(
     mask: torch.Tensor, max_pixels: float = math.inf, is_rounded: bool = False
 ) -> list[Region]:
@@ -157,7 +151,7 @@ def _find_bounding_tile(region: Region, mask: AnyArray) -> Region:
 
 
 def _area(region: Region) -> int:
-    return math.prod(measure_region(region))
+    return math.prod(span.stop - span.start for span in region)
 
 
 def _ramp(span: slice, length: int) -> torch.Tensor:

@@ -4,7 +4,7 @@ Read `propagation` first. It holds the default method, and its docstring lists t
 
 The methods:
 
-- `propagation`: the default, which uses keyframes, and optimises the new pixels or all pixels.
+- `propagation`: the default, which uses keyframes, and optimises all that is new or has moved.
 - `ruder`: the method of Ruder et al. 2016, as published: all pixels, and no keyframes.
 - `driver`: the entry point, `stylize_shot`, which runs either method over a shot.
 

@@ -13,9 +13,10 @@ usually `--keyframe-interval` frames. For each interval:
 3. New pixels, which no reference shows, are initialised from the content image, plus brush texture
    from the style image.
 4. All pixels that are new or have moved are optimised against a quarter of VGG, under the content,
-   style and temporal losses (except in the `draft` preset). Resting pixels stay as they are.
-   With `--keyframe-interval 1`, resting pixels are optimised too, and the previous frame has two
-   thirds of the weight in the blend.
+   style and temporal losses, for `--frame-iterations` steps (none in the `draft` preset). Resting
+   pixels stay as they are. With `--keyframe-interval 1`, resting pixels are optimised too, for
+   `--keyframe-iterations` steps, and the previous frame has two thirds of the weight in the blend.
+   With `--no-refine`, coarse levels draw the strokes of step 3, and this step is left out.
 5. For the output, `Stylization.render` adds what has changed in the content since the strokes were
    made, such as lighting, and restores the contrast of the strokes. These corrections are not
    carried to the next frame.

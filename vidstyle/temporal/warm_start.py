@@ -105,7 +105,7 @@ def blend_references(references: Sequence[Reference]) -> tuple[Stylization, Mask
 
 
 def measure_support(keyframes: Sequence[Reference], references: Sequence[Reference]) -> Mask:
-    """Returns the keyframes' share of a blend, relative to their share at equal warp confidence.
+    """Returns how well the keyframes match a frame, relative to all references, and at most 1.
 
     The result, (h, w) in [0, 1], is 0 where only the previous frame matches the current frame.
 
