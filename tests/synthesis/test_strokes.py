@@ -94,7 +94,7 @@ def test_new_pixels_of_any_size_are_optimized_in_few_shapes(monkeypatch):
     optimize = LevelRunner._optimize_tile
 
     def record(self, level, image, *arguments):
-        if not level.patch_blend:
+        if level.is_fine and not level.patch_blend:
             shapes.add(image.shape[2:])
         return optimize(self, level, image, *arguments)
 

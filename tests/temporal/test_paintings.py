@@ -48,8 +48,9 @@ def test_face_keeps_its_paint_on_and_between_keyframes_and_when_it_returns(index
 def test_face_stays_green_if_all_pixels_are_optimized():
     video = propagate(JUMPS[:3], {0: paint(JUMPS[0])}, keyframe_interval=1)
     red, green, _ = np.roll(video[2], -SHIFTS[2], axis=1)[FACE].T
-    assert (green > red).mean() > 0.9
-    assert measure_face_error(video, 2) < 7.5
+    painted_red, painted_green, _ = paint(JUMPS[0])[FACE].T  # a third of the face is black ink
+    assert (green > red)[painted_green > painted_red].mean() > 0.9
+    assert measure_face_error(video, 2) < 3
 
 
 @pytest.mark.slow
