@@ -42,7 +42,7 @@ class Reference(NamedTuple):
     def pixel_weights(self) -> Mask:
         """The weight of each pixel in `blend_references`, (h, w) above 0."""
         trust: AnyArray = cv2.pow(self.confidence, _CONFIDENCE_EXPONENT)
-        return self.weight * (trust + 1e-9)
+        return np.asarray(self.weight * (trust + 1e-9), np.float32)
 
 
 @timed("warping")
