@@ -20,7 +20,7 @@ import torch
 from PIL import Image
 
 from vidstyle.config.loading import Presets
-from vidstyle.config.settings import FLAG_TABLE, Need, Settings
+from vidstyle.config.settings import FLAG_TABLE, Settings
 from vidstyle.device import default_torch_state
 from vidstyle.engine import Engine
 from vidstyle.errors import UsageError, WorkspaceError, translate_memory_errors
@@ -247,7 +247,7 @@ class Stylizer:
         selects_by_name = settings.selected_names and not masks
         if selects_by_name:
             masks = [_read_matte]
-        self._warn_about_ignored(bool(masks), is_still)
+        self._warn_about_ignored(style_count, len(masks), is_still)
         schedule = StyleSchedule(settings, style_count, masks, output_size=render.output_size)
         finisher = FrameFinisher(settings, render, schedule, bool(painted))
 
@@ -276,9 +276,9 @@ class Stylizer:
         if unused := [index for index in paintings if not 0 <= index <= frame.index]:
             logger.warning("keyframes %s are outside the video, and were not used", unused)
 
-    def _warn_about_ignored(self, has_masks: bool, is_still: bool) -> None:
+    def _warn_about_ignored(self, style_count: int, mask_count: int, is_still: bool) -> None:
         """Warns about keywords that cannot act: once, not for each image of a data set."""
-        unmet: set[Need] = set() if has_masks else {"mask"}
+        unmet = self._settings.find_unmet_mask_needs(style_count, mask_count)
         if is_still:
             unmet.add("video input")
         if self._unchecked_keywords is not None:

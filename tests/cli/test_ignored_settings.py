@@ -49,6 +49,9 @@ def find_flags(text):
         ("a.png -o out.png --preset draft --config a.toml", ""),
         ("a.png --preview --start 1 --mask-invert", "--start --mask-invert"),
         (f"a.png b.png -o out.png --mask b.png {MASK_FLAGS}", ""),
+        ("a.png b.png a.png -o out.png --mask b.png --mask-blend poisson", "--mask-blend"),
+        ("a.png b.png a.png -o out.png --mask b.png --mask-blend alpha", ""),
+        ("a.png b.png -o out.png --mask b.png --mask-blend poisson", ""),
         (f"mixed/clip.mp4 -o out.mp4 {VIDEO_FLAGS} {MASK_FLAGS}", MASK_FLAGS),
         (f"photos -o out.gif {VIDEO_FLAGS}", "--crf --codec --pix-fmt"),
         (f"photos --batch -o out {VIDEO_FLAGS}", VIDEO_FLAGS),
@@ -82,6 +85,12 @@ def test_following_the_advice_ends_the_warning(flags, advice, caplog):
     caplog.clear()
     assert cli.main([*command, *re.findall(r"--\S+|\d|ruder", advice)]) == 0
     assert "ignoring" not in caplog.text
+
+
+def test_stylizer_warns_that_poisson_cannot_blend_two_styles(caplog):
+    stylizer = Stylizer([moving(0), moving(1)], mask_blend="poisson", **FAST_KEYWORDS)
+    stylizer(moving(2), mask=moving(0)[..., 0] > 128)
+    assert "ignoring --mask-blend: remove it, or use one mask per style" in caplog.text
 
 
 def test_flags_with_the_same_advice_share_a_sentence(caplog):

@@ -14,6 +14,7 @@ from vidstyle.finisher import FrameFinisher
 from vidstyle.media.source import RenderFormat
 from vidstyle.ops.blending import blend_poisson, transfer_brightness
 from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.filters import gaussian_blur
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame
 
@@ -28,6 +29,49 @@ def test_poisson_blending_removes_brightness_offset_in_any_region():
         blended = blend_poisson(content + 0.3, content, mask)
         assert blended.shape == content.shape
         assert float(((blended - content) * mask).abs().max()) < 3 / 255
+
+
+def draw_ring(size, center_x=0.5):
+    """Returns the mask of a disc with a hole, (1, 1, H, W), and a ramp from 0 to 1 along x."""
+    y, x = torch.meshgrid(*(torch.linspace(0, 1, side) for side in size), indexing="ij")
+    radius = torch.hypot(y - 0.5, x - center_x)
+    return ((radius > 0.12) & (radius < 0.35)).float()[None, None], x
+
+
+@pytest.mark.parametrize("size", [(151, 203), (720, 1280)])
+@pytest.mark.parametrize("is_inverted", [False, True])
+def test_poisson_blending_follows_the_outline_and_the_holes(size, is_inverted):
+    """As in a stylized image, the colour cast fades out around the mask's outline."""
+    content = to_tensor(procedural_image(*size, seed=1)) / 2 + 0.1
+    mask, ramp = draw_ring(size)
+    mask = 1 - mask if is_inverted else mask
+    cast = (0.25 + 0.05 * ramp) * to_tensor(gaussian_blur(mask[0, 0].numpy(), size[1] / 200))
+    blended = blend_poisson(content + cast, content, mask)
+    assert float(((blended - content) * mask).abs().max()) < 0.2 * float(cast.max())
+
+
+@pytest.mark.parametrize("width", [3, 6, 40])
+def test_poisson_blending_keeps_the_strokes_of_a_thin_part(width):
+    content = torch.full((1, 3, 96, 192), 0.3)
+    mask = torch.zeros(1, 1, 96, 192)
+    mask[..., 20 : 20 + width, :] = 1
+    strokes = torch.tensor([0.1, 0.1, -0.1, -0.1]).repeat(48)
+    blended = blend_poisson(content + (0.4 + strokes) * mask, content, mask)
+    middle = blended[..., 20 + width // 2, :]
+    assert float(middle.mean()) == pytest.approx(0.3, abs=0.01)
+    assert float(middle.std()) > 0.04
+
+
+def test_poisson_blending_does_not_flicker_under_a_moving_mask():
+    """The mask and the strokes move by one pixel per frame, so the result must only move too."""
+    content = torch.full((1, 3, 91, 161), 0.4)
+    mask, _ = draw_ring((91, 161), center_x=0.4)
+    image = content + mask * to_tensor(procedural_image(91, 161, seed=2)) / 2
+    results = [
+        blend_poisson(image.roll(shift, 3), content, mask.roll(shift, 3)).roll(-shift, 3)
+        for shift in range(8)
+    ]
+    assert float(torch.stack(results).diff(dim=0).abs().max()) < 2 / 255
 
 
 def draw_strokes(grey_level):

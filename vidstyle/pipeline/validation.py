@@ -29,7 +29,7 @@ logger = logging.getLogger(__name__)
 
 def find_unmet_needs(job: Job) -> set[Need]:
     """Returns what some settings need in order to act, and a job lacks."""
-    unmet: set[Need] = set() if job.settings.mask_count else {"mask"}
+    unmet = job.settings.find_unmet_mask_needs(len(job.styles), job.settings.mask_count)
     with suppress(VidstyleError):  # `check_job` reports an invalid path
         if output_kind(job.output) != "video":
             unmet.add("video output")
