@@ -57,6 +57,7 @@ docs/files
 docs/reference
 docs/stability
 docs/how-it-works
+docs/experiments
 docs/people
 docs/performance
 docs/limitations

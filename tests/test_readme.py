@@ -184,6 +184,14 @@ def test_gallery_commands_pass_validation(tmp_path, monkeypatch):
         check_job(Job.create(arguments.source, arguments.styles, arguments.output, settings))
 
 
+def test_experiment_commands_pass_validation(tmp_path, monkeypatch):
+    """`tests/test_experiments.py` runs smaller versions of the commands."""
+    monkeypatch.chdir(shutil.copytree(ROOT / "sample_media", tmp_path / "sample_media"))
+    for arguments in map(cli.parse, documented_commands("docs/experiments.md")):
+        settings = cli.settings_of(arguments)
+        check_job(Job.create(arguments.source, arguments.styles, arguments.output, settings))
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("page", "outputs"),
