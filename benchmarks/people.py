@@ -1,10 +1,11 @@
 """Fits or scores the linear probe that finds faces and skin; see docs/people.md.
 
-    python -m benchmarks.people fit PHOTOS      replaces vidstyle/subjects/people.safetensors
-    python -m benchmarks.people score PHOTOS    prints the accuracy, for other photos
+    python -m benchmarks.people fit PHOTOS ANIMALS      writes vidstyle/subjects/people.safetensors
+    python -m benchmarks.people score PHOTOS ANIMALS    prints the accuracy, for other photos
 
 PHOTOS is a directory of JPEG files. Each has a PNG file of the same name and size, with the labels
-0 (other), 1 (skin), 2 (face) and 255 (an unknown part of a person).
+0 (other), 1 (skin), 2 (face) and 255 (an unknown part of a person). ANIMALS is such a directory
+of animals without people.
 """
 
 import argparse
@@ -45,6 +46,8 @@ MIN_PART_PIXELS = 80
 """Area, in pixels, above which a connected face or limb is scored."""
 MAX_DARK_LIGHTNESS = 40
 """Median CIE L* below which a face or a limb is scored as dark, whether by tone or by shadow."""
+MAX_ANIMAL_SKIN_FRACTION = 0.005
+"""Fraction of a photo of an animal above which a mask of skin is scored as a mistake."""
 
 Example = tuple[np.ndarray, np.ndarray]
 """A photo, (H, W, 3) in [0, 1], and the labels of the photo, (H, W)."""
@@ -113,9 +116,21 @@ def sample_patches(examples: Iterable[Example]) -> Iterator[tuple[Tensor, Tensor
             yield extract_features(image)[0].flatten(1).T, positive, negative
 
 
-def fit_probe(examples: Iterable[Example]) -> dict[str, Tensor]:
-    """Returns the contents of `PROBE_FILE`, fitted by weighted logistic regression."""
-    features, positive, negative = map(torch.cat, zip(*sample_patches(examples), strict=True))
+def fit_probe(people: Iterable[Example], animals: Iterable[Example]) -> dict[str, Tensor]:
+    """Returns the contents of `PROBE_FILE`, with outputs for faces, skin, and a person's presence.
+
+    Only the last output learns from the animals. Masks that did so would have holes in close-ups.
+    """
+    patches = [*sample_patches(people)]
+    masks = regress(patches)
+    with_animals = regress([*patches, *sample_patches(animals)])
+    skin_outputs = np.s_[CELLS_PER_PATCH**2 :]
+    return {name: torch.cat([masks[name], with_animals[name][skin_outputs]]) for name in masks}
+
+
+def regress(patches: list[tuple[Tensor, Tensor, Tensor]]) -> dict[str, Tensor]:
+    """Fits a 1 × 1 convolution to the views of `sample_patches`, by logistic regression."""
+    features, positive, negative = map(torch.cat, zip(*patches, strict=True))
     std, mean = torch.std_mean(features, dim=0)
     features.sub_(mean).div_(std)
     weight = torch.zeros(positive.shape[1], len(mean), requires_grad=True)
@@ -157,21 +172,33 @@ def score_probe(examples: Iterable[Example]) -> dict[str, np.ndarray]:
     return counts
 
 
+def count_mistaken_animals(animals: Iterable[Example]) -> np.ndarray:
+    """Returns the number of photos of animals in which skin is found, and the number of photos."""
+    fractions = np.array([(find_people(photo).skin > 0.5).mean() for photo, _ in animals])
+    return np.array([(fractions > MAX_ANIMAL_SKIN_FRACTION).sum(), len(fractions)])
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("action", choices=["fit", "score"])
     parser.add_argument("photos", type=Path)
+    parser.add_argument("animals", type=Path)
     arguments = parser.parse_args()
-    paths = sorted(arguments.photos.glob("*.jpg"))
-    if not paths:
-        parser.error(f"{arguments.photos}: contains no .jpg files")
-    examples = map(read_example, tqdm(paths, disable=None))
+
+    def read_examples(directory: Path) -> Iterator[Example]:
+        paths = sorted(directory.glob("*.jpg"))
+        if not paths:
+            parser.error(f"{directory}: contains no .jpg files")
+        return map(read_example, tqdm(paths, disable=None))
+
+    people, animals = read_examples(arguments.photos), read_examples(arguments.animals)
     if arguments.action == "fit":
-        save_file(fit_probe(examples), PROBE_FILE)
+        save_file(fit_probe(people, animals), PROBE_FILE)
         return
-    for name, (hits, total) in sorted(score_probe(examples).items()):
+    scores = {**score_probe(people), "animals with skin": count_mistaken_animals(animals)}
+    for name, (hits, total) in sorted(scores.items()):
         print(f"{name}: {hits} of {total}, {hits / max(total, 1):.1%}")
 
 

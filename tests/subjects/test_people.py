@@ -9,6 +9,7 @@ import torch
 
 from benchmarks import people as fitting
 from benchmarks.styles import SAMPLES
+from tests.clips import read_frames
 from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.networks.weights import HUB_DINOV2, download_file, load_dinov2
@@ -100,7 +101,7 @@ def test_script_fits_a_probe_that_finds_what_was_labelled(monkeypatch):
     labels[:160, :48] = fitting.FACE
     examples = [(read_photo(OTHER_FACE), labels)]
     assert fitting.score_probe(examples)["recall of skin"][0] == 0
-    probe = fitting.fit_probe(2 * examples)
+    probe = fitting.fit_probe(2 * examples, [(read_photo(SAMPLES / "photo.jpg"), 0 * labels)])
     monkeypatch.setattr("vidstyle.subjects.people._load_probe", lambda: probe)
     for figure in "recall of skin", "precision of skin":
         assert np.divide(*fitting.score_probe(examples)[figure]) > 0.75
@@ -140,3 +141,20 @@ def test_mask_of_a_close_up_has_no_holes_and_spreads_no_further_on_the_wall(wall
     below_the_hair = np.arange(384)[:, None] > 100
     assert np.quantile(faces[draw_oval(-15) & below_the_hair], 0.02) > 0.8
     assert faces[~draw_oval(3)].max() < 0.1
+
+
+def read_dog():
+    """Returns a close-up of the sample clip's dog, (256, 256, 3) in [0, 1]."""
+    frame = read_frames(SAMPLES / "clip.mp4")[30]
+    return to_float(resize(frame[90:330, 170:410], (256, 256)))
+
+
+@pytest.mark.parametrize("is_coarse", [pytest.param(False, marks=pytest.mark.slow), True])
+def test_pet_in_close_up_has_no_skin(is_coarse):
+    assert find_people(read_dog(), is_coarse=is_coarse).skin.max() < 0.1
+
+
+@pytest.mark.slow
+def test_person_beside_a_pet_is_found():
+    faces, _ = find_people(np.hstack([read_photo(OTHER_FACE)[:, :200], read_dog()]))
+    assert faces[80:144, 112:160].min() > 0.9

@@ -31,7 +31,8 @@ from vidstyle.types import FloatArray, Mask, PeopleDetector, Size
 logger = logging.getLogger(__name__)
 
 PROBE_FILE = Path(__file__).with_name("people.safetensors")
-"""The probe's `weight` and `bias`, as a 1 × 1 convolution from features to the logits of cells."""
+"""The probe's `weight` and `bias`, as a 1 × 1 convolution from features to the logits of cells.
+Each cell has three logits: a face, skin, and the skin of a person rather than of an animal."""
 PROBE_BLOCKS = 3, 6, 9
 """The blocks of DINOv2, counted from 1, that the probe reads. Early blocks locate thin limbs, and
 later blocks tell skin from wood. The blocks after the ninth would add more time than accuracy."""
@@ -106,9 +107,9 @@ def find_people(
     logits = functional.conv2d(extract_features(image), probe["weight"], probe["bias"])
     cells = to_array(functional.pixel_shuffle(logits, CELLS_PER_PATCH).sigmoid(), np.float32)
     small = resize(image, divide_size(size_of(image), _EDGE_CELL_PX))
-    faces, skin = np.moveaxis(_align_with_edges(cells, small), 2, 0)
+    faces, skin, human_skin = np.moveaxis(_align_with_edges(cells, small), 2, 0)
 
-    peaks = grow_mask(skin, round(_PERSON_RADIUS_FRACTION * max(skin.shape)))
+    peaks = grow_mask(human_skin, round(_PERSON_RADIUS_FRACTION * max(skin.shape)))
     is_person = _to_mask(peaks, _PERSON_PROBABILITIES, size)
     weighted = skin * _HUE_ODDS ** match_skin_hue(small)
     skin = np.maximum(faces, weighted / (weighted + 1 - skin))
@@ -148,7 +149,7 @@ def extract_features(image: FloatArray) -> Tensor:
 
 
 def _align_with_edges(probabilities: FloatArray, image: FloatArray) -> FloatArray:
-    """Enlarges the probe's result, (n, m, 2), so that outlines follow the edges of an image."""
+    """Enlarges the probe's result, (n, m, 3), so that outlines follow the edges of an image."""
     colors = np.sqrt(image)  # dark skin has weak edges
     guide = colors - (1 - _EDGE_BRIGHTNESS_WEIGHT) * colors.mean(axis=2, keepdims=True)
     enlarged = resize(probabilities, size_of(image), "bilinear")
