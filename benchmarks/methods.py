@@ -52,10 +52,10 @@ def run_method(frames: list[Frame], keywords: dict) -> tuple[list[np.ndarray], f
             is_optimized[frame.source.index] |= start.update > 0
         return optimize(self, frame, warped, start, plan, people)
 
-    def record_frame(self, frame, initial, start):
+    def record_frame(self, frame, initial, start, content):
         if plan_frame(self.context.settings, frame.size).steps:
             is_optimized[frame.source.index] |= start.update > 0
-        return optimize_frame(self, frame, initial, start)
+        return optimize_frame(self, frame, initial, start, content)
 
     stylizer = Stylizer(SAMPLES / "styles" / "auvers.jpg", model="vgg16", **keywords)
     with patch.multiple(

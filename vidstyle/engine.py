@@ -10,7 +10,7 @@ import logging
 from collections.abc import Callable, Collection, Generator, Iterable, Mapping, Sequence
 from contextlib import closing
 from copy import copy
-from functools import cached_property, lru_cache
+from functools import cached_property, lru_cache, partial
 from pathlib import Path
 from typing import Self
 
@@ -134,11 +134,13 @@ class Engine:
                 frames = shot if scan else [*shot]
                 shot_scan = scan or scan_uncut(bounds.shot_frames or frames, settings)
                 engine = self._borrow_style(shot_scan.frames, paintings)
+                # A painter decides which lines a shot has.
+                is_painted = not self.styles or any(i in shot_scan.frames for i in paintings)
                 context = ShotContext(
                     settings,
                     self._get_detector(),
                     self._measure_faces,
-                    engine._create_stylizer,
+                    partial(engine._create_stylizer, is_painted=is_painted),
                     lru_cache(_CACHED_ANALOGIES)(self._create_analogy),
                     self.flow_estimator,
                     schedule,
@@ -292,7 +294,10 @@ class Engine:
         paint = np.divide(image, 255, dtype=np.float32)
         return Analogy(paint, frame, guide, self._find_faces(guide[..., :3]))
 
-    def _create_stylizer(self, reference: FloatArray, face: FaceTone) -> ImageStylizer:
+    def _create_stylizer(
+        self, reference: FloatArray, face: FaceTone, is_painted: bool = False
+    ) -> ImageStylizer:
+        settings = self.settings.override(outlines=False) if is_painted else self.settings
         colors = ShotColors(self._style_bank.images, self.settings, to_tensor(reference), face)
         init_image = None if self.init_image is None else to_tensor(self.init_image)
-        return ImageStylizer(self._style_bank, self.settings, colors, init_image)
+        return ImageStylizer(self._style_bank, settings, colors, init_image)

@@ -223,6 +223,7 @@ APPLIED = {
     "saliency": False,
     "patches": False,
     "contours": False,
+    "outlines": False,
     "frame_iterations": 0,
     "coarse_to_fine": False,
     "refine": False,

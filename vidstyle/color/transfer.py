@@ -51,6 +51,10 @@ bounds the gain of a flat frame."""
 _GRAIN_RADIUS_FRACTION = 1 / 12
 """Sigma of the blur that keeps grain from being amplified with the detail, as a fraction of the
 guided filter's radius."""
+_INK_FRACTION = 0.04
+"""Fraction of a style's pixels, counted from the darkest, whose mean colour draws the outlines."""
+_INK_OPACITY = 0.8
+"""Opacity of a full outline. The rest keeps some of the subject's colour in the line."""
 _INPAINT_SOURCE_SIDE_PX = 24
 """Longer side, in pixels, of the thumbnail from which `inpaint_colors` takes known colours."""
 _INPAINT_QUERY_SIDE_PX = 96
@@ -195,6 +199,7 @@ class ShotColors:
         self.reference_frame = reference_frame
         self.reference_face = face
         self._amount = settings.balance.style
+        self._inks = [*map(_find_ink, styles)]
         self.transfers = []
         if settings.color_transfer and self._amount:
             self.transfers = [
@@ -217,6 +222,16 @@ class ShotColors:
         `ColorTransfer.apply`.
         """
         versions = [transfer.apply(image, face, skin, use_palette) for transfer in self.transfers]
+        return self._blend(image, versions, blend)
+
+    def draw_outlines(self, image: Tensor, outlines: Tensor, blend: StyleBlend) -> Tensor:
+        """Darkens an image, (1, 3, H, W) in [0, 1], towards each style's darkest colour.
+
+        Args:
+            outlines: the opacity of the lines, (1, 1, h, w) in [0, 1], of any size.
+        """
+        opacity = _INK_OPACITY * resize(outlines, size_of(image), "bilinear")
+        versions = [torch.lerp(image, torch.minimum(image, ink), opacity) for ink in self._inks]
         return self._blend(image, versions, blend)
 
     def clamp_chroma(self, image: Tensor, blend: StyleBlend) -> Tensor:
@@ -280,6 +295,14 @@ def inpaint_colors(content: Tensor, stylized: Tensor, mask: Tensor) -> Tensor:
 def _black_point(image: Tensor) -> float:
     """Returns an image's lowest luminance, on a sparse grid that skips most isolated pixels."""
     return float(_sample_colors(image).mean(dim=1).min())
+
+
+def _find_ink(style: Tensor) -> Tensor:
+    """Returns the mean of a style's darkest colours, (1, 3, 1, 1)."""
+    colors = _sample_colors(style)
+    luminance = colors.mean(dim=1)
+    darkest = colors[luminance <= luminance.quantile(_INK_FRACTION)]
+    return darkest.mean(dim=0).view(1, 3, 1, 1)
 
 
 def _fit_palette(colors: Tensor, targets: Tensor) -> Tensor:

@@ -9,6 +9,7 @@ or (H, W, C), tensors are (N, C, H, W), and sizes are (height, width).
 - `blending`: mixing of a stylized image with the input.
 - `warp`: backward warping, and the composition, inversion and derivatives of optical flow.
 - `contours`: the local orientation of an image, and smoothing along contours.
+- `outlines`: the lines around objects.
 - `sinkhorn`: optimal transport between two sets of colours or patches.
 - `tiling`: overlapping tiles, to process a large image piece by piece in bounded memory.
 - `style_blend`: the weight of each style in a frame.

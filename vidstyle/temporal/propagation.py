@@ -146,7 +146,13 @@ def stylize_frame(
     region = clean_mask(new)  # isolated pixels are not worth new strokes
     warped, new = copy_paint(frame, warped, np.minimum(new, region), optimizer.context, confidence)
     start = WarmStart(warped.image, update=new, reinitialize=np.ceil(region))
-    initial = _initialize_new_pixels(frame, warped, confidence, start, optimizer, skin_finder)
+    initial, content = warped, None
+    if new.any() and frame.stylizer.settings.refine:
+        skin = skin_finder.find(frame.content, warped.skin, new)
+        content = optimizer.build_content(frame, np.maximum(skin, (1 - new) * warped.skin))
+        initial = warped.blend(optimizer.initialize_new_pixels(frame, start, skin, content), new)
+    elif new.any():
+        initial = _draw_unrefined_new_pixels(frame, warped, confidence, start, optimizer)
 
     # 3. Optimise. The temporal loss ties the frame to the warped blend wherever the warp is valid.
     update = new
@@ -154,7 +160,7 @@ def stylize_frame(
         update = np.maximum(new, _select_warped_pixels(keyframes, references, scope))
     target = TemporalTarget(warped.image, weights=confidence * (1 - new))
     start = WarmStart(initial.image, update, reinitialize=new, targets=[target])
-    return optimizer.optimize_frame(frame, initial, start)
+    return optimizer.optimize_frame(frame, initial, start, content)
 
 
 def _warp_previous(frame: FrameAnalysis, previous: Stylization, settings: Settings) -> Reference:
@@ -165,32 +171,24 @@ def _warp_previous(frame: FrameAnalysis, previous: Stylization, settings: Settin
     return reference._replace(weight=settings.temporal_weight)
 
 
-def _initialize_new_pixels(
+def _draw_unrefined_new_pixels(
     frame: FrameAnalysis,
     warped: Stylization,
     confidence: Mask,
     start: WarmStart[AnyArray],
     optimizer: FrameOptimizer,
-    skin_finder: NewSkinFinder,
 ) -> Stylization:
-    """Returns `warped` with the content image plus new strokes in the mask `start.update`.
+    """Returns `warped` with new strokes in the mask `start.update`, with refinement disabled.
 
-    The strokes are copied from the style. With refinement disabled, as in the preset `ruder`, the
-    coarse levels of a keyframe draw the strokes instead.
+    The coarse levels of a keyframe draw the strokes, as in the preset `ruder`.
 
     Args:
         confidence: the warp confidence of `warped`, (h, w) in [0, 1].
     """
-    new = start.update
-    if not new.any():
-        return warped
-    if frame.stylizer.settings.refine:
-        skin = skin_finder.find(frame.content, warped.skin, new)
-        return warped.blend(optimizer.initialize_new_pixels(frame, start, skin), new)
     start = start._replace(targets=[TemporalTarget(warped.image, confidence)])
     people = optimizer.find_people(frame)
     optimized = optimizer.optimize(frame, warped, start, plan_unrefined_new_pixels, people)
-    return warped.blend(optimized, new)
+    return warped.blend(optimized, start.update)
 
 
 def _select_warped_pixels(

@@ -1,0 +1,117 @@
+"""Tests of the outlines that are drawn into the content image."""
+
+import cv2
+import numpy as np
+import pytest
+import torch
+
+from benchmarks.styles import SAMPLES
+from tests.pipeline.helpers import FAST_KEYWORDS
+from vidstyle import Stylizer
+from vidstyle.color.skin_tone import NO_FACE
+from vidstyle.config.settings import Settings
+from vidstyle.engine import Engine
+from vidstyle.media.images import read_style
+from vidstyle.ops.convert import to_tensor
+from vidstyle.ops.outlines import find_outlines
+from vidstyle.ops.resize import resize
+from vidstyle.ops.style_blend import StyleBlend
+from vidstyle.types import to_float
+
+STYLE = read_style(SAMPLES / "style.jpg")
+GROUND = resize(read_style(SAMPLES / "photo.jpg"), (96, 192), "area") // 4 + 100
+BALL_COLOR = 70, 130, 190
+NO_SKIN = torch.zeros(1, 1, 1, 1)
+
+
+def measure_distance(number):
+    """Returns each pixel's distance from the outline of a fast ball in a frame; negative inside."""
+    rows, columns = np.indices(GROUND.shape[:2])
+    return np.hypot(rows - 48 - 20 * (-1) ** number, columns - 25 - 28 * number) - 15 - number % 3
+
+
+def draw_ball(number):
+    return np.where(measure_distance(number)[..., None] < 0, np.uint8(BALL_COLOR), GROUND)
+
+
+def measure_ink(frame, skin=NO_SKIN, **settings):
+    """Returns how much the outlines darken a frame's content image, (H, W) in RGB units."""
+    contents = []
+    for outlines in False, True:
+        engine = Engine([STYLE], Settings.load(outlines=outlines, **settings))
+        stylizer = engine._create_stylizer(to_float(GROUND), NO_FACE)
+        contents.append(stylizer.build_content(to_tensor(frame), StyleBlend((1,)), NO_FACE, skin))
+    return (contents[0] - contents[1])[0].mean(dim=0).numpy()
+
+
+@pytest.mark.parametrize("color", [(0.2, 0.2, 0.2), (0.9, 0.9, 0.9), (0.3, 0.52, 0.7)])
+def test_step_gets_one_thin_line(color):
+    image = np.full((32, 48, 3), 0.5, np.float32)
+    image[:, 24:] = color
+    outlines = find_outlines(image)
+    assert outlines[:, 21:27].max(axis=1).min() > 0.8
+    assert not np.delete(outlines, np.s_[21:27], axis=1).any()
+
+
+def test_noise_and_shading_get_no_lines():
+    noise = np.random.default_rng(0).normal(0, 0.04, (96, 128, 3))
+    assert not find_outlines(np.float32(np.linspace(0.2, 0.8, 128)[:, None] + noise)).any()
+
+
+def test_white_letters_keep_their_width():
+    image = np.full((64, 96, 3), 100, np.uint8)
+    image[12:52, 20:26] = image[12:18, 40:80] = image[12:52, 57:63] = 255
+    outlines = find_outlines(to_float(image))
+    assert outlines.max() > 0.8
+    assert outlines[image[..., 0] == 255].mean() < 0.03
+
+
+def test_skin_gets_no_lines():
+    skin = torch.zeros(1, 1, *GROUND.shape[:2])
+    skin[..., :25] = 1
+    ink = measure_ink(draw_ball(0), skin)
+    assert not ink[:, :25].any()
+    assert ink[np.abs(measure_distance(0)) < 1].max() > 0.1
+
+
+def test_weak_style_gets_weak_lines():
+    weak, normal = (measure_ink(draw_ball(0), style_weight=x).sum() for x in (0.1, 1))
+    assert 0 < weak < normal / 2
+
+
+@pytest.mark.parametrize("working_size", [224, 384])
+def test_line_is_as_wide_in_a_keyframe_as_at_the_working_resolution(working_size):
+    frame = np.full((540, 960, 3), 140, np.uint8)
+    frame[:, 480:] = BALL_COLOR
+    small = resize(frame, (working_size * 9 // 16, working_size))
+    profiles = (measure_ink(x, working_size=working_size).mean(axis=0) for x in (frame, small))
+    enlarged = (cv2.resize(profile[None], (960, 1))[0] for profile in profiles)
+    keyframe, new_pixels = ((profile > profile.max() / 2).sum() for profile in enlarged)
+    assert keyframe == pytest.approx(new_pixels, abs=1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("preset", ["balanced", "draft"])
+def test_fast_subject_has_an_outline_and_leaves_none_behind(preset):
+    frames = [*map(draw_ball, range(6))]
+    plain, outlined = (
+        np.float32([*Stylizer(STYLE, preset=preset, outlines=outlines).video(frames)]).mean(axis=3)
+        for outlines in (False, True)
+    )
+    rims = [np.abs(measure_distance(number)) < 1.5 for number in range(6)]
+    for number in 2, 3, 4:
+        darkening = plain[number] - outlined[number]
+        assert darkening[rims[number]].mean() > 10
+        assert darkening[rims[number - 1]].mean() < 5
+
+
+@pytest.mark.parametrize("styles", [[], [STYLE]])
+def test_shot_with_a_painting_gains_no_lines(styles):
+    """The painting is the last frame, so the first frames are stylized before it is read."""
+    frames = [resize(draw_ball(number), (32, 64)) for number in range(4)]
+    keywords = FAST_KEYWORDS | {"keyframe_interval": 2}
+    plain, outlined = (
+        [*Stylizer(styles, **keywords, outlines=x).video(frames, keyframes={3: 255 - frames[3]})]
+        for x in (False, True)
+    )
+    np.testing.assert_array_equal(plain, outlined)

@@ -1,0 +1,95 @@
+"""Finds the outlines of objects: steps between two regions, but neither thin lines nor texture."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import cv2
+import numpy as np
+
+from vidstyle.ops.filters import gaussian_blur
+from vidstyle.ops.warp import sample
+from vidstyle.types import FloatArray, Mask
+
+_LAB_WEIGHTS = 0.01, 0.013, 0.013
+"""Factors on CIE L*, a* and b*, after which black and white are 1 apart. Chroma counts more, since
+a subject that differs from its ground only in hue needs an outline most."""
+_GRAIN_SIGMA_PX = 1.0
+"""Standard deviation of the blur that precedes the gradients, in pixels."""
+_TENSOR_SIGMA_PX = 2.0
+"""Standard deviation of the window over which the structure tensor is averaged, in pixels."""
+_REGION_DISTANCE_PX = 3.0
+"""Distance on each side of an edge at which the two regions are compared, in pixels."""
+_TEXTURE_SIGMA_PX = 6.0
+"""Standard deviation of the window in which the mean gradient measures texture, in pixels."""
+_TEXTURE_WEIGHT = 1.5
+"""Factor on the mean gradient per pixel that is subtracted from a step, so that foliage and fur get
+few lines."""
+_STEP_HEIGHTS = 0.035, 0.135
+"""Two heights of a step, in the units of `_LAB_WEIGHTS`, at which a line is absent and full."""
+_RIDGE_DISTANCE_PX = 2.0
+"""Distance on each side of a line at which the gradient must be weaker, in pixels."""
+_FLAT_SLOPE = 0.004
+"""Gradient per pixel, in the units of `_LAB_WEIGHTS`, below which a ridge counts as noise."""
+_RIDGE_LIMITS = 0.17, 0.42
+"""Two heights of a ridge, relative to its gradient, at which a line is transparent and opaque."""
+_TAPS = {-3.0: 0.12, -1.5: 0.23, 0.0: 0.3, 1.5: 0.23, 3.0: 0.12}
+"""Distance along an edge in pixels → Gaussian weight, with which lines are made continuous."""
+_DARK_SIDE_SHIFT_PX = 1.0
+"""Distance by which a line moves to the dark side of its edge, in pixels. A centred line would eat
+into teeth and white letters."""
+_CLEAR_LIGHTNESS_STEP = 0.05
+"""Step in lightness, from 0 to 1, from which an edge has a dark side."""
+_HIGHLIGHT_LIMITS = 0.03, 0.1
+"""Two amounts by which a pixel is lighter than its blurred value, from 0 to 1, at which the pixel
+gets the full line and none. Lines would otherwise cut the corners of white letters."""
+
+
+def find_outlines(image: FloatArray) -> Mask:
+    """Returns the opacity of the lines around an image's objects, (h, w) in [0, 1].
+
+    A line is a ridge of the gradient between two regions of different colours, smoothed along the
+    edge as in Kang, Lee & Chui 2007, "Coherent Line Drawing".
+
+    Args:
+        image: (h, w, 3) float32 RGB in [0, 1]. A line is about two of these pixels wide.
+    """
+    lab: Any = cv2.transform(cv2.cvtColor(image, cv2.COLOR_RGB2Lab), np.diag(_LAB_WEIGHTS))
+    lightness = lab[..., 0]
+    lab = gaussian_blur(lab, _GRAIN_SIGMA_PX)
+    is_highlight = _ramp(lightness - lab[..., 0], *_HIGHLIGHT_LIMITS)
+    dx: Any = cv2.Sobel(lab, -1, 1, 0, scale=1 / 8)
+    dy: Any = cv2.Sobel(lab, -1, 0, 1, scale=1 / 8)
+    xx, yy, xy = _dot(dx, dx), _dot(dy, dy), _dot(dx, dy)
+    slope = np.sqrt(xx + yy)
+
+    # The structure tensor gives the direction of an edge, and how straight the edge is.
+    components = xx - yy, 2 * xy, xx + yy
+    cosine, sine, trace = (gaussian_blur(plane, _TENSOR_SIGMA_PX) for plane in components)
+    coherence = np.sqrt(cosine * cosine + sine * sine) / (trace + 1e-6)
+    angle = np.arctan2(sine, cosine) / 2
+    x, y = np.cos(angle), np.sin(angle)
+    across: Any = cv2.merge([x, y])
+    along: Any = cv2.merge([-y, x])
+
+    # A thin line has the same colour on both sides, and so has no step.
+    step = sample(lab, _REGION_DISTANCE_PX * across) - sample(lab, -_REGION_DISTANCE_PX * across)
+    texture = _TEXTURE_WEIGHT * gaussian_blur(slope, _TEXTURE_SIGMA_PX)
+    strength = _ramp(coherence * np.sqrt(_dot(step, step)) - texture, *_STEP_HEIGHTS)
+    left, right = (sample(slope, side * _RIDGE_DISTANCE_PX * across) for side in (-1, 1))
+    ridge = np.sqrt(strength) * (slope - (left + right) / 2) / (slope + _FLAT_SLOPE)
+
+    light_side = (step[..., 0] / _CLEAR_LIGHTNESS_STEP).clip(-1, 1)
+    shift = _DARK_SIDE_SHIFT_PX * cv2.merge([light_side * x, light_side * y])
+    taps = (weight * sample(ridge, distance * along + shift) for distance, weight in _TAPS.items())
+    return _ramp(sum(taps), *_RIDGE_LIMITS) * (1 - is_highlight)
+
+
+def _dot(first: FloatArray, second: FloatArray) -> Any:
+    """Returns the dot product of two images' colours, (h, w, 3), at each pixel, (h, w)."""
+    return cv2.transform(first * second, np.ones((1, 3)))
+
+
+def _ramp(values: Any, low: float, high: float) -> Mask:
+    """Returns a mask that rises from 0 to 1 between two values."""
+    return np.asarray((values - low) / (high - low), np.float32).clip(0, 1)
