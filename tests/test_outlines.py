@@ -34,11 +34,11 @@ def draw_ball(number):
     return np.where(measure_distance(number)[..., None] < 0, np.uint8(BALL_COLOR), GROUND)
 
 
-def measure_ink(frame, skin=NO_SKIN, **settings):
+def measure_ink(frame, skin=NO_SKIN, style=STYLE, **settings):
     """Returns how much the outlines darken a frame's content image, (H, W) in RGB units."""
     contents = []
     for outlines in False, True:
-        engine = Engine([STYLE], Settings.load(outlines=outlines, **settings))
+        engine = Engine([style], Settings.load(outlines=outlines, **settings))
         stylizer = engine._create_stylizer(to_float(GROUND), NO_FACE)
         contents.append(stylizer.build_content(to_tensor(frame), StyleBlend((1,)), NO_FACE, skin))
     return (contents[0] - contents[1])[0].mean(dim=0).numpy()
@@ -77,6 +77,10 @@ def test_skin_gets_no_lines():
 def test_weak_style_gets_weak_lines():
     weak, normal = (measure_ink(draw_ball(0), style_weight=x).sum() for x in (0.1, 1))
     assert 0 < weak < normal / 2
+
+
+def test_style_without_lines_of_its_own_draws_none():
+    assert not measure_ink(draw_ball(0), style=cv2.GaussianBlur(STYLE, (0, 0), 4)).any()
 
 
 @pytest.mark.parametrize("working_size", [224, 384])

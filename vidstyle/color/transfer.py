@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
+import cv2
 import numpy as np
 import torch
 from torch import Tensor
@@ -53,8 +54,13 @@ _GRAIN_RADIUS_FRACTION = 1 / 12
 guided filter's radius."""
 _INK_FRACTION = 0.04
 """Fraction of a style's pixels, counted from the darkest, whose mean colour draws the outlines."""
-_INK_OPACITY = 0.8
-"""Opacity of a full outline. The rest keeps some of the subject's colour in the line."""
+_MAX_INK_OPACITY = 0.8
+"""Opacity of an outline in a style with strong lines. The rest keeps the subject's colour."""
+_LINE_KERNEL_PX = 5
+"""Width, in pixels of a style at `_ANALYSIS_SIDE_PX`, below which a dark shape is a line."""
+_LINE_CONTRASTS = 0.07, 0.1
+"""Two contrasts of a style's thin dark lines, as a root mean square in RGB units, at which outlines
+are absent and full. Munch and Renoir have 0.05 and 0.08, van Gogh and Hokusai over 0.11."""
 _INPAINT_SOURCE_SIDE_PX = 24
 """Longer side, in pixels, of the thumbnail from which `inpaint_colors` takes known colours."""
 _INPAINT_QUERY_SIDE_PX = 96
@@ -227,11 +233,16 @@ class ShotColors:
     def draw_outlines(self, image: Tensor, outlines: Tensor, blend: StyleBlend) -> Tensor:
         """Darkens an image, (1, 3, H, W) in [0, 1], towards each style's darkest colour.
 
+        A soft style, which has no dark lines of its own, draws faint outlines or none.
+
         Args:
             outlines: the opacity of the lines, (1, 1, h, w) in [0, 1], of any size.
         """
-        opacity = _INK_OPACITY * resize(outlines, size_of(image), "bilinear")
-        versions = [torch.lerp(image, torch.minimum(image, ink), opacity) for ink in self._inks]
+        outlines = resize(outlines, size_of(image), "bilinear")
+        versions = [
+            torch.lerp(image, torch.minimum(image, color), opacity * outlines)
+            for color, opacity in self._inks
+        ]
         return self._blend(image, versions, blend)
 
     def clamp_chroma(self, image: Tensor, blend: StyleBlend) -> Tensor:
@@ -297,12 +308,16 @@ def _black_point(image: Tensor) -> float:
     return float(_sample_colors(image).mean(dim=1).min())
 
 
-def _find_ink(style: Tensor) -> Tensor:
-    """Returns the mean of a style's darkest colours, (1, 3, 1, 1)."""
+def _find_ink(style: Tensor) -> tuple[Tensor, float]:
+    """Returns the colour, (1, 3, 1, 1), and the opacity with which a style draws outlines."""
     colors = _sample_colors(style)
     luminance = colors.mean(dim=1)
     darkest = colors[luminance <= luminance.quantile(_INK_FRACTION)]
-    return darkest.mean(dim=0).view(1, 3, 1, 1)
+    grey = _to_analysis_size(style)[0].mean(dim=0).numpy()
+    lines = cv2.morphologyEx(grey, cv2.MORPH_BLACKHAT, np.ones((_LINE_KERNEL_PX,) * 2))
+    contrast = math.sqrt(np.square(lines).mean())
+    opacity = float(np.interp(contrast, _LINE_CONTRASTS, (0, _MAX_INK_OPACITY)))
+    return darkest.mean(dim=0).view(1, 3, 1, 1), opacity
 
 
 def _fit_palette(colors: Tensor, targets: Tensor) -> Tensor:
