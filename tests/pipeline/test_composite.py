@@ -62,6 +62,23 @@ def test_poisson_blending_keeps_the_strokes_of_a_thin_part(width):
     assert float(middle.std()) > 0.04
 
 
+@pytest.mark.parametrize("size", [(32, 1024), (576, 1024)])
+def test_poisson_blending_converges_if_the_outline_halves_the_frame(size):
+    mask = torch.zeros(1, 1, *size)
+    mask[..., 512:] = 1
+    content = torch.full((1, 3, *size), 0.6)
+    assert float((blend_poisson(content - 0.3, content, mask) - content).abs().max()) < 1 / 255
+
+
+@pytest.mark.parametrize(("hole_px", "expected"), [(0, 0.3), (1, 0.3), (20, 0.6)])
+def test_speck_in_a_mask_does_not_recolor_the_frame(hole_px, expected):
+    mask = torch.ones(1, 1, 180, 320)
+    mask[..., 90 : 90 + hole_px, 160 : 160 + hole_px] = 0
+    content = torch.full((1, 3, 180, 320), 0.6)
+    blended = blend_poisson(content - 0.3, content, mask)
+    assert float(blended.mean()) == pytest.approx(expected, abs=0.01)
+
+
 def test_poisson_blending_does_not_flicker_under_a_moving_mask():
     """The mask and the strokes move by one pixel per frame, so the result must only move too."""
     content = torch.full((1, 3, 91, 161), 0.4)
