@@ -190,6 +190,9 @@ def stylize_video(device, loss):
         device=device,
         working_size=48,
         style_loss=loss,
+        # Sorting amplifies rounding errors on some inputs, with or without outlines. The outlines
+        # are drawn on the CPU, and the other loss covers them.
+        outlines=loss != "histogram",
         style_layers=["relu1_1", "relu3_1"],
         content_layers=["relu2_2"],
         iterations=2,
