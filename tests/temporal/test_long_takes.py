@@ -222,11 +222,18 @@ def test_face_that_the_detector_misses_does_not_restart_as_background(
 
 
 @pytest.mark.slow
-def test_grey_face_behind_a_cup_stays_protected(film_speaker):
+def test_grey_face_behind_a_cup_stays_protected(film_speaker, monkeypatch):
     images = [film_speaker(t % 2)[..., [1, 1, 1]] for t in range(9)]
     for image in images[1:]:
         image[58:120, 25:105] = random_blocks(0, (62, 80))[..., :1]
-    *_, last = stylize(images, "draft", keyframe_interval=2)
+    results = stylize(images, "draft", keyframe_interval=2)
+    next(results)
+    for module in "frame_optimizer", "new_skin":
+        monkeypatch.setattr(
+            f"vidstyle.temporal.{module}.find_people",
+            lambda frame, *_, **__: People.empty(frame.shape[:2]),
+        )
+    *_, last = results
     assert last.checkpoint.state.keyframe.stylization.skin[40:50, 50:78].mean() > 0.9
 
 
