@@ -139,7 +139,7 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
         type=int,
         help="stylize N video segments in parallel (needs Ray)",
     )
-    add_boolean("-q", "--quiet", help="print errors only")
+    add_boolean("-q", "--quiet", help="print only errors, and a warning if faces cannot be found")
     add_boolean(
         "-v", "--verbose", help="log the device, the model, the shots and the time of each stage"
     )

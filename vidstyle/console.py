@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from tqdm import tqdm  # `tqdm.auto` warns in a notebook, or leaves a red widget behind
 from tqdm.utils import disp_trim
 
-from vidstyle.progress import Progress, Step
+from vidstyle.progress import PEOPLE_LOGGER, Progress, Step
 
 if TYPE_CHECKING:
     from vidstyle.types import ImageArray
@@ -87,11 +87,13 @@ class _TerminalHandler(logging.Handler):
 def log_to_terminal(level: int = logging.WARNING) -> None:
     """Sends the `vidstyle` logger's records of at least `level` to stderr.
 
-    Any existing handlers of that logger are removed.
+    Any existing handlers of that logger are removed. The warning about a missing DINOv2 is shown
+    at any level, since a whole job would get smeared faces.
     """
     logger = logging.getLogger("vidstyle")
     logger.handlers[:] = [_TerminalHandler()]
     logger.setLevel(level)
+    logging.getLogger(PEOPLE_LOGGER).setLevel(min(level, logging.WARNING))
 
 
 def _can_redraw() -> bool:

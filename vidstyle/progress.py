@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
+PEOPLE_LOGGER = "vidstyle.subjects.people"
+"""Name of the logger that warns of a missing DINOv2, which `--quiet` does not silence."""
+
 
 @dataclass(frozen=True, slots=True)
 class Step:

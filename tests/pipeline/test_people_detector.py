@@ -1,5 +1,11 @@
 """Tests of jobs for which DINOv2 is missing, damaged or not needed."""
 
+import re
+import shutil
+import subprocess
+from pathlib import Path
+from types import SimpleNamespace
+
 import pytest
 
 from benchmarks.styles import SAMPLES
@@ -10,11 +16,13 @@ from tests.pipeline.helpers import (
     fast_flags,
     fast_keywords,
     make_style,
+    make_symlink,
     make_wooden_take,
     read_files,
     read_stack,
 )
 from vidstyle import cli, stylize
+from vidstyle.config.settings import Settings
 from vidstyle.errors import WeightsError
 from vidstyle.networks import weights
 from vidstyle.subjects import people
@@ -55,6 +63,64 @@ def test_job_without_dinov2_warns_once_and_protects_the_hue_of_skin(run, restart
     assert "cannot download DINOv2 (facebook/dinov2-small)" in warning
 
 
+def test_quiet_command_warns_of_smeared_faces(restart, tmp_path, capsys):
+    flags = fast_flags(model=weights.weights_file())
+    restart(has_models=False)
+    style = str(make_style(tmp_path / "style.png"))
+    assert cli.main([style, style, "-o", str(tmp_path / "out.png"), "-q", "--loop", *flags]) == 0
+    (line,) = capsys.readouterr().err.splitlines()
+    assert line.startswith("warning: cannot download DINOv2")
+    assert "faces are smeared" in line
+
+
+@pytest.mark.parametrize("status", [403, 429, 503])
+def test_busy_hub_does_not_decide_the_look(status, restart, monkeypatch):
+    def fail(*_):
+        cause = OSError(f"HTTP status {status}")
+        cause.response = SimpleNamespace(status_code=status)
+        raise FileNotFoundError("not in the cache") from cause
+
+    restart(has_models=True)
+    with monkeypatch.context() as patch:
+        patch.setattr(weights, "download_file", fail)
+        if status == 403:
+            assert people.choose_detector(Settings()) == "hue"
+            return
+        with pytest.raises(WeightsError, match="run the same command again later"):
+            people.choose_detector(Settings())
+    assert people.choose_detector(Settings()) == "dinov2"
+
+
+def link_model(cache, data):
+    """Puts DINOv2 into a cache whose blob links to a file outside the model's directory."""
+    file = cache.joinpath(*weights.download_dinov2().parts[-4:])
+    shared, blob = cache / "blobs" / "1234", file.parents[2] / "blobs" / "1234"
+    for path in file, shared, blob:
+        path.parent.mkdir(parents=True)
+    shared.write_bytes(data)
+    make_symlink(blob, Path("..", "..", "blobs", "1234"))
+    make_symlink(file, Path("..", "..", "blobs", "1234"))
+    return file.parents[2], shared
+
+
+def test_advice_to_delete_names_a_linked_file(restart, tmp_path):
+    directory, shared = link_model(tmp_path, b"damaged")
+    restart(has_models=False)
+    with pytest.raises(WeightsError, match=re.escape(f"delete {directory} and {shared.resolve()}")):
+        people.load_detector("dinov2")
+
+
+@pytest.mark.skipif(not shutil.which("cp"), reason="needs the cp command")
+def test_advice_to_copy_works_with_a_linked_file(restart, tmp_path):
+    directory, _ = link_model(tmp_path / "other", weights.download_dinov2().read_bytes())
+    page = (SAMPLES.parent / "docs" / "recipes.md").read_text("utf-8")
+    (command,) = re.findall(r"`(cp -\w+)`", page)
+    subprocess.run([*command.split(), directory, tmp_path], check=True)
+    shutil.rmtree(tmp_path / "other")
+    restart(has_models=False)
+    people.load_detector("dinov2")
+
+
 def test_job_that_stylizes_nothing_does_not_ask_for_dinov2(run, restart, caplog):
     restart(has_models=False)
     run("copy", style_weight=0)
@@ -80,7 +146,7 @@ def test_job_that_began_with_dinov2_waits_for_the_model(run, restart):
     with pytest.raises(Interrupted):
         run("resumed", progress=Recorder(stop_after=2))
     restart(has_models=False)
-    with pytest.raises(WeightsError, match="cannot download DINOv2"):
+    with pytest.raises(WeightsError, match=r"cannot download DINOv2.*--fresh"):
         run("resumed")
     restart(has_models=True)
     progress = Recorder()

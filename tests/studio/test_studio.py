@@ -315,6 +315,24 @@ def test_selection_applies_if_a_painting_is_the_only_style(selecting, tmp_path):
     assert elsewhere < 1
 
 
+def test_selection_leaves_the_rest_as_filmed_with_two_paintings(selecting, tmp_path):
+    files = [str(tmp_path / f"frame_00000{index}.png") for index in (0, 1)]
+    for index, file in enumerate(files):
+        cv2.imwrite(file, 255 - SCENE.frame(index))
+    selecting.add_paintings(files)
+    selecting.update(styles=[], mask_mode="only")
+    wait_for_preview(selecting)
+    _, elsewhere = mean_differences(*preview_arrays(selecting), 1)
+    assert elsewhere < 1
+
+
+def test_page_says_that_faces_are_smeared_without_dinov2(studio, monkeypatch):
+    monkeypatch.setattr("vidstyle.subjects.people._prefer_dinov2", lambda: "hue")
+    studio.update(weight=2.0)
+    wait_for_preview(studio)
+    assert "faces are smeared" in properties_of(studio, "status")["value"]
+
+
 def test_status_says_rendering_until_a_preview_without_steps_is_shown(
     selecting, tmp_path, monkeypatch
 ):

@@ -56,6 +56,12 @@ with default_torch_state():  # this module is imported on first use
     """Mean of ImageNet's R, G and B in [0, 1], for normalising a network's input."""
     _IMAGENET_STD = torch.tensor([0.229, 0.224, 0.225])
     """Standard deviation of ImageNet's R, G and B in [0, 1], for normalising a network's input."""
+_BUSY_STATUSES = frozenset([408, 429, *range(500, 600)])
+"""HTTP status codes of a passing fault of the hub."""
+
+
+class HubBusyError(WeightsError):
+    """A download has failed for the moment, so no other model may stand in for a whole job."""
 
 
 def load_vgg(model: PathLike = "vgg16", device: torch.device | str = "cpu") -> VGG:
@@ -105,6 +111,8 @@ def _prefer_vgg19() -> str:
     """Returns "vgg19" if its weights are available, or else "vgg16", with a warning."""
     try:
         _download("vgg19")
+    except HubBusyError:
+        raise
     except WeightsError as error:
         try:
             _download("vgg16")
@@ -136,11 +144,29 @@ def download_model(
     try:
         return download_file(repository, file, revision)
     except Exception as error:  # errors can come from several libraries
+        problem = f"cannot download {name} ({repository}): {describe_failure(error)}"
+        if _is_passing_fault(error):
+            raise HubBusyError(f"{problem}; run the same command again later") from error
         proxy = ", check the proxy (https_proxy)" if getproxies().keys() - {"no"} else ""
-        raise WeightsError(
-            f"cannot download {name} ({repository}): {describe_failure(error)}; "
-            f"fix that{proxy}, or {alternative}"
-        ) from error
+        raise WeightsError(f"{problem}; fix that{proxy}, or {alternative}") from error
+
+
+def _is_passing_fault(error: BaseException | None) -> bool:
+    """Returns whether an error, or one of its causes, is an HTTP response that asks for a retry."""
+    if error is None:
+        return False
+    status = getattr(getattr(error, "response", None), "status_code", None)
+    return status in _BUSY_STATUSES or _is_passing_fault(error.__cause__)
+
+
+def advise_deletion(path: Path) -> str:
+    """Says what to delete so that the model with this file in the hub's cache is downloaded anew.
+
+    The cache may link to a file outside the model's directory, and would reuse that file.
+    """
+    directory, file = path.parents[2], path.resolve()
+    names = directory if file.is_relative_to(directory.resolve()) else f"{directory} and {file}"
+    return f"delete {names} to download it again"
 
 
 def download_file(repository: str, name: str, revision: str) -> Path:
@@ -222,7 +248,7 @@ def _report_damage(path: Path) -> Iterator[None]:
         check_resources(path, error)
         if path.match("models--*/snapshots/*/*"):  # the layout of the Hugging Face cache
             raise WeightsError(
-                f"the downloaded model is damaged; delete {path.parents[2]} to download it again"
+                f"the downloaded model is damaged; {advise_deletion(path)}"
             ) from error
         raise WeightsError(
             f"--model: {path} is damaged, or not the weights of VGG-19 or VGG-16 "

@@ -144,8 +144,10 @@ class Parameters:
             paths = [mask_path] * (len(styles) or 1)  # a painting stands in for a missing style
             keywords |= {"mask": paths} if self.selection.objects else {"select": "person"}
             keywords["mask_invert"] = self.mask_mode != "only"
-            if self.mask_mode not in (None, "exclude", "only"):
+            has_second_style = self.mask_mode not in (None, "exclude", "only")
+            if has_second_style or len(paintings) == 2:  # the second painting would fill the rest
                 styles = styles or paintings[:1]
+            if self.mask_mode and has_second_style:
                 styles.append(self.mask_mode)  # a style without a mask fills the remaining region
         settings = Settings.load(self.preset, device=self.device, **keywords)
         return Job.from_paths(self.source.info.path, [*map(Path, styles)], Path(output), settings)

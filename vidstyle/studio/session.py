@@ -177,7 +177,7 @@ class Studio:
         """
         source = self.parameters.source
         found = find_paintings(paths, source)
-        added = {index: str(painting.file) for index, painting in found.items()}
+        added = {index: str(file) for index, file in found.items()}
         if not added:
             raise UsageError(f"{paths[0]} is identical to the exported frame; edit it first")
         paintings = {**self.parameters.paintings, **added}

@@ -21,6 +21,7 @@ from vidstyle.pipeline.tracked_masks import track_masks, tracked_masks_path
 from vidstyle.progress import Step
 from vidstyle.studio.parameters import PREVIEW_SIDE_PX, Parameters
 from vidstyle.studio.selection import make_directory
+from vidstyle.subjects.people import WITHOUT_DINOV2
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import Frame, ImageArray, to_uint8
 
@@ -55,6 +56,11 @@ class Task(ProgressMeter):
         image = self._inputs.finish_preview(stylized, frame, self.parameters.job.settings)
         self.images = Image.fromarray(frame.rgb), Image.fromarray(to_uint8(image))
 
+    def check_detector(self, job: PreparedJob) -> None:
+        """Sets `warning` if a job needs DINOv2, and has to do without."""
+        if job.settings.changes_frames(bool(job.paintings)) and job.resolve_detector() == "hue":
+            self.warning = f"DINOv2 could not be downloaded: {WITHOUT_DINOV2}."
+
     def describe_empty_selection(self) -> str:
         """Says what becomes of frames in which nothing is selected."""
         if self.parameters.mask_mode == "only":
@@ -84,6 +90,7 @@ class FramePreview(Task):
             self.track(until=parameters.frame)
             self.stage("searching for people" if parameters.select_people else "rendering preview")
             job = prepare_preview(parameters.preview_job, PREVIEW_SIDE_PX)
+            self.check_detector(job)
             self._inputs = JobInputs(job, self.step)
             # Searching first keeps the search out of the time from which the job is estimated.
             masks = self._inputs.schedule.at(parameters.content).masks
@@ -126,6 +133,7 @@ class VideoJob(Task):
         self.track()
         job = self.parameters.job
         prepared = prepare_job(job, fresh=True)  # the workspace is not known yet
+        self.check_detector(prepared)
         if self.parameters.select_people:
             self._track_people(prepared)
         digest = hashlib.sha256(repr(compute_fingerprint(prepared)).encode()).hexdigest()

@@ -21,7 +21,7 @@ from torch.nn import functional
 from vidstyle.config.settings import Settings
 from vidstyle.errors import WeightsError
 from vidstyle.networks.dinov2 import CHANNELS, PATCH_PX
-from vidstyle.networks.weights import download_dinov2, load_dinov2, normalize_imagenet
+from vidstyle.networks.weights import HubBusyError, download_dinov2, load_dinov2, normalize_imagenet
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import grow_mask, joint_bilateral_filter
 from vidstyle.ops.resize import divide_size, resize, size_of
@@ -30,6 +30,11 @@ from vidstyle.types import FloatArray, Mask, PeopleDetector, Size
 
 logger = logging.getLogger(__name__)
 
+WITHOUT_DINOV2 = (
+    "people are found by the hue of skin alone, so faces are smeared, "
+    "and wood and sand take less of the style"
+)
+"""The consequence of a missing DINOv2, as the end of a warning."""
 PROBE_FILE = Path(__file__).with_name("people.safetensors")
 """The probe's `weight` and `bias`, as a 1 × 1 convolution from features to the logits of cells.
 Each cell has three logits: a face, skin, and the skin of a person rather than of an animal."""
@@ -123,9 +128,20 @@ def choose_detector(settings: Settings) -> PeopleDetector:
 
 
 def load_detector(detector: PeopleDetector) -> None:
-    """Loads the model of a detector, if any, which `find_people` would load on first use."""
-    if detector == "dinov2":
-        load_dinov2(max(PROBE_BLOCKS))
+    """Loads the model of a detector, if any, which `find_people` would load on first use.
+
+    Raises:
+        WeightsError: the model is damaged, or a resumed job's model cannot be downloaded.
+    """
+    if detector != "dinov2":
+        return
+    try:
+        download_dinov2()
+    except WeightsError as error:  # a new job would have chosen another detector
+        raise WeightsError(
+            f"{error}; this job began with DINOv2, and --fresh starts anew"
+        ) from error
+    load_dinov2(max(PROBE_BLOCKS))
 
 
 def prepare_image(frame: FloatArray, patch_px: float) -> FloatArray:
@@ -172,11 +188,9 @@ def _prefer_dinov2() -> PeopleDetector:
     """Returns "dinov2" if the model's weights are available, or else "hue", with a warning."""
     try:
         download_dinov2()
+    except HubBusyError:
+        raise
     except WeightsError as error:
-        logger.warning(
-            "%s; until vidstyle is started again, people are found by the hue of skin alone, "
-            "so faces get rougher strokes, and wood and sand take less of the style",
-            error,
-        )
+        logger.warning("%s; until vidstyle is started again, %s", error, WITHOUT_DINOV2)
         return "hue"
     return "dinov2"

@@ -12,6 +12,7 @@ import torch
 
 from vidstyle.errors import WeightsError
 from vidstyle.networks.weights import (
+    advise_deletion,
     check_resources,
     describe_failure,
     download_model,
@@ -86,7 +87,7 @@ def open_pretrained(name: str, repository: str, revision: str) -> Iterator[Path]
         check_resources(weights, error)
         raise WeightsError(
             f"cannot load {name} ({describe_failure(error)}); run pip install -U transformers, "
-            f"or delete {weights.parents[2]} to download it again"
+            f"or {advise_deletion(weights)}"
         ) from error
 
 
