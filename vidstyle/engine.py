@@ -7,7 +7,7 @@ result. The engine is internal: it neither validates nor converts its inputs.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Generator, Iterable, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from contextlib import closing
 from copy import copy
 from functools import cached_property, lru_cache, partial
@@ -23,9 +23,9 @@ from vidstyle.color.transfer import ShotColors
 from vidstyle.config.settings import Settings
 from vidstyle.device import resolve_device, suggest_cpu
 from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator, read_flow_file
-from vidstyle.media.arrays import ImageLike, load_style
 from vidstyle.media.borders import crop_border
 from vidstyle.media.images import MAX_INIT_PIXELS, read_style
+from vidstyle.media.paintings import Paintings
 from vidstyle.networks.weights import load_vgg
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.style_bank import StyleBank
@@ -168,7 +168,7 @@ class Engine:
         style = self._recolor(paintings[index])
         engine = self._borrowed
         if engine is None or not np.array_equal(engine.styles[0], style):
-            engine = self._borrowed = self._with_styles([style])
+            engine = self._borrowed = self.with_styles([style])
             engine.load_networks()
         return engine
 
@@ -188,8 +188,13 @@ class Engine:
             _ = self._style_bank
         load_detector(self._get_detector())
 
+    def choose_styles(self, paintings: Paintings, mask_count: int) -> Engine:
+        """Returns an engine with the styles that `Paintings.choose_styles` selects for a job."""
+        chosen = paintings.choose_styles(self.styles, self.settings, mask_count)
+        return self.with_styles(chosen) if chosen and not self.styles else self
+
     def prepare_styles(
-        self, names: Sequence[str], paintings: Collection[ImageLike], frames: Iterable[Frame]
+        self, names: Sequence[str], paintings: Paintings, frames: Iterable[Frame]
     ) -> Engine:
         """Returns an engine with `crop_style` and `recolor_style` applied to the styles.
 
@@ -197,8 +202,8 @@ class Engine:
 
         Args:
             names: the name of each style in a warning. Styles without a name are not cropped.
-            paintings: the user's paintings. A style that equals a painting keeps its border, which
-                is the video's letterbox. The paintings are read only if a style has a border.
+            paintings: the job's paintings. A style that equals a painting keeps its border, which
+                is the video's letterbox.
             frames: the frames of the input. Only `recolor_style` reads any.
         """
         to_crop = tuple(
@@ -206,7 +211,7 @@ class Engine:
             for index, style in enumerate(self.styles[: len(names)])
             if self.settings.crop_style
             and self._artworks[index] is not style
-            and not any(np.array_equal(style, load_style(painting)) for painting in paintings)
+            and not paintings.is_painting(style)
         )
         if to_crop not in self._cropped_engines:
             styles = [*self.styles]
@@ -215,7 +220,7 @@ class Engine:
                     "%s: cropping a plain border; --no-crop-style keeps it", names[index]
                 )
                 styles[index] = self._artworks[index]
-            self._cropped_engines[to_crop] = self._with_styles(styles)
+            self._cropped_engines[to_crop] = self.with_styles(styles)
         return self._cropped_engines[to_crop]._recolor_styles(frames)
 
     @cached_property
@@ -237,7 +242,7 @@ class Engine:
             return self
         for frame in frames:
             if frame.rgb.std() > _MAX_BLANK_STD:
-                engine = self._with_styles([])
+                engine = self.with_styles([])
                 engine._palette = frame.rgb
                 engine.styles = [*map(engine._recolor, self.styles)]
                 return engine
@@ -248,7 +253,7 @@ class Engine:
             return style
         return to_array(match_colors(to_tensor(style), to_tensor(self._palette)))
 
-    def _with_styles(self, styles: Iterable[ImageArray]) -> Self:
+    def with_styles(self, styles: Iterable[ImageArray]) -> Self:
         """Returns a copy with other style images, each (H, W, 3)."""
         engine = copy(self)  # without the features of the old styles
         engine.styles = [*styles]

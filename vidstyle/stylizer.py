@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import logging
 import math
-import pickle
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from collections import deque
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence, Set, Sized
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from fractions import Fraction
 from functools import partial
 from itertools import chain
 from numbers import Real
 from pathlib import Path
-from tempfile import SpooledTemporaryFile, gettempdir
-from typing import IO, Any, TypeVar, cast, overload
+from typing import Any, TypeVar, cast, overload
 
 import torch
 from PIL import Image
@@ -23,7 +22,7 @@ from vidstyle.config.loading import Presets
 from vidstyle.config.settings import FLAG_TABLE, Settings
 from vidstyle.device import default_torch_state
 from vidstyle.engine import Engine
-from vidstyle.errors import UsageError, WorkspaceError, translate_memory_errors
+from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.finisher import FrameFinisher
 from vidstyle.media.arrays import (
     ImageLike,
@@ -37,16 +36,17 @@ from vidstyle.media.arrays import (
 from vidstyle.media.images import (
     split_alpha,
     stack_alpha,
+    to_style,
 )
 from vidstyle.media.masks import check_mask, read_masks
-from vidstyle.media.paintings import LazyPaintings, check_painting_size, flatten_painting
+from vidstyle.media.paintings import Paintings, check_painting_size
 from vidstyle.media.source import (
     DEFAULT_FPS,
-    RenderFormat,
     check_init_image,
     choose_render_format,
     fill_transparent_pixels,
 )
+from vidstyle.media.spool import Spool
 from vidstyle.media.timeline import exact_rate
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.paths import PathLike, is_path
@@ -71,9 +71,6 @@ logger = logging.getLogger(__name__)
 Masks = MaskLike | Sequence[MaskLike]
 """A single mask, or a sequence of masks that assigns styles to regions."""
 ImageT = TypeVar("ImageT", Image.Image, AnyArray, torch.Tensor)
-
-_MAX_UNSPOOLED_BYTES = 2**26
-"""Size, in bytes, up to which the frames of a shot wait for stylization in memory, not on disk."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -132,7 +129,8 @@ class Stylizer:
         for path in settings.mask:
             image_path(path)
         styles: Any = style if isinstance(style, list | tuple) else [style]
-        settings.blend_weights(len(styles) or 1, settings.mask_count)  # raises if the counts differ
+        if styles:
+            settings.blend_weights(len(styles), settings.mask_count)  # raises if the counts differ
         check_init_image(settings)
         self._settings = settings
         self._unchecked_keywords: set[str] | None = set(keywords)
@@ -167,7 +165,9 @@ class Stylizer:
         """
         if isinstance(image, torch.Tensor) and image.ndim == 4 and len(image) > 1:
             return torch.stack([self(sample, mask=mask, on_step=on_step) for sample in image])
-        (result,) = _isolate(self._stylize([image], mask, on_step=on_step, is_still=True))
+        (result,) = _isolate(
+            self._stylize([image], mask, Paintings([], []), on_step, is_still=True)
+        )
         return result
 
     def video(
@@ -188,8 +188,8 @@ class Stylizer:
         Frames that exceed the setting `render_size` are stylized at that size, and then enlarged.
 
         For an endless source, create the stylizer with `follow_light=False`. Frames are then read
-        lazily, and nothing is written to disk. At 15 frames per second or more, the first result
-        comes after at most four seconds of input. Paintings or a longer interval delay it.
+        lazily, and do not wait on disk. At 15 frames per second or more, the first result comes
+        after at most four seconds of input. Paintings or a longer interval delay it.
 
         Args:
             frames: images of one size and bit depth, such as a tensor (T, C, H, W).
@@ -201,6 +201,7 @@ class Stylizer:
             keyframes: frame index → hand-painted image, which is propagated through its shot.
                 Transparent parts show the frame. A style that equals a keyframe keeps its border.
                 Unlike the command, this method also obeys an image that has not been edited.
+                The images are copied by this call, so later changes have no effect.
             on_step: a callback that receives a `Step` after every optimiser
                 step. An exception in the callback ends the stylization.
 
@@ -220,44 +221,57 @@ class Stylizer:
         if not (isinstance(fps, Real) and 0 < fps < math.inf):
             raise UsageError(f"fps: expected a positive number of frames per second, got {fps!r}")
         self._settings.check_long_term_flows(self._settings.count_flow_frames())
-        return _isolate(self._stylize(frames, mask, keyframes, on_step, fps=fps))
+        painted = keyframes or {}
+        count = len(frames) if isinstance(frames, Sized) else math.inf
+        indices = {index for index in painted if 0 <= index < count} or painted.keys()
+        _warn_about_unused(painted.keys() - indices)
+        with translate_memory_errors():
+            images = ((index, to_pixels(painted[index])[0]) for index in sorted(indices))
+            paintings = Paintings(images, map(image_path, filter(is_path, painted.values())))
+        return _isolate(self._stylize(frames, mask, paintings, on_step, fps=fps))
 
     def _stylize(
         self,
         images: Iterable[ImageLike],
         mask: Masks,
-        painted: Mapping[int, ImageLike] | None = None,
-        on_step: StepCallback | None = None,
+        paintings: Paintings,
+        on_step: StepCallback | None,
         is_still: bool = False,
         fps: float | Fraction = DEFAULT_FPS,
     ) -> Generator[Any]:
         """Yields each image stylized and composited, in the type and dtype of the input."""
         settings = self._settings
-        painted = painted or {}
-        style_count = self._engine.count_styles(bool(painted))
-        if not style_count:
+        engine = self._engine
+        if settings.style_weight and settings.content_weight and not (engine.styles or paintings):
             raise UsageError("no style image given; pass at least one, or keyframes for a video")
         converted = _convert_images(images)
         first = next(converted, None)
         if first is None:
             return
-        render = choose_render_format(size_of(first[0]), settings, is_still, bool(painted))
+        if not (engine.styles or settings.content_weight):  # a texture like the input
+            engine = engine.with_styles([to_style(first[0])])
+        render = choose_render_format(size_of(first[0]), settings, is_still, bool(paintings))
         render.report_enlargement()
+        for index in paintings:
+            size = size_of(paintings.read_original(index))
+            check_painting_size(f"keyframe {index}", size, render.output_size)
         masks = self._open_masks(mask, render.output_size)
         selects_by_name = settings.selected_names and not masks
         if selects_by_name:
             masks = [_read_matte]
+
+        queue = _ImageQueue(chain([first], converted), paintings.transparent, render.output_size)
+        read_background = partial(queue.read_background, reads_ahead=settings.follow_light)
+        paintings = paintings.fit(render, read_background)
+        engine = engine.choose_styles(paintings, len(masks))
+        style_count = engine.count_styles(bool(paintings))
         self._warn_about_ignored(style_count, len(masks), is_still)
         schedule = StyleSchedule(settings, style_count, masks, output_size=render.output_size)
-        finisher = FrameFinisher(settings, render, schedule, bool(painted))
+        finisher = FrameFinisher(settings, render, schedule, bool(paintings))
 
-        converted = chain([first], converted)
-        paintings, backgrounds = _open_paintings(painted, first[0], render)
-        frames = self._to_frames(converted, is_still, fps, finisher, backgrounds)
+        frames = self._to_frames(queue, is_still, fps, finisher)
         seen: list[Frame] = []  # `tee` would hold dozens of frames, with their large originals
-        engine = self._engine.prepare_styles(
-            self._style_names, painted.values(), _record(frames, seen)
-        )
+        engine = engine.prepare_styles(self._style_names, paintings, _record(frames, seen))
         frames = chain(iter(seen), frames)
         del seen  # so that the list is freed once it has been used
         if selects_by_name:
@@ -273,8 +287,7 @@ class Stylizer:
                 frame = cast(_CallerFrame, result.frame)
                 finished = finisher.finish(result.image, frame, frame.load_original())
                 yield frame.restore(stack_alpha(finished))
-        if unused := [index for index in paintings if not 0 <= index <= frame.index]:
-            logger.warning("keyframes %s are outside the video, and were not used", unused)
+        _warn_about_unused({index for index in paintings if not 0 <= index <= frame.index})
 
     def _warn_about_ignored(self, style_count: int, mask_count: int, is_still: bool) -> None:
         """Warns about keywords that cannot act: once, not for each image of a data set."""
@@ -291,21 +304,14 @@ class Stylizer:
         is_still: bool,
         fps: float | Fraction,
         finisher: FrameFinisher,
-        backgrounds: dict[int, ImageArray],
     ) -> Iterator[Frame]:
-        """Yields a `_CallerFrame` for each result of `_convert_images`.
-
-        Args:
-            backgrounds: receives the frames under transparent paintings; see `_open_paintings`.
-        """
+        """Yields a `_CallerFrame` for each result of `_convert_images`."""
         render = finisher.render_format
         for index, (pixels, restore) in enumerate(images):
             filled = fill_transparent_pixels(pixels)
             original = resize(filled, render.output_size)
             small = resize(filled, render.size)[..., :3] if render.is_enlarged else original
             keeps_original = render.is_enlarged and finisher.needs_original(pixels.shape[2] == 4)
-            if index in backgrounds:
-                backgrounds[index] = original
             yield _CallerFrame(
                 index,
                 index / exact_rate(float(fps)),
@@ -339,6 +345,12 @@ class Stylizer:
         return [mask_reader(style_mask, size) for style_mask in masks]
 
 
+def _warn_about_unused(indices: Set[int]) -> None:
+    """Warns that the paintings with these frame indices, if any, have no frame."""
+    if indices:
+        logger.warning("keyframes %s are outside the video, and were not used", sorted(indices))
+
+
 def _cut_indices(settings: Settings) -> list[int | None]:
     """Returns the frame index of each cut in `--cuts`, or None for a cut given in seconds."""
     return [cut.frames for cut in settings.cuts if cut != "none"]
@@ -370,29 +382,48 @@ def _read_matte(frame: Any) -> Mask:
     return resize(frame.matte, size_of(frame.image), "bilinear")
 
 
-def _open_paintings(
-    images: Mapping[int, ImageLike], first_frame: ImageArray, render: RenderFormat
-) -> tuple[LazyPaintings, dict[int, ImageArray]]:
-    """Validates the caller's paintings, and returns them without keeping a copy.
+class _ImageQueue(Iterator[tuple[ImageArray, Restorer]]):
+    """Passes on the results of `_convert_images`, and reads ahead for transparent paintings.
 
-    Returns:
-        The paintings, and frame index → the background of each transparent painting. The caller
-        replaces a background when the painted frame arrives. Until then, `first_frame` stands in.
+    Args:
+        painted: the indices of the frames that `read_background` can be asked for.
+        size: the output size, (height, width).
     """
 
-    def read(index: int) -> ImageArray:
-        pixels, _ = to_pixels(images[index])
-        image = flatten_painting(pixels, size, lambda: resize(backgrounds[index], size))
-        return resize(image, render.size)
+    def __init__(
+        self, images: Iterable[tuple[ImageArray, Restorer]], painted: Set[int], size: Size
+    ) -> None:
+        self._spool = Spool()
+        self._backgrounds: dict[int, int] = {}
+        self._waiting: deque[tuple[int, Restorer]] = deque()
+        self._images = enumerate(images)
+        self._kept_indices = {0, *painted} if painted else set()
+        self._size = size
 
-    size = render.output_size
-    backgrounds: dict[int, ImageArray] = {}
-    for index, image in images.items():
-        pixels, _ = to_pixels(image)
-        check_painting_size(f"keyframe {index}", size_of(pixels), size)
-        if pixels.shape[2] == 4:
-            backgrounds[index] = first_frame
-    return LazyPaintings({index: partial(read, index) for index in images}), backgrounds
+    def __next__(self) -> tuple[ImageArray, Restorer]:
+        if not self._waiting:
+            return self._read_next()
+        key, restore = self._waiting.popleft()
+        return self._spool[key], restore
+
+    def read_background(self, index: int, reads_ahead: bool) -> ImageArray:
+        """Returns a painted frame at the output size, or frame 0 if that frame cannot be had.
+
+        Args:
+            reads_ahead: whether to wait for a later frame, which an endless source must not.
+        """
+        with suppress(StopIteration):
+            while max(index if reads_ahead else 0, 0) not in self._backgrounds:
+                pixels, restore = self._read_next()
+                self._waiting.append((self._spool.append(pixels), restore))
+        pixels = self._spool[self._backgrounds.get(index, self._backgrounds[0])]
+        return resize(fill_transparent_pixels(pixels), self._size)
+
+    def _read_next(self) -> tuple[ImageArray, Restorer]:
+        index, (pixels, restore) = next(self._images)
+        if index in self._kept_indices:
+            self._backgrounds[index] = self._spool.append(pixels)
+        return pixels, restore
 
 
 def _stylize_shots(
@@ -426,39 +457,19 @@ def _scan_ahead(
         yield frames, scan
         return
 
+    def store(value: object) -> Callable[[], Any]:
+        return partial(spool.__getitem__, spool.append(value))
+
     def save(frame: Any) -> Frame:
-        read_original = frame.read_original and _spool(file, frame.read_original())
+        read_original = frame.read_original and store(frame.read_original())
         functions = {"restore": frame.restore, "read_original": read_original}
-        saved.append((_spool(file, replace(frame, restore=None, read_original=None)), functions))
+        saved.append((store(replace(frame, restore=None, read_original=None)), functions))
         return frame
 
     saved: list[tuple[Callable[[], _CallerFrame], dict[str, Any]]] = []
-    with SpooledTemporaryFile(_MAX_UNSPOOLED_BYTES) as file:
+    with closing(Spool(advice=", or pass follow_light=False")) as spool:
         scan = scan_shot(map(save, frames), settings)
         yield (replace(read(), **functions) for read, functions in saved), scan
-
-
-def _spool(file: IO[bytes], value: object) -> Callable[[], Any]:
-    """Appends a value to a temporary file, and returns a function that reads the value back.
-
-    Raises:
-        WorkspaceError: the disk is full.
-    """
-    offset = file.tell()
-    try:
-        pickle.dump(value, file)
-        file.flush()
-    except OSError as error:
-        raise WorkspaceError(
-            f"cannot keep the frames of a shot in {gettempdir()}: {error.strerror}; "
-            "set TMPDIR to a directory with more room, or pass follow_light=False"
-        ) from None
-
-    def read() -> Any:
-        file.seek(offset)
-        return pickle.load(file)
-
-    return read
 
 
 def _isolate(results: Generator[Any]) -> Generator[Any]:

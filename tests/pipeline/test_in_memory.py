@@ -136,7 +136,7 @@ def test_keyframe_in_memory_matches_keyframe_file():
 @pytest.mark.slow
 @pytest.mark.parametrize("follow_light", [True, False])
 def test_frames_of_a_long_shot_do_not_stay_in_memory(follow_light, monkeypatch):
-    monkeypatch.setattr("vidstyle.stylizer._MAX_UNSPOOLED_BYTES", 1)
+    monkeypatch.setattr("vidstyle.media.spool._MAX_UNSPOOLED_BYTES", 1)
     image = np.tile(PHOTO, (8, 8, 1))
 
     def measure_peak(count):
@@ -154,7 +154,7 @@ def test_frames_of_a_long_shot_do_not_stay_in_memory(follow_light, monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize("recolor_style", [False, True])
 def test_large_originals_wait_on_disk(recolor_style, monkeypatch):
-    monkeypatch.setattr("vidstyle.stylizer._MAX_UNSPOOLED_BYTES", 1)
+    monkeypatch.setattr("vidstyle.media.spool._MAX_UNSPOOLED_BYTES", 1)
     image = np.tile(PHOTO, (16, 16, 1))
     stylizer = Stylizer(STYLE, **FAST, render_size=32, strength=0.5, recolor_style=recolor_style)
     next(stylizer.video([image]))  # loads modules, whose memory must not count

@@ -1,7 +1,7 @@
 """Tests of the files of the user's paintings."""
 
+import pickle
 import shutil
-from contextlib import nullcontext
 from pathlib import Path
 from unittest.mock import patch
 
@@ -25,13 +25,15 @@ from tests.pipeline.helpers import (
     write_png,
 )
 from tests.scenes import procedural_image
-from vidstyle import MediaError, Progress, stylize
+from vidstyle import Progress, stylize
 from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.errors import UsageError
 from vidstyle.media import images
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.pipeline.painting_files import export_frames, find_paintings
+from vidstyle.pipeline.preparation import prepare_job
 
 
 @pytest.fixture(scope="module")
@@ -108,6 +110,7 @@ def test_jpeg_counts_as_edited_only_with_drawing(quality, video, keyframes):
 
 
 def test_renaming_keyframe_changes_fingerprint(video, keyframes, tmp_path):
+    write_png(keyframes / "frame_000000.png", 255 - read_frames(video)[0])
     settings = fast_settings(keyframes=[str(keyframes)])
     before = read_fingerprint(Job.create(video, [], tmp_path / "out", settings))
     (keyframes / "frame_000000.png").rename(keyframes / "frame_000001.png")
@@ -214,7 +217,7 @@ def test_frame_from_another_decoder_is_not_edited(matrix, scale, suffix, photo, 
 def test_two_edits_of_one_frame_are_named(video, keyframes, caplog):
     image = 255 - read_frames(video)[0]
     first, second = (write_png(keyframes / f"frame_000000_v{n}.png", image) for n in (1, 2))
-    assert find_paintings([keyframes, second], open_source(video))[0].file == second
+    assert find_paintings([keyframes, second], open_source(video))[0] == second
     assert caplog.text.count("same frame") == 1
     assert f"{first} and {second} are edits of the same frame; using the second" in caplog.text
 
@@ -230,6 +233,15 @@ def test_name_of_two_frames_is_refused(name, photo, tmp_path):
             find_paintings([file], source)
     else:
         assert [*find_paintings([file], source)] == [1]
+
+
+def test_counter_of_comfyui_is_no_frame(photo, tmp_path):
+    for number in 1, 5, 12:
+        write_png(tmp_path / f"{number:05}.png", photo)
+    source = open_source(tmp_path)
+    assert [*find_paintings([write_png(tmp_path / "00005_00001_.png", ~photo)], source)] == [1]
+    with pytest.raises(UsageError, match="could be frame 00001 or frame 00012"):
+        find_paintings([write_png(tmp_path / "00001-00012.png", ~photo)], source)
 
 
 def test_stretched_image_gets_the_size_to_resize_it_to(video, photo, tmp_path):
@@ -267,29 +279,34 @@ def test_painting_is_decoded_once_to_check_it_and_once_to_use_it(video, tmp_path
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("is_already_used", [True, False])
-def test_changed_painting_stops_only_a_job_that_still_needs_it(is_already_used, video, tmp_path):
+@pytest.mark.parametrize("action", ["save", "delete"])
+def test_job_keeps_the_paintings_with_which_it_began(action, video, tmp_path):
     frames = read_frames(video)
     files = [write_png(tmp_path / f"frame_{t:06}.png", 255 - frames[t]) for t in (0, FRAMES)]
+    keywords = fast_keywords(keyframes=files)
+    expected = read_stack(stylize(video, [], tmp_path / "undisturbed", **keywords))
     progress = Progress()
-    progress.frame = lambda *_: write_png(files[0 if is_already_used else 1], frames[0] // 2)
-    with nullcontext() if is_already_used else pytest.raises(MediaError, match="has changed"):
-        stylize(video, [], tmp_path / "out", progress=progress, **fast_keywords(keyframes=files))
+    progress.start = lambda *_: (
+        write_png(files[1], frames[0] // 2) if action == "save" else files[1].unlink()
+    )
+    result = read_stack(stylize(video, [], tmp_path / "out", progress=progress, **keywords))
+    np.testing.assert_array_equal(result, expected)
+
+
+def test_worker_gets_the_paintings_with_which_the_job_began(video, tmp_path):
+    painting = 255 - read_frames(video)[0]
+    file = write_png(tmp_path / "frame_000000.png", painting)
+    job = Job.create(video, [], tmp_path / "out", fast_settings(keyframes=[str(file)]))
+    message = pickle.dumps(prepare_job(job, has_workers=True))
+    file.unlink()
+    np.testing.assert_array_equal(JobInputs(pickle.loads(message)).stylize_frame(0).image, painting)
 
 
 @pytest.mark.slow
-def test_deleted_painting_is_reported_as_changed(video, tmp_path):
-    frames = read_frames(video)
-    files = [write_png(tmp_path / f"frame_{t:06}.png", 255 - frames[t]) for t in (0, FRAMES)]
-    progress = Progress()
-    progress.frame = lambda *_: files[1].unlink(missing_ok=True)
-    with pytest.raises(MediaError, match="put the earlier file back"):
-        stylize(video, [], tmp_path / "out", progress=progress, **fast_keywords(keyframes=files))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("flag", ["style_blend", "mask"])
-def test_weights_or_masks_without_a_style_apply_to_the_paintings(flag, video, keyframes, tmp_path):
+@pytest.mark.parametrize(("flag", "count"), [("style_blend", 2), ("mask", 2), ("mask", 1)])
+def test_weights_or_masks_without_a_style_apply_to_the_paintings(
+    flag, count, video, keyframes, tmp_path
+):
     """As in 1.4.0, the paintings are then the styles, in the order of their frames."""
     files = sorted(keyframes.iterdir())
     for seed, file in enumerate(files):
@@ -297,7 +314,7 @@ def test_weights_or_masks_without_a_style_apply_to_the_paintings(flag, video, ke
     left = np.tile(np.uint8([255, 0]).repeat(24), (32, 1))
     masks = [write_png(tmp_path / f"{n}.png", mask) for n, mask in enumerate([left, ~left])]
     values = {"style_blend": [1, 3], "mask": masks}
-    keywords = fast_keywords(keyframes=keyframes, temporal_weight=0, **{flag: values[flag]})
+    keywords = fast_keywords(keyframes=keyframes, temporal_weight=0, **{flag: values[flag][:count]})
     without_style, with_styles = (
         read_stack(stylize(video, styles, tmp_path / name, **keywords))
         for name, styles in [("a", []), ("b", files)]

@@ -128,8 +128,9 @@ def test_noise_is_measured_despite_a_held_first_frame():
 
 
 @pytest.mark.slow
-def test_painting_of_another_shot_has_no_effect():
+@pytest.mark.parametrize("index", [100, 140])  # a painting reaches back 128 frames
+def test_painting_of_another_shot_has_no_effect(index):
     frames = to_frames(changing_square(40))
     plain = make_engine().stylize_shot(frames)
-    painted = make_engine().stylize_shot(frames, paintings={100: frames[0].image})
+    painted = make_engine().stylize_shot(frames, paintings={index: frames[0].image})
     np.testing.assert_array_equal(stack_images(plain), stack_images(painted))

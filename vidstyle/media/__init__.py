@@ -11,6 +11,7 @@ Input:
 - `masks`: mask files, synchronised with the frames of the input.
 - `pairing`: the rules by which masks belong to frames.
 - `paintings`, `edits`: the user's paintings, and whether a file has been painted at all.
+- `spool`: a temporary file for images that are needed later.
 - `borders`: cropping of the plain border around a style image.
 - `arrays`: images and masks that callers pass in memory, as arrays, tensors or Pillow images.
 

@@ -1,27 +1,100 @@
-"""Prepares paintings from arrays, for jobs on files and for `Stylizer` alike."""
+"""Owns a job's paintings and its choice of styles, for jobs on files and for `Stylizer` alike."""
 
 from __future__ import annotations
 
+import hashlib
 from collections import UserDict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from copy import copy
+from functools import partial
+from pathlib import Path
 from typing import Any
 
+import cv2
 import numpy as np
 
-from vidstyle.media.images import check_aspect_ratio
+from vidstyle.config.settings import Settings
+from vidstyle.errors import MediaError
+from vidstyle.media.images import check_aspect_ratio, read_style, to_style
+from vidstyle.media.source import RenderFormat
+from vidstyle.media.spool import Spool
 from vidstyle.ops.resize import resize
 from vidstyle.types import ImageArray, Size, to_uint8
 
 
-class LazyPaintings(UserDict[int, Any]):
-    """The user's paintings by frame index, each read when needed, so that memory stays bounded.
+class Paintings(UserDict[int, Any]):
+    """A job's paintings by frame index, as they were when the job began. Picklable, for workers.
 
-    Store a function for each index, which returns the painting, (H, W, 3) at the render size.
+    The paintings wait compressed in a `Spool`. After `fit`, each is read as (H, W, 3) at the render
+    size.
+
+    Args:
+        images: pairs of a frame index and a painting, (h, w, 3 or 4) uint8 or uint16, in the
+            order of the frames.
+        files: the files that the user has named as paintings, whether the job uses them or not.
+
+    Attributes:
+        transparent: the indices of the paintings that have alpha.
+        digest: the SHA-256 digest of the frame indices and the pixels.
     """
+
+    _render: RenderFormat
+    _read_frame: Callable[[int], ImageArray]
+
+    def __init__(self, images: Iterable[tuple[int, ImageArray]], files: Iterable[Path]) -> None:
+        super().__init__()
+        self._files = [file.absolute() for file in files]
+        self._spool = Spool()
+        self.transparent: set[int] = set()
+        digest = hashlib.sha256()
+        for index, image in images:
+            if image.shape[2] == 4:
+                self.transparent.add(index)
+            digest.update(repr((index, image.shape)).encode() + image.tobytes())
+            self.data[index] = self._spool.append(cv2.imencode(".png", image)[1])
+        self.digest = digest.hexdigest()
+
+    def fit(self, render: RenderFormat, read_frame: Callable[[int], ImageArray]) -> Paintings:
+        """Returns the same paintings for frames of a format.
+
+        Args:
+            read_frame: returns the input frame with an index, (H, W, 3 or 4) at the output size.
+                Called only for the frame under a transparent painting.
+        """
+        fitted = copy(self)
+        fitted._render, fitted._read_frame = render, read_frame
+        return fitted
 
     def __getitem__(self, index: int) -> ImageArray:
         """Reads the painting of a frame."""
-        return self.data[index]()
+        read_frame = partial(self._read_frame, index)
+        image = flatten_painting(self.read_original(index), self._render.output_size, read_frame)
+        return resize(image, self._render.size)
+
+    def read_original(self, index: int) -> Any:
+        """Returns the painting of a frame as the user has given it, (h, w, 3 or 4)."""
+        return cv2.imdecode(self._spool[self.data[index]], cv2.IMREAD_UNCHANGED)
+
+    def is_painting(self, style: ImageArray) -> bool:
+        """Returns whether a style image, (H, W, 3), was made from one of the paintings."""
+        for file in self._files:
+            with suppress(MediaError):  # the artist may be saving the file, or have deleted it
+                if np.array_equal(style, read_style(file)):
+                    return True
+        return any(np.array_equal(style, to_style(self.read_original(index))) for index in self)
+
+    def choose_styles(
+        self, styles: Sequence[ImageArray], settings: Settings, mask_count: int
+    ) -> Sequence[ImageArray]:
+        """Returns the styles of the whole job, or none if each shot takes a painting as its style.
+
+        Without `styles`, all paintings are the styles if blend weights or masks assign them. As
+        with any styles, the second of two fills what a single mask leaves.
+        """
+        are_assigned = len(settings.style_blend or ()) > 1 or mask_count > 1
+        fills_rest = mask_count == 1 and len(self) == 2
+        return styles or ([*self.values()] if are_assigned or fills_rest else [])
 
 
 def check_painting_size(name: str, size: Size, frame_size: Size) -> None:

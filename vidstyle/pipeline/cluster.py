@@ -32,7 +32,6 @@ from vidstyle.pipeline.encoder import ChunkEncoder
 from vidstyle.pipeline.fingerprint import find_workspace
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.job_inputs import JobInputs
-from vidstyle.pipeline.painting_files import find_paintings
 from vidstyle.pipeline.preparation import PreparedJob, prepare_job
 from vidstyle.pipeline.segments import (
     Segment,
@@ -279,13 +278,13 @@ def plan_segments(
     Args:
         frames_per_worker: the target length of a segment, in frames.
     """
-    source, output_source = job.open_sources()
-    paintings = find_paintings(job.settings.keyframes, output_source)
+    source, _ = job.open_sources()
     finished = workspace.finished_frames()
     for shot in scan_shots(job, source, workspace, progress):
         frames = shot.frames
         # A painting determines the rest of its shot, which other segments would not see.
-        if not (workspace.load_split(shot.first) or any(index in frames for index in paintings)):
+        is_painted = any(index in frames for index in job.paintings)
+        if not (workspace.load_split(shot.first) or is_painted):
             last_finished = max(finished.intersection(frames), default=frames.start - 1)
             count = round(len(frames) / frames_per_worker)
             unfinished = range(last_finished + 1, frames.stop)

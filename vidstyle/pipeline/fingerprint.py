@@ -13,7 +13,6 @@ from vidstyle.media.encode import output_kind
 from vidstyle.media.sequences import existing_frames, frame_files, is_sequence
 from vidstyle.paths import PathLike
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.painting_files import list_painting_files
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.workspace import BIT_DEPTH_KEY, DETECTOR_KEY, VERSION_KEY, Workspace
 
@@ -48,10 +47,7 @@ def compute_fingerprint(job: PreparedJob) -> dict[str, str]:
         times = [time for time, _ in schedule_entries(settings.style_schedule)]
         values["--style-schedule"] = str(times)
     if settings.keyframes:
-        source = job.open_source()
-        files = list_painting_files(settings.keyframes, source)
-        used = [(n, hash_files([file])) for n, file in files if n <= source.numbers[-1]]
-        values["--keyframes"] = str(used)
+        values["--keyframes"] = job.paintings.digest
     if flows := settings.flow_files:
         values["--flow"] = hash_files(flows) + str([file.stem for file in flows])
     # Only the content of the weights matters, not how the file was selected.

@@ -5,31 +5,24 @@ from __future__ import annotations
 import time
 from collections.abc import Generator, Iterable
 from dataclasses import replace
-from functools import cached_property, lru_cache, partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
-from vidstyle.errors import UsageError
 from vidstyle.finisher import FrameFinisher
 from vidstyle.flow.estimators import read_flow_file
-from vidstyle.media.images import read_image, read_style
-from vidstyle.media.paintings import LazyPaintings, flatten_painting
+from vidstyle.media.images import read_style
 from vidstyle.media.source import Source
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.pipeline.painting_files import PaintingFile, find_paintings, list_painting_files
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.stamps import InputStamps
 from vidstyle.pipeline.tracked_masks import open_masks
 from vidstyle.progress import StepCallback, ignore_progress
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
-from vidstyle.types import Flow, Frame, ImageArray, MediaInfo, Size
-
-_CACHED_PAINTINGS = 3
-"""Number of decoded paintings that are kept. A shot reads its paintings for its style, for its
-display gain, and for the painted frames."""
+from vidstyle.types import Flow, Frame, ImageArray, MediaInfo
 
 
 class JobInputs:
@@ -44,7 +37,7 @@ class JobInputs:
         output_source: the input at the size and the bit depth of the output.
 
     Raises:
-        UsageError: the device or flow estimator is not available, or no painting was edited.
+        UsageError: the device or flow estimator is not available.
         MediaError: a file cannot be read.
     """
 
@@ -52,29 +45,12 @@ class JobInputs:
         settings = job.settings
         self.job = job
         self.source, self.output_source = job.open_sources()
-        paintings = find_paintings(settings.keyframes, self.output_source)
-        if settings.keyframes and not paintings:
-            raise UsageError(
-                "--keyframes: no keyframe was edited; "
-                "paint over one and save it under the same name"
-            )
-        # An artist may go on painting during the job, so a file is checked only when it is read.
-        stamps = InputStamps(painting.file for painting in paintings.values())
-        read = lru_cache(_CACHED_PAINTINGS)(
-            partial(_read_painting, stamps, self.output_source, self.source.info.size)
-        )
-        self._paintings = LazyPaintings(
-            {index: partial(read, item) for index, item in paintings.items()}
-        )
+        self._paintings = job.paintings.fit(job.render_format, self._read_frame)
         styles = [read_style(path) for path in job.styles]
-        if not styles and max(len(settings.style_blend or ()), settings.mask_count) > 1:
-            styles = [*self._paintings.values()]  # one weight or mask per painting
         engine = Engine(styles, settings, job.people_detector, partial(_read_flow, job.stamps))
+        engine = engine.choose_styles(self._paintings, settings.mask_count)
         names = [path.name for path in job.styles]
-        files = [
-            file.absolute() for _, file in list_painting_files(settings.keyframes, self.source)
-        ]
-        self._engine = engine.prepare_styles(names, files, self.source.frames())
+        self._engine = engine.prepare_styles(names, self._paintings, self.source.frames())
         self._on_step = on_step
 
     @cached_property
@@ -95,7 +71,7 @@ class JobInputs:
         """
         info = self.output_source.info
         masks = open_masks(self.job, source)
-        self.job.stamps.check_all()  # masks, styles or paintings may have changed while opening
+        self.job.stamps.check_all()  # masks or styles may have changed while opening
         style_count = self._engine.count_styles(bool(self._paintings))
         return StyleSchedule(
             self.job.settings, style_count, masks, info.rate, info.start, info.size
@@ -130,17 +106,9 @@ class JobInputs:
         finisher = FrameFinisher(settings, self.job.render_format, self.schedule)
         return finisher.finish(resize(stylized, size_of(frame.image)), frame, frame).image
 
-
-def _read_painting(
-    stamps: InputStamps, source: Source, size: Size, painting: PaintingFile
-) -> ImageArray:
-    """Reads a painting of a frame of `source`, at `size`. Raises MediaError for a changed file."""
-    try:
-        image = read_image(painting.file)
-    finally:  # a missing or half-written file counts as changed, not as another format
-        stamps.check(painting.file)
-    image = flatten_painting(image, source.info.size, lambda: next(source.read([painting.number])))
-    return resize(image, size)
+    def _read_frame(self, index: int) -> ImageArray:
+        """Returns the pixels of a frame at the output size, (H, W, 3 or 4)."""
+        return next(self.output_source.read([self.output_source.numbers[index]]))
 
 
 def _read_flow(stamps: InputStamps, file: Path) -> Flow:

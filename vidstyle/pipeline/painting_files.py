@@ -8,7 +8,6 @@ from bisect import bisect_left
 from collections.abc import Container, Iterable
 from itertools import accumulate, compress
 from pathlib import Path
-from typing import NamedTuple
 
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
@@ -29,14 +28,6 @@ logger = logging.getLogger(__name__)
 
 _EXPORT_INTERVAL_SECONDS = 2
 """Time between the frames of a shot that `export_frames` writes, in seconds."""
-
-
-class PaintingFile(NamedTuple):
-    """The file of a painting, and the frame that the user has painted over."""
-
-    file: Path
-    number: int
-    """Number of the painted frame in the whole input, from 0."""
 
 
 def export_frames(
@@ -76,7 +67,7 @@ def check_paintings(paths: Iterable[str], source: Source) -> None:
             check_painting_size(file.name, size_of(read_image(file)), source.info.size)
 
 
-def find_paintings(paths: Iterable[str], source: Source) -> dict[int, PaintingFile]:
+def find_paintings(paths: Iterable[str], source: Source) -> dict[int, Path]:
     """Finds the edited paintings in the source's selected range, keyed by frame index.
 
     Files that are not used get a warning. Of two edits of one frame, the later name counts.
@@ -86,7 +77,7 @@ def find_paintings(paths: Iterable[str], source: Source) -> dict[int, PaintingFi
         UsageError: a file has a wrong name or aspect ratio, or the range has no painting and some
             files are outside the range.
     """
-    paintings: dict[int, PaintingFile] = {}
+    paintings: dict[int, Path] = {}
     outside, untouched = [], []
     first, last = source.numbers[0], source.numbers[-1]
     for number, path in dict.fromkeys(list_painting_files(paths, source)):
@@ -99,10 +90,10 @@ def find_paintings(paths: Iterable[str], source: Source) -> dict[int, PaintingFi
             if index in paintings:
                 logger.warning(
                     "%s and %s are edits of the same frame; using the second, so remove one",
-                    paintings[index].file,
+                    paintings[index],
                     path,
                 )
-            paintings[index] = PaintingFile(path, number)
+            paintings[index] = path
     if untouched and paintings:  # without any painting, the caller raises an error
         count = "1 file that is" if len(untouched) == 1 else f"{len(untouched)} files that are"
         logger.warning("--keyframes: skipping %s not edited, first %s", count, untouched[0])
@@ -143,8 +134,9 @@ def list_painting_files(paths: Iterable[str], source: Source) -> list[tuple[int,
                 f"{file.name}: {source.info.path.name} has no frame with this name; "
                 f"keep the name of the frame, such as {source.names[0]}"
             )
-        # A browser or a file manager numbers a copy as in `3 (1).png`.
-        appended = re.sub(r"\(\d+\)", "", file.stem.removeprefix(name))
+        # A browser or a file manager numbers a copy as in `3 (1).png`, and ComfyUI numbers
+        # its outputs as in `3_00001_.png`.
+        appended = re.sub(r"\(\d+\)|_\d{5}_$", "", file.stem.removeprefix(name))
         for separator in re.finditer(r"[\W_]", appended):
             other = _match_start(appended[separator.end() :], numbers)
             if other and other != name:

@@ -7,15 +7,20 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from vidstyle.errors import UsageError
 from vidstyle.media.encode import find_bit_depth
+from vidstyle.media.images import read_image
+from vidstyle.media.paintings import Paintings
 from vidstyle.media.sequences import frame_files
 from vidstyle.media.source import RenderFormat, Source, choose_render_format
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.painting_files import find_paintings, list_painting_files
 from vidstyle.pipeline.stamps import InputStamps
 from vidstyle.pipeline.workspace import Workspace
+from vidstyle.progress import PEOPLE_LOGGER
 from vidstyle.types import PeopleDetector
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger(PEOPLE_LOGGER)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -26,6 +31,8 @@ class PreparedJob(Job):
     """The size and bit depth of the stylized frames."""
     stamps: InputStamps = field(compare=False)
     """The state of each file that must not change while the job runs."""
+    paintings: Paintings = field(compare=False)
+    """The user's paintings, whose files may change while the job runs."""
     people_detector: PeopleDetector | None = None
     """The detector that an earlier run or the head of a cluster has chosen, or None."""
 
@@ -65,7 +72,7 @@ def prepare_job(job: Job, has_workers: bool = False, fresh: bool = False) -> Pre
     settings = job.settings
     paths: list[Any] = [job.source, *settings.mask, *settings.flow_files]
     if has_workers:
-        paths += [*job.styles, *settings.keyframes, settings.init_image]
+        paths += [*job.styles, settings.init_image]
     stamps = InputStamps(
         file for path in paths if path for file in frame_files(Path(path)).values()
     )
@@ -73,8 +80,8 @@ def prepare_job(job: Job, has_workers: bool = False, fresh: bool = False) -> Pre
     saved_depth, detector = (None, None) if fresh else workspace.read_choices()
     if detector == "hue":
         logger.warning(
-            "%s: finding people by the hue of skin alone, as when this job began; "
-            "to use DINOv2, start again with --fresh and a connection",
+            "%s: finding people by the hue of skin alone, as when this job began, so faces are "
+            "smeared; to use DINOv2, start again with --fresh and a connection",
             workspace.directory,
         )
     bit_depth = saved_depth or find_bit_depth(job.output, settings)
@@ -83,11 +90,31 @@ def prepare_job(job: Job, has_workers: bool = False, fresh: bool = False) -> Pre
     render = choose_render_format(source.input_size, settings, is_still, has_paintings, bit_depth)
     if not settings.changes_frames(has_paintings):
         detector = "none"
-    return PreparedJob(**vars(job), render_format=render, stamps=stamps, people_detector=detector)
+    return PreparedJob(
+        **vars(job),
+        render_format=render,
+        stamps=stamps,
+        paintings=_read_paintings(job, source),
+        people_detector=detector,
+    )
 
 
 def prepare_preview(job: Job, max_side: int) -> PreparedJob:
     """Returns a job that stylizes and outputs at up to `max_side` pixels, and watches no file."""
-    size = job.open_source().downscale(max_side).info.size
+    source = job.open_source()
+    size = source.downscale(max_side).info.size
     render = RenderFormat(size, size, find_bit_depth(job.output, job.settings))
-    return PreparedJob(**vars(job), render_format=render, stamps=InputStamps())
+    paintings = _read_paintings(job, source)
+    return PreparedJob(**vars(job), render_format=render, stamps=InputStamps(), paintings=paintings)
+
+
+def _read_paintings(job: Job, source: Source) -> Paintings:
+    """Reads a job's edited paintings. Raises UsageError if there are files, but none is edited."""
+    paths = job.settings.keyframes
+    edited = find_paintings(paths, source)
+    if paths and not edited:
+        raise UsageError(
+            "--keyframes: no keyframe was edited; paint over one and save it under the same name"
+        )
+    images = ((index, read_image(file)) for index, file in edited.items())
+    return Paintings(images, (file for _, file in list_painting_files(paths, source)))

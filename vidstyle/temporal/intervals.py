@@ -114,12 +114,14 @@ def split_into_intervals(
         ahead = (index - start for index in context.paintings if index >= start)
         distance = min(ahead, default=sys.maxsize)
         length = min(first_length or max_length, max_length)
-        if distance > _PAINTING_REACH_FRAMES:
-            needed = length = min(length, distance - _PAINTING_REACH_FRAMES)
-        else:
-            needed = max(length, distance + 1)
+        # A painting counts only once its frame has been read, since it may belong to a later shot.
+        is_near = distance < length + _PAINTING_REACH_FRAMES
+        needed = max(length, distance + 1) if is_near else length
         pending += islice(analyses, max(needed + reserve - len(pending), 0))
-        if distance < min(needed, len(pending)):  # the painting may belong to a later shot
+        is_in_shot = is_near and distance < len(pending)
+        if is_in_shot and distance > _PAINTING_REACH_FRAMES:
+            length = distance - _PAINTING_REACH_FRAMES
+        elif is_in_shot:
             length = distance + 1
             if not first_length and len(pending[distance].shot.paintings) == 1:
                 _warn_about_reach(pending[distance].source.original)
