@@ -313,9 +313,26 @@ def test_input_of_a_batch_cannot_name_other_outputs_by_a_pattern():
     Path("in").mkdir()
     Image.new("RGB", (32, 32)).save("in/%d.png")
     write_precious(Path("out/0.png"))
+    stylize_batch("in", [], "out", style_weight=0, overwrite=True)
+    assert sorted(os.listdir("out")) == ["%d.png", "0.png"]
+    assert Path("out/0.png").read_bytes() == b"precious"
+
+
+@pytest.mark.parametrize("name", ["50%discount.jpg", "%04d.png", "50%discount/0.png"])
+def test_image_of_a_batch_keeps_a_name_that_looks_like_a_pattern(name):
+    Path("in", name).parent.mkdir(parents=True)
+    Image.new("RGB", (32, 32), (90, 90, 90)).save(Path("in", name))
+    assert len(stylize_batch("in", [], "out", style_weight=0)) == 1
+    assert [*Path("out").rglob("*.*")] == [Path("out", name)]
+    assert Image.open(Path("out", name)).getpixel((0, 0)) == (90, 90, 90)
+    assert stylize_batch("in", [], "out", style_weight=0) == []
+
+
+def test_failed_image_with_a_name_like_a_pattern_leaves_no_file():
+    write_precious(Path("in/50%discount.jpg"))
     with pytest.raises(BatchError):
-        stylize_batch("in", [], "out", style_weight=0, overwrite=True)
-    assert read_tree("out") == {Path("out/0.png"): b"precious"}
+        stylize_batch("in", [], "out", style_weight=0)
+    assert not read_tree("out")
 
 
 @pytest.mark.parametrize("name", ["50%discount.mp4", "%d.mkv", "take%02d.MOV"])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import traceback
 from collections.abc import Generator, Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -100,31 +100,33 @@ def stylize_batch(
             traceback.clear_frames(error.__traceback__)  # frees the failed job's memory
             failures[job.source] = error
 
-    for job in pending:
-        with record_failure(job):
-            if job.output.is_symlink():  # the user has named only the directory
-                raise UsageError(f"{job.output} is a link; delete it, or stylize this input alone")
-            if is_sequence(job.output):
-                raise UsageError(
-                    f"{job.output} would be a frame pattern; rename the input without %"
-                )
-            if fresh:
-                Workspace(job.workspace_directory).clear()
-    pending = [job for job in pending if job.source not in failures]
+    with ExitStack() as stack:
+        reserved = {job.output for job in pending if is_sequence(job.output)}
+        for job in pending:
+            with record_failure(job):
+                if job.output.is_symlink():  # the user has named only the directory
+                    raise UsageError(
+                        f"{job.output} is a link; delete it, or stylize this input alone"
+                    )
+                if job.output in reserved:
+                    stack.enter_context(_reserve_output(job))
+                if fresh:
+                    Workspace(job.workspace_directory).clear()
+        pending = [job for job in pending if job.source not in failures]
 
-    ready: Generator[tuple[Job, Exception | None]] = ((job, None) for job in pending)
-    if workers is not None and pending:
-        from vidstyle.pipeline.cluster import on_local_device, stylize_on_ray  # loads torch
+        ready: Generator[tuple[Job, Exception | None]] = ((job, None) for job in pending)
+        if workers is not None and pending:
+            from vidstyle.pipeline.cluster import on_local_device, stylize_on_ray  # loads torch
 
-        ready = stylize_on_ray(pending, workers, progress, keep_workspace)
-        settings = on_local_device(jobs[0]).settings
-    with closing(ready):
-        for job, submission_error in ready:
+            ready = stylize_on_ray(pending, workers, progress, keep_workspace)
+            settings = on_local_device(jobs[0]).settings
+        for job, submission_error in stack.enter_context(closing(ready)):
             with record_failure(job):
                 if submission_error is not None:
                     raise submission_error
                 local_job = replace(job, settings=settings)
-                output = run_job(local_job, progress, overwrite, keep_workspace=keep_workspace)
+                may_replace = overwrite or job.output in reserved
+                output = run_job(local_job, progress, may_replace, keep_workspace=keep_workspace)
                 outputs.append(output)
     if failures:
         raise BatchError(
@@ -134,6 +136,24 @@ def stylize_batch(
             failures,
         )
     return outputs
+
+
+@contextmanager
+def _reserve_output(job: Job) -> Iterator[None]:
+    """Creates an empty output, so that a name such as `50%discount.jpg` is no frame pattern.
+
+    A file that is still empty on exit is deleted.
+    """
+    job.output.parent.mkdir(parents=True, exist_ok=True)
+    if job.source.is_dir():
+        job.output.mkdir()
+    else:
+        job.output.touch(exist_ok=False)
+    try:
+        yield
+    finally:
+        if job.output.is_file() and not job.output.stat().st_size:
+            job.output.unlink()
 
 
 def _is_finished(job: Job) -> bool:
