@@ -233,6 +233,16 @@ def test_input_without_the_object_fails_before_stylization(searches, tmp_path, m
     assert sorted(path.name for path in tmp_path.iterdir()) == ["in.mkv", "s.png"]
 
 
+@pytest.mark.parametrize("fps", [4, 24])
+def test_person_between_two_searches_is_reported_with_a_frame(fps, searches, tmp_path):
+    images = [draw("lorry", *["ann"] * (index == fps // 2)) for index in range(fps + 1)]
+    video, style = write_video(tmp_path / "in.mkv", images, fps), make_style(tmp_path / "s.png")
+    keywords = {"select": "person", **FAST_KEYWORDS}
+    with pytest.raises(UsageError, match=f"person too briefly.*--start {fps // 2}f"):
+        stylize(video, style, tmp_path / "out.mp4", **keywords)
+    stylize(video, style, tmp_path / "out.mp4", start=f"{fps // 2}f", **keywords)
+
+
 @pytest.mark.slow
 def test_batch_selects_in_every_kind_of_input_and_stylizes_a_landscape_whole(
     searches, tmp_path, caplog

@@ -155,11 +155,16 @@ def _track_shots(
 
 
 def _describe_miss(source: Source, settings: Settings) -> str:
-    """Says which frames lack the selected classes, and which classes a few of the frames show."""
+    """Says why the selected classes were not found, judging by a few of the frames."""
     count = source.info.frames
     device = resolve_device(settings.device)
     samples = map(source.frame_at, {0, count // 2, count - 1})
-    seen = {name for frame in samples for name, _ in detect(frame.rgb, device)}
+    seen = {name: frame.index for frame in samples for name, _ in detect(frame.rgb, device)}
+    if missed := sorted(seen.keys() & settings.selected_names):
+        return (
+            f"{source.info.path} shows its {missed[0]} too briefly for one search per second; "
+            f"--start {source.numbers[seen[missed[0]]]}f begins at a frame that shows one"
+        )
     searched = format_frames(range(source.numbers[0], source.numbers[-1] + 1))
     return (
         f"{source.info.path} has no {' or '.join(settings.selected_names)} in {searched}; "
