@@ -25,6 +25,8 @@ STATIC_CLIP = SAMPLES / "rabbit.mp4"
 STATIC_PART = SourceSettings(size=256, end="12f")
 METHODS = {
     "default": {},
+    "no-temporal-loss": {},
+    "no-steps": {"frame_iterations": 0},
     "draft": {"preset": "draft"},
     "all-pixels": {"keyframe_interval": 1},
     "ruder": {"preset": "ruder"},
@@ -32,10 +34,11 @@ METHODS = {
 }
 
 
-def run_method(frames: list[Frame], keywords: dict) -> tuple[list[np.ndarray], float, float]:
+def run_method(frames: list[Frame], name: str) -> tuple[list[np.ndarray], float, float]:
     """Returns the stylized frames, their time in seconds, and the fraction of pixels optimised."""
     from vidstyle import Stylizer
     from vidstyle.nst.schedule import plan_frame
+    from vidstyle.nst.terms import TERMS
     from vidstyle.temporal.frame_optimizer import FrameOptimizer
 
     stylize, optimize = FrameOptimizer.stylize, FrameOptimizer.optimize
@@ -57,13 +60,16 @@ def run_method(frames: list[Frame], keywords: dict) -> tuple[list[np.ndarray], f
             is_optimized[frame.source.index] |= start.update > 0
         return optimize_frame(self, frame, initial, start, content)
 
-    stylizer = Stylizer(SAMPLES / "styles" / "auvers.jpg", model="vgg16", **keywords)
-    with patch.multiple(
+    stylizer = Stylizer(SAMPLES / "styles" / "auvers.jpg", model="vgg16", **METHODS[name])
+    # No setting drops only the loss: `temporal_weight` also weights the warm start.
+    dropped_terms = {"temporal": lambda *_: None} if name == "no-temporal-loss" else {}
+    recorders = patch.multiple(
         FrameOptimizer,
         stylize=record_stylize,
         optimize=record_optimize,
         optimize_frame=record_frame,
-    ):
+    )
+    with recorders, patch.dict(TERMS, dropped_terms):
         start = time.perf_counter()
         images = list(stylizer.video(frame.rgb for frame in frames))
         seconds = time.perf_counter() - start
@@ -93,8 +99,8 @@ def main() -> None:
     sources = (measure(clip, [frame.rgb for frame in clip]) for clip in (frames, static_frames))
     print_row(*sources, "source", "", "")
     for name in names:
-        images, seconds, fraction = run_method(frames, METHODS[name])
-        static_images, _, _ = run_method(static_frames, METHODS[name])
+        images, seconds, fraction = run_method(frames, name)
+        static_images, _, _ = run_method(static_frames, name)
         metrics = measure(frames, images), measure(static_frames, static_images)
         print_row(*metrics, name, f"{seconds:.0f} s", f"{100 * fraction:.1f} %")
 
