@@ -2,10 +2,10 @@
 
     python -m benchmarks.report [--clip CLIP --style STYLE] [--presets balanced draft] [FLAGS ...]
 
-It compares small results with those in `tests/golden/`, then stylizes a clip with each preset, in a
-process of its own. Other flags, such as `--device cuda` or `--size 640`, are passed on. Start-up
-counts towards the first frame, and encoding towards the later ones. Stages overlap, so their times
-can exceed the total. The exit code is 1 if a result differs.
+It compares small results with those in `tests/golden/`, with TF32 turned off. Then it stylizes a
+clip with each preset, in a process of its own. Other flags, such as `--device cuda` or
+`--size 640`, are passed on. Start-up counts towards the first frame, and encoding towards the later
+ones. Stages overlap, so their times can exceed the total. The exit code is 1 if a result differs.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import redirect_stderr, redirect_stdout
+from contextlib import ExitStack, contextmanager, redirect_stderr, redirect_stdout
 from pathlib import Path
 
 import numpy as np
@@ -55,6 +55,19 @@ MAX_GPU_DIFFERENCE = 6.0
 """A guess, since GPUs round more. With a single optimiser step, the cases are off by 6.2 to 14."""
 
 
+@contextmanager
+def disable_tf32() -> Iterator[None]:
+    """Makes NVIDIA cards compute in full float32, like the CPU that has made the golden files."""
+    import torch
+
+    with ExitStack() as stack:
+        for backend in torch.backends.cudnn, torch.backends.cuda.matmul:
+            stack.callback(setattr, backend, "allow_tf32", backend.allow_tf32)
+            backend.allow_tf32 = False
+        yield
+
+
+@disable_tf32()
 def stylize_golden_case(
     name: str, device: str, model: str = "vgg16", bfloat16: bool = False
 ) -> np.ndarray:

@@ -25,6 +25,7 @@ from vidstyle.blocks import gram, non_occlusion_mask, warp
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_image
+from vidstyle.nst import optimizers
 from vidstyle.ops.filters import box_blur
 from vidstyle.ops.resize import _MAX_SHRINK_FACTORS, resize
 from vidstyle.ops.sinkhorn import SinkhornTransport
@@ -295,18 +296,34 @@ def test_mps_cache_is_emptied_now_and_then(name, expected, temporal_weight, monk
     assert emptied_at == expected
 
 
-def stylize_image(device, preset, content_size, style_size):
-    settings = Settings.load(preset, device=device, working_size=32, iterations=2)
+def stylize_image(device, preset, content_size, style_size, **keywords):
+    settings = Settings.load(preset, device=device, working_size=32, iterations=2, **keywords)
     style = resize(procedural_image(40, 40, seed=3), style_size)
     content = resize(procedural_image(32, 48, seed=2), content_size)
     return stylize_still(Engine([style], settings), content).astype(int)
 
 
 @pytest.mark.slow
-def test_gatys_preset_matches_cpu_result(device):
+@pytest.mark.parametrize("optimizer", ["lbfgs", "adam"])
+def test_gatys_preset_matches_cpu_result(device, optimizer, monkeypatch):
+    build_filter = Mock(wraps=optimizers._build_power_law)
+    monkeypatch.setattr(optimizers, "_build_power_law", build_filter)
     arguments = "gatys", (32, 48), (40, 40)
-    result = stylize_image(device, *arguments)
-    assert np.abs(result - stylize_image("cpu", *arguments)).mean() < 0.1
+    result = stylize_image(device, *arguments, optimizer=optimizer)
+    assert build_filter.call_args.args[0].device == FAKE
+    assert np.abs(result - stylize_image("cpu", *arguments, optimizer=optimizer)).mean() < 0.1
+
+
+def test_steps_between_keyframes_match_cpu_result(device):
+    def stylize(device, steps):
+        engine = make_engine(device=device, frame_iterations=steps)
+        pan = random_blocks(0, (48, 72))
+        frames = to_frames([pan[:, 3 * t : 3 * t + 64] for t in range(3)])
+        return stack_images(engine.stylize_shot(frames))[1]
+
+    result = stylize(device, 2)
+    assert np.abs(result - stylize("cpu", 2)).mean() < 0.1
+    assert np.abs(result - stylize("cpu", 0)).mean() > 0.3  # or the steps would not be compared
 
 
 @pytest.mark.slow

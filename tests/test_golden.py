@@ -7,7 +7,9 @@ import os
 import re
 import sys
 
+import numpy as np
 import pytest
+import torch
 from PIL import Image
 
 from benchmarks import report
@@ -59,6 +61,22 @@ def test_large_golden_video_needs_the_half_network_and_reaches_the_quarter(monke
     result = report.stylize_golden_case(name, "cpu")
     assert widths == {"full", "half", "quarter"}
     assert report.golden_difference(name, result) > report.MAX_GPU_DIFFERENCE
+
+
+def test_gpu_check_compares_without_tf32(monkeypatch):
+    """TF32 keeps 10 bits of a factor's mantissa, which could move the strokes on a healthy card."""
+    backends = torch.backends.cudnn, torch.backends.cuda.matmul
+    seen = []
+
+    def record(*_):
+        seen.extend(backend.allow_tf32 for backend in backends)
+        yield np.zeros((1, 1, 3))
+
+    before = [backend.allow_tf32 for backend in backends]
+    monkeypatch.setattr("vidstyle.Stylizer.video", record)
+    report.stylize_golden_case("photo_starry-night", "cpu")
+    assert seen == [False, False]
+    assert [backend.allow_tf32 for backend in backends] == before == [True, False]
 
 
 @pytest.mark.slow

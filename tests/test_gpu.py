@@ -31,6 +31,7 @@ def test_large_gram_matrix_matches_cpu_result(statistic):
 
 
 @pytest.mark.slow
+@report.disable_tf32()
 def test_photo_at_the_working_size_is_close_to_cpu_result():
     photo, style = report.SAMPLES / "photo.jpg", report.SAMPLES / "style.jpg"
     keywords = {"size": 384, "style_loss": "gram", "iterations": 6, "bfloat16": False}
