@@ -155,6 +155,12 @@ def test_pet_in_close_up_has_no_skin(is_coarse):
 
 
 @pytest.mark.slow
+def test_close_up_of_two_eyes_is_skin_up_to_the_corners():
+    eyes = read_style(SAMPLES / "face.jpg")[85:125, 190:260]  # hair fills a twentieth
+    assert find_people(to_float(resize(eyes, (180, 320)))).skin.mean() > 0.92
+
+
+@pytest.mark.slow
 def test_person_beside_a_pet_is_found():
     faces, _ = find_people(np.hstack([read_photo(OTHER_FACE)[:, :200], read_dog()]))
     assert faces[80:144, 112:160].min() > 0.9

@@ -114,7 +114,10 @@ def find_people(
     small = resize(image, divide_size(size_of(image), _EDGE_CELL_PX))
     faces, skin, human_skin = np.moveaxis(_align_with_edges(cells, small), 2, 0)
 
-    peaks = grow_mask(human_skin, round(_PERSON_RADIUS_FRACTION * max(skin.shape)))
+    radius = round(_PERSON_RADIUS_FRACTION * max(skin.shape))
+    # In a close-up of one eye, only a part of the skin is recognisably human.
+    skin_near_human = np.minimum(skin, grow_mask(human_skin, radius))
+    peaks = grow_mask(skin_near_human, radius)
     is_person = _to_mask(peaks, _PERSON_PROBABILITIES, size)
     weighted = skin * _HUE_ODDS ** match_skin_hue(small)
     skin = np.maximum(faces, weighted / (weighted + 1 - skin))
