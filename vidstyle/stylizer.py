@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import math
 from collections import deque
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence, Set, Sized
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from fractions import Fraction
@@ -15,6 +15,7 @@ from numbers import Real
 from pathlib import Path
 from typing import Any, TypeVar, cast, overload
 
+import numpy as np
 import torch
 from PIL import Image
 
@@ -222,7 +223,9 @@ class Stylizer:
             raise UsageError(f"fps: expected a positive number of frames per second, got {fps!r}")
         self._settings.check_long_term_flows(self._settings.count_flow_frames())
         painted = keyframes or {}
-        count = len(frames) if isinstance(frames, Sized) else math.inf
+        # The length of a progress bar or of a data loader can be missing, or an estimate.
+        containers = Sequence | np.ndarray | torch.Tensor
+        count = len(frames) if isinstance(frames, containers) else math.inf
         indices = {index for index in painted if 0 <= index < count} or painted.keys()
         _warn_about_unused(painted.keys() - indices)
         with translate_memory_errors():

@@ -13,6 +13,7 @@ import numpy as np
 import pytest
 import torch
 from PIL import Image
+from tqdm import tqdm
 
 import vidstyle
 from tests.pipeline.helpers import fast_keywords, make_symlink, read_stack, write_png
@@ -634,3 +635,13 @@ def test_tiny_mask_can_select_between_two_styles():
     """Bicubic enlargement overshoots, which gave a style a negative weight."""
     mask = np.array(5 * [[1.0, 1, 1, 0, 0, 0]])
     assert Stylizer([STYLE, PHOTO], **FAST)(PHOTO, mask=mask).std() > 10
+
+
+@pytest.mark.parametrize("total", [None, 1])
+def test_frames_may_have_no_length_or_a_wrong_one(total, caplog):
+    frame = procedural_image(32, 32, seed=1)
+    paintings = {0: frame[::-1], 1: 255 - frame}
+    frames = tqdm((frame for _ in range(2)), total=total, disable=True)
+    *_, last = Stylizer([], preset="draft").video(frames, keyframes=paintings)
+    np.testing.assert_allclose(last, paintings[1], atol=1)
+    assert "outside the video" not in caplog.text
