@@ -324,8 +324,17 @@ def test_image_of_a_batch_keeps_a_name_that_looks_like_a_pattern(name):
     Image.new("RGB", (32, 32), (90, 90, 90)).save(Path("in", name))
     assert len(stylize_batch("in", [], "out", style_weight=0)) == 1
     assert [*Path("out").rglob("*.*")] == [Path("out", name)]
-    assert Image.open(Path("out", name)).getpixel((0, 0)) == (90, 90, 90)
+    assert (read_stack(Path("out", name)) == 90).all()
     assert stylize_batch("in", [], "out", style_weight=0) == []
+
+
+def test_batch_resumes_after_a_kill_has_left_an_empty_output():
+    Path("in").mkdir()
+    Path("out").mkdir()
+    Image.new("RGB", (32, 32)).save("in/50%discount.jpg")
+    Path("out/50%discount.jpg").touch()
+    (output,) = stylize_batch("in", [], "out", style_weight=0)
+    assert read_stack(output).shape == (1, 32, 32, 3)
 
 
 def test_failed_image_with_a_name_like_a_pattern_leaves_no_file():

@@ -101,14 +101,13 @@ def stylize_batch(
             failures[job.source] = error
 
     with ExitStack() as stack:
-        reserved = {job.output for job in pending if is_sequence(job.output)}
         for job in pending:
             with record_failure(job):
                 if job.output.is_symlink():  # the user has named only the directory
                     raise UsageError(
                         f"{job.output} is a link; delete it, or stylize this input alone"
                     )
-                if job.output in reserved:
+                if is_sequence(job.output):
                     stack.enter_context(_reserve_output(job))
                 if fresh:
                     Workspace(job.workspace_directory).clear()
@@ -125,7 +124,7 @@ def stylize_batch(
                 if submission_error is not None:
                     raise submission_error
                 local_job = replace(job, settings=settings)
-                may_replace = overwrite or job.output in reserved
+                may_replace = overwrite or _is_empty_file(job.output)
                 output = run_job(local_job, progress, may_replace, keep_workspace=keep_workspace)
                 outputs.append(output)
     if failures:
@@ -152,8 +151,13 @@ def _reserve_output(job: Job) -> Iterator[None]:
     try:
         yield
     finally:
-        if job.output.is_file() and not job.output.stat().st_size:
+        if _is_empty_file(job.output):
             job.output.unlink()
+
+
+def _is_empty_file(path: Path) -> bool:
+    """Returns whether a path is a file without any content."""
+    return path.is_file() and not path.stat().st_size
 
 
 def _is_finished(job: Job) -> bool:
