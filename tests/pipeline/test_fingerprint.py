@@ -6,6 +6,7 @@ import shutil
 from pathlib import Path
 
 import pytest
+from PIL import Image, ImageOps
 
 import vidstyle
 from tests.pipeline.helpers import fast_settings, make_style, read_fingerprint
@@ -54,9 +55,11 @@ def test_renaming_every_input_keeps_the_fingerprint() -> None:
         Path(name).mkdir()
         Path(name, "backward_2_1.flo").write_bytes(b"flow")
         image = shutil.copy("style.png", f"{name}/{name}.png")
+        painting = f"{name}.png"  # a job refuses a painting that equals its frame
+        ImageOps.invert(Image.open(image)).save(painting)
         settings = fast_settings(
             style_schedule=f"0s: {image}, {time}: {image}",
-            keyframes=[image],
+            keyframes=[painting],
             mask=[image],
             init=image,
             flow=name,

@@ -45,7 +45,9 @@ class JobInputs:
         settings = job.settings
         self.job = job
         self.source, self.output_source = job.open_sources()
-        self._paintings = job.paintings.fit(job.render_format, self._read_frame)
+        # A bound method would form a cycle, which keeps the networks in memory after the job.
+        read_frame = partial(_read_frame, self.output_source)
+        self._paintings = job.paintings.fit(job.render_format, read_frame)
         styles = [read_style(path) for path in job.styles]
         engine = Engine(styles, settings, job.people_detector, partial(_read_flow, job.stamps))
         engine = engine.choose_styles(self._paintings, settings.mask_count)
@@ -106,9 +108,10 @@ class JobInputs:
         finisher = FrameFinisher(settings, self.job.render_format, self.schedule)
         return finisher.finish(resize(stylized, size_of(frame.image)), frame, frame).image
 
-    def _read_frame(self, index: int) -> ImageArray:
-        """Returns the pixels of a frame at the output size, (H, W, 3 or 4)."""
-        return next(self.output_source.read([self.output_source.numbers[index]]))
+
+def _read_frame(source: Source, index: int) -> ImageArray:
+    """Returns the pixels of a source's frame, (H, W, 3 or 4)."""
+    return next(source.read([source.numbers[index]]))
 
 
 def _read_flow(stamps: InputStamps, file: Path) -> Flow:
