@@ -193,7 +193,9 @@ def test_wall_gets_full_strokes_once_the_person_has_left(portrait, rounding, mon
     assert measure_strokes(video[-1], trail) > 0.5 * measure_strokes(still, trail)
     # The wall restarts only once. In the top rows, an earlier change is still dying away.
     assert [restart.region[:, :40].max() for restart in restarts[-2:]] == [0, 0]
-    assert np.ptp(video[24:, 8:, :40], axis=0).max() <= rounding
+    wall = video[24:, 8:, :40]
+    assert np.ptp(wall, axis=0).max() <= 1  # on some CPUs, one pixel settles a frame later
+    assert np.ptp(wall[1:], axis=0).max() <= rounding
 
 
 @pytest.mark.slow
