@@ -124,7 +124,7 @@ def stylize_batch(
                 if submission_error is not None:
                     raise submission_error
                 local_job = replace(job, settings=settings)
-                may_replace = overwrite or _is_empty_file(job.output)
+                may_replace = overwrite or _is_reserved(job.output)
                 output = run_job(local_job, progress, may_replace, keep_workspace=keep_workspace)
                 outputs.append(output)
     if failures:
@@ -151,13 +151,13 @@ def _reserve_output(job: Job) -> Iterator[None]:
     try:
         yield
     finally:
-        if _is_empty_file(job.output):
+        if _is_reserved(job.output):
             job.output.unlink()
 
 
-def _is_empty_file(path: Path) -> bool:
-    """Returns whether a path is a file without any content."""
-    return path.is_file() and not path.stat().st_size
+def _is_reserved(output: Path) -> bool:
+    """Returns whether an output is an empty file like those of `_reserve_output`."""
+    return "%" in output.name and output.is_file() and not output.stat().st_size
 
 
 def _is_finished(job: Job) -> bool:
