@@ -21,7 +21,7 @@ from vidstyle.errors import UsageError
         ({"scale": 2}, "unknown setting scale; did you mean style_scale?"),
         ({"style_scale": 0}, "--style-scale: must be at least 0.25, not 0"),
         ({"style_scale": 4.1}, "--style-scale: must be at most 4, not 4.1"),
-        ({"style_layers": ["conv4_1"]}, "--style-layers: must be 'relu1_1', "),
+        ({"style_layers": ["pool4"]}, "--style-layers: must be 'relu1_1', "),
         ({"style_schedule": "a.jpg, 3s: b.jpg"}, "'a.jpg' is not of the form TIME: IMAGE"),
         ({"style_schedule": "1s: a.jpg"}, "the first style of a schedule must start at 0s"),
         ({"preserve_color": 1.5}, "--preserve-color: must be at most 1, not 1.5"),

@@ -117,8 +117,8 @@ def test_preset_uses_the_full_network_even_in_a_preview(preset):
 )
 def test_schedule_names_the_width_of_each_pyramid_level(plan, keywords, expected):
     """A keyframe's last width is for people."""
-    _, coarse, fine = plan(Settings.load(**keywords), (360, 640))
-    levels = filter(None, [*coarse, *fine, fine[-1].people_level])
+    schedule = plan(Settings.load(**keywords), (360, 640))
+    levels = filter(None, [*schedule.coarse, *schedule.fine, schedule.fine[-1].people_level])
     assert [level.width for level in levels] == expected.split()
 
 
