@@ -68,9 +68,10 @@ def test_card_of_the_occlusion_benchmark_hides_each_measured_column_once():
     assert (aligned != aligned[0]).any(axis=(0, 1, 3)).all()
 
 
-def test_methods_counts_all_pixels_as_optimised_without_keyframes():
+def test_methods_counts_all_pixels_as_optimised_without_keyframes(monkeypatch):
     keywords = {"keyframe_interval": 1, "iterations": 1, "keyframe_iterations": 1}
-    *_, fraction = methods.run_method(panning(2), keywords)
+    monkeypatch.setitem(methods.METHODS, "all-pixels", keywords)
+    *_, fraction = methods.run_method(panning(2), "all-pixels")
     assert fraction == 1
 
 

@@ -224,7 +224,7 @@ class Stylizer:
         self._settings.check_long_term_flows(self._settings.count_flow_frames())
         painted = keyframes or {}
         # The length of a progress bar or of a data loader can be missing, or an estimate.
-        containers = Sequence | np.ndarray | torch.Tensor
+        containers = Sequence, np.ndarray, torch.Tensor
         count = len(frames) if isinstance(frames, containers) else math.inf
         indices = {index for index in painted if 0 <= index < count} or painted.keys()
         _warn_about_unused(painted.keys() - indices)
