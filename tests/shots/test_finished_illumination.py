@@ -226,7 +226,7 @@ def test_endless_source_streams_without_the_gain(source, fps, monkeypatch):
                 image = np.pad(image, ((8, 8), (0, 0), (0, 0)))
             yield image * (source != "black")
 
-    monkeypatch.delattr("vidstyle.media.spool.SpooledTemporaryFile")
+    monkeypatch.delattr("vidstyle.media.spool.Spool.append")  # no frame may be stored
     stylizer = Stylizer(STYLE, follow_light=False, **fast_keywords(flow="none"))
     first = next(stylizer.video(film(), fps=fps))
     assert first[:8].any() == (source != "letterbox")
