@@ -415,8 +415,9 @@ class _ImageQueue(Iterator[tuple[ImageArray, Restorer]]):
         Args:
             reads_ahead: whether to wait for a later frame, which an endless source must not.
         """
+        awaited_index = max(index, 0) if reads_ahead else 0
         with suppress(StopIteration):
-            while max(index if reads_ahead else 0, 0) not in self._backgrounds:
+            while awaited_index not in self._backgrounds:
                 pixels, restore = self._read_next()
                 self._waiting.append((self._spool.append(pixels), restore))
         pixels = self._spool[self._backgrounds.get(index, self._backgrounds[0])]

@@ -156,7 +156,7 @@ def _reserve_output(job: Job) -> Iterator[None]:
 
 
 def _is_reserved(output: Path) -> bool:
-    """Returns whether an output is an empty file like those of `_reserve_output`."""
+    """Returns whether an output is only a placeholder: an empty file with `%` in its name."""
     return "%" in output.name and output.is_file() and not output.stat().st_size
 
 

@@ -25,10 +25,11 @@ from vidstyle.networks.weights import HubBusyError, download_dinov2, load_dinov2
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import grow_mask, joint_bilateral_filter
 from vidstyle.ops.resize import divide_size, resize, size_of
+from vidstyle.progress import PEOPLE_LOGGER
 from vidstyle.subjects.skin_hue import match_skin_hue
 from vidstyle.types import FloatArray, Mask, PeopleDetector, Size
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger(PEOPLE_LOGGER)
 
 WITHOUT_DINOV2 = (
     "people are found by the hue of skin alone, so faces are smeared, "
