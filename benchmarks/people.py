@@ -1,11 +1,11 @@
-"""Fits or scores the linear probe that finds faces and skin; see docs/people.md.
+"""Fits or scores the linear probe that finds faces, skin and hair; see docs/people.md.
 
     python -m benchmarks.people fit PHOTOS ANIMALS      writes vidstyle/subjects/people.safetensors
     python -m benchmarks.people score PHOTOS ANIMALS    prints the accuracy, for other photos
 
 PHOTOS is a directory of JPEG files. Each has a PNG file of the same name and size, with the labels
-0 (other), 1 (skin), 2 (face) and 255 (an unknown part of a person). ANIMALS is such a directory
-of animals without people.
+0 (other), 1 (skin), 2 (face), 3 (hair) and 255 (an unknown part of a person, which may be hair).
+ANIMALS is such a directory of animals without people.
 """
 
 import argparse
@@ -34,20 +34,26 @@ from vidstyle.subjects.people import (
 )
 from vidstyle.types import to_float
 
-OTHER, SKIN, FACE, UNKNOWN = 0, 1, 2, 255
+OTHER, SKIN, FACE, HAIR, UNKNOWN = 0, 1, 2, 3, 255
 """The values of the labels."""
-POSITIVE_WEIGHT = 2.5
+POSITIVE_WEIGHT = 2.2
 """Weight of a pixel within a large face or limb, relative to a pixel of the background."""
 UNKNOWN_WEIGHT = 0.5
 """Weight with which an unknown pixel counts as background. Most such pixels show clothes."""
-RIDGE = 1e-3
-"""Weight of the probe's squared coefficients in the loss, for standardised features."""
+HAIR_WEIGHT = 4.5
+"""Weight of a pixel of hair, relative to a pixel of the background."""
+HAIR_CLOSE_UPS = 3
+"""Number of close-ups of the hair in a photo. With fewer, a large head gets a hole in its hair."""
+ANIMAL_WEIGHT = 3.0
+"""Weight of a pixel in a photo of animals, for the output that tells whether a person is near."""
+RIDGE = 8e-3
+"""Weight of an output's squared coefficients in its loss, for standardised features."""
 MIN_PART_PIXELS = 80
 """Area, in pixels, above which a connected face or limb is scored."""
 MAX_DARK_LIGHTNESS = 40
-"""Median CIE L* below which a face or a limb is scored as dark, whether by tone or by shadow."""
-MAX_ANIMAL_SKIN_FRACTION = 0.005
-"""Fraction of a photo of an animal above which a mask of skin is scored as a mistake."""
+"""Median CIE L* below which a face, a limb or hair is scored as dark, by tone or by shadow."""
+MAX_ANIMAL_MASK_FRACTION = 0.005
+"""Fraction of a photo of an animal above which skin and hair are scored as a mistake."""
 
 Example = tuple[np.ndarray, np.ndarray]
 """A photo, (H, W, 3) in [0, 1], and the labels of the photo, (H, W)."""
@@ -64,14 +70,16 @@ def sample_views(labels: np.ndarray, random: np.random.Generator) -> Iterator[tu
     Without close-ups of other things, any smooth surface would count as skin.
     """
     yield np.s_[:, :], random.uniform(120, 400)
-    for label in OTHER, SKIN, FACE:
+    close_ups = [(OTHER, (0.25, 0.6)), (SKIN, (1, 4)), (FACE, (1, 4))]
+    for label, scales in close_ups + HAIR_CLOSE_UPS * [(HAIR, (1, 2.5))]:
         points = np.argwhere(labels == label)
-        if len(points) < 400 or (labels.any() and random.random() < 0.5):
+        is_skipped = label != HAIR and labels.any() and random.random() < 0.5
+        if len(points) < 400 or is_skipped:
             continue
-        scale = random.uniform(0.25, 0.6) if label == OTHER else random.uniform(1, 4)
-        side = int(np.clip(scale * math.sqrt(len(points)), 64, min(labels.shape)))
+        side = random.uniform(*scales) * math.sqrt(len(points))
+        side = int(np.clip(side, 48, min(labels.shape)))
         top, left = np.clip(random.choice(points) - side // 2, 0, np.array(labels.shape) - side)
-        yield np.s_[top : top + side, left : left + side], random.uniform(64, 256)
+        yield np.s_[top : top + side, left : left + side], random.uniform(64, 320)
 
 
 def degrade(photo: np.ndarray, random: np.random.Generator) -> np.ndarray:
@@ -100,7 +108,29 @@ def pool_cells(*masks: np.ndarray) -> Tensor:
     return functional.pixel_unshuffle(cells, CELLS_PER_PATCH).flatten(1).T
 
 
-def sample_patches(examples: Iterable[Example]) -> Iterator[tuple[Tensor, Tensor, Tensor]]:
+def weight_outputs(labels: np.ndarray, shows_animals: bool) -> list[tuple[np.ndarray, np.ndarray]]:
+    """Returns each pixel's weight as a positive and as a negative example, for each output.
+
+    The outputs are those of `PROBE_FILE`: faces, skin, hair, and any of these on a person.
+    """
+    is_face, is_hair, is_unknown = labels == FACE, labels == HAIR, labels == UNKNOWN
+    is_skin = is_face | (labels == SKIN)
+    background = (labels == OTHER) + UNKNOWN_WEIGHT * is_unknown
+    # Masks of faces and skin that learnt from the animals would have holes in close-ups.
+    not_skin = (background + is_hair) * (not shows_animals)
+    # In a photo with unknown parts, the labels of skin and faces are rough, and include hair.
+    not_hair = ~is_hair * (not is_unknown.any())
+    return [
+        (weight_parts(is_face), not_skin + (labels == SKIN)),
+        (weight_parts(is_skin), not_skin),
+        (HAIR_WEIGHT * is_hair, not_hair),
+        (weight_parts(is_skin | is_hair), background * (ANIMAL_WEIGHT if shows_animals else 1)),
+    ]
+
+
+def sample_patches(
+    examples: Iterable[Example], shows_animals: bool
+) -> Iterator[tuple[Tensor, Tensor, Tensor]]:
     """Yields the features, the positive and the negative weights of each view's patches."""
     random = np.random.default_rng(0)
     for photo, all_labels in examples:
@@ -108,33 +138,20 @@ def sample_patches(examples: Iterable[Example]) -> Iterator[tuple[Tensor, Tensor
             patch_px = math.sqrt(all_labels[region].size / patch_count)
             image = prepare_image(degrade(photo[region], random), patch_px)
             labels = resize(all_labels[region], size_of(image), "nearest")
-            positive = pool_cells(
-                *map(weight_parts, [labels == FACE, np.isin(labels, (SKIN, FACE))])
-            )
-            other = (labels == OTHER) + UNKNOWN_WEIGHT * (labels == UNKNOWN)
-            negative = pool_cells(other + (labels == SKIN), other)
-            yield extract_features(image)[0].flatten(1).T, positive, negative
+            positive, negative = zip(*weight_outputs(labels, shows_animals), strict=True)
+            features = extract_features(image)[0].flatten(1).T
+            yield features, pool_cells(*positive), pool_cells(*negative)
 
 
 def fit_probe(people: Iterable[Example], animals: Iterable[Example]) -> dict[str, Tensor]:
-    """Returns the contents of `PROBE_FILE`, with outputs for faces, skin, and a person's presence.
-
-    Only the last output learns from the animals. Masks that did so would have holes in close-ups.
-    """
-    patches = [*sample_patches(people)]
-    masks = regress(patches)
-    with_animals = regress([*patches, *sample_patches(animals)])
-    skin_outputs = np.s_[CELLS_PER_PATCH**2 :]
-    return {name: torch.cat([masks[name], with_animals[name][skin_outputs]]) for name in masks}
-
-
-def regress(patches: list[tuple[Tensor, Tensor, Tensor]]) -> dict[str, Tensor]:
-    """Fits a 1 × 1 convolution to the views of `sample_patches`, by logistic regression."""
+    """Returns the contents of `PROBE_FILE`: a 1 × 1 convolution, fitted by logistic regression."""
+    patches = [*sample_patches(people, False), *sample_patches(animals, True)]
     features, positive, negative = map(torch.cat, zip(*patches, strict=True))
     std, mean = torch.std_mean(features, dim=0)
     features.sub_(mean).div_(std)
     weight = torch.zeros(positive.shape[1], len(mean), requires_grad=True)
-    bias = (positive.sum(dim=0) / negative.sum(dim=0)).log().requires_grad_()
+    odds = (positive.sum(dim=0) + 1) / (negative.sum(dim=0) + 1)  # a label may not occur
+    bias = odds.log().requires_grad_()
     optimizer = torch.optim.LBFGS([weight, bias], max_iter=80, line_search_fn="strong_wolfe")
 
     def evaluate() -> Tensor:
@@ -142,7 +159,7 @@ def regress(patches: list[tuple[Tensor, Tensor, Tensor]]) -> dict[str, Tensor]:
         logits = functional.linear(features, weight, bias)
         misses = positive * functional.softplus(-logits)
         false_alarms = negative * functional.softplus(logits)
-        loss = (misses + false_alarms).mean() + RIDGE * weight.square().sum()
+        loss = (misses + false_alarms).mean() + RIDGE * weight.square().sum(dim=1).mean()
         loss.backward()
         return loss
 
@@ -155,14 +172,20 @@ def score_probe(examples: Iterable[Example]) -> dict[str, np.ndarray]:
     """Returns the hits and the total of each figure. A part is found if half of it is covered."""
     counts = defaultdict(lambda: np.zeros(2, int))
     for photo, labels in examples:
-        faces, skin = (mask > 0.5 for mask in find_people(photo))
+        faces, skin, hair = (mask > 0.5 for mask in find_people(photo))
         if not labels.any():
-            counts["skin in photos without people"] += skin.sum(), skin.size
+            counts["skin or hair in photos without people"] += (skin | hair).sum(), skin.size
             continue
         is_skin = np.isin(labels, (SKIN, FACE))
         counts["precision of skin"] += skin[is_skin].sum(), skin[labels != UNKNOWN].sum()
         counts["recall of skin"] += skin[is_skin].sum(), is_skin.sum()
         lightness = cv2.cvtColor(photo, cv2.COLOR_RGB2Lab)[..., 0]
+        is_hair = labels == HAIR
+        counts["precision of hair"] += hair[is_hair].sum(), hair[labels != UNKNOWN].sum()
+        is_dark = lightness < MAX_DARK_LIGHTNESS
+        for tone, truth in ("dark", is_hair & is_dark), ("light", is_hair & ~is_dark):
+            counts[f"{tone} hair found as hair"] += hair[truth].sum(), truth.sum()
+            counts[f"{tone} hair found as hair or skin"] += (hair | skin)[truth].sum(), truth.sum()
         for name, label, mask in ("faces", FACE, faces), ("limbs and necks", SKIN, skin):
             count, numbers = cv2.connectedComponents(np.uint8(labels == label))
             for part in (numbers == number for number in range(1, count)):
@@ -173,9 +196,10 @@ def score_probe(examples: Iterable[Example]) -> dict[str, np.ndarray]:
 
 
 def count_mistaken_animals(animals: Iterable[Example]) -> np.ndarray:
-    """Returns the number of photos of animals in which skin is found, and the number of photos."""
-    fractions = np.array([(find_people(photo).skin > 0.5).mean() for photo, _ in animals])
-    return np.array([(fractions > MAX_ANIMAL_SKIN_FRACTION).sum(), len(fractions)])
+    """Returns the number of photos of animals with skin or hair, and the number of photos."""
+    masks = (find_people(photo).skin_and_hair > 0.5 for photo, _ in animals)
+    fractions = np.array([mask.mean() for mask in masks])
+    return np.array([(fractions > MAX_ANIMAL_MASK_FRACTION).sum(), len(fractions)])
 
 
 def main() -> None:
@@ -197,7 +221,7 @@ def main() -> None:
     if arguments.action == "fit":
         save_file(fit_probe(people, animals), PROBE_FILE)
         return
-    scores = {**score_probe(people), "animals with skin": count_mistaken_animals(animals)}
+    scores = {**score_probe(people), "animals with skin or hair": count_mistaken_animals(animals)}
     for name, (hits, total) in sorted(scores.items()):
         print(f"{name}: {hits} of {total}, {hits / max(total, 1):.1%}")
 

@@ -23,9 +23,9 @@ def find_renewed_pixels(results):
         record(frame, start.update if plan is plan_unrefined_new_pixels else start.reinitialize)
         return optimize(self, frame, warped, start, plan, people)
 
-    def record_initialize(self, frame, start, skin, content):
+    def record_initialize(self, frame, start, people, content):
         record(frame, start.update)
-        return initialize(self, frame, start, skin, content)
+        return initialize(self, frame, start, people, content)
 
     with patch.multiple(
         FrameOptimizer, optimize=record_optimize, initialize_new_pixels=record_initialize

@@ -356,6 +356,6 @@ def test_patch_search_of_1080p_takes_few_calls():
     targets = torch.tensor([[0.0, 0.5], [1.0, 0.5]])
     with FakeDevice("cuda") as device:
         transport = SinkhornTransport(targets.to(FAKE), targets.to(FAKE), sigma=0.1)
-        best = transport.hard_assignment(points.to(FAKE)).cpu()
+        best = transport.hard_assignment(points.to(FAKE), torch.zeros(len(points)).to(FAKE)).cpu()
     assert 10 < device.counts["products"] < 100
     assert (best == (points[:, 0] > 0.5)).float().mean() > 0.999

@@ -8,7 +8,6 @@ import torch
 from benchmarks.styles import SAMPLES
 from tests.pipeline.helpers import FAST_KEYWORDS
 from vidstyle import Stylizer
-from vidstyle.color.skin_tone import NO_FACE
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
@@ -16,7 +15,7 @@ from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.outlines import find_outlines
 from vidstyle.ops.resize import resize
 from vidstyle.ops.style_blend import StyleBlend
-from vidstyle.types import to_float
+from vidstyle.types import People, to_float
 
 STYLE = read_style(SAMPLES / "style.jpg")
 GROUND = resize(read_style(SAMPLES / "photo.jpg"), (96, 192), "area") // 4 + 100
@@ -36,11 +35,11 @@ def draw_ball(number):
 
 def measure_ink(frame, skin=NO_SKIN, style=STYLE, **settings):
     """Returns how much the outlines darken a frame's content image, (H, W) in RGB units."""
-    contents = []
+    contents, people = [], People(0 * skin, skin, 0 * skin)
     for outlines in False, True:
         engine = Engine([style], Settings.load(outlines=outlines, **settings))
-        stylizer = engine._create_stylizer(to_float(GROUND), NO_FACE)
-        contents.append(stylizer.build_content(to_tensor(frame), StyleBlend((1,)), NO_FACE, skin))
+        stylizer = engine._create_stylizer(to_float(GROUND))
+        contents.append(stylizer.build_content(to_tensor(frame), StyleBlend((1,)), people))
     return (contents[0] - contents[1])[0].mean(dim=0).numpy()
 
 

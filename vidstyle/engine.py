@@ -18,7 +18,6 @@ import numpy as np
 import torch
 
 from vidstyle.color.linear import match_colors
-from vidstyle.color.skin_tone import NO_FACE, FaceTone
 from vidstyle.color.transfer import ShotColors
 from vidstyle.config.settings import Settings
 from vidstyle.device import resolve_device, suggest_cpu
@@ -40,7 +39,7 @@ from vidstyle.temporal import driver
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.driver import WHOLE_SHOT, SegmentBounds, StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
-from vidstyle.types import FloatArray, Flow, Frame, ImageArray, Mask, PeopleDetector
+from vidstyle.types import FloatArray, Flow, Frame, ImageArray, PeopleDetector
 
 logger = logging.getLogger(__name__)
 
@@ -139,7 +138,6 @@ class Engine:
                 context = ShotContext(
                     settings,
                     self._get_detector(),
-                    self._measure_faces,
                     partial(engine._create_stylizer, is_painted=is_painted),
                     lru_cache(_CACHED_ANALOGIES)(self._create_analogy),
                     self.flow_estimator,
@@ -286,23 +284,14 @@ class Engine:
         self._detector = self._detector or choose_detector(self.settings)
         return self._detector
 
-    def _find_faces(self, frame: FloatArray) -> Mask:
-        return find_people(frame, self._get_detector(), is_coarse=True).faces
-
-    def _measure_faces(self, frame: FloatArray) -> FaceTone:
-        if not (self.settings.color_transfer and self.settings.preserve_skin):
-            return NO_FACE
-        return FaceTone.measure(frame, self._find_faces(frame))
-
     def _create_analogy(self, painting: Painting) -> Analogy:
         image, frame, guide = painting
         paint = np.divide(image, 255, dtype=np.float32)
-        return Analogy(paint, frame, guide, self._find_faces(guide[..., :3]))
+        people = find_people(guide[..., :3], self._get_detector(), is_coarse=True)
+        return Analogy(paint, frame, guide, people.faces)
 
-    def _create_stylizer(
-        self, reference: FloatArray, face: FaceTone, is_painted: bool = False
-    ) -> ImageStylizer:
+    def _create_stylizer(self, reference: FloatArray, is_painted: bool = False) -> ImageStylizer:
         settings = self.settings.override(outlines=False) if is_painted else self.settings
-        colors = ShotColors(self._style_bank.images, self.settings, to_tensor(reference), face)
+        colors = ShotColors(self._style_bank.images, self.settings, to_tensor(reference))
         init_image = None if self.init_image is None else to_tensor(self.init_image)
         return ImageStylizer(self._style_bank, settings, colors, init_image)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from fractions import Fraction
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any, Generic, Literal, NamedTuple, TypeVar
 
 import cv2
 import numpy as np
@@ -57,6 +57,33 @@ BoolMask = npt.NDArray[np.bool_]
 Flow = FloatArray
 """Optical flow from the current frame into a reference frame, (H, W, 2) as (dx, dy) in pixels:
 current(x, y) ≈ reference(x + dx, y + dy)."""
+
+ArrayT = TypeVar("ArrayT")
+"""The type of a mask or an image: an array or a tensor."""
+
+ResultT = TypeVar("ResultT")
+
+
+class People(NamedTuple, Generic[ArrayT]):
+    """The masks of the people in a frame, in [0, 1]: arrays, (h, w), or tensors, (1, 1, h, w)."""
+
+    faces: ArrayT
+    """Mask of the faces, with eyes and mouths. Faces keep their features."""
+    skin: ArrayT
+    """Mask of all bare skin, including the faces. Skin keeps its colour, and gets soft strokes."""
+    hair: ArrayT
+    """Mask of the hair on people's heads, without skin. Hair keeps its colour, and gets the style's
+    strokes."""
+
+    @property
+    def skin_and_hair(self: People[Any]) -> ArrayT:
+        """Mask of all that keeps its colour. Unlike a maximum, a sum has no gap at the hairline."""
+        mask: ArrayT = (self.skin + self.hair).clip(0, 1)
+        return mask
+
+    def transform(self, function: Callable[[ArrayT], ResultT]) -> People[ResultT]:
+        """Returns the masks after a function, such as a warp, has been applied to each mask."""
+        return People(*map(function, self))
 
 
 def to_uint8(image: AnyArray) -> ImageUint8:

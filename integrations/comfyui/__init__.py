@@ -145,7 +145,7 @@ def later_inputs() -> list[Any]:
             min=0,
             max=1,
             step=0.05,
-            tooltip="How much of its own tone skin keeps. With 0, it takes the style's colours.",
+            tooltip="How much of their own colours skin and hair keep. 0 gives the style's.",
         ),
         io.Int.Input(
             "render_size",

@@ -11,7 +11,7 @@ import pytest
 from benchmarks.styles import SAMPLES
 from tests.helpers import stack_images, to_frames
 from tests.pipeline.helpers import FAST_KEYWORDS, fast_settings
-from tests.temporal.portraits import CALIBRATION_PORTRAIT
+from tests.temporal.portraits import CALIBRATION_PORTRAIT, CHEEKS, HAIR, color_head
 from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
@@ -19,9 +19,7 @@ from vidstyle.media.images import read_style
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import resize
 from vidstyle.ops.style_blend import StyleBlend
-from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.subjects.people import find_people
-from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 from vidstyle.types import Frame
 
 MONK_TONES = "f6ede4 f3e7db f7ead0 eadaba d7bd96 a07e56 825c43 604134 3a312a 292420".split()  # noqa: SIM905
@@ -59,9 +57,9 @@ def measure_lab(image):
 
 def transfer_colors(style, image):
     engine, reference = Engine([read_sample_style(style)], Settings()), image / np.float32(255)
-    face, skin = engine._measure_faces(reference), to_tensor(find_people(reference).skin)
-    colors = engine._create_stylizer(reference, face).colors
-    return to_array(colors.apply(to_tensor(image), StyleBlend((1.0,)), face, skin))
+    people = find_people(reference).transform(to_tensor)
+    colors = engine._create_stylizer(reference).colors
+    return to_array(colors.apply(to_tensor(image), StyleBlend((1.0,)), people))
 
 
 def assert_tone_is_kept(source, result, face=FACE):
@@ -108,15 +106,20 @@ def test_skin_has_one_tone_in_first_frames_new_pixels_and_keyframes(style, tone,
     assert np.linalg.norm(np.ptp(colors, axis=0)) < 5
 
 
-def test_black_clothes_stay_darker_than_dark_skin():
-    result = transfer_colors("composition", make_portrait(MONK_TONES[7]))
-    assert measure_lab(result[100:116, 24:44])[0] < measure_lab(result[FACE])[0]
+def make_black_haired_head(tone):
+    return color_head((22, 20, 20), [*bytes.fromhex(tone)])
 
 
-def test_dark_face_beside_a_light_face_stays_lighter_than_black_clothes():
-    pair = np.hstack([make_portrait(MONK_TONES[7]), make_portrait(MONK_TONES[3])])
+@pytest.mark.parametrize("tone", MONK_TONES[7:])
+def test_black_hair_stays_darker_than_dark_skin(tone):
+    result = transfer_colors("composition", make_black_haired_head(tone))
+    assert measure_lab(result[HAIR])[0] < measure_lab(result[CHEEKS])[0]
+
+
+def test_dark_face_beside_a_light_face_stays_lighter_than_black_hair():
+    pair = np.hstack([make_black_haired_head(MONK_TONES[index]) for index in (7, 3)])
     result = transfer_colors("composition", pair)
-    assert measure_lab(result[100:116, 24:44])[0] < measure_lab(result[FACE])[0]
+    assert measure_lab(result[HAIR])[0] < measure_lab(result[CHEEKS])[0]
 
 
 @pytest.mark.slow
@@ -139,37 +142,19 @@ def test_grey_footage_keeps_its_tone_and_only_the_person_counts_as_skin():
     assert_tone_is_kept(portrait, transfer_colors("composition", portrait))
 
 
-@cache
-def stylize_leaving_face(seed):
-    """Returns the engine, frames and results, and a dark corner's grey levels without the face."""
-    portrait = make_portrait(MONK_TONES[7])
-    scenery = resize(read_style(SAMPLES / "photo.jpg"), (SIDE, SIDE))
-    portrait[:20, :20] = scenery[:20, :20] = 25
-    frames = to_frames([portrait] * 2 + [scenery] * 34)
-    settings = fast_settings(keyframe_interval=16, seed=seed)
-    engine = Engine([read_sample_style("composition")], settings)
-    results = [*engine.stylize_shot(frames)]
-    corner = stack_images(results[2:])[:, :12, :12].mean(axis=(1, 2, 3))
-    return engine, frames, results, corner
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [0, 1, 7])
-def test_shadows_do_not_jump_when_a_face_leaves(seed):
-    *_, corner = stylize_leaving_face(seed)
-    assert np.abs(np.diff(corner)).max() <= 8
-
-
-@pytest.mark.slow
-def test_shadows_brighten_in_steps_when_a_face_leaves_and_the_job_resumes_exactly():
-    engine, frames, results, corner = stylize_leaving_face(0)
-    assert corner[-1] > corner[0] + 30
-    assert np.abs(np.diff(corner)).max() < np.ptp(corner) / 2
-    arrays = {key: np.array(value) for key, value in to_arrays(results[16].checkpoint).items()}
-    checkpoint = from_arrays(Checkpoint, arrays)
-    assert 0 < checkpoint.shot.faces.tone.confidence < 1
-    resumed = engine.stylize_shot(frames[17:], bounds=SegmentBounds(checkpoint=checkpoint))
-    np.testing.assert_array_equal(stack_images(resumed), stack_images(results[17:]))
+@pytest.mark.parametrize("fps", [4, 12])
+def test_resting_scenery_ignores_a_face_that_moves_into_shade(fps):
+    scenery = np.uint8(0.6 * resize(read_style(SAMPLES / "photo.jpg"), (SIDE, 3 * SIDE)))
+    head = resize(make_portrait(MONK_TONES[4])[16:96, 25:105], (64, 64))
+    frames = []
+    for index in range(2 * fps + 1):
+        image = scenery.copy()
+        image[-64:, -64:] = head * np.interp(index / fps, (0.25, 0.75), (1, 0.4))
+        frames.append(Frame(index, Fraction(index, fps), image))
+    engine = Engine([read_sample_style("composition")], fast_settings(working_size=3 * SIDE))
+    video = stack_images(engine.stylize_shot(frames))
+    assert np.abs(video[-1] - video[0])[:, :SIDE].mean() < 1
 
 
 def stylize_slowly(style, images):

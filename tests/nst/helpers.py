@@ -9,6 +9,7 @@ from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.losses import relative_error
 from vidstyle.nst.style_bank import StyleBank
 from vidstyle.ops.style_blend import StyleBlend
+from vidstyle.types import People
 
 
 def smooth_noise(seed, size=(32, 48), cell_size=8):
@@ -37,8 +38,9 @@ def content_error(network, image, other, layer):
 
 
 def transfer_colors(style, frame, skin=None):
-    """Returns a frame after the colour transfer that is fitted to it, without a known face."""
-    return ColorTransfer(style, frame, preserve_skin=1).apply(frame, skin=skin)
+    """Returns a frame after the colour transfer that is fitted to it, given a mask of skin."""
+    people = None if skin is None else People(0 * skin, skin, 0 * skin)
+    return ColorTransfer(style, frame, preserve_skin=1).apply(frame, people)
 
 
 def stripes(size):

@@ -7,7 +7,6 @@ from tests.helpers import STYLE, dissolve, make_engine, stack_images, to_frames
 from tests.nst.helpers import transfer_colors
 from tests.pipeline.helpers import stylize_still
 from tests.scenes import procedural_image
-from vidstyle.color.skin_tone import FaceTone
 from vidstyle.config.settings import Settings
 from vidstyle.ops.convert import to_tensor
 from vidstyle.shots.cuts import split_shots
@@ -47,10 +46,10 @@ def test_fade_leaves_the_reference_unchanged(length):
     frames = dissolve(PHOTO, 0 * PHOTO, np.linspace(0, 1, length))
     scan = scan_shot(frames, Settings())
     normalized = normalize_frames(frames, scan, {})
-    shot, normalized = analyze_shot(normalized, scan.reference, Settings(), lambda _: FaceTone())
+    shot, normalized = analyze_shot(normalized, scan.reference, Settings())
     image = shot.reference.image
     for frame in normalized:
-        shot = shot.follow(frame, Settings(), lambda _: FaceTone())
+        shot = shot.follow(frame, Settings())
     assert shot.reference.image is image
 
 

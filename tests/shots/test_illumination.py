@@ -18,7 +18,6 @@ from tests.pipeline.helpers import fast_keywords, read_stack
 from tests.scenes import Scene
 from tests.shots.generated import GeneratedShot
 from vidstyle import Stylizer, UsageError, stylize
-from vidstyle.color.skin_tone import FaceTone
 from vidstyle.config.settings import Settings
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
@@ -95,21 +94,13 @@ def assert_follows(illumination, gains, tolerance=0.08):
 
 
 def follow_frames(frames):
-    """Runs the analysis of a shot, and returns its states and the number of searches for faces."""
-    searches = []
-
-    def measure_faces(image):
-        searches.append(image)
-        return FaceTone()
-
+    """Runs the analysis of a shot, and returns its states."""
     scan = scan_shot(frames, Settings())
-    shot, normalized = analyze_shot(
-        normalize_frames(frames, scan, {}), scan.reference, Settings(), measure_faces
-    )
+    shot, normalized = analyze_shot(normalize_frames(frames, scan, {}), scan.reference, Settings())
     states = [shot]
     for frame in normalized:
-        states.append(states[-1].follow(frame, Settings(), measure_faces))
-    return states, len(searches)
+        states.append(states[-1].follow(frame, Settings()))
+    return states
 
 
 @pytest.mark.parametrize("change", CHANGES)
@@ -242,11 +233,10 @@ def test_letterbox_and_its_subtitles_are_no_part_of_the_gain(change):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("change", ["fade-out", "lamp", "blue"])
-def test_light_alone_causes_no_search_for_faces_and_no_fit(change):
+def test_light_alone_causes_no_fit(change):
     frames, _ = film("clip.mp4", 60, *plan_change(change, 2))
-    states, searches = follow_frames([frame for frame in frames if frame.time <= 3.75])
+    states = follow_frames([frame for frame in frames if frame.time <= 3.75])
     assert states[-1].reference.image is states[0].reference.image
-    assert searches <= 4  # one per second
 
 
 def test_light_of_one_color_leaves_the_normalized_frame_its_brightness():

@@ -1,4 +1,4 @@
-"""Tests of the masks of faces and skin, on photos to which the probe was not fitted."""
+"""Tests of the masks of faces, skin and hair, on photos to which the probe was not fitted."""
 
 from pathlib import Path
 
@@ -10,6 +10,7 @@ import torch
 from benchmarks import people as fitting
 from benchmarks.styles import SAMPLES
 from tests.clips import read_frames
+from tests.temporal.portraits import CHEEKS, HAIR, color_head
 from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.networks.weights import HUB_DINOV2, download_file, load_dinov2
@@ -36,7 +37,7 @@ def read_photo(path):
 @pytest.mark.slow
 @pytest.mark.parametrize("condition", CONDITIONS)
 def test_detects_face_but_not_flag_or_uniform(condition):
-    faces, skin = find_people(CONDITIONS[condition](read_photo(OTHER_FACE)))
+    faces, skin, _ = find_people(CONDITIONS[condition](read_photo(OTHER_FACE)))
     assert faces[80:144, 112:160].min() > 0.9
     assert (skin >= faces).all()
     assert faces[:, :48].max() < 0.1
@@ -47,7 +48,7 @@ def test_detects_face_but_not_flag_or_uniform(condition):
 @pytest.mark.parametrize("is_coarse", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_detects_face_but_not_helmet(condition, is_coarse):
     mirrored = CONDITIONS[condition](read_photo(SAMPLES / "face.jpg")[:, ::-1])
-    faces, _ = find_people(mirrored, is_coarse=is_coarse)
+    faces, *_ = find_people(mirrored, is_coarse=is_coarse)
     assert faces[48:76, 132:156].min() > 0.9
     assert faces[144:].mean() < 0.02
 
@@ -70,7 +71,7 @@ def test_building_and_pale_sky_are_neither_face_nor_skin(sky_rows):
 @pytest.mark.parametrize("color", [(0, 0, 0), (0.8, 0.6, 0.45)], ids=["black", "beige"])
 def test_blank_frame_of_any_size_shows_nobody(size, color):
     masks = find_people(np.full((*size, 3), color, np.float32))
-    np.testing.assert_array_equal(masks, np.zeros((2, *size)))
+    np.testing.assert_array_equal(masks, np.zeros((3, *size)))
 
 
 def test_bilateral_filter_averages_only_on_each_side_of_an_edge():
@@ -137,7 +138,7 @@ def test_mask_of_a_close_up_has_no_holes_and_spreads_no_further_on_the_wall(wall
         return cv2.ellipse(np.zeros((384, 384), np.uint8), (192, 185), axes, 0, 0, 360, 1, -1) > 0
 
     head = resize(resize(read_style(SAMPLES / "face.jpg"), (512, 512))[60:180, 165:285], (384, 384))
-    faces, _ = find_people(to_float(np.where(draw_oval(0)[..., None], head, np.uint8(wall))))
+    faces, *_ = find_people(to_float(np.where(draw_oval(0)[..., None], head, np.uint8(wall))))
     below_the_hair = np.arange(384)[:, None] > 100
     assert np.quantile(faces[draw_oval(-15) & below_the_hair], 0.02) > 0.8
     assert faces[~draw_oval(3)].max() < 0.1
@@ -150,8 +151,8 @@ def read_dog():
 
 
 @pytest.mark.parametrize("is_coarse", [pytest.param(False, marks=pytest.mark.slow), True])
-def test_pet_in_close_up_has_no_skin(is_coarse):
-    assert find_people(read_dog(), is_coarse=is_coarse).skin.max() < 0.1
+def test_pet_in_close_up_has_neither_skin_nor_hair(is_coarse):
+    assert find_people(read_dog(), is_coarse=is_coarse).skin_and_hair.max() < 0.1
 
 
 @pytest.mark.slow
@@ -162,5 +163,22 @@ def test_close_up_of_two_eyes_is_skin_up_to_the_corners():
 
 @pytest.mark.slow
 def test_person_beside_a_pet_is_found():
-    faces, _ = find_people(np.hstack([read_photo(OTHER_FACE)[:, :200], read_dog()]))
+    faces, _, hair = find_people(np.hstack([read_photo(OTHER_FACE)[:, :200], read_dog()]))
     assert faces[80:144, 112:160].min() > 0.9
+    assert hair[:, 200:].max() < 0.1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("color", [(22, 20, 20), (150, 70, 35), (200, 170, 110)], ids=str)
+def test_hair_is_no_skin_and_leaves_no_gap_at_the_hairline(color):
+    people = find_people(to_float(resize(color_head(color), (256, 256))))
+    people = people.transform(lambda mask: resize(mask, (128, 128)))
+    assert people.hair[HAIR].mean() > 0.9
+    assert not people.hair[CHEEKS].any()
+    assert people.skin_and_hair[12:60, 52:84].min() > 0.99
+
+
+def test_nothing_is_hair_without_dinov2():
+    people = find_people(to_float(color_head((150, 70, 35))), "hue")
+    assert people.skin[CHEEKS].mean() > 0.5
+    assert not people.hair.any()

@@ -23,7 +23,14 @@ def match(image, style, style_weights, patch_size):
     angles = contour_angles(to_array(image, np.float32))
     scaled = ScaledStyle(style, angles.shape, Settings())
     return match_patches(
-        image, angles, UNIFORM_WEIGHTS, scaled, style_weights, patch_size, PatchSearch()
+        image,
+        angles,
+        UNIFORM_WEIGHTS,
+        0 * image[:, :1],
+        scaled,
+        style_weights,
+        patch_size,
+        PatchSearch(),
     )
 
 

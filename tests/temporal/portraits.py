@@ -19,6 +19,24 @@ OTHER_PORTRAIT = read_style(Path(__file__).parents[1] / "hopper.jpg")[13:219, 28
 STYLE = read_style(SAMPLES / "styles" / "auvers.jpg")
 FACE = np.s_[30:84, 46:82]
 """The face in a frame of `film_portrait`, at a scale of 1."""
+HAIR = np.s_[8:28, 52:92]
+"""A part of the hair in the result of `color_head`."""
+CHEEKS = np.s_[54:72, 46:84]
+"""A part of the face in the result of `color_head`."""
+_HAIRLINE = [(93, 66), (92, 43), (64, 36), (41, 32), (36, 61)]
+_HAIR_OUTLINE = [(22, 46), (21, 25), (44, 6), (58, 0), (82, 0), (102, 12), (110, 38), (104, 58)]
+_NECK_OUTLINE = [(42, 98), (81, 102), (82, 90)]
+
+
+def color_head(hair_color, skin_color=(230, 185, 160)):
+    """Returns the calibration portrait, 128 × 128, with these median colours of hair and skin."""
+    head = resize(CALIBRATION_PORTRAIT, (128, 128)).astype(np.float32)
+    grey = head.mean(axis=2, keepdims=True)
+    for outline, color in (_HAIR_OUTLINE, hair_color), (_NECK_OUTLINE, skin_color):
+        mask = cv2.fillPoly(np.zeros((128, 128)), [np.int32(_HAIRLINE + outline)], 1)
+        colored = color * np.sqrt(grey / np.median(grey[mask > 0]))
+        head += cv2.GaussianBlur(mask, (0, 0), 0.7)[..., None] * (colored - head)
+    return head.clip(0, 255).round().astype(np.uint8)
 
 
 def film_portrait(portrait, shift, is_mouth_open=False, scale=1, width=128):

@@ -29,9 +29,10 @@ from vidstyle.nst.terms import TERMS
 from vidstyle.ops.filters import band_pass
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
-from vidstyle.subjects.people import People, find_people
+from vidstyle.subjects.people import find_people
 from vidstyle.temporal.driver import Checkpoint, SegmentBounds
 from vidstyle.temporal.restart import choose_restart
+from vidstyle.types import People
 
 
 @pytest.fixture(params=[OTHER_PORTRAIT, CALIBRATION_PORTRAIT], ids=["other", "calibration"])
@@ -230,13 +231,13 @@ def test_grey_face_behind_a_cup_stays_protected(film_speaker, monkeypatch):
         image[58:120, 25:105] = random_blocks(0, (62, 80))[..., :1]
     results = stylize(images, "draft", keyframe_interval=2)
     next(results)
-    for module in "frame_optimizer", "new_skin":
+    for module in "frame_optimizer", "new_people":
         monkeypatch.setattr(
             f"vidstyle.temporal.{module}.find_people",
-            lambda frame, *_, **__: People.empty(frame.shape[:2]),
+            lambda frame, *_, **__: People(*np.zeros((3, *frame.shape[:2]), np.float32)),
         )
     *_, last = results
-    assert last.checkpoint.state.keyframe.stylization.skin[40:50, 50:78].mean() > 0.9
+    assert last.checkpoint.state.keyframe.stylization.people.skin[40:50, 50:78].mean() > 0.9
 
 
 @pytest.mark.slow

@@ -3,19 +3,22 @@
 import numpy as np
 import pytest
 
-from tests.temporal.masks import INSIDE_LEFT, LEFT, RIGHT, draw
-from vidstyle.subjects.people import People
+from tests.temporal.masks import INSIDE_LEFT, LEFT, RIGHT, draw, make_people
 from vidstyle.temporal.restart import choose_restart, surround_mask
 
 
 def choose(**masks):
     """Returns the choice for the given masks, of which `moving` gives the flow. Others are 0."""
     flow = np.dstack([masks.pop("moving", draw()), draw()])
-    defaults = dict.fromkeys(["new", "untracked", "skin", "surround"], draw())
-    return choose_restart(flow=flow, **defaults | masks)
+    people = make_people(skin=masks.pop("skin", draw()))
+    defaults = dict.fromkeys(["new", "untracked", "surround"], draw())
+    return choose_restart(flow=flow, people=people, **defaults | masks)
 
 
-PERSON = {"skin": draw(LEFT), "surround": surround_mask(People(draw(LEFT), draw(LEFT)))}
+PERSON = {
+    "skin": draw(LEFT),
+    "surround": surround_mask(make_people(faces=draw(LEFT), skin=draw(LEFT))),
+}
 
 
 def test_only_new_pixels_of_moving_scenery_restart():
@@ -57,6 +60,12 @@ def test_place_that_a_person_has_left_restarts_without_the_temporal_loss():
 
 def test_person_whose_face_is_missed_does_not_restart_as_background():
     assert not choose(**PERSON | {"skin": draw()}).region[INSIDE_LEFT].any()
+
+
+def test_hair_that_is_missed_does_not_restart_as_background():
+    surround = surround_mask(make_people(hair=draw(LEFT)))
+    assert surround[40, 66] == 1
+    assert not choose(surround=surround).region[LEFT].any()
 
 
 def test_resting_wall_between_two_moving_people_stays():

@@ -17,12 +17,13 @@ from torch import Tensor
 from torch.nn import functional
 
 from vidstyle.color.linear import Gamut, apply_color_map, fit_color_map
-from vidstyle.color.skin_tone import NO_FACE, FaceTone, SkinLimits
+from vidstyle.color.skin_tone import SkinLimits
 from vidstyle.config.settings import Settings
 from vidstyle.ops.filters import gaussian_blur, guided_filter
 from vidstyle.ops.resize import fit_size, resize, shrink, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
 from vidstyle.ops.style_blend import StyleBlend
+from vidstyle.types import People
 
 _WHITE_PAGE_LUMINANCES = (0.8, 0.97)
 """Range of the reference frame's mean luminance over which the frame goes from counting as a photo
@@ -79,8 +80,7 @@ class ColorTransfer:
     Args:
         style: the style image.
         reference_frame: the unstylized frame that stands for the colours of the shot.
-        preserve_skin: how much of its own hue and tone skin keeps, in [0, 1].
-        face: the tone of the faces in the reference frame.
+        preserve_skin: how much of their own colours skin and hair keep, in [0, 1].
 
     Attributes:
         contrast_gain: the factor by which the mapping scales the standard deviation of the
@@ -88,9 +88,7 @@ class ColorTransfer:
         full_gamut: the range of the style's colours, including the rare colours that skin may need.
     """
 
-    def __init__(
-        self, style: Tensor, reference_frame: Tensor, preserve_skin: float, face: FaceTone = NO_FACE
-    ) -> None:
+    def __init__(self, style: Tensor, reference_frame: Tensor, preserve_skin: float) -> None:
         self._preserve_skin = preserve_skin
         self._style = style
         self._gamut = Gamut(style)
@@ -106,7 +104,7 @@ class ColorTransfer:
         style_depth = self._mean_luminance - _black_point(style)
         self._shadow_gain = min(style_depth / max(shadow_depth, 1e-3), 1.0)
         self._skin_limits = SkinLimits(reference_frame, style)
-        transferred = self.apply(reference_frame, face)
+        transferred = self.apply(reference_frame)
         self._style_assignment = SinkhornTransport(
             _thumbnail_pixels(transferred), _thumbnail_pixels(style), _COLOR_SIGMA
         )
@@ -114,22 +112,17 @@ class ColorTransfer:
         self.contrast_gain = float(after / before)
 
     def apply(
-        self,
-        image: Tensor,
-        face: FaceTone = NO_FACE,
-        skin: Tensor | None = None,
-        use_palette: bool = True,
+        self, image: Tensor, people: People[Tensor] | None = None, use_palette: bool = True
     ) -> Tensor:
         """Returns an image in the colours of the style, (1, 3, H, W) in [0, 1].
 
         A linear map matches the mean and covariance of the colours. Weak detail is then amplified,
-        and colours move halfway towards the style's palette. Skin keeps its hue and tone, as far
-        as `preserve_skin` says.
+        and colours move halfway towards the style's palette. Skin and hair keep their colours,
+        as far as `preserve_skin` says.
 
         Args:
             image: an unstylized frame of the shot, (1, 3, H, W) in [0, 1].
-            face: the tone of the shot's faces. Darker pixels stay darker than the faces.
-            skin: the mask of skin, (1, 1, h, w) of any size, or None to protect no skin.
+            people: the masks of the image's people, of any size, or None to protect nobody.
             use_palette: whether colours move towards the palette. Turn this off to compare frames,
                 since the palette amplifies small differences.
         """
@@ -138,17 +131,15 @@ class ColorTransfer:
         target = _boost_detail(small)
         if use_palette:
             target = (target + _apply_lut(self._palette, target)) / 2  # the full LUT flattens faces
-        original = _to_analysis_size(image)
-        shaded = self._skin_limits.limit_shadows(target, original, face)
-        target = torch.lerp(target, shaded, self._preserve_skin)
-        if skin is None or not skin.any():
+        if people is None or not people.skin_and_hair.any():
             result = self._gamut.clamp(mapped + resize(target - small, size_of(image)))
         else:
-            skin = self._preserve_skin * resize(skin, size_of(small), "bilinear")
-            target = torch.lerp(target, self._skin_limits.limit_skin(target, original), skin)
+            people = people.transform(lambda mask: resize(mask, size_of(small), "bilinear"))
+            limited = self._skin_limits.apply(target, _to_analysis_size(image), people)
+            target = torch.lerp(target, limited, self._preserve_skin)
             result = mapped + resize(target - small, size_of(image))
-            skin = resize(skin, size_of(image), "bilinear")
-            result = torch.lerp(self._gamut.clamp(result), self.full_gamut.clamp(result), skin)
+            kept = self._preserve_skin * resize(people.skin_and_hair, size_of(image), "bilinear")
+            result = torch.lerp(self._gamut.clamp(result), self.full_gamut.clamp(result), kept)
         return (result + self._offset).clamp(0, 1)
 
     def style_weights(self, content: Tensor, mask: Tensor) -> Tensor:
@@ -188,7 +179,6 @@ class ShotColors:
         styles: the style images, each (1, 3, H, W) in [0, 1].
         reference_frame: the unstylized frame that stands for the colours of the shot, (1, 3, h, w)
             in [0, 1], on the CPU.
-        face: the tone of the faces in the reference frame.
 
     Attributes:
         transfers: the `ColorTransfer` of each style. Empty if colour transfer is disabled.
@@ -196,21 +186,15 @@ class ShotColors:
     """
 
     def __init__(
-        self,
-        styles: Sequence[Tensor],
-        settings: Settings,
-        reference_frame: Tensor,
-        face: FaceTone = NO_FACE,
+        self, styles: Sequence[Tensor], settings: Settings, reference_frame: Tensor
     ) -> None:
         self.reference_frame = reference_frame
-        self.reference_face = face
         self._amount = settings.balance.style
         self._inks = [*map(_find_ink, styles)]
         self.transfers = []
         if settings.color_transfer and self._amount:
             self.transfers = [
-                ColorTransfer(style, reference_frame, settings.preserve_skin, face)
-                for style in styles
+                ColorTransfer(style, reference_frame, settings.preserve_skin) for style in styles
             ]
         self.contrast_gain = max([1.0, *(transfer.contrast_gain for transfer in self.transfers)])
 
@@ -218,8 +202,7 @@ class ShotColors:
         self,
         image: Tensor,
         blend: StyleBlend,
-        face: FaceTone = NO_FACE,
-        skin: Tensor | None = None,
+        people: People[Tensor] | None = None,
         use_palette: bool = True,
     ) -> Tensor:
         """Returns an image, (1, 3, H, W) in [0, 1], in the blended colours of the styles.
@@ -227,7 +210,7 @@ class ShotColors:
         The image is unchanged if colour transfer is disabled. For the options, see
         `ColorTransfer.apply`.
         """
-        versions = [transfer.apply(image, face, skin, use_palette) for transfer in self.transfers]
+        versions = [transfer.apply(image, people, use_palette) for transfer in self.transfers]
         return self._blend(image, versions, blend)
 
     def draw_outlines(self, image: Tensor, outlines: Tensor, blend: StyleBlend) -> Tensor:

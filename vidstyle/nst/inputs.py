@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import cache, partial
-from typing import Generic, NamedTuple, TypeVar
+from typing import Generic, NamedTuple
 
 import torch
 from torch import Tensor
@@ -13,10 +13,7 @@ from vidstyle.ops.resize import resize
 from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.ops.tiling import crop
 from vidstyle.subjects.saliency import Saliency
-from vidstyle.types import Region, Size
-
-ArrayT = TypeVar("ArrayT")
-"""The type of a mask or an image: an array or a tensor."""
+from vidstyle.types import ArrayT, Region, Size
 
 
 class TemporalTarget(NamedTuple, Generic[ArrayT]):
@@ -87,5 +84,5 @@ class StylizationInputs(NamedTuple):
             self.blend.transform(function),
             function(self.content),
             WarmStart(function(image), function(update), function(reinitialize), targets),
-            Saliency(*map(function, self.saliency)),
+            self.saliency.transform(function),
         )

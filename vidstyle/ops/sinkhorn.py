@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import torch
-from torch.nn import functional
 
 _ITERATIONS = 30
 """Number of Sinkhorn iterations. With fewer, the targets are used less evenly."""
@@ -48,18 +47,22 @@ class SinkhornTransport:
         """Returns the weight of each target, (N, M), for points, (N, D). Each row sums to 1."""
         return _softmax(torch.addmm(self._offsets + self._potential, points, self._targets.T))
 
-    def hard_assignment(self, points: torch.Tensor) -> torch.Tensor:
+    def hard_assignment(self, points: torch.Tensor, damping: torch.Tensor) -> torch.Tensor:
         """Returns the index of the best target, (N,), for each of the points, (N, D).
 
         The best target is the nearest target, except that otherwise rare targets get a bonus. The
         method is much faster than `soft_assignment`, but uses the targets less evenly, because the
         bonus is only a fraction of the dual potential.
+
+        Args:
+            damping: the fraction that is taken off the bonus for each point, (N,) in [0, 1].
         """
-        offsets = self._offsets + _HARD_ASSIGNMENT_POTENTIAL_WEIGHT * self._potential
+        bonus = _HARD_ASSIGNMENT_POTENTIAL_WEIGHT * self._potential
         # Homogeneous coordinates spare `addmm`'s copy of the offsets into every row.
-        targets = torch.cat([self._targets.T, offsets[None]])
+        targets = torch.cat([self._targets.T, torch.stack([self._offsets + bonus, -bonus])])
+        points = torch.column_stack([points, torch.ones_like(damping), damping])
         batch_size = _CPU_BATCH_SIZE if points.is_cpu else _GPU_BATCH_SIZE
-        return find_best_matches(functional.pad(points, (0, 1), value=1.0), targets, batch_size)
+        return find_best_matches(points, targets, batch_size)
 
 
 def _softmax(scores: torch.Tensor) -> torch.Tensor:

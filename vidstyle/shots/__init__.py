@@ -14,7 +14,6 @@ and puts them back on the result. All other modules see only normalised frames. 
 
 - `color_reference` compares each frame with the reference frame of the colour transfer. After a
   lasting change, the reference turns into the current frame within two seconds.
-- `face_tone` measures the skin tone of the faces once per second, and approaches the result slowly.
 - `noise` measures the sensor noise in every eighth frame. The estimate rises at once, and falls
   slowly.
 

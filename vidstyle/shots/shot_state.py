@@ -1,4 +1,4 @@
-"""Carries the colour reference, the faces and the noise of a shot from frame to frame."""
+"""Carries the colour reference and the noise of a shot from frame to frame."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from vidstyle.config.settings import Settings
 from vidstyle.ops.resize import resize, shrink, size_of
 from vidstyle.shots.black import is_black
 from vidstyle.shots.color_reference import ColorReference
-from vidstyle.shots.face_tone import FaceMeasurer, ShotFaces
 from vidstyle.shots.noise import Noise, measure_noise
 from vidstyle.shots.normalization import NormalizedFrame
 from vidstyle.shots.scan import MAX_HELD_FRAMES
@@ -54,8 +53,6 @@ class ShotState(NamedTuple):
 
     reference: ColorReference
     """The reference frame to which the colour transfer is fitted, with its background model."""
-    faces: ShotFaces
-    """The skin tone of the shot's faces."""
     noise: Noise
     """The current estimate of the sensor noise."""
     image: FloatArray
@@ -65,10 +62,8 @@ class ShotState(NamedTuple):
     paintings: tuple[Painting, ...] = ()
     """The shot's latest paintings, oldest first. Only two are kept, which bounds memory."""
 
-    def follow(
-        self, frame: NormalizedFrame, settings: Settings, measure_faces: FaceMeasurer
-    ) -> ShotState:
-        """Returns the state with the colour reference and the faces updated for the next frame.
+    def follow(self, frame: NormalizedFrame, settings: Settings) -> ShotState:
+        """Returns the state with the colour reference updated for the next frame.
 
         The noise is left unchanged; `Noise.follow` updates the noise.
         """
@@ -76,24 +71,16 @@ class ShotState(NamedTuple):
         seconds = float(np.clip(time - self.time, 0, _MAX_FRAME_SECONDS))
         small = resize(frame.rgb, size_of(self.image))
         image = to_float(small)
-        reference, faces = self.reference, self.faces
+        reference = self.reference
         if settings.color_transfer and not (frame.is_black or is_black(small)):
             reference = reference.follow(image, seconds)
-            # An adaptation of the colours has begun or ended.
-            is_new_content = reference.is_adapting != self.reference.is_adapting
-            faces = faces.follow(image, seconds, is_new_content, measure_faces)
-        if reference.image is not self.reference.image:
-            faces = faces._replace(fitted=faces.tone)
-        return self._replace(reference=reference, faces=faces, image=image, time=time)
+        return self._replace(reference=reference, image=image, time=time)
 
 
 def analyze_shot(
-    frames: Iterator[NormalizedFrame],
-    reference: int,
-    settings: Settings,
-    measure_faces: FaceMeasurer,
+    frames: Iterator[NormalizedFrame], reference: int, settings: Settings
 ) -> tuple[ShotState, Iterator[NormalizedFrame]]:
-    """Measures the colours, faces and noise at the reference frame of a shot.
+    """Measures the colours and the noise at the reference frame of a shot.
 
     Args:
         frames: the frames of the shot, which must include the reference frame.
@@ -108,10 +95,8 @@ def analyze_shot(
     start = [first, *islice(frames, position + _NOISE_FRAMES - 1)]
     image = start[position].rgb
     small = to_float(shrink(image, settings.working_size))
-    face = measure_faces(small)
     state = ShotState(
         ColorReference.start(small),
-        ShotFaces(face, face, face),
         measure_noise([frame.filmed for frame in start[position:]], size_of(small)),
         small,
         float(first.time),

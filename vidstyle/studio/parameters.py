@@ -48,7 +48,7 @@ class Parameters:
     preserve_brightness: float = 0.0
     """Fraction of the input's brightness to keep, in [0, 1]."""
     preserve_skin: float = 1.0
-    """Fraction of its own tone that skin keeps, in [0, 1]."""
+    """Fraction of their own colours that skin and hair keep, in [0, 1]."""
     size: int = 0
     """Longest side of the output in pixels. 0 keeps the size of the input."""
     preset: str = "balanced"

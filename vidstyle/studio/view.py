@@ -232,7 +232,7 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
         amount_slider(
             "preserve-skin",
             label="Preserve skin tones",
-            info="At 0, skin takes the style's colours.",
+            info="At 0, skin and hair take the style's colours.",
         )
         with declare(gr.Row, "output"):
             sizes = [(f"{input_side} (original)", 0), *smaller_sides]

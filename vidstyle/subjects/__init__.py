@@ -1,6 +1,6 @@
 """Finds what must stay recognisable in a frame: people and salient objects.
 
-- `people`: the masks of faces and skin. Read this module first.
+- `people`: the masks of faces, skin and hair. Read this module first.
 - `skin_hue`: the pixels that have the colour of skin, which is fast but no proof of a person.
 - `saliency`: turns people and objects into a weight of the content loss.
 """

@@ -1,4 +1,4 @@
-"""Finds the faces and the skin in a frame, with a linear probe on DINOv2.
+"""Finds the faces, the skin and the hair in a frame, with a linear probe on DINOv2.
 
 The probe is a logistic regression on frozen features, as in section 7.4 of Oquab et al. 2023.
 `benchmarks/people.py` fits the probe, and `docs/people.md` gives the data and the accuracy.
@@ -10,7 +10,6 @@ import logging
 import math
 from functools import cache
 from pathlib import Path
-from typing import NamedTuple
 
 import numpy as np
 import torch
@@ -23,11 +22,11 @@ from vidstyle.errors import WeightsError
 from vidstyle.networks.dinov2 import CHANNELS, PATCH_PX
 from vidstyle.networks.weights import HubBusyError, download_dinov2, load_dinov2, normalize_imagenet
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.filters import grow_mask, joint_bilateral_filter
-from vidstyle.ops.resize import divide_size, resize, size_of
+from vidstyle.ops.filters import grow_mask, guided_filter, joint_bilateral_filter
+from vidstyle.ops.resize import divide_size, fit_size, resize, size_of
 from vidstyle.progress import PEOPLE_LOGGER
 from vidstyle.subjects.skin_hue import match_skin_hue
-from vidstyle.types import FloatArray, Mask, PeopleDetector, Size
+from vidstyle.types import FloatArray, Mask, People, PeopleDetector, Size
 
 logger = logging.getLogger(PEOPLE_LOGGER)
 
@@ -38,7 +37,7 @@ WITHOUT_DINOV2 = (
 """The consequence of a missing DINOv2, as the end of a warning."""
 PROBE_FILE = Path(__file__).with_name("people.safetensors")
 """The probe's `weight` and `bias`, as a 1 × 1 convolution from features to the logits of cells.
-Each cell has three logits: a face, skin, and the skin of a person rather than of an animal."""
+Each cell has four logits: a face, skin, hair, and any of these on a person, not an animal."""
 PROBE_BLOCKS = 3, 6, 9
 """The blocks of DINOv2, counted from 1, that the probe reads. Early blocks locate thin limbs, and
 later blocks tell skin from wood. The blocks after the ninth would add more time than accuracy."""
@@ -65,6 +64,15 @@ _HUE_ODDS = 2.0
 and would be no likelier than the wall beside a body."""
 _MASK_PROBABILITIES = 0.25, 0.45
 """Two probabilities of a pixel, at which a mask is 0 and 1."""
+_HAIRLINE_MARGINS = -0.1, 0.1
+"""Two amounts by which hair is likelier than skin, at which a pixel is all skin and all hair."""
+_HAIR_RADIUS_FRACTION = 1 / 10
+"""Distance over which hair spreads to pixels of the same colour, relative to the longer side."""
+_MAX_FILLED_LEVEL = 0.25
+"""Value of a pixel's strongest channel, in RGB units, below which hair spreads to the pixel. The
+probe leaves holes in dark, curly hair. Lighter hair would spread to a wall of the same colour."""
+_HAIR_SIDE_CELLS = 80
+"""Number of cells along the longer side, on which the colours of hair are compared."""
 _PERSON_PROBABILITIES = 0.5, 0.7
 """Two values of the highest probability near a pixel, at which a person is absent and present. This
 hysteresis keeps a faint arm, and drops the equally faint ear of a dog."""
@@ -72,32 +80,14 @@ _PERSON_RADIUS_FRACTION = 1 / 6
 """Distance within which a certain detection confirms faint ones, relative to the longer side."""
 
 
-class People(NamedTuple):
-    """The masks of the people in a frame, each (h, w) in [0, 1]."""
-
-    faces: Mask
-    """Mask of the faces, with eyes and mouths."""
-    skin: Mask
-    """Mask of all bare skin, including the faces."""
-
-    @classmethod
-    def empty(cls, size: Size) -> People:
-        """Returns masks of `size`, (height, width), that show nobody."""
-        return cls(*np.zeros((2, *size), np.float32))
-
-
-NOBODY = People.empty((1, 1))
-"""The masks of a frame without people, for functions that take masks of any size."""
-
-
 def find_people(
     frame: FloatArray, detector: PeopleDetector = "dinov2", is_coarse: bool = False
-) -> People:
-    """Returns the masks of the faces and of the skin in a frame, at the frame's size.
+) -> People[Mask]:
+    """Returns the masks of the people in a frame, at the frame's size.
 
     Args:
         frame: an unstylized image, (h, w, 3) in [0, 1].
-        detector: the result of `choose_detector`. "hue" finds no faces, and "none" finds nobody.
+        detector: the result of `choose_detector`. "hue" finds only skin, and "none" finds nobody.
         is_coarse: whether to search in a third of the time, which misses small faces.
 
     Raises:
@@ -105,7 +95,7 @@ def find_people(
     """
     size = size_of(frame)
     if detector != "dinov2":
-        nobody = People.empty(size)
+        nobody = People(*np.zeros((3, *size), np.float32))
         return nobody._replace(skin=match_skin_hue(frame)) if detector == "hue" else nobody
     patch_px = max(math.sqrt(math.prod(size) / _MAX_PATCHES), _MIN_PATCH_PX)
     image = prepare_image(frame, patch_px / _COARSE_SCALE if is_coarse else patch_px)
@@ -113,17 +103,38 @@ def find_people(
     logits = functional.conv2d(extract_features(image), probe["weight"], probe["bias"])
     cells = to_array(functional.pixel_shuffle(logits, CELLS_PER_PATCH).sigmoid(), np.float32)
     small = resize(image, divide_size(size_of(image), _EDGE_CELL_PX))
-    faces, skin, human_skin = np.moveaxis(_align_with_edges(cells, small), 2, 0)
+    faces, skin, hair, human = np.moveaxis(_align_with_edges(cells, small), 2, 0)
 
     radius = round(_PERSON_RADIUS_FRACTION * max(skin.shape))
     # In a close-up of one eye, only a part of the skin is recognisably human.
-    skin_near_human = np.minimum(skin, grow_mask(human_skin, radius))
-    peaks = grow_mask(skin_near_human, radius)
-    is_person = _to_mask(peaks, _PERSON_PROBABILITIES, size)
+    near_human = np.minimum(np.maximum(skin, hair), grow_mask(human, radius))
+    is_person = _to_mask(grow_mask(near_human, radius), _PERSON_PROBABILITIES, size)
+
+    is_dark = small.max(axis=2) < _MAX_FILLED_LEVEL
+    hair = np.maximum(hair, is_dark * spread_hair(hair, small))
     weighted = skin * _HUE_ODDS ** match_skin_hue(small)
-    skin = np.maximum(faces, weighted / (weighted + 1 - skin))
-    masks = (_to_mask(plane, _MASK_PROBABILITIES, size) for plane in (faces, skin))
-    return People(*(is_person * mask for mask in masks))
+    # One mask is split into skin and hair, so that the hairline gets no gap.
+    either = np.maximum.reduce([faces, weighted / (weighted + 1 - skin), skin + hair])
+    skin_and_hair = is_person * _to_mask(either, _MASK_PROBABILITIES, size)
+    is_hair = _to_mask(hair - skin, _HAIRLINE_MARGINS, size)
+    skin = skin_and_hair * (1 - is_hair)
+    faces = np.minimum(skin, _to_mask(faces, _MASK_PROBABILITIES, size))
+    return People(faces, skin, skin_and_hair * is_hair)
+
+
+def spread_hair(hair: Mask, image: FloatArray, weights: Mask | None = None) -> Mask:
+    """Averages a mask of hair, (h, w), over nearby pixels of the same colour, by a guided filter.
+
+    Args:
+        image: the unstylized frame, (H, W, 3) in [0, 1]. The result has this size.
+        weights: the trust in each pixel of `hair`, (h, w) above 0. Equal by default.
+    """
+    cells = fit_size(size_of(hair), _HAIR_SIDE_CELLS)
+    hair = resize(hair, cells, "area")
+    weights = None if weights is None else resize(weights, cells, "area")
+    radius = round(_HAIR_RADIUS_FRACTION * max(cells))
+    colors = np.sqrt(image.clip(0))
+    return guided_filter(hair, colors, radius, _EDGE_COLOR_SIGMA**2, weights).clip(0, 1)
 
 
 def choose_detector(settings: Settings) -> PeopleDetector:
@@ -169,7 +180,7 @@ def extract_features(image: FloatArray) -> Tensor:
 
 
 def _align_with_edges(probabilities: FloatArray, image: FloatArray) -> FloatArray:
-    """Enlarges the probe's result, (n, m, 3), so that outlines follow the edges of an image."""
+    """Enlarges the probe's result, (n, m, C), so that outlines follow the edges of an image."""
     colors = np.sqrt(image)  # dark skin has weak edges
     guide = colors - (1 - _EDGE_BRIGHTNESS_WEIGHT) * colors.mean(axis=2, keepdims=True)
     enlarged = resize(probabilities, size_of(image), "bilinear")

@@ -7,18 +7,21 @@ background is stylized more freely. Saliency is a factor on the weight of the co
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
 from functools import cached_property
 from typing import NamedTuple
 
+import cv2
+import numpy as np
 import torch
 from torch import Tensor
 
 from vidstyle.config.settings import Settings
 from vidstyle.networks.vgg import VGG, Features
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.filters import dilate
+from vidstyle.ops.filters import dilate, grow_mask
 from vidstyle.ops.resize import blur, fit_size, resize, size_of
-from vidstyle.subjects.people import People
+from vidstyle.types import People
 
 _MIN_SALIENCY = 0.2
 """Lowest saliency, which featureless regions such as a sky get."""
@@ -40,6 +43,11 @@ PEOPLE_MARGIN_PX = 2
 of the saliency."""
 _HEAD_FRACTION = 1 / 8
 """Distance from a face within which skin is stylized like the face, relative to the longer side."""
+_FACE_RADII_PX = 20, 50
+"""Two half widths of a face, in pixels at the resolution of the saliency, at which the face counts
+as small and as large. Patches would destroy the eyes and the mouth of a small face."""
+_LARGE_FACE_PAINT = 0.6
+"""Fraction by which a large face is spared less than a small face; see `Saliency.spared`."""
 _SKIN_WEIGHT = 0.6
 """Saliency of skin, as a fraction of a face's saliency."""
 _PHOTO_MEAN = 0.45
@@ -52,7 +60,7 @@ bound limits the gain on a frame of one flat colour."""
 
 
 class Saliency(NamedTuple):
-    """Maps of the subjects of a frame: faces, skin and salient objects.
+    """Maps of the subjects of a frame: people and salient objects.
 
     All maps are (1, 1, h, w), and all but `content_weight` are in [0, 1].
     """
@@ -62,11 +70,20 @@ class Saliency(NamedTuple):
     protection: Tensor
     """Protection from large strokes and patches. With the default content weight, the protection is
     near 1 on faces, up to a quarter on salient objects, and near 0 elsewhere."""
-    faces: Tensor
-    """Confidence that a pixel belongs to a face or to the skin beside a face, such as a neck.
-    Lowered if `content_weight` is below 1."""
-    skin: Tensor
-    """Mask of all bare skin, including the faces."""
+    spared: Tensor
+    """How far a pixel is spared the style's fine patches, and keeps the content's features instead:
+    fully on a small face and the skin nearby, such as a neck, and partly on a large face. Lowered
+    if `content_weight` is below 1."""
+    people: People[Tensor]
+
+    def transform(self, function: Callable[[Tensor], Tensor]) -> Saliency:
+        """Returns the maps after a function, such as a crop, has been applied to each map."""
+        return Saliency(
+            function(self.content_weight),
+            function(self.protection),
+            function(self.spared),
+            self.people.transform(function),
+        )
 
 
 class SaliencyEstimator:
@@ -87,7 +104,7 @@ class SaliencyEstimator:
             self._size = fit_size(self._size, _DRAFT_SIDE_PX)
         self._layers = _OBJECT_LAYER, max(network.convolutions)
 
-    def estimate(self, frame: Tensor, people: People) -> Saliency:
+    def estimate(self, frame: Tensor, people: People[Tensor]) -> Saliency:
         """Returns the content weight map and the subject masks of a frame.
 
         If saliency is disabled or the content weight is 0, the weight map is uniform and the
@@ -99,9 +116,10 @@ class SaliencyEstimator:
         content_weight = self._settings.content_weight
         if not self._settings.keeps_subjects:
             zeros = frame.new_zeros(1, 1, *self._size)
-            return Saliency(zeros + content_weight, zeros, zeros, zeros)
+            return Saliency(zeros + content_weight, zeros, zeros, People(zeros, zeros, zeros))
         objects = resize(self._find_objects(frame), self._size, "bilinear")
-        faces, skin = (resize(to_tensor(mask), self._size, "bilinear") for mask in people)
+        people = people.transform(lambda mask: resize(mask, self._size, "bilinear"))
+        faces, skin = people.faces, people.skin
         # The flow mixes a face with the neck, or with a passing hand, so their strokes must match.
         head_px = math.ceil(_HEAD_FRACTION * max(self._size))
         reach = blur(dilate(faces, head_px), head_px / 2)
@@ -112,9 +130,10 @@ class SaliencyEstimator:
         subjects = torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), skin_weight) / abstraction
         weight = content_weight * torch.maximum(subjects, _MAX_SALIENCY * faces)
         protection = 1 - 1 / (1 + (weight / _MAX_OBJECT_SALIENCY) ** 2)
-        faces = self._settings.balance.faces * faces
-        protection = protection * (1 + faces) / 2
-        return Saliency(abstraction * weight, protection, faces, skin)
+        painted = _LARGE_FACE_PAINT * _find_large_faces(people.faces)
+        spared = self._settings.balance.faces * faces * (1 - painted)
+        protection = protection * (1 + spared) / 2
+        return Saliency(abstraction * weight, protection, spared, people)
 
     def _find_objects(self, frame: Tensor) -> Tensor:
         """Returns the saliency of objects, (1, 1, n, m) in [0.2, 10], at the layers' resolution."""
@@ -140,6 +159,15 @@ class SaliencyEstimator:
         standardized = (small - reference.mean()) / reference.std().clamp_min(_MIN_STD)
         image = (_PHOTO_MEAN + _PHOTO_STD * standardized).clamp(0, 1)
         return self._network(image.to(self._network.device), self._layers)
+
+
+def _find_large_faces(faces: Tensor) -> Tensor:
+    """Returns 1 on and around large faces, and 0 around small faces, for a mask, (1, 1, h, w)."""
+    is_face = (faces[0, 0].numpy() > 0.5).astype(np.uint8)
+    depth_px = cv2.distanceTransform(is_face, cv2.DIST_L2, cv2.DIST_MASK_3)
+    radius_px = grow_mask(depth_px, _FACE_RADII_PX[1])
+    is_large = np.interp(radius_px, _FACE_RADII_PX, (0, 1)).astype(np.float32)
+    return blur(to_tensor(is_large), _FACE_RADII_PX[0]).clamp(0, 1)
 
 
 def saliency(activations: Tensor, energy: Tensor) -> Tensor:

@@ -32,9 +32,7 @@ class Poses(NamedTuple):
             angles: the angle at each pixel, (H, W) in radians. The field sets the poses' `size`.
             centers: the patch centres, (N, 2) integers as (row, column).
         """
-        size = size_of(angles)
-        rows, columns = centers.minimum(torch.tensor(size) - 1).T
-        return cls(size, centers, torch.from_numpy(angles)[rows, columns])
+        return cls(size_of(angles), centers, pick_values(torch.from_numpy(angles), centers))
 
     @classmethod
     def draw(
@@ -142,6 +140,12 @@ class PatchGrid:
         for plane, channel in zip(canvas, values.unbind(1), strict=True):
             plane.view(-1).index_add_(0, pixels, channel.flatten())
         return canvas[None, :, side // 2 :, side // 2 :][..., :height, :width]
+
+
+def pick_values(field: torch.Tensor, centers: torch.Tensor) -> torch.Tensor:
+    """Returns the values, (N,), of a field, (H, W), at the `Poses.centers` of patches, (N, 2)."""
+    rows, columns = centers.minimum(torch.tensor(field.shape) - 1).T
+    return field[rows, columns]
 
 
 def double_size(image: torch.Tensor) -> torch.Tensor:

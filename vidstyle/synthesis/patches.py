@@ -20,7 +20,7 @@ from torch import Tensor
 from vidstyle.concurrency import stop_if_abandoned
 from vidstyle.ops.resize import blur, shrink, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
-from vidstyle.synthesis.grid import PatchGrid, Poses, find_principal_axes
+from vidstyle.synthesis.grid import PatchGrid, Poses, find_principal_axes, pick_values
 from vidstyle.synthesis.scaled_style import ScaledStyle
 from vidstyle.types import FloatArray
 
@@ -55,6 +55,7 @@ def match_patches(
     image: Tensor,
     angles: FloatArray | None,
     mask: Tensor,
+    bonus_damping: Tensor,
     style: ScaledStyle,
     style_weights: Tensor,
     patch_size: int,
@@ -70,6 +71,8 @@ def match_patches(
             the patches stay upright.
         mask: sampling weights for the image's patch distribution, (1, 1, h, w) of any size. Where
             the mask is 0, patches are not replaced.
+        bonus_damping: the fraction that is taken off the bonus for rare style patches, which have
+            the most contrast, (1, 1, H, W) in [0, 1].
         style: the style from which patches are cut.
         style_weights: sampling weights for the style's patches, (1, 1, h, w) of any size.
         patch_size: the side of a patch at a style scale of 1, an even number of pixels.
@@ -103,13 +106,14 @@ def match_patches(
     steepness = 2 * max(side / patch_size, 1)  # wider seams would blur large patches
     ramp = torch.hann_window(side + 2, periodic=False)[1:-1] ** steepness
     coverage = grid.paste(image.new_ones(len(grid.indices), side**2), ramp)
+    damping = pick_values(bonus_damping[0, 0], grid.poses.centers).to(device)
     matched = image
     for _ in range(search.iterations):
         stop_if_abandoned()
         samples = cut_keys(Poses.draw(angles, mask, _SAMPLE_COUNT, generator), matched)
         transport = SinkhornTransport((samples @ axes).to(device), targets, _RELATIVE_SIGMA * std)
         queries = cut_keys(grid.poses, matched) @ axes
-        best = transport.hard_assignment(queries.to(device)).cpu()
+        best = transport.hard_assignment(queries.to(device), damping).cpu()
         patches = sources.align(best, grid.poses).cut(style.enlarged, side)
         matched = torch.where(coverage > 0, grid.paste(patches, ramp) / coverage, image)
     return matched - _LOW_FREQUENCY_WEIGHT * blur(matched - image, _LOW_PASS_PX)

@@ -15,7 +15,7 @@ The steps of the methods:
 - `keyframes`: warps keyframes across several frames.
 - `restart`: chooses the pixels of a keyframe that get new strokes.
 - `warm_start`: warps and blends stylized frames into the initial image of a frame.
-- `new_skin`: finds the skin among the new pixels between keyframes.
+- `new_people`: finds the skin and hair among the new pixels between keyframes.
 - `new_paint`: fills new pixels from the user's paintings.
 - `frame_optimizer`: runs the image optimiser of `nst` on a frame.
 - `detail`: finds and corrects changes of thin structures, such as text.

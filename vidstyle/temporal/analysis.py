@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 import numpy as np
 
-from vidstyle.color.skin_tone import FaceTone
 from vidstyle.color.transfer import ShotColors
 from vidstyle.flow.estimators import FlowEstimator, farneback
 from vidstyle.flow.occlusion import SKIN_CHANNEL, SKIN_CONTRAST, has_content_changed
@@ -125,22 +124,22 @@ def create_describer(
     """
     size = size_of(shot.reference.image)
     zero_flow = np.zeros((*size, 2), np.float32)
-    stylizer = context.create_stylizer(shot.reference.image, shot.faces.fitted)
+    stylizer = context.create_stylizer(shot.reference.image)
 
     def describe(window: list[NormalizedFrame], blend: StyleBlend) -> Described:
         nonlocal shot, stylizer, previous
         frame, earlier = window[0], shot
         noise = shot.noise.follow(frame.index, [later.filmed for later in window], size)
-        shot = shot.follow(frame, context.settings, context.measure_faces)._replace(noise=noise)
+        shot = shot.follow(frame, context.settings)._replace(noise=noise)
         if shot.reference.image is not earlier.reference.image:
-            stylizer = context.create_stylizer(shot.reference.image, shot.faces.fitted)
+            stylizer = context.create_stylizer(shot.reference.image)
         painted = None
         if frame.index in context.paintings:
             painted = frame.normalize_finished(context.paintings[frame.index])
         blend = blend.transform(partial(crop, tile=frame.active_area))
         blend = blend.transform(lambda masks: resize(masks, size, "bilinear"))
         noise = noise.amplify(frame.noise_gain)
-        content = _describe(frame.rgb, shot.image, blend, stylizer.colors, shot.faces.tone, noise)
+        content = _describe(frame.rgb, shot.image, blend, stylizer.colors, noise)
         if painted is not None:
             painting = Painting.create(painted, frame.image, content.guide)
             shot = shot._replace(paintings=(*shot.paintings[-1:], painting))
@@ -171,7 +170,6 @@ def _describe(
     image: FloatArray,
     blend: StyleBlend,
     colors: ShotColors,
-    face: FaceTone,
     noise: Noise,
 ) -> FrameContent:
     """Computes the content descriptor and the detail of a frame.
@@ -182,7 +180,7 @@ def _describe(
     """
     tensor = to_tensor(image)
     # The detector's masks stay out of the descriptor, where their flicker would count as change.
-    transferred = colors.apply(tensor, blend, face, use_palette=False)
+    transferred = colors.apply(tensor, blend, use_palette=False)
     channels = [transferred, SKIN_CONTRAST * to_tensor(match_skin_hue(image))]
     if blend.masks is not None or len(blend.weights) > 1:
         channels.append(blend.weight_maps(tensor).transpose(0, 1))

@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from vidstyle.color.skin_tone import FaceTone
 from vidstyle.config.settings import Settings
 from vidstyle.flow.estimators import FlowEstimator
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.progress import StepCallback
-from vidstyle.shots.face_tone import FaceMeasurer
 from vidstyle.shots.shot_state import Painting
 from vidstyle.synthesis.analogy import Analogy
 from vidstyle.temporal.style_schedule import StyleSchedule
@@ -23,10 +21,8 @@ class ShotContext:
 
     settings: Settings
     people_detector: PeopleDetector
-    """The method by which `find_people` finds faces and skin in this job."""
-    measure_faces: FaceMeasurer
-    """Measures the skin tone of the faces in a frame, (h, w, 3) in [0, 1]."""
-    create_stylizer: Callable[[FloatArray, FaceTone], ImageStylizer]
+    """The method by which `find_people` finds people in this job."""
+    create_stylizer: Callable[[FloatArray], ImageStylizer]
     """Fits an image optimiser's colour transfer to a reference frame, (h, w, 3) in [0, 1]."""
     get_analogy: Callable[[Painting], Analogy]
     """Returns the cached search index of a painting."""

@@ -128,9 +128,7 @@ def stylize_shot(
     if checkpoint:
         shot = checkpoint.shot
     elif bounds.shot_frames is None:
-        shot, normalized = analyze_shot(
-            normalized, scan.reference, context.settings, context.measure_faces
-        )
+        shot, normalized = analyze_shot(normalized, scan.reference, context.settings)
     else:
         shot = _replay_shot(bounds.shot_frames, first.index, scan, context)
 
@@ -161,11 +159,9 @@ def _replay_shot(
     """
     normalized = normalize_frames(frames, scan, context.paintings)
     normalized = dropwhile(lambda frame: frame.is_black, normalized)
-    shot, normalized = analyze_shot(
-        normalized, scan.reference, context.settings, context.measure_faces
-    )
+    shot, normalized = analyze_shot(normalized, scan.reference, context.settings)
     for frame in takewhile(lambda frame: frame.index < stop, normalized):
-        shot = shot.follow(frame, context.settings, context.measure_faces)
+        shot = shot.follow(frame, context.settings)
     return shot
 
 

@@ -54,7 +54,7 @@ from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
 from vidstyle.temporal.keyframes import advance_keyframe, find_untracked_pixels, warp_keyframes
 from vidstyle.temporal.new_paint import copy_paint
-from vidstyle.temporal.new_skin import NewSkinFinder
+from vidstyle.temporal.new_people import NewPeopleFinder
 from vidstyle.temporal.restart import choose_restart, surround_mask
 from vidstyle.temporal.state import Keyframe, PropagationState, Stylization
 from vidstyle.temporal.warm_start import (
@@ -64,7 +64,7 @@ from vidstyle.temporal.warm_start import (
     measure_support,
     warp_reference,
 )
-from vidstyle.types import AnyArray, Mask
+from vidstyle.types import AnyArray, Mask, People
 
 _Scope = Literal["new pixels", "moving pixels", "all pixels"]
 """The pixels of a frame that are optimised. "moving pixels" includes the new pixels."""
@@ -110,11 +110,11 @@ def stylize_interval(
     else:
         scope, weight = "moving pixels", _KEYFRAME_WEIGHT
 
-    skin_finder = NewSkinFinder(optimizer.context.people_detector)
+    people_finder = NewPeopleFinder(optimizer.context.people_detector)
     references = warp_keyframes(frames, start, end, weight, optimizer.oversample_keyframe)
     with closing(references):
         for frame, keyframes in islice(references, len(frames) - is_independent):
-            previous = stylize_frame(frame, previous, keyframes, optimizer, skin_finder, scope)
+            previous = stylize_frame(frame, previous, keyframes, optimizer, people_finder, scope)
             yield previous
     if is_independent:
         yield end.stylization
@@ -125,7 +125,7 @@ def stylize_frame(
     previous: Stylization | None,
     keyframes: Sequence[Reference],
     optimizer: FrameOptimizer,
-    skin_finder: NewSkinFinder,
+    people_finder: NewPeopleFinder,
     scope: _Scope,
 ) -> Stylization:
     """Stylizes a frame: warps the previous frame, initialises the new pixels, and optimises.
@@ -148,9 +148,10 @@ def stylize_frame(
     start = WarmStart(warped.image, update=new, reinitialize=np.ceil(region))
     initial, content = warped, None
     if new.any() and frame.stylizer.settings.refine:
-        skin = skin_finder.find(frame.content, warped.skin, new)
-        content = optimizer.build_content(frame, np.maximum(skin, (1 - new) * warped.skin))
-        initial = warped.blend(optimizer.initialize_new_pixels(frame, start, skin, content), new)
+        people = people_finder.find(frame.content, warped.people, new)
+        kept = warped.people.transform(lambda mask: (1 - new) * mask)
+        content = optimizer.build_content(frame, People(*map(np.maximum, people, kept)))
+        initial = warped.blend(optimizer.initialize_new_pixels(frame, start, people, content), new)
     elif new.any():
         initial = _draw_unrefined_new_pixels(frame, warped, confidence, start, optimizer)
 
@@ -227,12 +228,15 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
 
     # 2. Choose the pixels that restart from the content image.
     people = optimizer.find_people(frame)
-    skin, surround = people.skin, advanced.surround
+    renewed, surround = people, advanced.surround
     if frame.shot.paintings or not optimizer.context.settings.keeps_subjects:
-        skin = surround = np.zeros_like(new)  # people keep their strokes, like the scenery
+        surround = np.zeros_like(new)  # people keep their strokes, like the scenery
+        renewed = People(surround, surround, surround)
+    # Hair that an earlier search has missed would stay in the style's colours.
+    new = np.maximum(new, clean_mask(renewed.hair - warped.people.skin_and_hair))
     untracked = find_untracked_pixels(interval.frames)
     interval_fraction = len(interval.frames) / optimizer.context.settings.video_mode.interval_frames
-    restart = choose_restart(new, flow, untracked, skin, surround, interval_fraction)
+    restart = choose_restart(new, flow, untracked, renewed, surround, interval_fraction)
     warped, region = copy_paint(frame, warped, restart.region, optimizer.context)
 
     # 3. Optimise those pixels. The temporal loss pulls them towards strokes that are still valid.

@@ -9,13 +9,12 @@ import numpy as np
 from vidstyle.flow.camera import fill_outlines
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.ops.filters import grow_mask
-from vidstyle.subjects.people import People
 from vidstyle.subjects.saliency import PEOPLE_MARGIN_PX
-from vidstyle.types import Flow, Mask
+from vidstyle.types import Flow, Mask, People
 
 _SURROUND_PX = 10
-"""Distance from skin within which a person drags the background's strokes along, or spills into the
-mask, in working-resolution pixels."""
+"""Distance from skin and hair within which a person drags the background's strokes along, or spills
+into the mask, in working-resolution pixels."""
 _GROWTH_PX = 4
 """Distance by which `clean_mask` grows a mask, in working-resolution pixels. The surround keeps
 this distance from what must not restart."""
@@ -32,19 +31,20 @@ class Restart(NamedTuple):
     """The new pixels that the keyframe leaves to `propagation.stylize_frame`."""
 
 
-def surround_mask(people: People) -> Mask:
+def surround_mask(people: People[Mask]) -> Mask:
     """Returns the pixels that need new strokes once the people have left, (h, w) in [0, 1].
 
-    Faces are left out, so that a face keeps its strokes if a later keyframe misses the face.
+    Faces and hair are left out, so that a head keeps its strokes if a later keyframe misses it.
     """
-    return grow_mask(people.skin, _SURROUND_PX) * (1 - grow_mask(people.faces, _GROWTH_PX))
+    heads = grow_mask(np.minimum(people.faces + people.hair, 1), _GROWTH_PX)
+    return grow_mask(people.skin_and_hair, _SURROUND_PX) * (1 - heads)
 
 
 def choose_restart(
     new: Mask,
     flow: Flow,
     untracked: Mask,
-    skin: Mask,
+    people: People[Mask],
     surround: Mask,
     interval_fraction: float = 1.0,
 ) -> Restart:
@@ -56,16 +56,17 @@ def choose_restart(
         new: the pixels that the warped previous keyframe does not show.
         flow: the flow into the previous keyframe, (h, w, 2) in pixels, exactly 0 at resting pixels.
         untracked: the pixels that the flow cannot follow through the last few frames.
-        skin: the keyframe's faces and other skin.
+        people: the keyframe's people.
         surround: the previous keyframe's `Keyframe.surround`, warped to this keyframe.
         interval_fraction: the frames since the previous keyframe, over the keyframe interval.
     """
     # A patchwork of old and new strokes would mark a face, so a moving face restarts as a whole.
+    skin = people.skin
     changed = np.maximum(new, flow.any(axis=2)) > 0.5
     moved = skin * fill_outlines(skin * changed > 0.5)
 
     # A person would leave a trail of weak or repeated strokes on the background.
-    vacated = surround * (1 - grow_mask(skin, _SURROUND_PX + _GROWTH_PX))
+    vacated = surround * (1 - grow_mask(people.skin_and_hair, _SURROUND_PX + _GROWTH_PX))
     outdated = np.maximum(new, clean_mask(vacated))
     mostly_outdated = (2 * outdated - 1).clip(0)  # a mostly valid pixel is not worth a restart
     moved_people = clean_mask(moved) * grow_mask(skin, PEOPLE_MARGIN_PX)

@@ -78,8 +78,9 @@ def warp_reference(
     else:
         channels = warp_oversampled(oversampled, flow)
     image, detail = cv2.cvtColor(channels, cv2.COLOR_RGBA2RGB), cv2.extractChannel(channels, 3)
-    maps = stylization.variance, stylization.skin, stylization.brushwork
-    warped = Stylization(image, detail, descriptor, *(sample(values, flow) for values in maps))
+    variance, brushwork = sample(stylization.variance, flow), sample(stylization.brushwork, flow)
+    people = stylization.people.transform(lambda mask: sample(mask, flow) if mask.any() else mask)
+    warped = Stylization(image, detail, descriptor, variance, people, brushwork)
     if validity is not None:
         confidence *= sample(validity, flow)
     return Reference(warped, confidence, flow)

@@ -1,28 +1,27 @@
-"""Tests of the mask of skin between keyframes, with a detector that is told the answer."""
+"""Tests of the masks of people between keyframes, with a detector that is told the answer."""
 
 from unittest.mock import Mock
 
 import numpy as np
 import pytest
 
-from tests.temporal.masks import INSIDE_LEFT, LEFT, RIGHT, draw
+from tests.temporal.masks import INSIDE_LEFT, LEFT, RIGHT, draw, make_people
 from vidstyle.flow.occlusion import SKIN_CONTRAST
-from vidstyle.subjects.people import People
-from vidstyle.temporal.new_skin import NewSkinFinder
+from vidstyle.temporal.new_people import NewPeopleFinder
 
 
 @pytest.fixture
 def detect(monkeypatch):
-    detect = Mock(return_value=People(draw(), draw()))
-    monkeypatch.setattr("vidstyle.temporal.new_skin.find_people", detect)
+    detect = Mock(return_value=make_people())
+    monkeypatch.setattr("vidstyle.temporal.new_people.find_people", detect)
     return detect
 
 
 def follow(hues, warped_skin):
     """Returns the skin in each frame of an interval, all of whose pixels are new."""
-    finder = NewSkinFinder("dinov2")
+    finder, warped = NewPeopleFinder("dinov2"), make_people(skin=warped_skin)
     contents = (Mock(descriptor=np.dstack([SKIN_CONTRAST * hue] * 4)) for hue in hues)
-    return [finder.find(content, warped_skin, 1 - draw()) for content in contents]
+    return [finder.find(content, warped, 1 - draw()).skin for content in contents]
 
 
 def test_thin_arm_beside_a_person_needs_no_detection(detect):
@@ -31,20 +30,38 @@ def test_thin_arm_beside_a_person_needs_no_detection(detect):
     detect.assert_not_called()
 
 
+@pytest.mark.parametrize(("hue", "skin"), [(0.15, 0), (0.65, 1)])
+def test_blurred_hand_is_fully_skin_and_a_faint_hue_is_none(detect, hue, skin):
+    hand = np.s_[30:34, 62:78]
+    (result,) = follow([draw(LEFT) + hue * draw(hand)], draw(LEFT))
+    assert (result[hand] == skin).all()
+
+
+def test_hair_that_outruns_the_flow_is_found_by_its_colour_without_a_detection(detect):
+    strand, wall = np.s_[15:35, 60:68], np.s_[45:65, 60:68]
+    image = np.where(draw(LEFT, strand)[..., None], (0.2, 0.15, 0.1), (0.6, 0.7, 0.8))
+    content = Mock(image=np.float32(image), descriptor=np.dstack([draw()] * 4))
+    warped = make_people(hair=draw(LEFT))
+    hair = NewPeopleFinder("dinov2").find(content, warped, draw(strand, wall)).hair
+    assert hair[strand].min() > 0.9
+    assert hair[wall][:, 1:].max() < 0.1
+    detect.assert_not_called()
+
+
 def test_wooden_wall_beside_a_person_is_not_skin(detect):
-    detect.return_value = People(draw(), draw(LEFT))
+    detect.return_value = make_people(skin=draw(LEFT))
     np.testing.assert_array_equal(follow([1 - draw()], draw(LEFT)), [draw(LEFT)])
 
 
 def test_passer_by_is_found_in_every_frame_without_the_wall_around(detect):
-    detect.return_value = People(draw(), 1 - draw())
+    detect.return_value = make_people(skin=1 - draw())
     hues = [draw(LEFT), draw(RIGHT), draw(LEFT)]
     np.testing.assert_array_equal(follow(hues, draw()), hues)
 
 
 @pytest.mark.parametrize("is_skin", [0, 1], ids=["object", "highlight"])
 def test_detector_decides_about_another_colour_on_a_person(detect, is_skin):
-    detect.return_value = People(draw(), is_skin * draw(LEFT))
+    detect.return_value = make_people(skin=is_skin * draw(LEFT))
     (skin,) = follow([draw()], draw(LEFT))
     assert (skin[INSIDE_LEFT] == is_skin).all()
 
@@ -57,6 +74,6 @@ def test_brown_animal_is_searched_again_only_when_its_area_doubles(detect, last_
 
 
 def test_person_before_a_wooden_wall_is_searched_once(detect):
-    detect.return_value = People(draw(), draw(LEFT))
+    detect.return_value = make_people(skin=draw(LEFT))
     follow([1 - draw()] * 3, draw(LEFT))
     assert detect.call_count == 1

@@ -1,0 +1,99 @@
+"""Finds the people among the new pixels of the frames between two keyframes.
+
+`find_people` is too slow for every frame. Two cheap estimates of skin usually agree: the mask that
+was warped along with the strokes, and the hue of skin. The detector only breaks a tie. Hair has no
+hue of its own, and is told by the colour of the hair nearby.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+
+from vidstyle.flow.occlusion import extract_skin_hue
+from vidstyle.ops.filters import grow_mask, shrink_mask
+from vidstyle.progress import timed
+from vidstyle.subjects.people import find_people, spread_hair
+from vidstyle.temporal.analysis import FrameContent
+from vidstyle.types import Mask, People, PeopleDetector
+
+_MAX_DOUBTFUL_FRACTION = 0.003
+"""Fraction of a frame in which the warped mask and the hue may disagree without a detection."""
+_FALSE_ALARM_FACTOR = 2
+"""Factor by which the disagreement must grow after a detection that corrected nothing. A brown
+animal would otherwise be searched in every frame."""
+_REACH_FRACTION = 1 / 8
+"""Distance by which a limb can outrun the flow, relative to the frame's longer side."""
+_LIMB_RADIUS_FRACTION = 1 / 48
+"""Half the width of the limbs that a coarse detection misses, relative to the longer side."""
+_LIMB_HUES = 0.2, 0.6
+"""Two values of `match_skin_hue` at which a thin shape is no limb and fully a limb. A fast hand is
+blurred with its background, and with a partial mask would turn grey."""
+_HIGHLIGHT_FRACTION = 1 / 16
+"""Largest distance from the hue of skin, relative to the frame's longer side, at which another
+colour on a person counts as a highlight. The detector can take a highlight for an object."""
+_MIN_TRUST = 0.01
+"""Weight of the warped mask of hair in new pixels, which decides if all pixels nearby are new."""
+_OUTLINE_PX = 4
+"""Width of the warped mask's outline, which may lie on uncovered background, in
+working-resolution pixels."""
+
+
+class NewPeopleFinder:
+    """Finds people in the consecutive frames of one keyframe interval."""
+
+    def __init__(self, detector: PeopleDetector) -> None:
+        self._detector = detector
+        self._max_doubt = _MAX_DOUBTFUL_FRACTION
+
+    @timed("optimisation")
+    def find(self, content: FrameContent, warped: People[Mask], new: Mask) -> People[Mask]:
+        """Returns the masks of a frame's people, (h, w), which are valid in the new pixels.
+
+        Args:
+            warped: the `Stylization.people` of the frame's warm start.
+            new: the pixels that get new strokes, (h, w) in [0, 1].
+        """
+        hair = _follow_hair(content, warped.hair, 1 - new)
+        hue = extract_skin_hue(content.descriptor)
+        interior = shrink_mask(warped.skin, _OUTLINE_PX)
+        reach_px = round(_REACH_FRACTION * max(new.shape))
+        limb_px = round(_LIMB_RADIUS_FRACTION * max(new.shape))
+        # Near a person, a thin shape in the hue of skin is a limb. A wide shape may be wood.
+        is_wide = grow_mask(shrink_mask(hue * (1 - warped.skin), limb_px), 2 * limb_px)
+        faint, certain = _LIMB_HUES
+        is_warm = ((hue - faint) / (certain - faint)).clip(0, 1)
+        limbs = is_warm * (1 - is_wide) * grow_mask(warped.skin, reach_px)
+        estimate = np.maximum.reduce([interior, limbs, hue * warped.skin])
+        unexpected = (hue - estimate - hair).clip(0)
+        highlight_px = round(_HIGHLIGHT_FRACTION * max(new.shape))
+        agreed = interior * (grow_mask(hue, highlight_px) > 0.5)
+        missing = interior - agreed
+        doubt = float(np.mean(new * np.maximum(unexpected, missing)))
+        if doubt <= self._max_doubt:
+            skin = np.minimum(estimate, 1 - hair)
+            return People(np.minimum(warped.faces, skin), skin, hair)
+
+        detected = find_people(content.image, self._detector, is_coarse=True)
+        # A coarse mask spills over limbs, and so needs the support of one of the other estimates.
+        confirmed = detected.skin * np.maximum(hue, interior)
+        skin = np.maximum.reduce([detected.faces, confirmed, limbs, agreed])
+        correction = np.mean(new * np.abs(skin - estimate))
+        is_false_alarm = correction < _MAX_DOUBTFUL_FRACTION / _FALSE_ALARM_FACTOR
+        self._max_doubt = _FALSE_ALARM_FACTOR * doubt if is_false_alarm else _MAX_DOUBTFUL_FRACTION
+        hair = np.maximum(hair, _follow_hair(content, detected.hair)) * (1 - detected.faces)
+        skin = np.minimum(skin, 1 - hair)
+        return People(detected.faces, skin, hair)
+
+
+def _follow_hair(content: FrameContent, hair: Mask, trust: Mask | None = None) -> Mask:
+    """Fits the outline of a rough mask of hair, (h, w) in [0, 1], to the colours of a frame.
+
+    Args:
+        trust: the pixels in which `hair` is reliable, (h, w) in [0, 1]. All pixels by default.
+    """
+    if not hair.any():
+        return hair
+    weights = None if trust is None else trust.clip(_MIN_TRUST)
+    spread = spread_hair(hair, content.image, weights)
+    matching = (3 * spread - 1).clip(0, 1)  # a soft threshold at one half
+    return np.maximum(shrink_mask(hair, _OUTLINE_PX), matching)
