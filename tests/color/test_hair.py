@@ -64,6 +64,10 @@ def test_black_hair_takes_the_hue_of_the_style():
     assert blue > red + 20
 
 
+def test_red_hair_in_a_dim_shot_does_not_count_as_black():
+    assert measure_warm_fraction(Stylizer(STYLE, preset="draft")(color_head(RED) // 4)) > 0.8
+
+
 def test_hair_in_a_hue_that_the_style_lacks_gets_strokes_everywhere():
     head = cv2.GaussianBlur(resize(color_head(RED), (384, 384)), (0, 0), 3)
     luma = Stylizer(STYLE)(head).mean(axis=2).astype(np.float32)

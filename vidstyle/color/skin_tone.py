@@ -24,9 +24,12 @@ _CHROMA_GAINS = (0.9, 1.4)
 """Range of the factor on the chroma of skin in which the skin still looks like skin."""
 _COLOR_TOLERANCE = 0.05
 """RGB distance by which skin may exceed the other limits, towards the colours of the style."""
-_DARK_HAIR_LEVELS = 0.15, 0.35
-"""Two values of the strongest channel in the mean colour of hair, in RGB units, at which the hair
-takes the style's hue and keeps its own. In the style's hue, brown hair would turn grey-green."""
+_BLACK_HAIR_LEVELS = 0.2, 0.4
+"""Two values of the strongest channel in the mean colour of hair, relative to the frame's
+highlights, at which the hair counts as black and as coloured."""
+_BLACK_HAIR_SATURATIONS = 0.25, 0.4
+"""Two HSV saturations of the mean colour of hair at which the hair counts as black and as coloured.
+In the style's hue, dark brown hair would turn grey-green."""
 _HEAD_CELL_FRACTION = 1 / 6
 """Size of the areas in which the mean colour of hair is measured, relative to the frame's longer
 side. With less, the shadows and the highlights of one head would get different hues."""
@@ -49,7 +52,8 @@ class SkinLimits:
         darkening = float(reference_frame.mean() - style.mean())
         self._max_fall = max(_MAX_BRIGHTNESS_FALL, _DARK_STYLE_FRACTION * darkening)
         white_level = float(reference_frame.amax(dim=1).quantile(0.99))
-        self._max_gain = _MAX_BRIGHTNESS_GAIN * max(_MIN_WHITE_LEVEL / max(white_level, 1e-3), 1)
+        self._white_level = max(white_level, 1e-3)
+        self._max_gain = _MAX_BRIGHTNESS_GAIN * max(_MIN_WHITE_LEVEL / self._white_level, 1)
 
     def apply(self, mapped: Tensor, original: Tensor, people: People[Tensor]) -> Tensor:
         """Returns `mapped` with skin and hair near their own colours, given masks of the same size.
@@ -58,8 +62,9 @@ class SkinLimits:
         """
         limited = self._limit_colors(mapped, original)
         if people.hair.any():
+            is_black = _find_black_hair(original / self._white_level, people.hair)
             tinted = mapped + (limited - mapped).mean(dim=1, keepdim=True)
-            limited = torch.lerp(limited, tinted, _find_dark_hair(original, people.hair))
+            limited = torch.lerp(limited, tinted, is_black)
         return torch.lerp(mapped, limited, people.skin_and_hair)
 
     def _limit_colors(self, mapped: Tensor, original: Tensor) -> Tensor:
@@ -102,10 +107,17 @@ def restore_skin_tone(stylized: Tensor, content: Tensor, people: People[Tensor])
     return (stylized + resize(shift, size_of(stylized), "bilinear")).clamp(0, 1)
 
 
-def _find_dark_hair(frame: Tensor, hair: Tensor) -> Tensor:
-    """Returns the part of a mask of hair, (1, 1, H, W), that is nearly black in an input frame."""
+def _find_black_hair(frame: Tensor, hair: Tensor) -> Tensor:
+    """Returns the black part of a mask of hair, (1, 1, H, W), for a frame with highlights of 1."""
     cell_px = _HEAD_CELL_FRACTION * max(size_of(frame))
-    levels = hair * frame.amax(dim=1, keepdim=True)
-    mean_level = blur(levels, cell_px) / blur(hair, cell_px).clamp_min(1e-3)
-    black, colored = _DARK_HAIR_LEVELS
-    return hair * ((colored - mean_level) / (colored - black)).clamp(0, 1)
+    color = blur(hair * frame, cell_px) / blur(hair, cell_px).clamp_min(1e-3)
+    level = color.amax(dim=1, keepdim=True)
+    # The saturation of nearly black pixels is noise.
+    saturation = (level - color.amin(dim=1, keepdim=True)) / (level.abs() + _COLOR_TOLERANCE)
+    is_dark = _fade_out(level, *_BLACK_HAIR_LEVELS)
+    return hair * is_dark * _fade_out(saturation, *_BLACK_HAIR_SATURATIONS)
+
+
+def _fade_out(values: Tensor, low: float, high: float) -> Tensor:
+    """Returns a mask that falls from 1 to 0 between two values."""
+    return ((high - values) / (high - low)).clamp(0, 1)

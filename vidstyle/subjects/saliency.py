@@ -19,7 +19,7 @@ from torch import Tensor
 from vidstyle.config.settings import Settings
 from vidstyle.networks.vgg import VGG, Features
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.filters import dilate, grow_mask
+from vidstyle.ops.filters import dilate
 from vidstyle.ops.resize import blur, fit_size, resize, size_of
 from vidstyle.types import People
 
@@ -165,9 +165,13 @@ def _find_large_faces(faces: Tensor) -> Tensor:
     """Returns 1 on and around large faces, and 0 around small faces, for a mask, (1, 1, h, w)."""
     is_face = (faces[0, 0].numpy() > 0.5).astype(np.uint8)
     depth_px = cv2.distanceTransform(is_face, cv2.DIST_L2, cv2.DIST_MASK_3)
-    radius_px = grow_mask(depth_px, _FACE_RADII_PX[1])
-    is_large = np.interp(radius_px, _FACE_RADII_PX, (0, 1)).astype(np.float32)
-    return blur(to_tensor(is_large), _FACE_RADII_PX[0]).clamp(0, 1)
+    count, labels = cv2.connectedComponents(is_face)
+    radii_px = np.zeros(count, np.float32)
+    np.maximum.at(radii_px, labels.ravel(), depth_px.ravel())
+    is_large = to_tensor(np.interp(radii_px, _FACE_RADII_PX, (0, 1)).astype(np.float32)[labels])
+    # A neck takes the value of the nearest face.
+    coverage = blur(faces, _FACE_RADII_PX[0]).clamp_min(0.01)
+    return (blur(is_large * faces, _FACE_RADII_PX[0]) / coverage).clamp(0, 1)
 
 
 def saliency(activations: Tensor, energy: Tensor) -> Tensor:
