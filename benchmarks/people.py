@@ -44,8 +44,9 @@ HAIR_WEIGHT = 4.5
 """Weight of a pixel of hair, relative to a pixel of the background."""
 HAIR_CLOSE_UPS = 3
 """Number of close-ups of the hair in a photo. With fewer, a large head gets a hole in its hair."""
-ANIMAL_WEIGHT = 3.0
-"""Weight of a pixel in a photo of animals, for the output that tells whether a person is near."""
+NOBODY_WEIGHTS = 2.0, 6.0
+"""Weights of the background and of an animal's photo, for the output that tells whether a person is
+near. With less, a cat in close-up gets patches of skin."""
 RIDGE = 8e-3
 """Weight of an output's squared coefficients in its loss, for standardised features."""
 MIN_PART_PIXELS = 80
@@ -124,7 +125,7 @@ def weight_outputs(labels: np.ndarray, shows_animals: bool) -> list[tuple[np.nda
         (weight_parts(is_face), not_skin + (labels == SKIN)),
         (weight_parts(is_skin), not_skin),
         (HAIR_WEIGHT * is_hair, not_hair),
-        (weight_parts(is_skin | is_hair), background * (ANIMAL_WEIGHT if shows_animals else 1)),
+        (weight_parts(is_skin | is_hair), background * NOBODY_WEIGHTS[shows_animals]),
     ]
 
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import torch
 from torch import Tensor
 
-from vidstyle.ops.resize import blur, resize, size_of
+from vidstyle.ops.resize import blur, fit_size, resize, size_of
 from vidstyle.types import People
 
 _MAX_BRIGHTNESS_GAIN = 1.12
@@ -30,9 +32,9 @@ highlights, at which the hair counts as black and as coloured."""
 _BLACK_HAIR_SATURATIONS = 0.25, 0.4
 """Two HSV saturations of the mean colour of hair at which the hair counts as black and as coloured.
 In the style's hue, dark brown hair would turn grey-green."""
-_HEAD_CELL_FRACTION = 1 / 6
-"""Size of the areas in which the mean colour of hair is measured, relative to the frame's longer
-side. With less, the shadows and the highlights of one head would get different hues."""
+_HEAD_SIDE_CELLS = 7
+"""Number of cells along the frame's longer side in which the mean colour of hair is measured. With
+more, the shadows and the highlights of one head would get different hues."""
 _RESTORED_CHROMA_FRACTION = 0.3
 """Fraction of the content's chroma that each pixel of skin gets back. With less, a style that lacks
 the colours of skin would mottle a face, and turn lips grey."""
@@ -109,13 +111,16 @@ def restore_skin_tone(stylized: Tensor, content: Tensor, people: People[Tensor])
 
 def _find_black_hair(frame: Tensor, hair: Tensor) -> Tensor:
     """Returns the black part of a mask of hair, (1, 1, H, W), for a frame with highlights of 1."""
-    cell_px = _HEAD_CELL_FRACTION * max(size_of(frame))
-    color = blur(hair * frame, cell_px) / blur(hair, cell_px).clamp_min(1e-3)
+    cells = fit_size(size_of(frame), _HEAD_SIDE_CELLS, min_side=1)
+    coverage = resize(hair, cells, "bilinear")
+    color = resize(hair * frame, cells, "bilinear") / coverage.clamp_min(1e-6)
     level = color.amax(dim=1, keepdim=True)
     # The saturation of nearly black pixels is noise.
-    saturation = (level - color.amin(dim=1, keepdim=True)) / (level.abs() + _COLOR_TOLERANCE)
+    saturation = (level - color.amin(dim=1, keepdim=True)) / (level + _COLOR_TOLERANCE)
     is_dark = _fade_out(level, *_BLACK_HAIR_LEVELS)
-    return hair * is_dark * _fade_out(saturation, *_BLACK_HAIR_SATURATIONS)
+    is_black = is_dark * _fade_out(saturation, *_BLACK_HAIR_SATURATIONS)
+    enlarge = partial(resize, size=size_of(frame), mode="bilinear")
+    return hair * enlarge(coverage * is_black) / enlarge(coverage).clamp_min(1e-6)
 
 
 def _fade_out(values: Tensor, low: float, high: float) -> Tensor:

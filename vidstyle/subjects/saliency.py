@@ -48,6 +48,8 @@ _FACE_RADII_PX = 20, 50
 as small and as large. Patches would destroy the eyes and the mouth of a small face."""
 _LARGE_FACE_PAINT = 0.6
 """Fraction by which a large face is spared less than a small face; see `Saliency.spared`."""
+_SPARED_HAIR_FRACTION = 0.25
+"""`Saliency.spared` of hair. With less, hair glitters in a draft and with a high style weight."""
 _SKIN_WEIGHT = 0.6
 """Saliency of skin, as a fraction of a face's saliency."""
 _PHOTO_MEAN = 0.45
@@ -72,8 +74,8 @@ class Saliency(NamedTuple):
     near 1 on faces, up to a quarter on salient objects, and near 0 elsewhere."""
     spared: Tensor
     """How far a pixel is spared the style's fine patches, and keeps the content's features instead:
-    fully on a small face and the skin nearby, such as a neck, and partly on a large face. Lowered
-    if `content_weight` is below 1."""
+    fully on a small face and the skin nearby, such as a neck, and partly on a large face and on
+    hair. Lowered if `content_weight` is below 1."""
     people: People[Tensor]
 
     def transform(self, function: Callable[[Tensor], Tensor]) -> Saliency:
@@ -125,13 +127,15 @@ class SaliencyEstimator:
         reach = blur(dilate(faces, head_px), head_px / 2)
         faces = torch.maximum(dilate(faces, PEOPLE_MARGIN_PX), skin * reach.clamp(0, 1))
         skin_weight = _MAX_SALIENCY * _SKIN_WEIGHT * dilate(skin, PEOPLE_MARGIN_PX)
-        # A style weight above 1 outweighs objects and skin, but not faces.
+        # A style weight above 1 outweighs objects and skin, but not faces and hair.
         abstraction = self._settings.balance.abstraction
         subjects = torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), skin_weight) / abstraction
-        weight = content_weight * torch.maximum(subjects, _MAX_SALIENCY * faces)
+        heads = torch.maximum(_MAX_SALIENCY * faces, _MAX_OBJECT_SALIENCY * people.hair)
+        weight = content_weight * torch.maximum(subjects, heads)
         protection = 1 - 1 / (1 + (weight / _MAX_OBJECT_SALIENCY) ** 2)
         painted = _LARGE_FACE_PAINT * _find_large_faces(people.faces)
-        spared = self._settings.balance.faces * faces * (1 - painted)
+        spared = torch.maximum(faces * (1 - painted), _SPARED_HAIR_FRACTION * people.hair)
+        spared = self._settings.balance.faces * spared
         protection = protection * (1 + spared) / 2
         return Saliency(abstraction * weight, protection, spared, people)
 
@@ -165,7 +169,8 @@ def _find_large_faces(faces: Tensor) -> Tensor:
     """Returns 1 on and around large faces, and 0 around small faces, for a mask, (1, 1, h, w)."""
     is_face = (faces[0, 0].numpy() > 0.5).astype(np.uint8)
     depth_px = cv2.distanceTransform(is_face, cv2.DIST_L2, cv2.DIST_MASK_3)
-    count, labels = cv2.connectedComponents(is_face)
+    count, components = cv2.connectedComponents(is_face)
+    labels = np.asarray(components, np.intp)
     radii_px = np.zeros(count, np.float32)
     np.maximum.at(radii_px, labels.ravel(), depth_px.ravel())
     is_large = to_tensor(np.interp(radii_px, _FACE_RADII_PX, (0, 1)).astype(np.float32)[labels])
