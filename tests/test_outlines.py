@@ -52,6 +52,14 @@ def test_step_gets_one_thin_line(color):
     assert not np.delete(outlines, np.s_[21:27], axis=1).any()
 
 
+@pytest.mark.parametrize("color", [(0.2, 0.2, 0.2), (0.3, 0.52, 0.7)])
+@pytest.mark.parametrize(("width", "opacities"), [(5, (0.2, 0.4)), (7, (0.2, 0.4)), (12, (0.9, 1))])
+def test_narrow_stripe_gets_faint_lines_and_a_wide_stripe_full_lines(color, width, opacities):
+    image = np.full((32, 64, 3), 0.5, np.float32)
+    image[:, 24 : 24 + width] = color
+    assert opacities[0] <= find_outlines(image).max() <= opacities[1]
+
+
 def test_noise_and_shading_get_no_lines():
     noise = np.random.default_rng(0).normal(0, 0.04, (96, 128, 3))
     assert not find_outlines(np.float32(np.linspace(0.2, 0.8, 128)[:, None] + noise)).any()

@@ -27,6 +27,12 @@ _TEXTURE_WEIGHT = 1.5
 few lines."""
 _STEP_HEIGHTS = 0.035, 0.135
 """Two heights of a step, in the units of `_LAB_WEIGHTS`, at which a line is absent and full."""
+_NARROW_PX = 9.0
+"""Width, in pixels, below which a shape such as a limb or a stripe gets fainter lines."""
+_WIDE_STEP_FRACTIONS = 0.3, 0.6
+"""Two fractions of a step that remain `_NARROW_PX` from the edge, in a narrow and a wide shape."""
+_NARROW_OPACITY = 0.3
+"""Opacity of a narrow shape's lines, which still set the shape off."""
 _RIDGE_DISTANCE_PX = 2.0
 """Distance on each side of a line at which the gradient must be weaker, in pixels."""
 _FLAT_SLOPE = 0.004
@@ -73,16 +79,28 @@ def find_outlines(image: FloatArray) -> Mask:
     along: Any = cv2.merge([-y, x])
 
     # A thin line has the same colour on both sides, and so has no step.
-    step = sample(lab, _REGION_DISTANCE_PX * across) - sample(lab, -_REGION_DISTANCE_PX * across)
+    ahead, behind = (sample(lab, side * _REGION_DISTANCE_PX * across) for side in (1, -1))
+    step = ahead - behind
+    height = np.sqrt(_dot(step, step))
     texture = _TEXTURE_WEIGHT * gaussian_blur(slope, _TEXTURE_SIGMA_PX)
-    strength = _ramp(coherence * np.sqrt(_dot(step, step)) - texture, *_STEP_HEIGHTS)
+    strength = _ramp(coherence * height - texture, *_STEP_HEIGHTS)
+    light_side = (step[..., 0] / _CLEAR_LIGHTNESS_STEP).clip(-1, 1)
+
+    # Two lines would fill a narrow shape. A line lies on the dark side, or else on both sides.
+    opacity: Any = 1
+    for side, opposite in (1, behind), (-1, ahead):
+        far_step = sample(lab, side * _NARROW_PX * across) - opposite
+        is_wide = _ramp(np.sqrt(_dot(far_step, far_step)) / (height + 1e-6), *_WIDE_STEP_FRACTIONS)
+        is_spared = (side * light_side).clip(0)
+        opacity *= np.maximum(is_wide, is_spared)
+
     left, right = (sample(slope, side * _RIDGE_DISTANCE_PX * across) for side in (-1, 1))
     ridge = np.sqrt(strength) * (slope - (left + right) / 2) / (slope + _FLAT_SLOPE)
 
-    light_side = (step[..., 0] / _CLEAR_LIGHTNESS_STEP).clip(-1, 1)
     shift = _DARK_SIDE_SHIFT_PX * cv2.merge([light_side * x, light_side * y])
     taps = (weight * sample(ridge, distance * along + shift) for distance, weight in _TAPS.items())
-    return _ramp(sum(taps), *_RIDGE_LIMITS) * (1 - is_highlight)
+    opacity = sample(opacity, shift).clip(_NARROW_OPACITY)
+    return _ramp(sum(taps), *_RIDGE_LIMITS) * opacity * (1 - is_highlight)
 
 
 def _dot(first: FloatArray, second: FloatArray) -> Any:

@@ -1,6 +1,7 @@
-"""Finds what must stay recognisable in a frame: people and salient objects.
+"""Finds what must stay recognisable in a frame: people, captions and salient objects.
 
 - `people`: the masks of faces, skin and hair. Read this module first.
 - `skin_hue`: the pixels that have the colour of skin, which is fast but no proof of a person.
+- `captions`: the mask of bold lettering, which strokes would smear.
 - `saliency`: turns people and objects into a weight of the content loss.
 """

@@ -26,7 +26,7 @@ from vidstyle.shots.shot_state import Painting, ShotState
 from vidstyle.subjects.skin_hue import match_skin_hue
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
-from vidstyle.types import FloatArray, Flow, Frame, ImageUint8, Size
+from vidstyle.types import BoolMask, FloatArray, Flow, Frame, ImageUint8, Size
 
 _FLASH_THRESHOLD = 0.02
 """Mean absolute illumination change between two frames, in [0, 1], above which the flow is
@@ -90,6 +90,8 @@ class FrameAnalysis(NamedTuple):
     """Whether the camera stands still throughout the frame's keyframe interval."""
     painting_weight: float = 1.0
     """Weight of the last of `shot.paintings`, which rises to 1 while that painting lies ahead."""
+    caption_rows: BoolMask | None = None
+    """The rows, (H,), in which the frame's keyframe interval has captions, if there are any."""
 
     @property
     def forward_flow(self) -> Flow:

@@ -72,5 +72,7 @@ def _paint(
     image = cv2.convertScaleAbs(paint, alpha=255) if dtype == np.uint8 else 255 * paint
     variance = measure_variance(image, np.zeros_like(mask))
     detail = content.detail.astype(dtype)
-    painted = Stylization(image, detail, content.descriptor, variance, warped.people, brushwork)
+    painted = Stylization(
+        image, detail, content.descriptor, variance, warped.people, brushwork, 0 * mask
+    )
     return painted, confidence

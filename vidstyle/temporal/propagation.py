@@ -5,7 +5,8 @@ usually `--keyframe-interval` frames. For each interval:
 
 1. The last frame is stylized ahead as a keyframe, starting from the previous keyframe
    (`stylize_keyframe`). New regions, and people who have moved, restart from the content image. So
-   do strokes that a zoom or many warps have degraded, or whose style has changed.
+   do the traces of what has left, and strokes that a zoom or many warps have degraded, or whose
+   style has changed.
 2. Each frame starts as a blend of warped references: the previous frame and the keyframes on both
    sides (`stylize_frame`). The keyframes keep repeated warping from blurring the strokes. Their
    weight moves linearly to the later keyframe, which is warped along the inverted flow. The last
@@ -49,13 +50,14 @@ from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
 from vidstyle.nst.schedule import plan_keyframe, plan_unrefined_new_pixels
 from vidstyle.ops.filters import blend_images, max_channel
+from vidstyle.subjects.captions import find_caption_rows
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
 from vidstyle.temporal.keyframes import advance_keyframe, find_untracked_pixels, warp_keyframes
 from vidstyle.temporal.new_paint import copy_paint
 from vidstyle.temporal.new_people import NewPeopleFinder
-from vidstyle.temporal.restart import choose_restart, surround_mask
+from vidstyle.temporal.restart import choose_restart, find_traces, surround_mask
 from vidstyle.temporal.state import Keyframe, PropagationState, Stylization
 from vidstyle.temporal.warm_start import (
     Reference,
@@ -98,7 +100,7 @@ def stylize_interval(
     Args:
         state: the state after the previous interval. None at the start of a shot.
     """
-    settings, frames = optimizer.context.settings, interval.changed
+    settings, frames = optimizer.context.settings, _mark_captions(interval.changed)
     start, previous = (state.keyframe, state.previous) if state else (None, None)
     is_independent = state is None or interval.has_given_keyframe
     if is_independent:
@@ -115,6 +117,8 @@ def stylize_interval(
     with closing(references):
         for frame, keyframes in islice(references, len(frames) - is_independent):
             previous = stylize_frame(frame, previous, keyframes, optimizer, people_finder, scope)
+            if frame is frames[-1]:  # repeated frames may follow, and would keep a faint trace
+                previous = previous.blend(end.stylization, end.traces)
             yield previous
     if is_independent:
         yield end.stylization
@@ -162,6 +166,14 @@ def stylize_frame(
     target = TemporalTarget(warped.image, weights=confidence * (1 - new))
     start = WarmStart(initial.image, update, reinitialize=new, targets=[target])
     return optimizer.optimize_frame(frame, initial, start, content)
+
+
+def _mark_captions(frames: list[FrameAnalysis]) -> list[FrameAnalysis]:
+    """Sets the `caption_rows` of an interval's frames, since a full search of each is too slow."""
+    if len(frames) < 2:
+        return frames
+    rows = find_caption_rows(frames[index].source.rgb for index in (0, -1))
+    return [frame._replace(caption_rows=rows) for frame in frames] if rows.any() else frames
 
 
 def _warp_previous(frame: FrameAnalysis, previous: Stylization, settings: Settings) -> Reference:
@@ -223,6 +235,9 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     warped, confidence = advanced.stylization, advanced.validity
     frame = interval.changed[-1]
     new = find_new_pixels(frame, warped, confidence)
+    traces = find_traces(warped.descriptor, frame.content.descriptor)
+    traces *= not frame.shot.paintings  # the user's paint must stay
+    new = np.maximum(new, traces)
     if not frame.is_camera_static:
         warped = warped.relight(frame.content, 1 - new)
 
@@ -251,4 +266,5 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
         log_magnification=advanced.log_magnification * (1 - restart.region),
         validity=1 - restart.deferred,
         surround=blend_images(surround, surround_mask(people), region),
+        traces=traces * region,
     )

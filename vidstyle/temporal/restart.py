@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+import cv2
 import numpy as np
 
 from vidstyle.flow.camera import fill_outlines
 from vidstyle.flow.occlusion import clean_mask
-from vidstyle.ops.filters import grow_mask
+from vidstyle.ops.filters import gaussian_blur, grow_mask, max_channel
 from vidstyle.subjects.saliency import PEOPLE_MARGIN_PX
-from vidstyle.types import Flow, Mask, People
+from vidstyle.types import FloatArray, Flow, Mask, People
 
 _SURROUND_PX = 10
 """Distance from skin and hair within which a person drags the background's strokes along, or spills
@@ -18,6 +19,12 @@ into the mask, in working-resolution pixels."""
 _GROWTH_PX = 4
 """Distance by which `clean_mask` grows a mask, in working-resolution pixels. The surround keeps
 this distance from what must not restart."""
+_MIN_EDGE_SLOPE = 0.015
+"""Gradient, in RGB units per working-resolution pixel, from which an edge leaves a trace."""
+_FLOW_ERROR_PX = 2
+"""Distance by which an edge may miss its warped position, in working-resolution pixels."""
+_HALO_PX = 8
+"""Distance from an edge up to which strokes follow the edge, in working-resolution pixels."""
 
 
 class Restart(NamedTuple):
@@ -38,6 +45,21 @@ def surround_mask(people: People[Mask]) -> Mask:
     """
     heads = grow_mask(np.minimum(people.faces + people.hair, 1), _GROWTH_PX)
     return grow_mask(people.skin_and_hair, _SURROUND_PX) * (1 - heads)
+
+
+def find_traces(depicted: FloatArray, descriptor: FloatArray) -> Mask:
+    """Returns the surroundings of the edges that have faded or left, (h, w) in [0, 1].
+
+    The outline and the halo of an edge lie on ground that has not changed, and so would stay.
+
+    Args:
+        depicted: the `Stylization.descriptor` of the warped previous keyframe, (h, w, C).
+        descriptor: the content descriptor of the current keyframe, (h, w, C).
+    """
+    before = _measure_slope(depicted)
+    after = grow_mask(_measure_slope(descriptor), _FLOW_ERROR_PX)
+    has_vanished = (before > _MIN_EDGE_SLOPE) & (after < before / 2)
+    return clean_mask(grow_mask(has_vanished.astype(np.float32), _HALO_PX))
 
 
 def choose_restart(
@@ -79,3 +101,10 @@ def choose_restart(
     # A shot's last interval can be short, and must not exchange valid strokes faster than others.
     region = np.minimum(region, np.maximum(2 * new - 1, interval_fraction))
     return Restart(region, outdated, deferred)
+
+
+def _measure_slope(descriptor: FloatArray) -> FloatArray:
+    """Returns the steepest gradient of a descriptor's colours, (h, w), in RGB units per pixel."""
+    colors = gaussian_blur(np.ascontiguousarray(descriptor[..., :3]), 1)
+    dx, dy = (cv2.Sobel(colors, -1, *axis, scale=1 / 8) for axis in ((1, 0), (0, 1)))
+    return np.sqrt(max_channel(np.square(dx) + np.square(dy)))

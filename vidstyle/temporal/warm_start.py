@@ -14,7 +14,7 @@ import numpy as np
 
 from vidstyle.flow.occlusion import disocclusion_mask, select_flow, warp_confidence
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.ops.warp import sample, warp_array, warp_oversampled
+from vidstyle.ops.warp import sample, sample_padded, warp_array, warp_oversampled
 from vidstyle.progress import timed
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.state import Stylization
@@ -80,7 +80,9 @@ def warp_reference(
     image, detail = cv2.cvtColor(channels, cv2.COLOR_RGBA2RGB), cv2.extractChannel(channels, 3)
     variance, brushwork = sample(stylization.variance, flow), sample(stylization.brushwork, flow)
     people = stylization.people.transform(lambda mask: sample(mask, flow) if mask.any() else mask)
-    warped = Stylization(image, detail, descriptor, variance, people, brushwork)
+    padding = sample_padded(stylization.padding, flow)
+    warped = Stylization(image, detail, descriptor, variance, people, brushwork, padding)
+    confidence *= 1 - sample(stylization.padding, flow)
     if validity is not None:
         confidence *= sample(validity, flow)
     return Reference(warped, confidence, flow)

@@ -1,0 +1,82 @@
+"""Tests that bold captions are found and stay legible, and that texture is no caption."""
+
+import cv2
+import numpy as np
+import pytest
+from PIL import Image, ImageDraw, ImageFont
+
+from benchmarks.styles import SAMPLES
+from tests.pipeline.helpers import FAST_KEYWORDS
+from vidstyle import Stylizer
+from vidstyle.media.images import read_style
+from vidstyle.ops.resize import resize
+from vidstyle.subjects.captions import find_caption_rows, find_captions
+
+PHOTO = read_style(SAMPLES / "photo.jpg")
+"""A pagoda behind foliage."""
+COLORS = {"white": (255, 255, 255), "yellow": (255, 230, 0), "black": (15, 15, 15)}
+
+
+def make_ground(size):
+    return resize(PHOTO, size) // 6 + 110
+
+
+def add_caption(image, color, text="Add 380 g to it", height_fraction=0.08):
+    """Returns an image with a caption, and the mask of the letters."""
+    height, width = image.shape[:2]
+    layer, font = Image.new("L", (width, height)), ImageFont.load_default(height_fraction * height)
+    stroke_px = max(round(font.size / 30), 1)
+    ImageDraw.Draw(layer).text(
+        (width / 2, height * 0.8), text, 255, font, "mm", stroke_width=stroke_px
+    )
+    opacity = np.asarray(layer)[..., None] / 255
+    return np.uint8(image + opacity * (np.array(color) - image)), opacity[..., 0] > 0.5
+
+
+@pytest.mark.parametrize("name", COLORS)
+@pytest.mark.parametrize(
+    "size",
+    [(360, 640), *(pytest.param(x, marks=pytest.mark.slow) for x in [(1280, 720), (2160, 3840)])],
+    ids=str,
+)
+def test_finds_the_letters_and_nothing_else(name, size):
+    image, letters = add_caption(make_ground(size), COLORS[name], height_fraction=0.06)
+    mask = find_captions(image)
+    assert mask[letters].mean() > 0.97
+    assert not mask[: round(0.7 * size[0])].any()
+
+
+@pytest.mark.parametrize(
+    ("text", "is_found"),
+    [("2 5 8", False), ("2 5 8 0", True), ("I I 8 0", True), ("I I I I I", False)],
+)
+def test_line_needs_four_letters_of_which_two_are_no_bars(text, is_found):
+    image, _ = add_caption(make_ground((360, 640)), COLORS["white"], text)
+    assert find_captions(image).any() == is_found
+
+
+def test_foliage_and_noise_are_no_captions():
+    assert find_captions(resize(PHOTO, (720, 1080))).mean() < 0.002
+    noise = cv2.GaussianBlur(np.random.default_rng(0).normal(128, 400, (240, 320)), (0, 0), 1.5)
+    assert find_captions(np.uint8(noise.clip(0, 255))[..., None].repeat(3, axis=2)).mean() < 0.002
+
+
+def test_search_in_the_rows_of_another_frame_finds_the_same_caption():
+    ground = make_ground((360, 640))
+    first, second = (add_caption(ground, COLORS["white"], text)[0] for text in ("12:58", "12:59"))
+    rows = find_caption_rows([ground, first])
+    assert 0 < rows.mean() < 0.2
+    np.testing.assert_array_equal(find_captions(second, rows), find_captions(second))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", COLORS)
+def test_caption_is_legible_in_the_first_frame_and_in_the_frame_in_which_it_changes(name):
+    ground = make_ground((216, 384))
+    texts = ["Add 380 g to it"] * 2 + ["Boil for 25 min"] * 2 + ["Serve when hot"]
+    frames, masks = zip(*(add_caption(ground, COLORS[name], text) for text in texts), strict=True)
+    stylizer = Stylizer(SAMPLES / "styles" / "auvers.jpg", working_size=96, **FAST_KEYWORDS)
+    for frame, letters, result in zip(frames, masks, stylizer.video(frames), strict=True):
+        near = cv2.dilate(np.uint8(letters), np.ones((5, 5))) > 0
+        greens = frame[near][:, 1], result[near][:, 1]
+        assert np.corrcoef(*greens)[0, 1] > 0.9
