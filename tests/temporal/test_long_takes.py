@@ -87,7 +87,7 @@ def test_keyframes_change_only_pixels_that_restart(weight):
 def test_person_who_moves_restarts_as_a_whole_and_the_wall_stays(film_speaker, settings):
     images = [film_speaker(t - 4, width=176) for t in range(5)]
     results, renewed = find_renewed_pixels(stylize(images, "draft", **settings))
-    assert renewed[4][FACE].min() == 1
+    assert renewed[4][40:84, 46:82].min() == 1  # the face, below the hair
     assert not np.ptp(stack_images(results)[:, :, 120:], axis=0).any()
 
 
@@ -192,9 +192,10 @@ def test_wall_gets_full_strokes_once_the_person_has_left(portrait, rounding, mon
     (still,) = stack_images(stylize(images[-1:]))
     trail = np.s_[78:94, 45:100]
     assert measure_strokes(video[-1], trail) > 0.5 * measure_strokes(still, trail)
-    # The wall restarts only once. In the top rows, an earlier change is still dying away.
+    # The wall restarts only once. In the top rows, an earlier change is still dying away,
+    # and the window of `restore_variance` carries that change four rows further.
     assert [restart.region[:, :40].max() for restart in restarts[-2:]] == [0, 0]
-    wall = video[24:, 8:, :40]
+    wall = video[24:, 12:, :40]
     assert np.ptp(wall, axis=0).max() <= 1  # on some CPUs, one pixel settles a frame later
     assert np.ptp(wall[1:], axis=0).max() <= rounding
 

@@ -1,5 +1,7 @@
 """Tests that what has left leaves no trace, and that what enters the view is painted."""
 
+from unittest.mock import Mock
+
 import cv2
 import numpy as np
 import pytest
@@ -9,15 +11,19 @@ from tests.helpers import make_engine, random_blocks, stack_images, to_frames
 from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.ops.resize import resize
+from vidstyle.temporal.detail import extract_detail
 from vidstyle.temporal.restart import find_traces
 
 PHOTO = read_style(SAMPLES / "photo.jpg")
 
 
-def draw_step(column, height):
+def draw_step(column, height, noise=0.0):
+    """Returns the descriptor and the detail of a frame with one edge."""
     descriptor = np.full((48, 96, 4), 0.3, np.float32)
     descriptor[:, column:, :3] += height
-    return descriptor
+    descriptor += noise
+    detail = extract_detail(np.uint8(255 * descriptor[..., :3]), 1, (48, 96))
+    return Mock(descriptor=descriptor, detail=detail)
 
 
 @pytest.mark.parametrize(
@@ -33,7 +39,12 @@ def test_surroundings_of_an_edge_restart_once_the_edge_has_gone(column, height, 
 
 def test_noise_leaves_no_traces():
     noise = np.random.default_rng(0).normal(0, 0.02, (2, 48, 96, 4)).astype(np.float32)
-    assert not find_traces(*draw_step(40, 0.4) + noise).any()
+    assert not find_traces(*(draw_step(40, 0.4, values) for values in noise)).any()
+
+
+def test_seam_between_two_exposures_is_no_trace():
+    seam, wall = draw_step(40, 0.2), draw_step(40, 0)
+    assert not find_traces(Mock(descriptor=seam.descriptor, detail=wall.detail), wall).any()
 
 
 @pytest.mark.slow

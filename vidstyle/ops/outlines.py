@@ -31,7 +31,7 @@ _NARROW_PX = 9.0
 """Width, in pixels, below which a shape such as a limb or a stripe gets fainter lines."""
 _WIDE_STEP_FRACTIONS = 0.3, 0.6
 """Two fractions of a step that remain `_NARROW_PX` from the edge, in a narrow and a wide shape."""
-_NARROW_OPACITY = 0.3
+_NARROW_OPACITY = 0.35
 """Opacity of a narrow shape's lines, which still set the shape off."""
 _RIDGE_DISTANCE_PX = 2.0
 """Distance on each side of a line at which the gradient must be weaker, in pixels."""

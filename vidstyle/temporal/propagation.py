@@ -235,9 +235,8 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     warped, confidence = advanced.stylization, advanced.validity
     frame = interval.changed[-1]
     new = find_new_pixels(frame, warped, confidence)
-    traces = find_traces(warped.descriptor, frame.content.descriptor)
+    traces = find_traces(warped, frame.content)
     traces *= not frame.shot.paintings  # the user's paint must stay
-    new = np.maximum(new, traces)
     if not frame.is_camera_static:
         warped = warped.relight(frame.content, 1 - new)
 
@@ -247,6 +246,7 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     if frame.shot.paintings or not optimizer.context.settings.keeps_subjects:
         surround = np.zeros_like(new)  # people keep their strokes, like the scenery
         renewed = People(surround, surround, surround)
+    surround = np.maximum(surround, traces)
     # Hair that an earlier search has missed would stay in the style's colours.
     new = np.maximum(new, clean_mask(renewed.hair - warped.people.skin_and_hair))
     untracked = find_untracked_pixels(interval.frames)

@@ -10,8 +10,11 @@ import numpy as np
 from vidstyle.flow.camera import fill_outlines
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.ops.filters import gaussian_blur, grow_mask, max_channel
+from vidstyle.ops.resize import resize, size_of
 from vidstyle.subjects.saliency import PEOPLE_MARGIN_PX
-from vidstyle.types import FloatArray, Flow, Mask, People
+from vidstyle.temporal.analysis import FrameContent
+from vidstyle.temporal.state import Stylization
+from vidstyle.types import AnyArray, FloatArray, Flow, Mask, People, Size
 
 _SURROUND_PX = 10
 """Distance from skin and hair within which a person drags the background's strokes along, or spills
@@ -21,6 +24,8 @@ _GROWTH_PX = 4
 this distance from what must not restart."""
 _MIN_EDGE_SLOPE = 0.015
 """Gradient, in RGB units per working-resolution pixel, from which an edge leaves a trace."""
+_MIN_LOST_GREY_LEVELS = 0.5
+"""Smallest loss of detail where an edge has vanished, in 8-bit grey levels of `Detail`."""
 _FLOW_ERROR_PX = 2
 """Distance by which an edge may miss its warped position, in working-resolution pixels."""
 _HALO_PX = 8
@@ -47,19 +52,22 @@ def surround_mask(people: People[Mask]) -> Mask:
     return grow_mask(people.skin_and_hair, _SURROUND_PX) * (1 - heads)
 
 
-def find_traces(depicted: FloatArray, descriptor: FloatArray) -> Mask:
+def find_traces(warped: Stylization, content: FrameContent) -> Mask:
     """Returns the surroundings of the edges that have faded or left, (h, w) in [0, 1].
 
     The outline and the halo of an edge lie on ground that has not changed, and so would stay.
 
     Args:
-        depicted: the `Stylization.descriptor` of the warped previous keyframe, (h, w, C).
-        descriptor: the content descriptor of the current keyframe, (h, w, C).
+        warped: the previous keyframe, warped to the current keyframe.
+        content: the content of the current keyframe.
     """
-    before = _measure_slope(depicted)
-    after = grow_mask(_measure_slope(descriptor), _FLOW_ERROR_PX)
+    before = _measure_slope(warped.descriptor)
+    after = grow_mask(_measure_slope(content.descriptor), _FLOW_ERROR_PX)
     has_vanished = (before > _MIN_EDGE_SLOPE) & (after < before / 2)
-    return clean_mask(grow_mask(has_vanished.astype(np.float32), _HALO_PX))
+    # A seam between two exposures is an edge of the descriptor too, but has no detail to lose.
+    old, new = (_measure_detail(x.detail, size_of(before)) for x in (warped, content))
+    has_vanished &= old - new > _MIN_LOST_GREY_LEVELS
+    return grow_mask(has_vanished.astype(np.float32), _HALO_PX)
 
 
 def choose_restart(
@@ -79,7 +87,8 @@ def choose_restart(
         flow: the flow into the previous keyframe, (h, w, 2) in pixels, exactly 0 at resting pixels.
         untracked: the pixels that the flow cannot follow through the last few frames.
         people: the keyframe's people.
-        surround: the previous keyframe's `Keyframe.surround`, warped to this keyframe.
+        surround: the previous keyframe's `Keyframe.surround`, warped to this keyframe, and the
+            result of `find_traces`.
         interval_fraction: the frames since the previous keyframe, over the keyframe interval.
     """
     # A patchwork of old and new strokes would mark a face, so a moving face restarts as a whole.
@@ -108,3 +117,9 @@ def _measure_slope(descriptor: FloatArray) -> FloatArray:
     colors = gaussian_blur(np.ascontiguousarray(descriptor[..., :3]), 1)
     dx, dy = (cv2.Sobel(colors, -1, *axis, scale=1 / 8) for axis in ((1, 0), (0, 1)))
     return np.sqrt(max_channel(np.square(dx) + np.square(dy)))
+
+
+def _measure_detail(detail: AnyArray, size: Size) -> FloatArray:
+    """Returns the local magnitude of a `Detail`, at the working resolution `size`."""
+    magnitude = resize(np.abs(detail.astype(np.float32) - 128), size, "area")
+    return gaussian_blur(magnitude, _FLOW_ERROR_PX)

@@ -82,7 +82,7 @@ def warp_reference(
     people = stylization.people.transform(lambda mask: sample(mask, flow) if mask.any() else mask)
     padding = sample_padded(stylization.padding, flow)
     warped = Stylization(image, detail, descriptor, variance, people, brushwork, padding)
-    confidence *= 1 - sample(stylization.padding, flow)
+    confidence *= sample(stylization.padding, flow) < 0.5  # a repeated border is new content
     if validity is not None:
         confidence *= sample(validity, flow)
     return Reference(warped, confidence, flow)
