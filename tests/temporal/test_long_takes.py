@@ -192,10 +192,9 @@ def test_wall_gets_full_strokes_once_the_person_has_left(portrait, rounding, mon
     (still,) = stack_images(stylize(images[-1:]))
     trail = np.s_[78:94, 45:100]
     assert measure_strokes(video[-1], trail) > 0.5 * measure_strokes(still, trail)
-    # The wall restarts only once. In the top rows, an earlier change is still dying away,
-    # and the window of `restore_variance` carries that change four rows further.
+    # The wall restarts only once. In the top rows, an earlier change is still dying away.
     assert [restart.region[:, :40].max() for restart in restarts[-2:]] == [0, 0]
-    wall = video[24:, 12:, :40]
+    wall = video[24:, 8:, :35]  # `restore_variance` reaches five columns into the resting wall
     assert np.ptp(wall, axis=0).max() <= 1  # on some CPUs, one pixel settles a frame later
     assert np.ptp(wall[1:], axis=0).max() <= rounding
 

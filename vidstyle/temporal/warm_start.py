@@ -82,7 +82,8 @@ def warp_reference(
     people = stylization.people.transform(lambda mask: sample(mask, flow) if mask.any() else mask)
     padding = sample_padded(stylization.padding, flow)
     warped = Stylization(image, detail, descriptor, variance, people, brushwork, padding)
-    confidence *= sample(stylization.padding, flow) < 0.5  # a repeated border is new content
+    # Squared, so that the faint padding of a trembling camera does not count.
+    confidence *= 1 - np.square(sample(stylization.padding, flow))
     if validity is not None:
         confidence *= sample(validity, flow)
     return Reference(warped, confidence, flow)
