@@ -99,7 +99,8 @@ def _select_letters(shapes: AnyArray, steps: AnyArray, side_px: int) -> BoolMask
         steps: the contrast around each pixel, (h, w) in 8-bit grey levels.
         side_px: the longer side of the frame from which the image is cut.
     """
-    count, labels, stats, _ = cv2.connectedComponentsWithStats(shapes)
+    count, components, stats, _ = cv2.connectedComponentsWithStats(shapes)
+    labels = np.asarray(components, np.int32)
     is_outline = shapes > shrink_mask(shapes, 1)
     outline_px = np.bincount(labels[is_outline], minlength=count).clip(1)
     is_step = steps[is_outline] >= _MIN_STEP_GREY_LEVELS

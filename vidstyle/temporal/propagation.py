@@ -80,6 +80,9 @@ Without keyframes, the steps of consecutive frames would add up, until the strok
 _GIVEN_KEYFRAME_DOMINANCE = 15
 """Combined weight of the two keyframes before a given keyframe, as a multiple of the previous
 frame's weight. High, so that the frames reach a given keyframe without lag."""
+_MAX_TRACE_NOISE_GAIN = 3
+"""Amplification of a dim keyframe from which no traces are renewed. In a dip to black, edges vanish
+only for a moment."""
 _MAX_LANCZOS_SCALE = 2
 """Multiple of the working resolution up to which the previous frame is warped by Lanczos
 interpolation. The faster oversampling would soften the single-pixel strokes of a small frame."""
@@ -237,6 +240,7 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     new = find_new_pixels(frame, warped, confidence)
     traces = find_traces(warped, frame.content)
     traces *= not frame.shot.paintings  # the user's paint must stay
+    traces *= frame.source.noise_gain < _MAX_TRACE_NOISE_GAIN
     if not frame.is_camera_static:
         warped = warped.relight(frame.content, 1 - new)
 
