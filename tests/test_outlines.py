@@ -126,3 +126,28 @@ def test_shot_with_a_painting_gains_no_lines(styles):
         for x in (False, True)
     )
     np.testing.assert_array_equal(plain, outlined)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("collect", [list, iter])
+@pytest.mark.parametrize(
+    ("painted", "cut", "has_lines"),
+    [(40, 41, False), (40, 40, True), (150, 151, False), (150, 127, True)],
+)
+def test_lazy_shot_has_no_lines_before_a_distant_painting(painted, cut, has_lines, collect):
+    frames = [resize(draw_ball(2), (32, 64))] * (painted + 2)
+    keywords = FAST_KEYWORDS | {"follow_light": False, "cuts": [f"{cut}f"]}
+    paintings = {painted: 255 - frames[0]}
+    plain, outlined = (
+        next(Stylizer(STYLE, **keywords, outlines=x).video(collect(frames), keyframes=paintings))
+        for x in (False, True)
+    )
+    assert np.array_equal(plain, outlined) != has_lines
+
+
+@pytest.mark.slow
+def test_painting_after_a_long_shot_of_a_list_leaves_that_shot_its_lines():
+    frames = [resize(draw_ball(2), (32, 64))] * 202
+    stylizer = Stylizer(STYLE, **FAST_KEYWORDS, follow_light=False, cuts=["200f"])
+    first = next(stylizer.video(frames, keyframes={201: 255 - frames[0]}))
+    np.testing.assert_array_equal(first, next(stylizer.video(frames)))

@@ -102,6 +102,7 @@ class Engine:
         on_step: StepCallback = ignore_progress,
         bounds: SegmentBounds = WHOLE_SHOT,
         runs_ahead: bool = False,
+        is_painted: bool = False,
     ) -> Generator[StylizedFrame]:
         """Lazily stylizes the frames of one shot, and yields a result per frame, in order.
 
@@ -117,6 +118,7 @@ class Engine:
             bounds: how `frames` connect to other frames, when resuming, in a segment or in a loop.
             runs_ahead: whether a thread stylizes keyframes ahead, on a CPU. The thread works
                 between two results too, so `default_torch_state` must span the whole shot.
+            is_painted: whether the shot has a painting that lies outside `frames` and `scan`.
         """
         settings = self.settings
         if not settings.changes_frames(bool(paintings)):
@@ -128,17 +130,19 @@ class Engine:
         shots: Iterable[Iterable[Frame]] = [frames]
         if not settings.temporal_weight:
             shots, scan, bounds = ([frame] for frame in frames), None, WHOLE_SHOT
+            is_painted = False
         with suggest_cpu(self.device):
             for shot in shots:
                 frames = shot if scan else [*shot]
                 shot_scan = scan or scan_uncut(bounds.shot_frames or frames, settings)
                 engine = self._borrow_style(shot_scan.frames, paintings)
                 # A painter decides which lines a shot has.
-                is_painted = not self.styles or any(i in shot_scan.frames for i in paintings)
+                has_painting = is_painted or any(index in shot_scan.frames for index in paintings)
+                no_outlines = has_painting or not self.styles
                 context = ShotContext(
                     settings,
                     self._get_detector(),
-                    partial(engine._create_stylizer, is_painted=is_painted),
+                    partial(engine._create_stylizer, no_outlines=no_outlines),
                     lru_cache(_CACHED_ANALOGIES)(self._create_analogy),
                     self.flow_estimator,
                     schedule,
@@ -290,8 +294,8 @@ class Engine:
         people = find_people(guide[..., :3], self._get_detector(), is_coarse=True)
         return Analogy(paint, frame, guide, people.faces)
 
-    def _create_stylizer(self, reference: FloatArray, is_painted: bool = False) -> ImageStylizer:
-        settings = self.settings.override(outlines=False) if is_painted else self.settings
+    def _create_stylizer(self, reference: FloatArray, no_outlines: bool = False) -> ImageStylizer:
+        settings = self.settings.override(outlines=False) if no_outlines else self.settings
         colors = ShotColors(self._style_bank.images, self.settings, to_tensor(reference))
         init_image = None if self.init_image is None else to_tensor(self.init_image)
         return ImageStylizer(self._style_bank, settings, colors, init_image)

@@ -10,7 +10,7 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from fractions import Fraction
 from functools import partial
-from itertools import chain
+from itertools import chain, islice
 from numbers import Real
 from pathlib import Path
 from typing import Any, TypeVar, cast, overload
@@ -55,6 +55,7 @@ from vidstyle.progress import StepCallback, ignore_progress
 from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.scan import ShotScan, cut_after_leader, read_opening, scan_shot
 from vidstyle.temporal.driver import StylizedFrame
+from vidstyle.temporal.intervals import PAINTING_REACH_FRAMES
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.tracking.named import track_selection
 from vidstyle.tracking.segment import matte
@@ -64,6 +65,7 @@ from vidstyle.types import (
     ImageArray,
     Mask,
     MaskReader,
+    Shot,
     Size,
 )
 
@@ -190,7 +192,8 @@ class Stylizer:
 
         For an endless source, create the stylizer with `follow_light=False`. Frames are then read
         lazily, and do not wait on disk. At 15 frames per second or more, the first result comes
-        after at most four seconds of input. Paintings or a longer interval delay it.
+        after at most four seconds of input. Paintings or a longer interval delay it. With
+        paintings, a list, array or tensor is still read shot by shot.
 
         Args:
             frames: images of one size and bit depth, such as a tensor (T, C, H, W).
@@ -231,7 +234,8 @@ class Stylizer:
         with translate_memory_errors():
             images = ((index, to_pixels(painted[index])[0]) for index in sorted(indices))
             paintings = Paintings(images, map(image_path, filter(is_path, painted.values())))
-        return _isolate(self._stylize(frames, mask, paintings, on_step, fps=fps))
+        is_finite = count < math.inf
+        return _isolate(self._stylize(frames, mask, paintings, on_step, fps, is_finite))
 
     def _stylize(
         self,
@@ -239,10 +243,15 @@ class Stylizer:
         mask: Masks,
         paintings: Paintings,
         on_step: StepCallback | None,
-        is_still: bool = False,
         fps: float | Fraction = DEFAULT_FPS,
+        is_finite: bool = True,
+        is_still: bool = False,
     ) -> Generator[Any]:
-        """Yields each image stylized and composited, in the type and dtype of the input."""
+        """Yields each image stylized and composited, in the type and dtype of the input.
+
+        Args:
+            is_finite: whether `images` is known to end, so that paintings can be waited for.
+        """
         settings = self._settings
         engine = self._engine
         if settings.style_weight and settings.content_weight and not (engine.styles or paintings):
@@ -264,7 +273,8 @@ class Stylizer:
             masks = [_read_matte]
 
         queue = _ImageQueue(chain([first], converted), paintings.transparent, render.output_size)
-        read_background = partial(queue.read_background, reads_ahead=settings.follow_light)
+        reads_ahead = settings.follow_light or (is_finite and bool(paintings))
+        read_background = partial(queue.read_background, reads_ahead=reads_ahead)
         paintings = paintings.fit(render, read_background)
         engine = engine.choose_styles(paintings, len(masks))
         style_count = engine.count_styles(bool(paintings))
@@ -285,7 +295,8 @@ class Stylizer:
             paintings=paintings,
             on_step=on_step or ignore_progress,
         )
-        with closing(_stylize_shots(frames, settings, stylize_shot)) as results:
+        results = _stylize_shots(frames, settings, stylize_shot, paintings, reads_ahead)
+        with closing(results):
             for result in results:
                 frame = cast(_CallerFrame, result.frame)
                 finished = finisher.finish(result.image, frame, frame.load_original())
@@ -434,14 +445,42 @@ def _stylize_shots(
     frames: Iterator[Frame],
     settings: Settings,
     stylize_shot: Callable[..., Iterator[StylizedFrame]],
+    paintings: Paintings,
+    reads_ahead: bool,
 ) -> Generator[StylizedFrame]:
-    """Splits a video into shots, and yields the results of `Engine.stylize_shot` for each shot."""
+    """Splits a video into shots, and yields the results of `Engine.stylize_shot` for each shot.
+
+    Args:
+        reads_ahead: whether to read each shot as a whole first, which an endless source forbids.
+    """
     if not settings.temporal_weight:  # the engine would ignore the scans, which delay the results
         yield from stylize_shot(frames)
         return
     for shot in split_shots(frames if settings.follow_light else cut_after_leader(frames)):
-        with _scan_ahead(shot.frames, settings) as (replay, scan):
-            yield from stylize_shot(replay, scan)
+        if reads_ahead:
+            with _scan_ahead(shot.frames, settings) as (replay, scan):
+                yield from stylize_shot(replay, scan)
+        else:
+            replay, scan, is_painted = _scan_opening(shot, settings, paintings)
+            yield from stylize_shot(replay, scan, is_painted=is_painted)
+
+
+def _scan_opening(
+    shot: Shot, settings: Settings, paintings: Paintings
+) -> tuple[Iterator[Frame], ShotScan, bool]:
+    """Scans the start of a shot that may be endless.
+
+    Returns:
+        The shot's frames, the scan, and whether the shot has a painting. A painting that is too
+        far ahead to wait for counts if the shot lasts `PAINTING_REACH_FRAMES`.
+    """
+    held = read_opening(shot.frames)
+    scan = scan_shot(held, settings)
+    lengths = [index + 1 - shot.first for index in paintings if index >= shot.first]
+    awaited_count = min(*lengths, PAINTING_REACH_FRAMES) if lengths else 0
+    held += islice(shot.frames, max(awaited_count - len(held), 0))
+    is_painted = 0 < awaited_count <= len(held)
+    return chain(iter(held), shot.frames), scan, is_painted  # `iter` frees the list after its use
 
 
 @contextmanager
@@ -453,13 +492,6 @@ def _scan_ahead(
     Estimating the illumination gain needs the whole shot, which then waits in a temporary file.
     Only each frame's functions, which cannot be pickled, stay in memory.
     """
-    if not settings.follow_light:
-        opening = read_opening(frames)
-        scan = scan_shot(opening, settings)
-        frames = chain(iter(opening), frames)
-        del opening  # so that the list is freed once it has been used
-        yield frames, scan
-        return
 
     def store(value: object) -> Callable[[], Any]:
         return partial(spool.__getitem__, spool.append(value))

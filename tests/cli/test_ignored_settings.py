@@ -93,6 +93,24 @@ def test_stylizer_warns_that_poisson_cannot_blend_two_styles(caplog):
     assert "ignoring --mask-blend: remove it, or use one mask per style" in caplog.text
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("painted", "masked", "warns"), [(2, 1, 0), (2, 2, 0), (3, 2, 1)])
+def test_both_interfaces_warn_alike_about_poisson_with_paintings(painted, masked, warns, caplog):
+    Path("paintings").mkdir()
+    frames = [moving(t) for t in range(3)]
+    paintings = {t: 255 - frames[t] for t in range(painted)}
+    for t, image in paintings.items():
+        write_png(Path(f"paintings/frame_{t:06}.png"), image)
+    mask = write_png(Path("mask.png"), 255 * np.uint8(frames[0][..., 0] > 128))
+    keywords = FAST_KEYWORDS | {"mask": [mask] * masked, "mask_blend": "poisson"}
+    stylize(make_clip(Path("in.mp4"), frames), [], "out.mp4", keyframes="paintings", **keywords)
+    on_files = caplog.messages
+    caplog.clear()
+    list(Stylizer([], **keywords).video(frames, keyframes=paintings))
+    assert on_files == caplog.messages
+    assert ["--mask-blend" in message for message in on_files] == [True] * warns
+
+
 def test_flags_with_the_same_advice_share_a_sentence(caplog):
     stylize("a.png", [], "out.png", style_weight=0, start=1, end=2)
     assert caplog.messages == ["ignoring --start, --end: remove them, or use a video as the input"]

@@ -143,6 +143,22 @@ def test_only_the_papers_fall_back_and_warn_once(download_errors, caplog):
     assert "HTTP status 403; using VGG-16" in warning
 
 
+@pytest.mark.parametrize("is_cached", [False, True])
+def test_busy_hub_names_a_network_that_is_cached(is_cached, download_errors, tmp_path):
+    busy = http_error(503)
+    busy.response = SimpleNamespace(status_code=503)
+    download_errors["timm/vgg19.tv_in1k"] = download_errors["timm/vgg16.tv_in1k"] = busy
+    revision = weights.HUB_MODELS["vgg16"][1]
+    file = tmp_path / "models--timm--vgg16.tv_in1k" / "snapshots" / revision / "model.safetensors"
+    if is_cached:
+        file.parent.mkdir(parents=True)
+        file.touch()
+        assert weights_file(model="vgg16") == file
+    with pytest.raises(WeightsError, match="again later") as raised:
+        weights_file(model="prefer-vgg19")
+    assert ("--model vgg16" in str(raised.value)) == is_cached
+
+
 def test_default_does_not_fall_back(download_errors):
     download_errors["timm/vgg16.tv_in1k"] = http_error(403)
     with pytest.raises(WeightsError, match="cannot download VGG-16"):

@@ -1,7 +1,9 @@
 """Tests for Poisson blending and `--preserve-brightness`."""
 
 from fractions import Fraction
+from unittest.mock import patch
 
+import cv2
 import numpy as np
 import pytest
 import torch
@@ -12,6 +14,7 @@ from vidstyle import Stylizer
 from vidstyle.config.settings import Settings
 from vidstyle.finisher import FrameFinisher
 from vidstyle.media.source import RenderFormat
+from vidstyle.ops import blending
 from vidstyle.ops.blending import blend_poisson, transfer_brightness
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.filters import gaussian_blur
@@ -21,6 +24,12 @@ from vidstyle.types import Frame
 NO_MASK = torch.ones(())
 
 
+def select_near_outline(mask):
+    """Returns the part of a binary mask within a twelfth of the longer side of the outline."""
+    distance = cv2.distanceTransform(mask[0, 0].byte().numpy(), cv2.DIST_L2, 5)
+    return mask * torch.from_numpy(distance <= max(distance.shape) / 12)
+
+
 def test_poisson_blending_removes_brightness_offset_in_any_region():
     content = to_tensor(procedural_image(40, 48, seed=1)) / 2 + 0.1
     for region in (np.s_[10:30, 12:31], np.s_[20:, :], np.s_[-1:, -1:], np.s_[:, 7:8], np.s_[:0]):
@@ -28,7 +37,7 @@ def test_poisson_blending_removes_brightness_offset_in_any_region():
         mask[0, 0][region] = 1
         blended = blend_poisson(content + 0.3, content, mask)
         assert blended.shape == content.shape
-        assert float(((blended - content) * mask).abs().max()) < 3 / 255
+        assert float(((blended - content) * select_near_outline(mask)).abs().max()) < 3 / 255
 
 
 def draw_ring(size, center_x=0.5):
@@ -47,7 +56,8 @@ def test_poisson_blending_follows_the_outline_and_the_holes(size, is_inverted):
     mask = 1 - mask if is_inverted else mask
     cast = (0.25 + 0.05 * ramp) * to_tensor(gaussian_blur(mask[0, 0].numpy(), size[1] / 200))
     blended = blend_poisson(content + cast, content, mask)
-    assert float(((blended - content) * mask).abs().max()) < 0.2 * float(cast.max())
+    checked = select_near_outline(mask) if is_inverted else mask
+    assert float(((blended - content) * checked).abs().max()) < 0.2 * float(cast.max())
 
 
 @pytest.mark.parametrize("width", [3, 6, 40])
@@ -67,16 +77,41 @@ def test_poisson_blending_converges_if_the_outline_halves_the_frame(size):
     mask = torch.zeros(1, 1, *size)
     mask[..., 512:] = 1
     content = torch.full((1, 3, *size), 0.6)
-    assert float((blend_poisson(content - 0.3, content, mask) - content).abs().max()) < 1 / 255
+    blended = blend_poisson(content - 0.3, content, mask)
+    assert float((blended - content)[..., :600].abs().max()) < 1 / 255
+    assert float((blended - (content - 0.3))[..., 900:].abs().max()) < 1 / 255
 
 
-@pytest.mark.parametrize(("hole_px", "expected"), [(0, 0.3), (1, 0.3), (20, 0.6)])
-def test_speck_in_a_mask_does_not_recolor_the_frame(hole_px, expected):
+@pytest.mark.parametrize("hole_px", [0, 1])
+def test_speck_in_a_mask_does_not_recolor_the_frame(hole_px):
     mask = torch.ones(1, 1, 180, 320)
     mask[..., 90 : 90 + hole_px, 160 : 160 + hole_px] = 0
     content = torch.full((1, 3, 180, 320), 0.6)
     blended = blend_poisson(content - 0.3, content, mask)
-    assert float(blended.mean()) == pytest.approx(expected, abs=0.01)
+    assert float(blended.mean()) == pytest.approx(0.3, abs=0.01)
+
+
+@pytest.mark.parametrize("speed_px", [1, 5])
+def test_poisson_blending_lets_go_gradually_as_a_subject_leaves(speed_px):
+    rows, columns = torch.meshgrid(torch.arange(90.0), torch.arange(160.0), indexing="ij")
+    content = torch.full((1, 3, 90, 160), 0.6)
+    centers = range(130, 186, speed_px)
+    masks = [(torch.hypot(rows - 45, columns - x) > 20).float()[None, None] for x in centers]
+    video = torch.cat([blend_poisson(content - 0.2, content, mask) for mask in masks])
+    assert video[0, 0, 45, 108] == pytest.approx(0.6, abs=0.01)  # no seam beside the subject
+    assert (video[-1] == content - 0.2).all()
+    changes = 255 * video.diff(dim=0).abs()
+    assert changes[..., :70].mean(dim=(1, 2, 3)).max() < 1
+    assert changes.mean(dim=(1, 2, 3)).max() < speed_px + 0.5  # of a cast of 51 grey levels
+
+
+def test_poisson_blending_solves_only_around_a_small_mask():
+    mask = torch.zeros(1, 1, 270, 480)
+    mask[..., 100:130, 200:240] = 1
+    content = torch.full((1, 3, 270, 480), 0.6)
+    with patch.object(blending, "_fit_membrane", wraps=blending._fit_membrane) as fit:
+        blend_poisson(content - 0.3, content, mask)
+    assert max(call.args[0].size for call in fit.call_args_list) < 2 * 30 * 40
 
 
 def test_poisson_blending_does_not_flicker_under_a_moving_mask():

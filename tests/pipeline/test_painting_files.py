@@ -1,5 +1,6 @@
 """Tests of the files of the user's paintings."""
 
+import json
 import pickle
 import shutil
 from pathlib import Path
@@ -15,9 +16,12 @@ from benchmarks.styles import SAMPLES
 from tests.clips import Colors, make_clip, read_frames
 from tests.pipeline.helpers import (
     FRAMES,
+    Interrupted,
+    Recorder,
     fast_keywords,
     fast_settings,
     make_style,
+    make_symlink,
     make_take,
     make_video,
     read_fingerprint,
@@ -29,11 +33,14 @@ from vidstyle import Progress, stylize
 from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.errors import UsageError
 from vidstyle.media import images
+from vidstyle.media.paintings import Paintings
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.pipeline.painting_files import export_frames, find_paintings
-from vidstyle.pipeline.preparation import prepare_job
+from vidstyle.pipeline.preparation import prepare_job, prepare_preview
+
+OTHER_PAINTING = procedural_image(32, 48, seed=9)
 
 
 @pytest.fixture(scope="module")
@@ -115,6 +122,16 @@ def test_renaming_keyframe_changes_fingerprint(video, keyframes, tmp_path):
     before = read_fingerprint(Job.create(video, [], tmp_path / "out", settings))
     (keyframes / "frame_000000.png").rename(keyframes / "frame_000001.png")
     assert read_fingerprint(Job.create(video, [], tmp_path / "out", settings)) != before
+
+
+def test_one_repainted_pixel_changes_fingerprint(video, tmp_path):
+    painting = 255 - read_frames(video)[0]
+    file = write_png(tmp_path / "frame_000000.png", painting)
+    job = Job.create(video, [], tmp_path / "out", fast_settings(keyframes=[str(file)]))
+    before = read_fingerprint(job)
+    painting[5, 5] ^= 1
+    write_png(file, painting)
+    assert read_fingerprint(job) != before
 
 
 def test_invalid_keyframes_are_rejected(video, keyframes, tmp_path):
@@ -303,10 +320,8 @@ def test_worker_gets_the_paintings_with_which_the_job_began(video, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("flag", "count"), [("style_blend", 2), ("mask", 2), ("mask", 1)])
-def test_weights_or_masks_without_a_style_apply_to_the_paintings(
-    flag, count, video, keyframes, tmp_path
-):
+@pytest.mark.parametrize("flag", ["style_blend", "mask"])
+def test_weights_or_masks_without_a_style_apply_to_the_paintings(flag, video, keyframes, tmp_path):
     """As in 1.4.0, the paintings are then the styles, in the order of their frames."""
     files = sorted(keyframes.iterdir())
     for seed, file in enumerate(files):
@@ -314,9 +329,102 @@ def test_weights_or_masks_without_a_style_apply_to_the_paintings(
     left = np.tile(np.uint8([255, 0]).repeat(24), (32, 1))
     masks = [write_png(tmp_path / f"{n}.png", mask) for n, mask in enumerate([left, ~left])]
     values = {"style_blend": [1, 3], "mask": masks}
-    keywords = fast_keywords(keyframes=keyframes, temporal_weight=0, **{flag: values[flag][:count]})
+    keywords = fast_keywords(keyframes=keyframes, temporal_weight=0, **{flag: values[flag]})
     without_style, with_styles = (
         read_stack(stylize(video, styles, tmp_path / name, **keywords))
         for name, styles in [("a", []), ("b", files)]
     )
     assert np.array_equal(without_style, with_styles)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("indices", [(0,), (0, 2), (0, 1, 2)])
+def test_single_mask_protects_the_rest_with_any_number_of_paintings(indices, video, tmp_path):
+    frames = read_frames(video)
+    files = [write_png(tmp_path / f"frame_{t:06}.png", 255 - frames[t]) for t in indices]
+    mask = write_png(tmp_path / "mask.png", np.tile(np.uint8([255, 0]).repeat(24), (32, 1)))
+    keywords = fast_keywords(keyframes=files, mask=mask, end="3f")
+    result = read_stack(stylize(video, [], tmp_path / "out", **keywords))
+    np.testing.assert_array_equal(result[:, :, 24:], np.stack(frames)[:3, :, 24:])
+
+
+@pytest.fixture
+def interrupted(video, tmp_path):
+    """A function that runs a job, which was interrupted, and the file of the job's painting."""
+    (tmp_path / "paintings").mkdir()
+    file = write_png(tmp_path / "paintings" / "frame_000000.png", 255 - read_frames(video)[0])
+
+    def run(name="out", **options):
+        keywords = fast_keywords(keyframes=file.parent, end="3f", keyframe_interval=2, **options)
+        return read_stack(stylize(video, [], tmp_path / name, **keywords))
+
+    with pytest.raises(Interrupted):
+        run(progress=Recorder(stop_after=1))
+    return run, file
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("action", ["none", "save", "add", "delete"])
+def test_job_resumes_with_the_paintings_with_which_it_began(action, interrupted, video, caplog):
+    run, file = interrupted
+    expected = run("whole")
+    if action == "delete":
+        file.unlink()
+        write_png(file.with_stem("frame_000001"), read_frames(video)[1])  # exported, not edited
+    elif action != "none":
+        write_png(file if action == "save" else file.with_stem("frame_000002"), OTHER_PAINTING)
+    caplog.clear()
+    np.testing.assert_array_equal(run(), expected)
+    assert ["--fresh" in message for message in caplog.messages] == [True] * (action != "none")
+
+
+@pytest.mark.slow
+def test_fresh_job_takes_the_saved_painting(interrupted, caplog):
+    run, file = interrupted
+    write_png(file, OTHER_PAINTING)
+    np.testing.assert_array_equal(run(fresh=True)[0], OTHER_PAINTING)
+    assert not caplog.messages
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["missing", "damaged", "exchanged", "stretched", "late", "link"])
+def test_faulty_copy_of_a_painting_is_not_used(fault, interrupted, tmp_path):
+    """A stranger can forge the digest too."""
+    run, file = interrupted
+    write_png(file, OTHER_PAINTING)
+    copy, manifest = (tmp_path / "out.vidstyle" / x for x in ("paintings/0000000.png", "job.json"))
+    copy.unlink()
+    if fault == "damaged":
+        copy.write_bytes(b"\x89PNG")
+    elif fault == "exchanged":
+        write_png(copy, 255 - OTHER_PAINTING)
+    elif fault == "link":
+        make_symlink(copy, file)
+    elif fault != "missing":
+        index, image = (3, OTHER_PAINTING) if fault == "late" else (0, OTHER_PAINTING[:4])
+        write_png(copy.with_stem(f"{index:07}"), image)
+        forged = {"--keyframes": Paintings([(index, image)], []).digest}
+        manifest.write_text(json.dumps(json.loads(manifest.read_text()) | forged))
+    with pytest.raises(UsageError, match=r"different --keyframes|is a link"):
+        run()
+
+
+@pytest.mark.parametrize("dtype", [np.uint8, np.uint16])
+@pytest.mark.parametrize("channels", [3, 4])
+def test_copy_of_a_painting_is_an_exact_image_file(dtype, channels, tmp_path):
+    image = np.random.default_rng(0).integers(0, np.iinfo(dtype).max, (8, 12, channels), dtype)
+    (tmp_path / "copy.png").write_bytes(Paintings([(0, image)], []).read_png(0))
+    np.testing.assert_array_equal(images.read_image(tmp_path / "copy.png"), image)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("painted", [0, FRAMES - 1, FRAMES])
+def test_preview_has_outlines_only_in_a_shot_without_paintings(painted, video, tmp_path):
+    file = write_png(tmp_path / f"frame_{painted:06}.png", OTHER_PAINTING)
+
+    def render(outlines):
+        settings = fast_settings(keyframes=[str(file)], outlines=outlines)
+        job = Job.create(video, SAMPLES / "style.jpg", tmp_path / "out", settings)
+        return JobInputs(prepare_preview(job, 48)).stylize_frame(1).image
+
+    assert np.array_equal(render(True), render(False)) == (painted < FRAMES)

@@ -76,11 +76,12 @@ def test_caller_may_change_the_paintings_after_the_call():
     np.testing.assert_array_equal(next(results), PAINTINGS[0])
 
 
-def test_endless_source_does_not_wait_for_a_transparent_painting():
+@pytest.mark.parametrize("styles", [[], STYLES[:1]], ids=["no style", "style"])
+def test_endless_source_does_not_wait_for_a_transparent_painting(styles):
     def film():
         yield from [FRAMES[0]] * 200
         pytest.fail("too many frames were read")
 
-    stylizer = Stylizer([], **FAST_KEYWORDS, follow_light=False)
+    stylizer = Stylizer(styles, **FAST_KEYWORDS, follow_light=False)
     with closing(stylizer.video(film(), keyframes={10**6: LAYER[3]})) as results:
         next(results)

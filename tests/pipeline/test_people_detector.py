@@ -91,6 +91,26 @@ def test_busy_hub_does_not_decide_the_look(status, restart, monkeypatch):
     assert people.choose_detector(Settings()) == "dinov2"
 
 
+def test_advice_of_a_busy_hub_works(restart, tmp_path, monkeypatch):
+    def fail(*_, **__):
+        error = OSError("HTTP status 503")
+        error.response = SimpleNamespace(status_code=503)
+        raise error
+
+    settings = Settings.load(model=weights.weights_file())
+    restart(has_models=False)
+    with monkeypatch.context() as patch:
+        patch.setattr("huggingface_hub.get_hf_file_metadata", fail)
+        with pytest.raises(WeightsError, match="with HF_HUB_OFFLINE=1, the job runs now"):
+            people.choose_detector(settings)
+        with pytest.raises(WeightsError, match="--fresh with HF_HUB_OFFLINE=1"):
+            people.load_detector("dinov2")
+        with pytest.raises(WeightsError, match="cannot download VGG-16") as raised:
+            people.choose_detector(Settings())
+        assert "OFFLINE" not in str(raised.value)
+    assert people.choose_detector(settings) == "hue"
+
+
 def link_model(cache, data):
     """Puts DINOv2 into a cache whose blob links to a file outside the model's directory."""
     file = cache.joinpath(*weights.download_dinov2().parts[-4:])

@@ -215,10 +215,12 @@ def test_painting_appears_in_preview_and_video(size, studio, tmp_path):
     np.testing.assert_array_equal(video_frame, image)
 
     studio.update(frame=4)
-    assert studio.preview is before  # previews of other frames are reused
+    assert studio.preview is not before  # a shot with a painting has no outlines
     studio.update(frame=2)
     studio.remove_painting()
     assert studio.parameters.paintings == {}
+    studio.update(frame=4)
+    assert studio.preview is before
 
 
 def test_paintings_need_no_style(studio, tmp_path):

@@ -10,6 +10,7 @@ from tests.helpers import stack_images, stylize_loop, to_frames
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style
+from vidstyle.nst import style_bank
 from vidstyle.nst.terms import TERMS
 from vidstyle.ops.resize import resize
 from vidstyle.shots.scan import scan_uncut
@@ -63,8 +64,9 @@ def test_steps_change_the_pixels_that_a_pan_moves():
     assert change[1:].mean() > 0.8
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(("interval", "rests"), [(24, True), (1, False)])
+@pytest.mark.parametrize(
+    ("interval", "rests"), [(24, True), pytest.param(1, False, marks=pytest.mark.slow)]
+)
 def test_resting_pixels_get_steps_only_with_a_keyframe_interval_of_one(interval, rests):
     images = [PHOTO.copy() for _ in range(4)]
     for index, image in enumerate(images):
@@ -73,8 +75,7 @@ def test_resting_pixels_get_steps_only_with_a_keyframe_interval_of_one(interval,
     assert (video[:, :, 90:] == video[0, :, 90:]).all() == rests
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("interval", [24, 1])
+@pytest.mark.parametrize("interval", [24, pytest.param(1, marks=pytest.mark.slow)])
 def test_paint_gets_no_steps(interval):
     lefts = range(0, 8, 2)
     frames = film_pan(lefts)
@@ -136,6 +137,15 @@ def test_keyframe_interval_of_one_searches_for_people_only_in_keyframes():
     with patch.object(FrameOptimizer, "find_people", autospec=True, side_effect=method) as spy:
         stack_images(make_engine(keyframe_interval=1).stylize_shot(film_pan(range(5))))
     assert [call.args[1].source.index for call in spy.call_args_list] == [0, 4]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("interval", "prunes"), [(24, True), (1, False)])
+def test_full_width_holds_for_the_steps_on_all_pixels(interval, prunes):
+    engine = make_engine(keyframe_interval=interval, network_width="full")
+    with patch.object(style_bank, "prune", wraps=style_bank.prune) as prune:
+        stack_images(engine.stylize_shot(film_pan(range(3))))
+    assert prune.called == prunes
 
 
 def test_pixels_that_no_keyframe_shows_have_no_support():

@@ -52,7 +52,7 @@ class Paintings(UserDict[int, Any]):
             if image.shape[2] == 4:
                 self.transparent.add(index)
             digest.update(repr((index, image.shape)).encode() + image.tobytes())
-            self.data[index] = self._spool.append(cv2.imencode(".png", image)[1])
+            self.data[index] = self._spool.append(cv2.imencode(".png", _swap_channels(image))[1])
         self.digest = digest.hexdigest()
 
     def fit(self, render: RenderFormat, read_frame: Callable[[int], ImageArray]) -> Paintings:
@@ -74,7 +74,11 @@ class Paintings(UserDict[int, Any]):
 
     def read_original(self, index: int) -> Any:
         """Returns the painting of a frame as the user has given it, (h, w, 3 or 4)."""
-        return cv2.imdecode(self._spool[self.data[index]], cv2.IMREAD_UNCHANGED)
+        return _swap_channels(cv2.imdecode(self.read_png(index), cv2.IMREAD_UNCHANGED))
+
+    def read_png(self, index: int) -> Any:
+        """Returns the result of `read_original` as the bytes of a PNG file, (N,) uint8."""
+        return self._spool[self.data[index]]
 
     def is_painting(self, style: ImageArray) -> bool:
         """Returns whether a style image, (H, W, 3), was made from one of the paintings."""
@@ -89,12 +93,10 @@ class Paintings(UserDict[int, Any]):
     ) -> Sequence[ImageArray]:
         """Returns the styles of the whole job, or none if each shot takes a painting as its style.
 
-        Without `styles`, all paintings are the styles if blend weights or masks assign them. As
-        with any styles, the second of two fills what a single mask leaves.
+        Without `styles`, all paintings are the styles if several weights or masks assign them.
         """
         are_assigned = len(settings.style_blend or ()) > 1 or mask_count > 1
-        fills_rest = mask_count == 1 and len(self) == 2
-        return styles or ([*self.values()] if are_assigned or fills_rest else [])
+        return styles or ([*self.values()] if are_assigned else [])
 
 
 def check_painting_size(name: str, size: Size, frame_size: Size) -> None:
@@ -122,3 +124,8 @@ def flatten_painting(
     alpha = image[..., 3:] / np.iinfo(image.dtype).max
     blended = alpha * to_uint8(image[..., :3]) + (1 - alpha) * to_uint8(read_frame()[..., :3])
     return np.asarray(blended.round(), np.uint8)
+
+
+def _swap_channels(image: Any) -> Any:
+    """Converts an image, (H, W, 3 or 4), from RGB to OpenCV's BGR, or back. Alpha stays."""
+    return cv2.cvtColor(image, cv2.COLOR_RGBA2BGRA if image.shape[2] == 4 else cv2.COLOR_RGB2BGR)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from copy import deepcopy
 from functools import cache
 from pathlib import Path
@@ -116,6 +116,8 @@ def _prefer_vgg19() -> str:
     except WeightsError as error:
         try:
             _download("vgg16")
+        except HubBusyError:
+            raise
         except WeightsError:
             raise error from error.__cause__
         logger.warning(
@@ -128,7 +130,12 @@ def _prefer_vgg19() -> str:
 
 def _download(model: str) -> Path:
     """Returns the file of a model in the Hugging Face cache, and downloads it if necessary."""
-    return download_model(_NAMES[model], *HUB_MODELS[model], "give a file with --model")
+    alternative = "give a file with --model"
+    for other, (repository, revision) in HUB_MODELS.items():
+        with suppress(OSError):  # `download_model` reports an unreadable cache
+            if _find_cached(repository, HUB_FILE, revision):
+                alternative = f"use --model {other}, which is already downloaded"
+    return download_model(_NAMES[model], *HUB_MODELS[model], alternative)
 
 
 def download_dinov2() -> Path:
@@ -146,7 +153,8 @@ def download_model(
     except Exception as error:  # errors can come from several libraries
         problem = f"cannot download {name} ({repository}): {describe_failure(error)}"
         if _is_passing_fault(error):
-            raise HubBusyError(f"{problem}; run the same command again later") from error
+            advice = f"run the same command again later, or {alternative}"
+            raise HubBusyError(f"{problem}; {advice}") from error
         proxy = ", check the proxy (https_proxy)" if getproxies().keys() - {"no"} else ""
         raise WeightsError(f"{problem}; fix that{proxy}, or {alternative}") from error
 
@@ -177,9 +185,8 @@ def download_file(repository: str, name: str, revision: str) -> Path:
     """
     import huggingface_hub as hub  # slow to import
 
-    cached = hub.try_to_load_from_cache(repository, name, revision=revision)
-    if isinstance(cached, str):
-        return Path(cached)
+    if cached := _find_cached(repository, name, revision):
+        return cached
     # Without a connection, this request fails at once, whereas the download would be retried.
     url = hub.hf_hub_url(repository, name, revision=revision)
     etag = hub.get_hf_file_metadata(url, timeout=hub.constants.HF_HUB_ETAG_TIMEOUT).etag or ""
@@ -193,6 +200,14 @@ def download_file(repository: str, name: str, revision: str) -> Path:
         path.unlink(missing_ok=True)
         raise OSError("the file arrived damaged, and was deleted")
     return path
+
+
+def _find_cached(repository: str, name: str, revision: str) -> Path | None:
+    """Returns the path of a repository's file if the Hugging Face cache has that file."""
+    import huggingface_hub as hub  # slow to import
+
+    cached = hub.try_to_load_from_cache(repository, name, revision=revision)
+    return Path(cached) if isinstance(cached, str) else None
 
 
 def describe_failure(error: BaseException | None) -> str:

@@ -14,7 +14,13 @@ from vidstyle.media.sequences import existing_frames, frame_files, is_sequence
 from vidstyle.paths import PathLike
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preparation import PreparedJob
-from vidstyle.pipeline.workspace import BIT_DEPTH_KEY, DETECTOR_KEY, VERSION_KEY, Workspace
+from vidstyle.pipeline.workspace import (
+    BIT_DEPTH_KEY,
+    DETECTOR_KEY,
+    PAINTINGS_KEY,
+    VERSION_KEY,
+    Workspace,
+)
 
 _HASHED_WEIGHTS_BYTES = 2**20
 """Number of bytes at the start of the weights file that are hashed for the job's fingerprint.
@@ -47,7 +53,7 @@ def compute_fingerprint(job: PreparedJob) -> dict[str, str]:
         times = [time for time, _ in schedule_entries(settings.style_schedule)]
         values["--style-schedule"] = str(times)
     if settings.keyframes:
-        values["--keyframes"] = job.paintings.digest
+        values[PAINTINGS_KEY] = job.paintings.digest
     if flows := settings.flow_files:
         values["--flow"] = hash_files(flows) + str([file.stem for file in flows])
     # Only the content of the weights matters, not how the file was selected.
@@ -76,4 +82,4 @@ def list_chunk_settings(job: Job) -> dict[str, str]:
 def find_workspace(job: PreparedJob) -> Workspace:
     """Returns a job's workspace with the job's fingerprint, without creating or locking it."""
     manifest = compute_fingerprint(job) | {BIT_DEPTH_KEY: str(job.render_format.bit_depth)}
-    return Workspace(job.workspace_directory, manifest)
+    return Workspace(job.workspace_directory, manifest, job.paintings)

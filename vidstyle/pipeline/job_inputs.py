@@ -20,6 +20,8 @@ from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.stamps import InputStamps
 from vidstyle.pipeline.tracked_masks import open_masks
 from vidstyle.progress import StepCallback, ignore_progress
+from vidstyle.shots.cuts import split_shots
+from vidstyle.shots.letterbox import STABLE_LETTERBOX_FRAMES
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Flow, Frame, ImageArray, MediaInfo
@@ -95,9 +97,17 @@ class JobInputs:
         frame = self.source.frame_at(index)
         if self._engine.styles or self._paintings:
             self._engine.load_networks()  # a download must not count as stylization
+        is_painted = not self._engine.styles or self._shares_shot_with_painting(index)
         start = time.monotonic()
-        (result,) = self.stylize_shot([frame])
+        (result,) = self.stylize_shot([frame], is_painted=is_painted)
         return replace(result, seconds=time.monotonic() - start)
+
+    def _shares_shot_with_painting(self, index: int) -> bool:
+        """Returns whether no cut lies between a frame and the nearest painting on either side."""
+        earlier = [other for other in self._paintings if other <= index]
+        later = [other for other in self._paintings if other > index]
+        spans = [(other, index) for other in earlier[-1:]] + [(index, other) for other in later[:1]]
+        return any(_is_uncut(self.source, *span) for span in spans)
 
     def finish_preview(self, stylized: ImageArray, frame: Frame, settings: Settings) -> ImageArray:
         """Finishes a stylized image of any size, (h, w, 3), for a job from `prepare_preview`.
@@ -107,6 +117,17 @@ class JobInputs:
         """
         finisher = FrameFinisher(settings, self.job.render_format, self.schedule)
         return finisher.finish(resize(stylized, size_of(frame.image)), frame, frame).image
+
+
+def _is_uncut(source: Source, first: int, last: int) -> bool:
+    """Returns whether two frames, given by index, share a shot. Decodes up to the next cut."""
+    start = max(first - STABLE_LETTERBOX_FRAMES, 0)  # a cut depends on the frames before the cut
+    for shot in split_shots(source.frames(start)):
+        if shot.first > first:
+            break
+        if any(frame.index == last for frame in shot.frames):
+            return True
+    return False
 
 
 def _read_frame(source: Source, index: int) -> ImageArray:

@@ -67,11 +67,14 @@ def check_paintings(paths: Iterable[str], source: Source) -> None:
             check_painting_size(file.name, size_of(read_image(file)), source.info.size)
 
 
-def find_paintings(paths: Iterable[str], source: Source) -> dict[int, Path]:
+def find_paintings(paths: Iterable[str], source: Source, warns: bool = True) -> dict[int, Path]:
     """Finds the edited paintings in the source's selected range, keyed by frame index.
 
-    Files that are not used get a warning. Of two edits of one frame, the later name counts.
-    If `fps` drops a painting's frame, the painting applies to the next frame.
+    Of two edits of one frame, the later name counts. If `fps` drops a painting's frame, the
+    painting applies to the next frame.
+
+    Args:
+        warns: whether files that are not used get a warning.
 
     Raises:
         UsageError: a file has a wrong name or aspect ratio, or the range has no painting and some
@@ -87,14 +90,14 @@ def find_paintings(paths: Iterable[str], source: Source) -> dict[int, Path]:
             untouched.append(path.name)
         else:
             index = bisect_left(source.numbers, number)
-            if index in paintings:
+            if warns and index in paintings:
                 logger.warning(
                     "%s and %s are edits of the same frame; using the second, so remove one",
                     paintings[index],
                     path,
                 )
             paintings[index] = path
-    if untouched and paintings:  # without any painting, the caller raises an error
+    if warns and untouched and paintings:  # without any painting, the caller raises an error
         count = "1 file that is" if len(untouched) == 1 else f"{len(untouched)} files that are"
         logger.warning("--keyframes: skipping %s not edited, first %s", count, untouched[0])
     if outside:
@@ -103,7 +106,8 @@ def find_paintings(paths: Iterable[str], source: Source) -> dict[int, Path]:
             raise UsageError(
                 f"--keyframes: {problem}, which has no edited keyframe; choose another range"
             )
-        logger.warning("%s; skipping all such keyframes", problem)
+        if warns:
+            logger.warning("%s; skipping all such keyframes", problem)
     return paintings
 
 

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from vidstyle.errors import UsageError
+from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.encode import find_bit_depth
-from vidstyle.media.images import read_image
-from vidstyle.media.paintings import Paintings
+from vidstyle.media.images import read_image, read_image_size
+from vidstyle.media.paintings import Paintings, check_painting_size
 from vidstyle.media.sequences import frame_files
 from vidstyle.media.source import RenderFormat, Source, choose_render_format
 from vidstyle.pipeline.job import Job
@@ -20,7 +21,7 @@ from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import PEOPLE_LOGGER
 from vidstyle.types import PeopleDetector
 
-logger = logging.getLogger(PEOPLE_LOGGER)
+logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -57,7 +58,7 @@ def prepare_job(job: Job, has_workers: bool = False, fresh: bool = False) -> Pre
 
     The job stylizes in the bit depth of its output. A resumed job keeps the bit depth of its saved
     frames instead, since the output's format may change between two runs. A resumed job also keeps
-    its detector of people, even if a better one has become available.
+    its detector of people, even if a better one has become available, and its paintings.
 
     Args:
         has_workers: whether workers run the job, each of which reads the styles anew too.
@@ -79,7 +80,7 @@ def prepare_job(job: Job, has_workers: bool = False, fresh: bool = False) -> Pre
     workspace = Workspace(job.workspace_directory)
     saved_depth, detector = (None, None) if fresh else workspace.read_choices()
     if detector == "hue":
-        logger.warning(
+        logging.getLogger(PEOPLE_LOGGER).warning(
             "%s: finding people by the hue of skin alone, as when this job began, so faces are "
             "smeared; to use DINOv2, start again with --fresh and a connection",
             workspace.directory,
@@ -94,7 +95,7 @@ def prepare_job(job: Job, has_workers: bool = False, fresh: bool = False) -> Pre
         **vars(job),
         render_format=render,
         stamps=stamps,
-        paintings=_read_paintings(job, source),
+        paintings=_read_paintings(job, source, None if fresh else workspace),
         people_detector=detector,
     )
 
@@ -108,13 +109,52 @@ def prepare_preview(job: Job, max_side: int) -> PreparedJob:
     return PreparedJob(**vars(job), render_format=render, stamps=InputStamps(), paintings=paintings)
 
 
-def _read_paintings(job: Job, source: Source) -> Paintings:
-    """Reads a job's edited paintings. Raises UsageError if there are files, but none is edited."""
+def _read_paintings(job: Job, source: Source, workspace: Workspace | None = None) -> Paintings:
+    """Reads a job's edited paintings, or else the copies with which a resumed job has begun.
+
+    Raises:
+        UsageError: there are files, but none is edited.
+    """
     paths = job.settings.keyframes
-    edited = find_paintings(paths, source)
-    if paths and not edited:
+    files = [file for _, file in list_painting_files(paths, source)]
+    paintings = _load_paintings(find_paintings(paths, source), files)
+    if paths and workspace:
+        paintings = _restore_paintings(paintings, files, workspace, source)
+    if paths and not paintings:
         raise UsageError(
             "--keyframes: no keyframe was edited; paint over one and save it under the same name"
         )
-    images = ((index, read_image(file)) for index, file in edited.items())
-    return Paintings(images, (file for _, file in list_painting_files(paths, source)))
+    return paintings
+
+
+def _restore_paintings(
+    current: Paintings, files: list[Path], workspace: Workspace, source: Source
+) -> Paintings:
+    """Returns the paintings of a workspace's finished frames, with a warning if they have changed.
+
+    Without intact copies, `current` is returned, and `Workspace` refuses to mix the two versions.
+
+    Args:
+        files: the files that the user has named as paintings.
+    """
+    digest, copies = workspace.find_paintings()
+    if digest == current.digest or not copies or max(copies) >= source.info.frames:
+        return current
+    try:  # a stranger can have written both the copies and the digest
+        for file in copies.values():
+            check_painting_size(file.name, read_image_size(file), source.info.size)
+        saved = _load_paintings(copies, files)
+    except (MediaError, UsageError):
+        return current
+    if saved.digest != digest:
+        return current
+    logger.warning(
+        "%s: resuming with the paintings with which this job began; "
+        "to use the changed paintings, start again with --fresh",
+        workspace.directory,
+    )
+    return saved
+
+
+def _load_paintings(used: Mapping[int, Path], files: list[Path]) -> Paintings:
+    return Paintings(((index, read_image(file)) for index, file in used.items()), files)

@@ -19,7 +19,7 @@ from vidstyle.media.sequences import existing_frames, is_sequence, warn_about_ga
 from vidstyle.media.source import check_init_image, input_kind, open_source
 from vidstyle.paths import advise_directory
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.painting_files import check_paintings
+from vidstyle.pipeline.painting_files import check_paintings, find_paintings
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.tracking import check_installed
 from vidstyle.types import MediaInfo
@@ -29,12 +29,16 @@ logger = logging.getLogger(__name__)
 
 def find_unmet_needs(job: Job) -> set[Need]:
     """Returns what some settings need in order to act, and a job lacks."""
-    unmet = job.settings.find_unmet_mask_needs(len(job.styles), job.settings.mask_count)
+    settings = job.settings
+    unmet = settings.find_unmet_mask_needs(len(job.styles), settings.mask_count)
     with suppress(VidstyleError):  # `check_job` reports an invalid path
         if output_kind(job.output) != "video":
             unmet.add("video output")
         if input_kind(job.source) == "image":
             unmet.add("video input")
+        if settings.mask_count > 1 and not job.styles:  # the masks assign the paintings as styles
+            paintings = find_paintings(settings.keyframes, job.open_source(), warns=False)
+            unmet |= settings.find_unmet_mask_needs(len(paintings), settings.mask_count)
     if unmet >= {"video input", "video output"}:
         unmet.add("video")
     return unmet

@@ -3,6 +3,7 @@
     OUTPUT.vidstyle/
       job.json                      the job's fingerprint (`compute_fingerprint`) and bit depth
       lock, owner                   the job's lock, and the process that has taken the lock
+      paintings/0000400.png         a copy of this frame's painting, from when the job began
       scans/0000400.npz             letterbox and illumination gain of the shot from this frame on
       frames/0000512.png            a stylized frame, before compositing
       checkpoints/0000504.npz       the state after a keyframe
@@ -46,6 +47,7 @@ from PIL.PngImagePlugin import PngImageFile
 
 from vidstyle.errors import MediaError, UsageError, VidstyleError, WorkspaceError
 from vidstyle.media.images import atomic_write, write_with_opencv
+from vidstyle.media.paintings import Paintings
 from vidstyle.paths import delete_directory, delete_spent_file, flush_to_disk, walk_tree
 from vidstyle.types import BitDepth, ImageArray, PeopleDetector
 
@@ -63,6 +65,8 @@ BIT_DEPTH_KEY = "bit depth"
 """Name under which `job.json` holds the most bits per channel that the stylized frames have."""
 DETECTOR_KEY = "detector of people"
 """Name under which a job's fingerprint holds the `PeopleDetector` of the stylized frames."""
+PAINTINGS_KEY = "--keyframes"
+"""Name under which a job's fingerprint holds the `Paintings.digest`."""
 MASKS_DIRECTORY = "masks"
 """Name of the subdirectory of a workspace that holds the tracked masks."""
 _INDEX_PATTERN = "[0-9]{7}"
@@ -103,17 +107,24 @@ class Workspace:
         directory: the path of the workspace, from `Job.workspace_directory`.
         fingerprint: the file hashes and settings that determine the frames; see
             `find_workspace`. Needed only to use the workspace as a context manager.
+        paintings: the job's paintings, of which the context manager saves copies.
 
     Attributes:
         move_marker: a file that exists while finished frames are being moved into an output
             directory; see `chunks.is_output_partly_moved`.
     """
 
-    def __init__(self, directory: Path, fingerprint: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        fingerprint: Mapping[str, str] | None = None,
+        paintings: Paintings | None = None,
+    ) -> None:
         self.directory = directory
         self.chunk_directory = directory / "chunks"
         self.move_marker = self.chunk_directory / "moving"
         self._fingerprint = fingerprint or {}
+        self._paintings = paintings
         self._owner_file = directory / "owner"
         self._lock_file = directory / "lock"
         self._lock = FileLock(self._lock_file, timeout=0)
@@ -126,6 +137,8 @@ class Workspace:
             with self._lock:
                 _write_text(self._owner_file, f"{os.getpid()} on {platform.node()}")
                 self._prepare()
+                if self._paintings:
+                    self._save_paintings(self._paintings)
                 self._lock.acquire()  # the lock is re-entrant; this holds it until `__exit__`
         return self
 
@@ -318,6 +331,26 @@ class Workspace:
             raise UnreadableFrameError(f"{file} is missing or damaged") from None
         pixels = np.frombuffer(data, np.uint8)
         return np.asarray(cv2.imdecode(pixels, cv2.IMREAD_COLOR_RGB | cv2.IMREAD_ANYDEPTH))
+
+    # Paintings --------------------------------------------------------------------------------
+
+    def find_paintings(self) -> tuple[object, dict[int, Path]]:
+        """Returns the digest of the finished frames' paintings, and their copies by frame index.
+
+        Without finished frames, there are no copies. The caller must check the copies.
+        """
+        self.check_ownership()  # the workspace is not locked yet
+        stems = self._list("paintings", rf"{_INDEX_PATTERN}\.png") if self.finished_frames() else []
+        files = {index: self._painting_file(index) for index in map(int, stems)}
+        return read_manifest(self.directory).get(PAINTINGS_KEY), files
+
+    def _save_paintings(self, paintings: Paintings) -> None:
+        for index in paintings:
+            with atomic_write(self._painting_file(index)) as temporary:
+                temporary.write_bytes(paintings.read_png(index))
+
+    def _painting_file(self, index: int) -> Path:
+        return self.directory / "paintings" / f"{index:07}.png"
 
     # Checkpoints ------------------------------------------------------------------------------
 

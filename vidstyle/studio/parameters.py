@@ -96,12 +96,15 @@ class Parameters:
     def preview_job(self) -> Job:
         """The job that stylizes the previewed frame, without colour post-processing.
 
-        Parameters with equal preview jobs can use the same stylized frame. Paintings at other
-        indices are left out, unless they serve as the style.
+        Parameters with equal preview jobs can use the same stylized frame. Unless paintings serve
+        as the style, only the nearest painting on each side of the frame can affect the preview.
         """
         parameters = self
-        if self.styles and self.frame not in self.paintings:
-            parameters = replace(self, paintings={})
+        if self.styles:
+            earlier = sorted(index for index in self.paintings if index <= self.frame)
+            later = sorted(index for index in self.paintings if index > self.frame)
+            nearest = {index: self.paintings[index] for index in earlier[-1:] + later[:1]}
+            parameters = replace(self, paintings=nearest)
         output = frame_name(self.frame)
         job = parameters._create_job(output, self.selection.directory / output)
         return replace(job, settings=preview_settings(job.settings))
@@ -144,11 +147,9 @@ class Parameters:
             paths = [mask_path] * (len(styles) or 1)  # a painting stands in for a missing style
             keywords |= {"mask": paths} if self.selection.objects else {"select": "person"}
             keywords["mask_invert"] = self.mask_mode != "only"
-            has_second_style = self.mask_mode not in (None, "exclude", "only")
-            if has_second_style or len(paintings) == 2:  # the second painting would fill the rest
-                styles = styles or paintings[:1]
-            if self.mask_mode and has_second_style:
-                styles.append(self.mask_mode)  # a style without a mask fills the remaining region
+            if self.mask_mode and self.mask_mode not in ("exclude", "only"):
+                # A style without a mask fills the remaining region.
+                styles = [*(styles or paintings[:1]), self.mask_mode]
         settings = Settings.load(self.preset, device=self.device, **keywords)
         return Job.from_paths(self.source.info.path, [*map(Path, styles)], Path(output), settings)
 

@@ -20,7 +20,13 @@ from torch.nn import functional
 from vidstyle.config.settings import Settings
 from vidstyle.errors import WeightsError
 from vidstyle.networks.dinov2 import CHANNELS, PATCH_PX
-from vidstyle.networks.weights import HubBusyError, download_dinov2, load_dinov2, normalize_imagenet
+from vidstyle.networks.weights import (
+    HubBusyError,
+    download_dinov2,
+    load_dinov2,
+    normalize_imagenet,
+    weights_file,
+)
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import grow_mask, guided_filter, joint_bilateral_filter
 from vidstyle.ops.resize import divide_size, fit_size, resize, size_of
@@ -138,8 +144,17 @@ def spread_hair(hair: Mask, image: FloatArray, weights: Mask | None = None) -> M
 
 
 def choose_detector(settings: Settings) -> PeopleDetector:
-    """Returns how a new job finds people, and downloads DINOv2 if the settings protect people."""
-    return _prefer_dinov2() if settings.protects_people else "none"
+    """Returns how a new job finds people, and downloads DINOv2 if the settings protect people.
+
+    Raises:
+        HubBusyError: DINOv2 can probably be downloaded later.
+    """
+    try:
+        return _prefer_dinov2() if settings.protects_people else "none"
+    except HubBusyError as error:
+        weights_file(settings.model)  # without VGG, going offline would be no way out
+        advice = f"with HF_HUB_OFFLINE=1, the job runs now, but {WITHOUT_DINOV2}"
+        raise HubBusyError(f"{error}; {advice}") from error
 
 
 def load_detector(detector: PeopleDetector) -> None:
@@ -153,9 +168,9 @@ def load_detector(detector: PeopleDetector) -> None:
     try:
         download_dinov2()
     except WeightsError as error:  # a new job would have chosen another detector
-        raise WeightsError(
-            f"{error}; this job began with DINOv2, and --fresh starts anew"
-        ) from error
+        condition = " with HF_HUB_OFFLINE=1" if isinstance(error, HubBusyError) else ""
+        advice = f"this job began with DINOv2, and --fresh{condition} starts anew without"
+        raise WeightsError(f"{error}; {advice}") from error
     load_dinov2(max(PROBE_BLOCKS))
 
 

@@ -19,7 +19,7 @@ logger = logging.getLogger(__name__)
 END_BLEND_FRAMES = 12
 """Number of frames, including the `EndKeyframe`, that are reserved for blending into that keyframe.
 The blend is shorter only in a short shot, or after a painting."""
-_PAINTING_REACH_FRAMES = 128
+PAINTING_REACH_FRAMES = 128
 """Number of frames before a painting that blend into the painting. They are held in memory."""
 
 
@@ -115,12 +115,12 @@ def split_into_intervals(
         distance = min(ahead, default=sys.maxsize)
         length = min(first_length or max_length, max_length)
         # A painting counts only once its frame has been read, since it may belong to a later shot.
-        is_near = distance < length + _PAINTING_REACH_FRAMES
+        is_near = distance < length + PAINTING_REACH_FRAMES
         needed = max(length, distance + 1) if is_near else length
         pending += islice(analyses, max(needed + reserve - len(pending), 0))
         is_in_shot = is_near and distance < len(pending)
-        if is_in_shot and distance > _PAINTING_REACH_FRAMES:
-            length = distance - _PAINTING_REACH_FRAMES
+        if is_in_shot and distance > PAINTING_REACH_FRAMES:
+            length = distance - PAINTING_REACH_FRAMES
         elif is_in_shot:
             length = distance + 1
             if not first_length and len(pending[distance].shot.paintings) == 1:
@@ -142,7 +142,7 @@ def _warn_about_reach(painted: Frame) -> None:
         "the painting of %s reaches back %d frames, not to the start of its shot; "
         "paint an earlier frame too",
         painted.name or f"frame {painted.index}",
-        _PAINTING_REACH_FRAMES,
+        PAINTING_REACH_FRAMES,
     )
 
 
