@@ -7,7 +7,6 @@ import numpy as np
 
 from vidstyle.networks.vgg import block_of
 from vidstyle.nst.objective import Objective
-from vidstyle.nst.schedule import plan_unrefined_new_pixels
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 
 
@@ -20,7 +19,7 @@ def find_renewed_pixels(results):
         renewed[frame.source.index] = np.maximum(renewed[frame.source.index], mask)
 
     def record_optimize(self, frame, warped, start, plan, people):
-        record(frame, start.update if plan is plan_unrefined_new_pixels else start.reinitialize)
+        record(frame, start.reinitialize)
         return optimize(self, frame, warped, start, plan, people)
 
     def record_initialize(self, frame, start, people, content):

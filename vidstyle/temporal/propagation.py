@@ -17,7 +17,6 @@ usually `--keyframe-interval` frames. For each interval:
    style and temporal losses, for `--frame-iterations` steps (none in the `draft` preset). Resting
    pixels stay as they are. With `--keyframe-interval 1`, resting pixels are optimised too, for
    `--keyframe-iterations` steps, and the previous frame has two thirds of the weight in the blend.
-   With `--no-refine`, coarse levels draw the strokes of step 3, and this step is left out.
 5. For the output, `Stylization.render` adds what has changed in the content since the strokes were
    made, such as lighting, and restores the contrast of the strokes. These corrections are not
    carried to the next frame.
@@ -48,7 +47,7 @@ import numpy as np
 from vidstyle.config.settings import Settings
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
-from vidstyle.nst.schedule import plan_keyframe, plan_unrefined_new_pixels
+from vidstyle.nst.schedule import plan_keyframe
 from vidstyle.ops.filters import blend_images, max_channel
 from vidstyle.subjects.captions import find_caption_rows
 from vidstyle.temporal.analysis import FrameAnalysis
@@ -66,7 +65,7 @@ from vidstyle.temporal.warm_start import (
     measure_support,
     warp_reference,
 )
-from vidstyle.types import AnyArray, Mask, People
+from vidstyle.types import Mask, People
 
 _Scope = Literal["new pixels", "moving pixels", "all pixels"]
 """The pixels of a frame that are optimised. "moving pixels" includes the new pixels."""
@@ -152,15 +151,13 @@ def stylize_frame(
     new = find_new_pixels(frame, warped, confidence)
     region = clean_mask(new)  # isolated pixels are not worth new strokes
     warped, new = copy_paint(frame, warped, np.minimum(new, region), optimizer.context, confidence)
-    start = WarmStart(warped.image, update=new, reinitialize=np.ceil(region))
     initial, content = warped, None
-    if new.any() and frame.stylizer.settings.refine:
+    if new.any():
+        start = WarmStart(warped.image, update=new, reinitialize=np.ceil(region))
         people = people_finder.find(frame.content, warped.people, new)
         kept = warped.people.transform(lambda mask: (1 - new) * mask)
         content = optimizer.build_content(frame, People(*map(np.maximum, people, kept)))
         initial = warped.blend(optimizer.initialize_new_pixels(frame, start, people, content), new)
-    elif new.any():
-        initial = _draw_unrefined_new_pixels(frame, warped, confidence, start, optimizer)
 
     # 3. Optimise. The temporal loss ties the frame to the warped blend wherever the warp is valid.
     update = new
@@ -185,26 +182,6 @@ def _warp_previous(frame: FrameAnalysis, previous: Stylization, settings: Settin
     pixels = None if is_small else previous.oversample()
     reference = warp_reference(frame, previous, frame.backward_flow, oversampled=pixels)
     return reference._replace(weight=settings.temporal_weight)
-
-
-def _draw_unrefined_new_pixels(
-    frame: FrameAnalysis,
-    warped: Stylization,
-    confidence: Mask,
-    start: WarmStart[AnyArray],
-    optimizer: FrameOptimizer,
-) -> Stylization:
-    """Returns `warped` with new strokes in the mask `start.update`, with refinement disabled.
-
-    The coarse levels of a keyframe draw the strokes, as in the preset `ruder`.
-
-    Args:
-        confidence: the warp confidence of `warped`, (h, w) in [0, 1].
-    """
-    start = start._replace(targets=[TemporalTarget(warped.image, confidence)])
-    people = optimizer.find_people(frame)
-    optimized = optimizer.optimize(frame, warped, start, plan_unrefined_new_pixels, people)
-    return warped.blend(optimized, start.update)
 
 
 def _select_warped_pixels(
