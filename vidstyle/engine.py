@@ -118,7 +118,7 @@ class Engine:
             bounds: how `frames` connect to other frames, when resuming, in a segment or in a loop.
             runs_ahead: whether a thread stylizes keyframes ahead, on a CPU. The thread works
                 between two results too, so `default_torch_state` must span the whole shot.
-            is_painted: whether the shot has a painting that lies outside `frames` and `scan`.
+            is_painted: whether the shot is known to have a painting, even beyond `scan`.
         """
         settings = self.settings
         if not settings.changes_frames(bool(paintings)):

@@ -105,9 +105,18 @@ def test_poisson_blending_lets_go_gradually_as_a_subject_leaves(speed_px):
     assert changes.mean(dim=(1, 2, 3)).max() < speed_px + 0.5  # of a cast of 51 grey levels
 
 
-def test_poisson_blending_solves_only_around_a_small_mask():
+@pytest.mark.parametrize("radius_px", [6, 12, 40])
+def test_poisson_blending_leaves_no_seam_around_a_small_subject(radius_px):
+    rows, columns = torch.meshgrid(torch.arange(180.0), torch.arange(320.0), indexing="ij")
+    distance = torch.hypot(rows - 90, columns - 160) - radius_px
+    content = torch.full((1, 3, 180, 320), 0.6)
+    blended = blend_poisson(content - 0.25, content, (distance > 0).float()[None, None])
+    assert (blended - content)[..., distance < 1].abs().max() < 2 / 255
+
+
+def test_poisson_blending_solves_only_around_small_regions():
     mask = torch.zeros(1, 1, 270, 480)
-    mask[..., 100:130, 200:240] = 1
+    mask[..., 10:40, 20:60] = mask[..., 230:260, 420:460] = 1
     content = torch.full((1, 3, 270, 480), 0.6)
     with patch.object(blending, "_fit_membrane", wraps=blending._fit_membrane) as fit:
         blend_poisson(content - 0.3, content, mask)

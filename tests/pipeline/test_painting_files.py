@@ -355,7 +355,7 @@ def interrupted(video, tmp_path):
     file = write_png(tmp_path / "paintings" / "frame_000000.png", 255 - read_frames(video)[0])
 
     def run(name="out", **options):
-        keywords = fast_keywords(keyframes=file.parent, end="3f", keyframe_interval=2, **options)
+        keywords = fast_keywords(keyframes=file.parent, end="3f", keyframe_interval=2) | options
         return read_stack(stylize(video, [], tmp_path / name, **keywords))
 
     with pytest.raises(Interrupted):
@@ -384,6 +384,17 @@ def test_fresh_job_takes_the_saved_painting(interrupted, caplog):
     write_png(file, OTHER_PAINTING)
     np.testing.assert_array_equal(run(fresh=True)[0], OTHER_PAINTING)
     assert not caplog.messages
+
+
+@pytest.mark.slow
+def test_copies_replace_neither_other_paths_nor_the_paintings_of_a_later_job(interrupted, tmp_path):
+    run, file = interrupted
+    with pytest.raises(UsageError, match="different --keyframes"):
+        run(keyframes=write_png(tmp_path / file.name, OTHER_PAINTING))
+    run(keep_workspace=True)
+    write_png(file, OTHER_PAINTING)
+    with pytest.raises(UsageError, match="different --keyframes"):
+        run(overwrite=True)
 
 
 @pytest.mark.slow

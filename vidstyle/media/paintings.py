@@ -33,6 +33,8 @@ class Paintings(UserDict[int, Any]):
         images: pairs of a frame index and a painting, (h, w, 3 or 4) uint8 or uint16, in the
             order of the frames.
         files: the files that the user has named as paintings, whether the job uses them or not.
+        origin: an identifier of the paths that the user has given, by which a job on files
+            tells paintings that were saved again from other paintings.
 
     Attributes:
         transparent: the indices of the paintings that have alpha.
@@ -42,8 +44,11 @@ class Paintings(UserDict[int, Any]):
     _render: RenderFormat
     _read_frame: Callable[[int], ImageArray]
 
-    def __init__(self, images: Iterable[tuple[int, ImageArray]], files: Iterable[Path]) -> None:
+    def __init__(
+        self, images: Iterable[tuple[int, ImageArray]], files: Iterable[Path], origin: str = ""
+    ) -> None:
         super().__init__()
+        self.origin = origin
         self._files = [file.absolute() for file in files]
         self._spool = Spool()
         self.transparent: set[int] = set()

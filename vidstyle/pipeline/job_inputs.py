@@ -5,16 +5,16 @@ from __future__ import annotations
 import time
 from collections.abc import Generator, Iterable
 from dataclasses import replace
-from functools import cached_property, partial
+from functools import cached_property, lru_cache, partial
 from pathlib import Path
 from typing import Any
 
-from vidstyle.config.settings import Settings
+from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.engine import Engine
 from vidstyle.finisher import FrameFinisher
 from vidstyle.flow.estimators import read_flow_file
 from vidstyle.media.images import read_style
-from vidstyle.media.source import Source
+from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.stamps import InputStamps
@@ -24,7 +24,7 @@ from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.letterbox import STABLE_LETTERBOX_FRAMES
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
-from vidstyle.types import Flow, Frame, ImageArray, MediaInfo
+from vidstyle.types import Flow, Frame, ImageArray, MediaInfo, Size
 
 
 class JobInputs:
@@ -97,7 +97,9 @@ class JobInputs:
         frame = self.source.frame_at(index)
         if self._engine.styles or self._paintings:
             self._engine.load_networks()  # a download must not count as stylization
-        is_painted = not self._engine.styles or self._shares_shot_with_painting(index)
+        settings = self.job.settings
+        has_outlines = self._engine.styles and settings.outlines and settings.temporal_weight
+        is_painted = bool(has_outlines) and self._shares_shot_with_painting(index)
         start = time.monotonic()
         (result,) = self.stylize_shot([frame], is_painted=is_painted)
         return replace(result, seconds=time.monotonic() - start)
@@ -107,7 +109,9 @@ class JobInputs:
         earlier = [other for other in self._paintings if other <= index]
         later = [other for other in self._paintings if other > index]
         spans = [(other, index) for other in earlier[-1:]] + [(index, other) for other in later[:1]]
-        return any(_is_uncut(self.source, *span) for span in spans)
+        values = {key: getattr(self.job.settings, key) for key in SourceSettings.model_fields}
+        video = self.job.source, SourceSettings.model_construct(**values), self.source.info.size
+        return any(_is_uncut(*video, *span) for span in spans)
 
     def finish_preview(self, stylized: ImageArray, frame: Frame, settings: Settings) -> ImageArray:
         """Finishes a stylized image of any size, (h, w, 3), for a job from `prepare_preview`.
@@ -119,8 +123,10 @@ class JobInputs:
         return finisher.finish(resize(stylized, size_of(frame.image)), frame, frame).image
 
 
-def _is_uncut(source: Source, first: int, last: int) -> bool:
+@lru_cache  # the previews of other styles and presets need not decode the frames again
+def _is_uncut(path: Path, settings: SourceSettings, size: Size, first: int, last: int) -> bool:
     """Returns whether two frames, given by index, share a shot. Decodes up to the next cut."""
+    source = open_source(path, settings).downscale(max(size))
     start = max(first - STABLE_LETTERBOX_FRAMES, 0)  # a cut depends on the frames before the cut
     for shot in split_shots(source.frames(start)):
         if shot.first > first:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import hashlib
 import logging
-from collections.abc import Mapping
+import os
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -117,9 +119,14 @@ def _read_paintings(job: Job, source: Source, workspace: Workspace | None = None
     """
     paths = job.settings.keyframes
     files = [file for _, file in list_painting_files(paths, source)]
-    paintings = _load_paintings(find_paintings(paths, source), files)
+    origin = hashlib.sha256(ascii([*map(os.path.realpath, paths)]).encode()).hexdigest()
+
+    def load(used: Mapping[int, Path]) -> Paintings:
+        return Paintings(((index, read_image(file)) for index, file in used.items()), files, origin)
+
+    paintings = load(find_paintings(paths, source))
     if paths and workspace:
-        paintings = _restore_paintings(paintings, files, workspace, source)
+        paintings = _restore_paintings(paintings, load, workspace, source)
     if paths and not paintings:
         raise UsageError(
             "--keyframes: no keyframe was edited; paint over one and save it under the same name"
@@ -128,22 +135,25 @@ def _read_paintings(job: Job, source: Source, workspace: Workspace | None = None
 
 
 def _restore_paintings(
-    current: Paintings, files: list[Path], workspace: Workspace, source: Source
+    current: Paintings,
+    load: Callable[[Mapping[int, Path]], Paintings],
+    workspace: Workspace,
+    source: Source,
 ) -> Paintings:
     """Returns the paintings of a workspace's finished frames, with a warning if they have changed.
 
     Without intact copies, `current` is returned, and `Workspace` refuses to mix the two versions.
 
     Args:
-        files: the files that the user has named as paintings.
+        load: reads paintings, given their files by frame index.
     """
-    digest, copies = workspace.find_paintings()
+    digest, copies = workspace.find_paintings(current.origin)
     if digest == current.digest or not copies or max(copies) >= source.info.frames:
         return current
     try:  # a stranger can have written both the copies and the digest
         for file in copies.values():
             check_painting_size(file.name, read_image_size(file), source.info.size)
-        saved = _load_paintings(copies, files)
+        saved = load(copies)
     except (MediaError, UsageError):
         return current
     if saved.digest != digest:
@@ -154,7 +164,3 @@ def _restore_paintings(
         workspace.directory,
     )
     return saved
-
-
-def _load_paintings(used: Mapping[int, Path], files: list[Path]) -> Paintings:
-    return Paintings(((index, read_image(file)) for index, file in used.items()), files)

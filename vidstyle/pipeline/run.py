@@ -126,7 +126,9 @@ def run_job(
                 job.stamps.check_all()
                 raise
             try:
-                if not keep_workspace:
+                if keep_workspace:
+                    workspace.delete_paintings()
+                else:
                     workspace.remove()
             except UsageError as error:
                 logger.warning("the output is complete, but the workspace stays: %s", error)

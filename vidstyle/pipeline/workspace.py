@@ -4,6 +4,7 @@
       job.json                      the job's fingerprint (`compute_fingerprint`) and bit depth
       lock, owner                   the job's lock, and the process that has taken the lock
       paintings/0000400.png         a copy of this frame's painting, from when the job began
+      paintings/origin              the digest of the paths that `--keyframes` has named
       scans/0000400.npz             letterbox and illumination gain of the shot from this frame on
       frames/0000512.png            a stylized frame, before compositing
       checkpoints/0000504.npz       the state after a keyframe
@@ -125,6 +126,7 @@ class Workspace:
         self.move_marker = self.chunk_directory / "moving"
         self._fingerprint = fingerprint or {}
         self._paintings = paintings
+        self._origin_file = directory / "paintings" / "origin"
         self._owner_file = directory / "owner"
         self._lock_file = directory / "lock"
         self._lock = FileLock(self._lock_file, timeout=0)
@@ -334,20 +336,29 @@ class Workspace:
 
     # Paintings --------------------------------------------------------------------------------
 
-    def find_paintings(self) -> tuple[object, dict[int, Path]]:
-        """Returns the digest of the finished frames' paintings, and their copies by frame index.
+    def find_paintings(self, origin: str) -> tuple[object, dict[int, Path]]:
+        """Returns the digest of an interrupted job's paintings, and their copies by frame index.
 
-        Without finished frames, there are no copies. The caller must check the copies.
+        There are no copies without finished frames, or if the job had another `Paintings.origin`.
+        The caller must check the copies.
         """
         self.check_ownership()  # the workspace is not locked yet
-        stems = self._list("paintings", rf"{_INDEX_PATTERN}\.png") if self.finished_frames() else []
-        files = {index: self._painting_file(index) for index in map(int, stems)}
+        if not self.finished_frames() or read_file(self._origin_file) != origin.encode():
+            return None, {}
+        indices = map(int, self._list("paintings", rf"{_INDEX_PATTERN}\.png"))
+        files = {index: self._painting_file(index) for index in indices}
         return read_manifest(self.directory).get(PAINTINGS_KEY), files
+
+    def delete_paintings(self) -> None:
+        """Deletes the copies of the paintings, so that no later job takes them for its own."""
+        delete_spent_file(self._origin_file)
+        shutil.rmtree(self._origin_file.parent, ignore_errors=True)
 
     def _save_paintings(self, paintings: Paintings) -> None:
         for index in paintings:
             with atomic_write(self._painting_file(index)) as temporary:
                 temporary.write_bytes(paintings.read_png(index))
+        _write_text(self._origin_file, paintings.origin)
 
     def _painting_file(self, index: int) -> Path:
         return self.directory / "paintings" / f"{index:07}.png"

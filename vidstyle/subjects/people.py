@@ -169,7 +169,7 @@ def load_detector(detector: PeopleDetector) -> None:
         download_dinov2()
     except WeightsError as error:  # a new job would have chosen another detector
         condition = " with HF_HUB_OFFLINE=1" if isinstance(error, HubBusyError) else ""
-        advice = f"this job began with DINOv2, and --fresh{condition} starts anew without"
+        advice = f"this job began with DINOv2, and --fresh{condition} starts anew"
         raise WeightsError(f"{error}; {advice}") from error
     load_dinov2(max(PROBE_BLOCKS))
 
