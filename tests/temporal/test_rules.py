@@ -3,13 +3,19 @@
 import cv2
 import numpy as np
 import pytest
+import torch
 
 from benchmarks.styles import SAMPLES
 from tests.costs import find_renewed_pixels
 from tests.helpers import PANORAMA, make_engine, stack_images, to_frames
 from tests.scenes import Scene
+from vidstyle import Stylizer
+from vidstyle.color.skin_tone import SkinLimits
 from vidstyle.media.images import read_style
+from vidstyle.nst.levels import _remove_blotches
 from vidstyle.ops.resize import resize
+from vidstyle.subjects.skin_hue import match_skin_hue
+from vidstyle.types import People
 
 
 @pytest.mark.slow
@@ -46,3 +52,66 @@ def test_object_without_edges_gets_its_own_strokes():
     images[1] = np.uint8(images[1] + blob[..., None] * (-90, 30, 80))
     _, renewed = find_renewed_pixels(make_engine().stylize_shot(to_frames(images)))
     assert renewed[1][28:36, 12:20].mean() > 0.9
+
+
+@pytest.mark.slow
+def test_warps_wear_the_strokes_even_without_a_zoom():
+    images = [PANORAMA[:, 2 * t :][:, :96] for t in range(9)]
+    *_, last = make_engine(keyframe_interval=2).stylize_shot(to_frames(images))
+    assert np.median(last.checkpoint.state.keyframe.log_magnification) > 0.01
+
+
+def extract_fine_detail(image):
+    luma = image.mean(axis=2)
+    return (luma - cv2.GaussianBlur(luma, (0, 0), 1)).ravel()
+
+
+@pytest.mark.slow
+def test_smoothed_steps_leave_no_hatching():
+    photo = resize(read_style(SAMPLES / "photo.jpg"), (64, 96))
+    smoothed, plain = (
+        extract_fine_detail(Stylizer(SAMPLES / "style.jpg", saliency=False, contours=x)(photo))
+        for x in (True, False)
+    )
+    assert smoothed.std() < 0.95 * plain.std()
+
+
+@pytest.mark.slow
+def test_upsampled_face_keeps_its_fine_detail():
+    face = resize(read_style(SAMPLES / "face.jpg"), (160, 160))
+    result = Stylizer(SAMPLES / "style.jpg", working_size=64, iterations=2)(face)
+    details = [extract_fine_detail(image[50:110, 50:110]) for image in (result, face)]
+    assert np.corrcoef(details)[0, 1] > 0.62
+
+
+@pytest.mark.slow
+def test_thin_lettering_stays_far_above_the_working_size():
+    """Grey letters are no caption, and the edge loss does not run at this size."""
+    page = np.full((96, 256, 3), 60, np.uint8)
+    cv2.putText(page, "thin grey words", (10, 55), 0, 0.8, (190, 190, 190), 1, cv2.LINE_AA)
+    result = Stylizer(SAMPLES / "style.jpg", working_size=48, iterations=2)(page)
+    details = [extract_fine_detail(image[35:60]) for image in (result, page)]
+    assert np.corrcoef(details)[0, 1] > 0.7
+
+
+def test_patches_leave_no_blotches_on_skin():
+    image = torch.full((1, 3, 32, 64), 0.5)
+    skin = (torch.arange(64) < 32).float().expand(1, 1, 32, 64)
+    shift = _remove_blotches(image + 0.2, image, skin, patch_px=4) - image
+    assert shift[..., :32].max() < 0.04
+    assert shift[..., 32:].min() > 0.19
+
+
+@pytest.mark.parametrize(("style_level", "darkens"), [(0.2, True), (0.7, False)])
+def test_skin_does_not_glow_in_a_dark_style(style_level, darkens):
+    skin = torch.tensor([0.8, 0.7, 0.6]).view(1, 3, 1, 1).expand(1, 3, 8, 8)
+    ones = torch.ones(1, 1, 8, 8)
+    limits = SkinLimits(skin, 0 * skin + style_level)
+    result = limits.apply(skin - 0.5, skin, People(ones, ones, 0 * ones))
+    assert (result.mean() < 0.55) == darkens
+
+
+def test_grey_highlight_on_dark_skin_has_the_hue_of_skin():
+    face = np.full((200, 200, 3), (0.35, 0.22, 0.15), np.float32)
+    face[97:104, 97:104] = 0.6
+    assert match_skin_hue(face).min() > 0.9

@@ -7,7 +7,7 @@ from typing import Any
 import cv2
 import numpy as np
 
-from vidstyle.ops.filters import gaussian_blur
+from vidstyle.ops.filters import gaussian_blur, ramp
 from vidstyle.ops.warp import sample
 from vidstyle.types import FloatArray, Mask
 
@@ -63,7 +63,7 @@ def find_outlines(image: FloatArray) -> Mask:
     lab: Any = cv2.transform(cv2.cvtColor(image, cv2.COLOR_RGB2Lab), np.diag(_LAB_WEIGHTS))
     lightness = lab[..., 0]
     lab = gaussian_blur(lab, _GRAIN_SIGMA_PX)
-    is_highlight = _ramp(lightness - lab[..., 0], *_HIGHLIGHT_LIMITS)
+    is_highlight = ramp(lightness - lab[..., 0], *_HIGHLIGHT_LIMITS)
     dx: Any = cv2.Sobel(lab, -1, 1, 0, scale=1 / 8)
     dy: Any = cv2.Sobel(lab, -1, 0, 1, scale=1 / 8)
     xx, yy, xy = _dot(dx, dx), _dot(dy, dy), _dot(dx, dy)
@@ -83,14 +83,14 @@ def find_outlines(image: FloatArray) -> Mask:
     step = ahead - behind
     height = np.sqrt(_dot(step, step))
     texture = _TEXTURE_WEIGHT * gaussian_blur(slope, _TEXTURE_SIGMA_PX)
-    strength = _ramp(coherence * height - texture, *_STEP_HEIGHTS)
+    strength = ramp(coherence * height - texture, *_STEP_HEIGHTS)
     light_side = (step[..., 0] / _CLEAR_LIGHTNESS_STEP).clip(-1, 1)
 
     # Two lines would fill a narrow shape. A line lies on the dark side, or else on both sides.
     opacity: Any = 1
     for side, opposite in (1, behind), (-1, ahead):
         far_step = sample(lab, side * _NARROW_PX * across) - opposite
-        is_wide = _ramp(np.sqrt(_dot(far_step, far_step)) / (height + 1e-6), *_WIDE_STEP_FRACTIONS)
+        is_wide = ramp(np.sqrt(_dot(far_step, far_step)) / (height + 1e-6), *_WIDE_STEP_FRACTIONS)
         is_spared = (side * light_side).clip(0)
         opacity *= np.maximum(is_wide, is_spared)
 
@@ -100,14 +100,9 @@ def find_outlines(image: FloatArray) -> Mask:
     shift = _DARK_SIDE_SHIFT_PX * cv2.merge([light_side * x, light_side * y])
     taps = (weight * sample(ridge, distance * along + shift) for distance, weight in _TAPS.items())
     opacity = sample(opacity, shift).clip(_NARROW_OPACITY)
-    return _ramp(sum(taps), *_RIDGE_LIMITS) * opacity * (1 - is_highlight)
+    return ramp(sum(taps), *_RIDGE_LIMITS) * opacity * (1 - is_highlight)
 
 
 def _dot(first: FloatArray, second: FloatArray) -> Any:
     """Returns the dot product of two images' colours, (h, w, 3), at each pixel, (h, w)."""
     return cv2.transform(first * second, np.ones((1, 3)))
-
-
-def _ramp(values: Any, low: float, high: float) -> Mask:
-    """Returns a mask that rises from 0 to 1 between two values."""
-    return np.asarray((values - low) / (high - low), np.float32).clip(0, 1)

@@ -28,7 +28,7 @@ from vidstyle.networks.weights import (
     weights_file,
 )
 from vidstyle.ops.convert import to_array, to_tensor
-from vidstyle.ops.filters import grow_mask, guided_filter, joint_bilateral_filter
+from vidstyle.ops.filters import grow_mask, guided_filter, joint_bilateral_filter, ramp
 from vidstyle.ops.resize import divide_size, fit_size, resize, size_of
 from vidstyle.progress import PEOPLE_LOGGER
 from vidstyle.subjects.skin_hue import match_skin_hue
@@ -204,8 +204,7 @@ def _align_with_edges(probabilities: FloatArray, image: FloatArray) -> FloatArra
 
 def _to_mask(probabilities: Mask, limits: tuple[float, float], size: Size) -> Mask:
     """Returns a mask of `size` that rises from 0 to 1 between two probabilities."""
-    low, high = limits
-    return ((resize(probabilities, size, "bilinear") - low) / (high - low)).clip(0, 1)
+    return ramp(resize(probabilities, size, "bilinear"), *limits)
 
 
 @cache

@@ -17,7 +17,7 @@ import torch
 from torch import Tensor
 
 from vidstyle.config.settings import Settings
-from vidstyle.networks.vgg import VGG, Features
+from vidstyle.networks.vgg import VGG
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.filters import dilate
 from vidstyle.ops.resize import blur, fit_size, resize, size_of
@@ -36,8 +36,6 @@ exponent separates objects more sharply from the background."""
 _DRAFT_SIDE_PX = 256
 """Largest longer side, in pixels, at which saliency is estimated with `--network-width pruned`.
 Saliency needs the full network, so a draft saves time on the image size instead."""
-_OBJECT_LAYER = "relu5_2"
-"""The VGG layer whose saliency is averaged with the saliency of the network's last layer."""
 PEOPLE_MARGIN_PX = 2
 """Radius by which faces and skin are dilated to protect their outline, in pixels at the resolution
 of the saliency."""
@@ -52,13 +50,6 @@ _SPARED_HAIR_FRACTION = 0.25
 """`Saliency.spared` of hair. With less, hair glitters in a draft and with a high style weight."""
 _SKIN_WEIGHT = 0.6
 """Saliency of skin, as a fraction of a face's saliency."""
-_PHOTO_MEAN = 0.45
-"""Mean of the pixels of a typical photo, in [0, 1]."""
-_PHOTO_STD = 0.25
-"""Standard deviation of the pixels of a typical photo, for pixels in [0, 1]."""
-_MIN_STD = 0.04
-"""Lower bound on a frame's standard deviation when the exposure is normalised, in RGB units. The
-bound limits the gain on a frame of one flat colour."""
 
 
 class Saliency(NamedTuple):
@@ -73,9 +64,9 @@ class Saliency(NamedTuple):
     """Protection from large strokes and patches. With the default content weight, the protection is
     near 1 on faces, up to a quarter on salient objects, and near 0 elsewhere."""
     spared: Tensor
-    """How far a pixel is spared the style's fine patches, and keeps the content's features instead:
-    fully on a small face and the skin nearby, such as a neck, and partly on a large face and on
-    hair. Lowered if `content_weight` is below 1."""
+    """Mask of the pixels that keep the content's features instead of getting the style's fine
+    patches. The mask is 1 on a small face and its neck, and lower on a large face and on hair. A
+    `content_weight` below 1 lowers the mask."""
     people: People[Tensor]
 
     def transform(self, function: Callable[[Tensor], Tensor]) -> Saliency:
@@ -93,8 +84,8 @@ class SaliencyEstimator:
 
     Args:
         network: the full network, not a pruned version.
-        reference_frame: the unstylized frame that fixes the exposure and the scale of the saliency
-            for the shot, (1, 3, h, w) in [0, 1] at the working resolution.
+        reference_frame: the unstylized frame that fixes the scale of the saliency for the shot,
+            (1, 3, h, w) in [0, 1] at the working resolution.
     """
 
     def __init__(self, network: VGG, reference_frame: Tensor, settings: Settings) -> None:
@@ -104,7 +95,6 @@ class SaliencyEstimator:
         self._size = fit_size(size_of(reference_frame), settings.working_size)
         if settings.network_width == "pruned":
             self._size = fit_size(self._size, _DRAFT_SIDE_PX)
-        self._layers = _OBJECT_LAYER, max(network.convolutions)
 
     def estimate(self, frame: Tensor, people: People[Tensor]) -> Saliency:
         """Returns the content weight map and the subject masks of a frame.
@@ -140,29 +130,24 @@ class SaliencyEstimator:
         return Saliency(abstraction * weight, protection, spared, people)
 
     def _find_objects(self, frame: Tensor) -> Tensor:
-        """Returns the saliency of objects, (1, 1, n, m) in [0.2, 10], at the layers' resolution."""
-        reference = self._reference_features
+        """Returns the saliency of objects, (1, 1, n, m) in [0.2, 10], from VGG's last layer."""
+        reference = self._reference_activations
         # A first frame is usually the reference frame, whose activations are needed anyway.
         shrunk = to_tensor(resize(to_array(frame), size_of(self._reference_frame)))
         is_reference = torch.equal(shrunk, self._reference_frame)
-        features = reference if is_reference else self._extract(frame)
-        maps = [
-            saliency(features[name], reference[name].square().mean()).cpu() for name in self._layers
-        ]
-        return torch.stack(maps).mean(dim=0)
+        activations = reference if is_reference else self._extract(frame)
+        return saliency(activations, reference.square().mean()).cpu()
 
     @cached_property
-    def _reference_features(self) -> Features:
+    def _reference_activations(self) -> Tensor:
         """The reference frame's activations, whose mean square normalises the saliency."""
         return self._extract(self._reference_frame)
 
-    def _extract(self, frame: Tensor) -> Features:
-        """Returns a frame's activations, at the exposure and the contrast of a typical photo."""
-        reference = self._reference_frame
-        small = resize(frame, self._size)
-        standardized = (small - reference.mean()) / reference.std().clamp_min(_MIN_STD)
-        image = (_PHOTO_MEAN + _PHOTO_STD * standardized).clamp(0, 1)
-        return self._network(image.to(self._network.device), self._layers)
+    def _extract(self, frame: Tensor) -> Tensor:
+        """Returns a frame's activations in the network's last layer."""
+        layer = max(self._network.convolutions)
+        image = resize(frame, self._size).clamp(0, 1)
+        return self._network(image.to(self._network.device), [layer])[layer]
 
 
 def _find_large_faces(faces: Tensor) -> Tensor:

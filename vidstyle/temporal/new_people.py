@@ -10,7 +10,7 @@ from __future__ import annotations
 import numpy as np
 
 from vidstyle.flow.occlusion import extract_skin_hue
-from vidstyle.ops.filters import grow_mask, shrink_mask
+from vidstyle.ops.filters import grow_mask, ramp, shrink_mask
 from vidstyle.progress import timed
 from vidstyle.subjects.people import find_people, spread_hair
 from vidstyle.temporal.analysis import FrameContent
@@ -32,7 +32,8 @@ _HIGHLIGHT_FRACTION = 1 / 16
 """Largest distance from the hue of skin, relative to the frame's longer side, at which another
 colour on a person counts as a highlight. The detector can take a highlight for an object."""
 _MIN_TRUST = 0.01
-"""Weight of the warped mask of hair in new pixels, which decides if all pixels nearby are new."""
+"""Weight, in [0, 1], with which the warped mask of hair counts in new pixels. The weight is above
+0, so that hair is still found where all nearby pixels are new."""
 _OUTLINE_PX = 4
 """Width of the warped mask's outline, which may lie on uncovered background, in
 working-resolution pixels."""
@@ -60,9 +61,7 @@ class NewPeopleFinder:
         limb_px = round(_LIMB_RADIUS_FRACTION * max(new.shape))
         # Near a person, a thin shape in the hue of skin is a limb. A wide shape may be wood.
         is_wide = grow_mask(shrink_mask(hue * (1 - warped.skin), limb_px), 2 * limb_px)
-        faint, certain = _LIMB_HUES
-        is_warm = ((hue - faint) / (certain - faint)).clip(0, 1)
-        limbs = is_warm * (1 - is_wide) * grow_mask(warped.skin, reach_px)
+        limbs = ramp(hue, *_LIMB_HUES) * (1 - is_wide) * grow_mask(warped.skin, reach_px)
         estimate = np.maximum.reduce([interior, limbs, hue * warped.skin])
         unexpected = (hue - estimate - hair).clip(0)
         highlight_px = round(_HIGHLIGHT_FRACTION * max(new.shape))

@@ -44,7 +44,6 @@ from typing import Literal
 
 import numpy as np
 
-from vidstyle.config.settings import Settings
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
 from vidstyle.nst.schedule import plan_keyframe
@@ -79,12 +78,6 @@ Without keyframes, the steps of consecutive frames would add up, until the strok
 _GIVEN_KEYFRAME_DOMINANCE = 15
 """Combined weight of the two keyframes before a given keyframe, as a multiple of the previous
 frame's weight. High, so that the frames reach a given keyframe without lag."""
-_MAX_TRACE_NOISE_GAIN = 3
-"""Amplification of a dim keyframe from which no traces are renewed. In a dip to black, edges vanish
-only for a moment."""
-_MAX_LANCZOS_SCALE = 2
-"""Multiple of the working resolution up to which the previous frame is warped by Lanczos
-interpolation. The faster oversampling would soften the single-pixel strokes of a small frame."""
 _MAX_RESTART_TEMPORAL_WEIGHT = 0.3
 """Weight of the temporal loss in a keyframe, for a `temporal_weight` of 1 or more. A stronger loss
 would restore the old strokes, whose sharpening would then add up from keyframe to keyframe."""
@@ -102,7 +95,8 @@ def stylize_interval(
     Args:
         state: the state after the previous interval. None at the start of a shot.
     """
-    settings, frames = optimizer.context.settings, _mark_captions(interval.changed)
+    settings = optimizer.context.settings
+    frames = _mark_captions(interval.changed) if settings.keeps_subjects else interval.changed
     start, previous = (state.keyframe, state.previous) if state else (None, None)
     is_independent = state is None or interval.has_given_keyframe
     if is_independent:
@@ -144,7 +138,9 @@ def stylize_frame(
     # 1. Warp the previous frame, and blend it with the keyframes by warp confidence.
     references = [*keyframes]
     if previous is not None:
-        references.append(_warp_previous(frame, previous, optimizer.context.settings))
+        flow, weight = frame.backward_flow, optimizer.context.settings.temporal_weight
+        reference = warp_reference(frame, previous, flow, oversampled=previous.oversample())
+        references.append(reference._replace(weight=weight))
     warped, confidence = blend_references(references)
 
     # 2. Initialise what no reference shows: disocclusions, and changed detail such as text.
@@ -174,14 +170,6 @@ def _mark_captions(frames: list[FrameAnalysis]) -> list[FrameAnalysis]:
         return frames
     rows = find_caption_rows(frames[index].source.rgb for index in (0, -1))
     return [frame._replace(caption_rows=rows) for frame in frames] if rows.any() else frames
-
-
-def _warp_previous(frame: FrameAnalysis, previous: Stylization, settings: Settings) -> Reference:
-    """Warps the previous stylized frame to `frame`, with the blend weight `temporal_weight`."""
-    is_small = len(previous.image) <= _MAX_LANCZOS_SCALE * len(frame.backward_flow)
-    pixels = None if is_small else previous.oversample()
-    reference = warp_reference(frame, previous, frame.backward_flow, oversampled=pixels)
-    return reference._replace(weight=settings.temporal_weight)
 
 
 def _select_warped_pixels(
@@ -215,9 +203,8 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     warped, confidence = advanced.stylization, advanced.validity
     frame = interval.changed[-1]
     new = find_new_pixels(frame, warped, confidence)
-    traces = find_traces(warped, frame.content)
-    traces *= not frame.shot.paintings  # the user's paint must stay
-    traces *= frame.source.noise_gain < _MAX_TRACE_NOISE_GAIN
+    # The user's paint must stay.
+    traces = np.zeros_like(new) if frame.shot.paintings else find_traces(warped, frame.content)
     if not frame.is_camera_static:
         warped = warped.relight(frame.content, 1 - new)
 
