@@ -44,11 +44,13 @@ def test_pan_under_a_large_flat_sky_is_no_static_camera():
     assert not is_camera_static(scene[:, 30:190], scene[:, :160])
 
 
-def test_static_camera_does_not_move_the_beige_wall_between_two_faces():
+def test_static_camera_does_not_tear_a_face_nor_move_the_beige_wall_between_two_faces():
+    """The flow is distorted on a cheek, so zero flow matches better there, though not well."""
     reference = np.full((96, 200, 4), (0.8, 0.7, 0.6, 0.4), np.float32)
     for left in 10, 120:
         reference[10:86, left : left + 64, :3] = np.linspace(0, 0.35, 64)[:, None]
     flow = np.full((96, 200, 2), (-4, 0), np.float32)
     flow[38:58, 36:56, 1] = 3 * np.sin(np.arange(20))
     selected, _ = select_flow(np.roll(reference, 4, axis=1), reference, flow, is_static=True)
+    assert (selected[38:58, 36:56, 0] == -4).all()
     assert not selected[:, 92:106].any()

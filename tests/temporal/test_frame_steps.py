@@ -2,6 +2,7 @@
 
 from unittest.mock import patch
 
+import cv2
 import numpy as np
 import pytest
 
@@ -106,6 +107,17 @@ def test_loop_ends_without_a_jump(interval):
     changes = measure_changes([*video, video[0]], [*lefts, 0])
     assert changes.max() < 1.5
     assert changes[-1] < 0.5 * changes[0]
+
+
+@pytest.mark.slow
+def test_new_pixels_of_ruders_loop_get_no_specks():
+    style = read_style(SAMPLES / "style.jpg")
+    engine = Engine([style], Settings.load("ruder", model="vgg16", iterations=20))
+    wall = np.full((64, 96, 3), 90, np.uint8)
+    images = [cv2.circle(wall.copy(), (x, 32), 14, (220, 200, 180), -1) for x in (20, 45, 70, 20)]
+    video = np.uint8(stack_images(stylize_loop(engine, to_frames(images))))
+    specks = [(np.abs(image - cv2.medianBlur(image, 3).astype(int)) > 60).sum() for image in video]
+    assert max(specks) < specks[0] + 20
 
 
 @pytest.mark.slow

@@ -10,7 +10,8 @@ from tests.costs import find_renewed_pixels
 from tests.helpers import PANORAMA, make_engine, stack_images, to_frames
 from tests.scenes import Scene
 from vidstyle import Stylizer
-from vidstyle.color.skin_tone import SkinLimits
+from vidstyle.color.skin_tone import SkinLimits, restore_skin_tone
+from vidstyle.color.transfer import _boost_detail
 from vidstyle.media.images import read_style
 from vidstyle.nst.levels import _remove_blotches
 from vidstyle.ops.resize import resize
@@ -115,3 +116,15 @@ def test_grey_highlight_on_dark_skin_has_the_hue_of_skin():
     face = np.full((200, 200, 3), (0.35, 0.22, 0.15), np.float32)
     face[97:104, 97:104] = 0.6
     assert match_skin_hue(face).min() > 0.9
+
+
+def test_mottled_skin_keeps_a_part_of_its_chroma():
+    content, ones = torch.full((1, 3, 128, 128), 0.5), torch.ones(1, 1, 128, 128)
+    mottling = torch.tensor([0.1, -0.1, 0]).view(1, 3, 1, 1) * torch.tensor([1, -1]).repeat(64)
+    restored = restore_skin_tone(content + mottling, content, People(ones, ones, 0 * ones))
+    assert (restored - content).std() < 0.8 * mottling.std()
+
+
+def test_grain_is_not_amplified():
+    grain = 0.01 * torch.randn(1, 1, 216, 384, generator=torch.Generator().manual_seed(0))
+    assert _boost_detail(0.5 + grain.expand(1, 3, -1, -1)).std() < 1.2 * grain.std()

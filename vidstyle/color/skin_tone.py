@@ -36,6 +36,9 @@ In the style's hue, dark brown hair would turn grey-green."""
 _HEAD_SIDE_CELLS = 7
 """Number of cells along the frame's longer side in which the mean colour of hair is measured. With
 more, the shadows and the highlights of one head would get different hues."""
+_RESTORED_CHROMA_FRACTION = 0.3
+"""Fraction of the content's chroma that each pixel of skin gets back. With less, a style that lacks
+the colours of skin would mottle a face, and turn lips grey."""
 _TONE_CELL_FRACTION = 1 / 32
 """Size of the areas whose mean colour is restored, relative to the frame's longer side. With less,
 the strokes would be removed too."""
@@ -85,7 +88,7 @@ class SkinLimits:
         return torch.lerp(nearest, mapped, _COLOR_TOLERANCE / distance.clamp_min(_COLOR_TOLERANCE))
 
 
-def restore_skin_tone(stylized: Tensor, content: Tensor, mask: Tensor) -> Tensor:
+def restore_skin_tone(stylized: Tensor, content: Tensor, people: People[Tensor]) -> Tensor:
     """Gives skin and hair the local mean colour of the content image, and keeps the strokes.
 
     The style loss and the patches pull people towards the style's colours. They do so more in a
@@ -93,14 +96,17 @@ def restore_skin_tone(stylized: Tensor, content: Tensor, mask: Tensor) -> Tensor
 
     Args:
         stylized, content: (1, 3, H, W) in [0, 1]. `content` has had its colour transfer.
-        mask: skin and hair, (1, 1, h, w) of any size, scaled by the strength of the correction.
+        people: the masks, of any size, scaled by the strength of the correction.
     """
+    mask = people.skin_and_hair
     if not mask.any():
         return stylized
     size = size_of(mask)
     cell_px = _TONE_CELL_FRACTION * max(size)
     difference = resize(content, size, "bilinear") - resize(stylized, size, "bilinear")
     shift = mask * blur(mask * difference, cell_px) / blur(mask, cell_px).clamp_min(0.1)
+    rest = difference - shift
+    shift += _RESTORED_CHROMA_FRACTION * people.skin * (rest - rest.mean(dim=1, keepdim=True))
     return (stylized + resize(shift, size_of(stylized), "bilinear")).clamp(0, 1)
 
 

@@ -19,7 +19,7 @@ from torch.nn import functional
 from vidstyle.color.linear import Gamut, apply_color_map, fit_color_map
 from vidstyle.color.skin_tone import SkinLimits
 from vidstyle.config.settings import Settings
-from vidstyle.ops.filters import guided_filter
+from vidstyle.ops.filters import gaussian_blur, guided_filter
 from vidstyle.ops.resize import fit_size, resize, shrink, size_of
 from vidstyle.ops.sinkhorn import SinkhornTransport
 from vidstyle.ops.style_blend import StyleBlend
@@ -50,6 +50,9 @@ _LUT_SIZE = 17
 _FLAT_STD = 0.03
 """Offset on both standard deviations whose ratio is the contrast gain, in RGB units. The offset
 bounds the gain of a flat frame."""
+_GRAIN_RADIUS_FRACTION = 1 / 12
+"""Sigma of the blur that keeps grain from being amplified with the detail, as a fraction of the
+guided filter's radius."""
 _INK_FRACTION = 0.04
 """Fraction of a style's pixels, counted from the darkest, whose mean colour draws the outlines."""
 _MAX_INK_OPACITY = 0.8
@@ -319,12 +322,13 @@ def _apply_lut(table: Tensor, image: Tensor) -> Tensor:
 def _boost_detail(image: Tensor) -> Tensor:
     """Doubles weak detail, so that low-contrast objects stay visible among strokes.
 
-    A guided filter avoids halos at strong edges.
+    A guided filter avoids halos at strong edges. Grain is not amplified.
     """
     luminance = image[0].mean(dim=0).numpy()
     radius = _DETAIL_RADIUS_FRACTION * max(luminance.shape)
     detail = luminance - guided_filter(luminance, luminance, math.ceil(radius), _EDGE_CONTRAST**2)
-    return (image + torch.from_numpy(detail)).clamp(0, 1)
+    denoised = gaussian_blur(detail, _GRAIN_RADIUS_FRACTION * radius)
+    return (image + torch.from_numpy(denoised)).clamp(0, 1)
 
 
 def _to_analysis_size(image: Tensor) -> Tensor:
