@@ -78,6 +78,9 @@ Without keyframes, the steps of consecutive frames would add up, until the strok
 _GIVEN_KEYFRAME_DOMINANCE = 15
 """Combined weight of the two keyframes before a given keyframe, as a multiple of the previous
 frame's weight. High, so that the frames reach a given keyframe without lag."""
+_MAX_TRACE_NOISE_GAIN = 3
+"""Amplification of a dim keyframe from which no traces are renewed. In a dip to black, edges vanish
+only for a moment."""
 _MAX_RESTART_TEMPORAL_WEIGHT = 0.3
 """Weight of the temporal loss in a keyframe, for a `temporal_weight` of 1 or more. A stronger loss
 would restore the old strokes, whose sharpening would then add up from keyframe to keyframe."""
@@ -203,8 +206,8 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
     warped, confidence = advanced.stylization, advanced.validity
     frame = interval.changed[-1]
     new = find_new_pixels(frame, warped, confidence)
-    # The user's paint must stay.
-    traces = np.zeros_like(new) if frame.shot.paintings else find_traces(warped, frame.content)
+    keeps_traces = frame.shot.paintings or frame.source.noise_gain >= _MAX_TRACE_NOISE_GAIN
+    traces = np.zeros_like(new) if keeps_traces else find_traces(warped, frame.content)
     if not frame.is_camera_static:
         warped = warped.relight(frame.content, 1 - new)
 
