@@ -232,6 +232,19 @@ def test_link_that_appears_in_the_workspace_does_not_fail_a_finished_job(caplog)
     assert "shortcut" in warning
 
 
+def test_copies_of_paintings_are_not_deleted_through_a_link(caplog):
+    class Linker(Progress):
+        def stage(self, name, done=0, total=0):
+            if name == "joining the chunks":
+                make_symlink(WORKSPACE / "paintings", Path("mine").absolute())
+
+    write_precious(Path("mine/origin"))
+    assert run(progress=Linker(), keep_workspace=True).exists()
+    assert Path("mine/origin").read_bytes() == b"precious"
+    (warning,) = caplog.messages
+    assert "paintings is a link" in warning
+
+
 def test_worker_checks_the_workspace_on_its_own_machine():
     from vidstyle.config.settings import Settings
     from vidstyle.pipeline import cluster

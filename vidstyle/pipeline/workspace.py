@@ -351,6 +351,7 @@ class Workspace:
 
     def delete_paintings(self) -> None:
         """Deletes the copies of the paintings, so that no later job takes them for its own."""
+        self.check_ownership()
         delete_spent_file(self._origin_file)
         shutil.rmtree(self._origin_file.parent, ignore_errors=True)
 
