@@ -4,6 +4,7 @@ import gc
 import os
 import shlex
 import shutil
+import sys
 import threading
 import time
 import urllib.error
@@ -12,6 +13,7 @@ from concurrent.futures import Future
 from contextlib import closing, contextmanager, nullcontext
 from dataclasses import replace
 from http.client import HTTPConnection
+from pathlib import Path
 from urllib.parse import urlsplit
 
 import cv2
@@ -30,7 +32,7 @@ from vidstyle.config.loading import preset_values
 from vidstyle.config.settings import Settings
 from vidstyle.errors import VidstyleError
 from vidstyle.pipeline.job_inputs import JobInputs
-from vidstyle.studio import bundled_styles, delete_expired_uploads, launch
+from vidstyle.studio import bundled_styles, delete_expired_uploads, launch, main
 from vidstyle.studio.estimate import relative_cost
 from vidstyle.studio.page import build_page
 from vidstyle.studio.session import Studio
@@ -676,6 +678,24 @@ def test_uploads_expire_after_a_week(tmp_path):
     os.utime(tmp_path / ".DS_Store", (0, 0))
     delete_expired_uploads(tmp_path)
     assert {path.name for path in tmp_path.iterdir()} == {"new", ".DS_Store"}
+
+
+@pytest.mark.parametrize(
+    ("value", "expected"), [("{}/cache", "cache"), ("", "home/.cache"), ("relative", "home/.cache")]
+)
+def test_uploads_go_to_the_users_cache_directory(value, expected, tmp_path, monkeypatch):
+    """The XDG Base Directory Specification ignores an empty or relative value."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(Path, "home", lambda: tmp_path / "home")
+    monkeypatch.setenv("XDG_CACHE_HOME", value.format(tmp_path))
+    monkeypatch.setenv("GRADIO_TEMP_DIR", "")  # restores the variable after the test
+    monkeypatch.setattr("signal.signal", lambda *_: None)
+    monkeypatch.setattr(Studio, "open", lambda *_: None)
+    monkeypatch.setattr("vidstyle.studio.build_page", lambda _: sys.exit())
+    with pytest.raises(SystemExit):
+        main(bundled_styles()[0], [], "cpu")
+    (upload,) = tmp_path.rglob("*.jpg")
+    assert upload.parents[1] == tmp_path / expected / "vidstyle" / "studio"
 
 
 def test_truncated_style_is_refused(studio, tmp_path):

@@ -52,7 +52,7 @@ def main(source: Path | None, styles: Sequence[Path], device: str, host: str | N
             connections, without a password.
     """
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # exit at once; completed frames are on disk
-    cache = Path.home() / ".cache/vidstyle/studio"
+    cache = _find_cache_home() / "vidstyle" / "studio"
     delete_expired_uploads(cache)
     os.environ["GRADIO_TEMP_DIR"] = str(cache)
     studio = Studio([*styles, *bundled_styles()], device)
@@ -60,6 +60,12 @@ def main(source: Path | None, styles: Sequence[Path], device: str, host: str | N
         studio.open(save_file_to_cache(source, str(cache)))
     launch(build_page(studio), host)
     threading.Event().wait()
+
+
+def _find_cache_home() -> Path:
+    """Returns the user's directory for caches, by the XDG Base Directory Specification."""
+    configured = Path(os.getenv("XDG_CACHE_HOME", ""))
+    return configured if configured.is_absolute() else Path.home() / ".cache"
 
 
 def launch(page: gr.Blocks, host: str | None) -> None:
