@@ -104,16 +104,22 @@ def write_rgb(path, image):
     cv2.imwrite(str(path), image[..., ::-1])
 
 
+def name_output(arguments):
+    """Returns the path that a parsed command writes."""
+    named = arguments.export_keyframes or arguments.output
+    return Path(named or f"{Path(arguments.source).stem}.preview.png")
+
+
 def check_outputs(argv):
     """Checks that a command has written the frames that it selects, and has stylized them."""
     arguments = cli.parse(argv)
     source = Path(arguments.source)
     if arguments.preview:
-        (sheet,) = read_stack(Path(f"{source.stem}.preview.png"))
+        (sheet,) = read_stack(name_output(arguments))
         assert sheet.std() > MIN_CHANGE_GREY_LEVELS, argv
         return
     run = cli.settings_of(arguments)
-    output = Path(arguments.export_keyframes or arguments.output)
+    output = name_output(arguments)
     if arguments.batch:
         source, output = source / "a.mp4", output / "a.mp4"
     expected = np.stack([frame.rgb for frame in open_source(source, run).frames()])
@@ -135,6 +141,11 @@ def test_every_command_on_a_page_runs(page, inputs, tmp_path, monkeypatch, sam, 
         Path("fast.toml").write_text(FAST_SETTINGS)
         assert cli.main([*argv, *FAST_FLAGS]) == 0, argv
         check_outputs([*argv, *FAST_FLAGS])
+
+
+def test_no_command_of_the_readme_replaces_the_result_of_another():
+    outputs = [name_output(cli.parse(argv)) for argv in documented_commands("README.md")]
+    assert len(set(outputs)) == len(outputs)
 
 
 @pytest.mark.slow
