@@ -130,7 +130,6 @@ class Engine:
         shots: Iterable[Iterable[Frame]] = [frames]
         if not settings.temporal_weight:
             shots, scan, bounds = ([frame] for frame in frames), None, WHOLE_SHOT
-            is_painted = False
         with suggest_cpu(self.device):
             for shot in shots:
                 frames = shot if scan else [*shot]

@@ -16,7 +16,7 @@ import numpy as np
 
 from vidstyle.config.settings import Settings
 from vidstyle.errors import MediaError
-from vidstyle.media.images import check_aspect_ratio, read_style, to_style
+from vidstyle.media.images import check_aspect_ratio, read_style, swap_channels, to_style
 from vidstyle.media.source import RenderFormat
 from vidstyle.media.spool import Spool
 from vidstyle.ops.resize import resize
@@ -57,7 +57,7 @@ class Paintings(UserDict[int, Any]):
             if image.shape[2] == 4:
                 self.transparent.add(index)
             digest.update(repr((index, image.shape)).encode() + image.tobytes())
-            self.data[index] = self._spool.append(cv2.imencode(".png", _swap_channels(image))[1])
+            self.data[index] = self._spool.append(cv2.imencode(".png", swap_channels(image))[1])
         self.digest = digest.hexdigest()
 
     def fit(self, render: RenderFormat, read_frame: Callable[[int], ImageArray]) -> Paintings:
@@ -79,7 +79,7 @@ class Paintings(UserDict[int, Any]):
 
     def read_original(self, index: int) -> Any:
         """Returns the painting of a frame as the user has given it, (h, w, 3 or 4)."""
-        return _swap_channels(cv2.imdecode(self.read_png(index), cv2.IMREAD_UNCHANGED))
+        return swap_channels(cv2.imdecode(self.read_png(index), cv2.IMREAD_UNCHANGED))
 
     def read_png(self, index: int) -> Any:
         """Returns the result of `read_original` as the bytes of a PNG file, (N,) uint8."""
@@ -129,8 +129,3 @@ def flatten_painting(
     alpha = image[..., 3:] / np.iinfo(image.dtype).max
     blended = alpha * to_uint8(image[..., :3]) + (1 - alpha) * to_uint8(read_frame()[..., :3])
     return np.asarray(blended.round(), np.uint8)
-
-
-def _swap_channels(image: Any) -> Any:
-    """Converts an image, (H, W, 3 or 4), from RGB to OpenCV's BGR, or back. Alpha stays."""
-    return cv2.cvtColor(image, cv2.COLOR_RGBA2BGRA if image.shape[2] == 4 else cv2.COLOR_RGB2BGR)
