@@ -10,6 +10,7 @@ from fractions import Fraction
 from functools import cache
 from unittest.mock import Mock
 
+import cv2
 import numpy as np
 import pytest
 import torch
@@ -29,6 +30,7 @@ from vidstyle.nst import optimizers
 from vidstyle.ops.filters import box_blur
 from vidstyle.ops.resize import _MAX_SHRINK_FACTORS, resize
 from vidstyle.ops.sinkhorn import SinkhornTransport
+from vidstyle.subjects.captions import find_captions
 from vidstyle.subjects.people import find_people
 from vidstyle.types import Frame, to_float
 
@@ -241,6 +243,45 @@ def test_video_of_a_person_matches_cpu_result(simulator, case):
     error = np.abs(result - stylize_person_cached("cpu", case))
     assert error.mean() < 0.1
     assert np.quantile(error, 0.999) <= 3
+
+
+def stylize_captioned_portrait(device):
+    """Returns a stylized portrait that has a face, skin, hair and a caption, as integers."""
+    portrait = resize(read_image(report.SAMPLES / "face.jpg"), (160, 160))
+    portrait[140:] = 90
+    cv2.putText(portrait, "HELLO HOME", (20, 155), cv2.FONT_HERSHEY_PLAIN, 0.9, (255, 255, 255), 2)
+    assert all(mask.max() > 0.9 for mask in find_people(to_float(portrait)))
+    assert find_captions(portrait).max() == 1
+    return stylize_still(make_engine(device=device, working_size=80), portrait).astype(int)
+
+
+@pytest.mark.slow
+def test_masks_of_people_and_captions_match_cpu_result(device, monkeypatch):
+    """The mask of skin reaches the device as the damping of the bonus for rare patches."""
+    dampings = []
+
+    def record(self, points, damping, assign=SinkhornTransport.hard_assignment):
+        dampings.append(damping)
+        return assign(self, points, damping)
+
+    monkeypatch.setattr(SinkhornTransport, "hard_assignment", record)
+    result = stylize_captioned_portrait(device)
+    assert any(damping.device == FAKE and damping.cpu().any() for damping in dampings)
+    error = np.abs(result - stylize_captioned_portrait("cpu"))
+    assert error.mean() < 0.1
+    assert np.quantile(error, 0.999) <= 3
+
+
+def test_bonus_for_rare_patches_can_be_damped(device):
+    """All points are nearer to the first target, so the second target gets a bonus."""
+    points = torch.linspace(0, 0.49, 50)[:, None].to(device)
+    transport = SinkhornTransport(points, torch.tensor([[0.0], [1.0]]).to(device), sigma=0.2)
+    with_bonus, without_bonus = (
+        transport.hard_assignment(points, torch.full((50,), damping).to(device)).cpu()
+        for damping in (0.0, 1.0)
+    )
+    assert with_bonus.any()
+    assert not without_bonus.any()
 
 
 @pytest.mark.parametrize("channels", [1, 3])
