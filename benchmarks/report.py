@@ -2,8 +2,9 @@
 
     python -m benchmarks.report [--clip CLIP --style STYLE] [--presets balanced draft] [FLAGS ...]
 
-It compares small results with those in `tests/golden/`, with TF32 turned off. Then it stylizes a
-clip with each preset, in a process of its own. Other flags, such as `--device cuda` or
+It compares small results with those in `tests/golden/` twice: in full float32, and with the
+precision of a real job, which is TF32 on recent NVIDIA cards and bfloat16 on some CPUs. Then it
+stylizes a clip with each preset, in a process of its own. Other flags, such as `--device cuda` or
 `--size 640`, are passed on. Start-up counts towards the first frame, and encoding towards the later
 ones. Stages overlap, so their times can exceed the total. The exit code is 1 if a result differs.
 """
@@ -22,13 +23,14 @@ import tempfile
 import time
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import ExitStack, contextmanager, redirect_stderr, redirect_stdout
+from contextlib import ExitStack, contextmanager, nullcontext, redirect_stderr, redirect_stdout
 from pathlib import Path
 
 import numpy as np
 
 from vidstyle import VidstyleError, cli
 from vidstyle.concurrency import count_cores
+from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_image
 from vidstyle.media.source import open_source
 from vidstyle.ops.resize import resize
@@ -67,17 +69,20 @@ def disable_tf32() -> Iterator[None]:
         yield
 
 
-@disable_tf32()
 def stylize_golden_case(
-    name: str, device: str, model: str = "vgg16", bfloat16: bool = False
+    name: str, device: str, model: str = "vgg16", bfloat16: bool = False, tf32: bool = False
 ) -> np.ndarray:
-    """Returns the frames of a case one below the other, as the golden file has them."""
+    """Returns the frames of a case one below the other, as the golden file has them.
+
+    With `tf32`, torch keeps its own settings for TF32, as in a real job.
+    """
     from vidstyle import Stylizer
 
     photo, style, count, settings = GOLDEN_CASES[name]
     keywords = {**settings, "device": device, "model": model, "bfloat16": bfloat16}
-    stylizer = Stylizer(SAMPLES / "styles" / style, **keywords)
-    return np.vstack([*stylizer.video(render_video(read_image(SAMPLES / photo), count))])
+    with nullcontext() if tf32 else disable_tf32():
+        stylizer = Stylizer(SAMPLES / "styles" / style, **keywords)
+        return np.vstack([*stylizer.video(render_video(read_image(SAMPLES / photo), count))])
 
 
 def render_video(photo: np.ndarray, count: int) -> Iterator[np.ndarray]:
@@ -97,6 +102,21 @@ def golden_difference(name: str, result: np.ndarray) -> float:
     difference = np.abs(result.astype(np.float32) - read_image(GOLDEN_DIRECTORY / f"{name}.png"))
     frames = GOLDEN_CASES[name][2]
     return float(difference.reshape(frames, -1).mean(axis=1).max())
+
+
+def check_golden_case(name: str, device: str, settings: Settings) -> bool:
+    """Prints how far a case is off in float32 and in a real job. Returns whether both pass."""
+    exact = stylize_golden_case(name, device, settings.model)
+    real = stylize_golden_case(name, device, settings.model, settings.bfloat16, tf32=True)
+    exact_error, real_error = golden_difference(name, exact), golden_difference(name, real)
+    tolerance = MAX_CPU_DIFFERENCE if device == "cpu" else MAX_GPU_DIFFERENCE
+    passes = exact_error < tolerance and real_error < MAX_GPU_DIFFERENCE
+    print(
+        f"- {name}: {'ok' if passes else 'FAILED'}, "
+        f"off by {exact_error:.1f} of {tolerance:g} grey levels in float32, "
+        f"and by {real_error:.1f} of {MAX_GPU_DIFFERENCE:g} with a real job's precision"
+    )
+    return passes
 
 
 def run_command(argv: list[str]) -> dict[str, float]:
@@ -181,13 +201,7 @@ def main() -> int:
 
     device = str(resolve_device(run.device))
     print(describe_machine(device), end="\n\n", flush=True)
-    tolerance = MAX_CPU_DIFFERENCE if device == "cpu" else MAX_GPU_DIFFERENCE
-    differences = []
-    for name in GOLDEN_CASES:
-        result = stylize_golden_case(name, device, run.model)
-        differences.append(golden_difference(name, result))
-        verdict = "ok" if differences[-1] < tolerance else "FAILED"
-        print(f"- {name}: {verdict}, off by {differences[-1]:.1f} of {tolerance:g} grey levels")
+    verdicts = [check_golden_case(name, device, run) for name in GOLDEN_CASES]
 
     clip = f"{arguments.clip.name}, {info.frames} frames of {info.width}×{info.height}"
     print(f"\n{' '.join([clip, *flags])}; median of {arguments.runs} run(s)\n", flush=True)
@@ -196,7 +210,7 @@ def main() -> int:
         for preset in arguments.presets
     }
     print_table(columns)
-    return int(not max(differences) < tolerance)
+    return int(not all(verdicts))
 
 
 if __name__ == "__main__":

@@ -13,6 +13,7 @@ import torch
 from PIL import Image
 
 from benchmarks import report
+from vidstyle.config.settings import Settings
 from vidstyle.nst.levels import LevelRunner
 from vidstyle.nst.optimizers import OPTIMIZERS, lbfgs
 
@@ -79,9 +80,25 @@ def test_gpu_check_compares_without_tf32(monkeypatch):
     assert [backend.allow_tf32 for backend in backends] == before == [True, False]
 
 
+@pytest.mark.parametrize(
+    ("float32_error", "tf32_error", "passes"), [(1, 5, True), (1, 7, False), (7, 1, False)]
+)
+def test_gpu_check_also_compares_with_tf32(float32_error, tf32_error, passes, monkeypatch, capsys):
+    golden = report.read_image(report.GOLDEN_DIRECTORY / "photo_starry-night.png").astype(int)
+
+    def add_error(*_):
+        yield golden + (tf32_error if torch.backends.cudnn.allow_tf32 else float32_error)
+
+    monkeypatch.setattr("vidstyle.engine.resolve_device", lambda _: torch.device("cpu"))
+    monkeypatch.setattr("vidstyle.Stylizer.video", add_error)
+    assert report.check_golden_case("photo_starry-night", "cuda", Settings.load()) == passes
+    figures = re.findall(r"by (\S+) of 6", capsys.readouterr().out)
+    assert figures == [f"{float32_error}.0", f"{tf32_error}.0"]
+
+
 @pytest.mark.slow
 def test_report_prints_its_table_and_fails_on_a_wrong_result(monkeypatch, capsys):
-    def invert(name, *_):
+    def invert(name, *_, **__):
         return 255 - report.read_image(report.GOLDEN_DIRECTORY / f"{name}.png")
 
     monkeypatch.setattr(report, "stylize_golden_case", invert)
