@@ -44,9 +44,9 @@ HAIR_WEIGHT = 4.5
 """Weight of a pixel of hair, relative to a pixel of the background."""
 HAIR_CLOSE_UPS = 3
 """Number of close-ups of the hair in a photo. With fewer, a large head gets a hole in its hair."""
-NOBODY_WEIGHTS = 2.0, 6.0
-"""Weights of the background and of an animal's photo, for the output that tells whether a person is
-near. With less, a cat in close-up gets patches of skin."""
+ANIMAL_WEIGHT = 3.0
+"""Weight of an animal's photo, relative to the background, for the output that tells whether a
+person is near. With less, a cat in close-up gets patches of skin."""
 RIDGE = 8e-3
 """Weight of an output's squared coefficients in its loss, for standardised features."""
 MIN_PART_PIXELS = 80
@@ -112,7 +112,7 @@ def pool_cells(*masks: np.ndarray) -> Tensor:
 def weight_outputs(labels: np.ndarray, shows_animals: bool) -> list[tuple[np.ndarray, np.ndarray]]:
     """Returns each pixel's weight as a positive and as a negative example, for each output.
 
-    The outputs are those of `PROBE_FILE`: faces, skin, hair, and any of these on a person.
+    The outputs are those of `PROBE_FILE`: faces, skin, hair, and skin on a person.
     """
     is_face, is_hair, is_unknown = labels == FACE, labels == HAIR, labels == UNKNOWN
     is_skin = is_face | (labels == SKIN)
@@ -121,11 +121,13 @@ def weight_outputs(labels: np.ndarray, shows_animals: bool) -> list[tuple[np.nda
     not_skin = (background + is_hair) * (not shows_animals)
     # In a photo with unknown parts, the labels of skin and faces are rough, and include hair.
     not_hair = ~is_hair * (not is_unknown.any())
+    # An output that had to tell hair from fur too would be unsure of dark limbs.
+    not_human = background * (ANIMAL_WEIGHT if shows_animals else 1)
     return [
         (weight_parts(is_face), not_skin + (labels == SKIN)),
         (weight_parts(is_skin), not_skin),
         (HAIR_WEIGHT * is_hair, not_hair),
-        (weight_parts(is_skin | is_hair), background * NOBODY_WEIGHTS[shows_animals]),
+        (weight_parts(is_skin), not_human),
     ]
 
 

@@ -43,7 +43,7 @@ WITHOUT_DINOV2 = (
 """The consequence of a missing DINOv2, as the end of a warning."""
 PROBE_FILE = Path(__file__).with_name("people.safetensors")
 """The probe's `weight` and `bias`, as a 1 × 1 convolution from features to the logits of cells.
-Each cell has four logits: a face, skin, hair, and any of these on a person, not an animal."""
+Each cell has four logits: a face, skin, hair, and the skin of a person, not an animal."""
 PROBE_BLOCKS = 3, 6, 9
 """The blocks of DINOv2, counted from 1, that the probe reads. Early blocks locate thin limbs, and
 later blocks tell skin from wood. The blocks after the ninth would add more time than accuracy."""
