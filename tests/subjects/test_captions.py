@@ -61,6 +61,15 @@ def test_foliage_and_noise_are_no_captions():
     assert find_captions(np.uint8(noise.clip(0, 255))[..., None].repeat(3, axis=2)).mean() < 0.002
 
 
+def test_gaps_between_roof_tiles_are_no_caption():
+    assert not find_captions(PHOTO).any()
+
+
+def test_long_line_of_tiny_letters_is_a_caption():
+    image, letters = add_caption(make_ground((360, 640)), COLORS["white"], height_fraction=0.03)
+    assert find_captions(image)[letters].mean() > 0.9
+
+
 def test_search_in_the_rows_of_another_frame_finds_the_same_caption():
     ground = make_ground((360, 640))
     first, second = (add_caption(ground, COLORS["white"], text)[0] for text in ("12:58", "12:59"))
@@ -80,3 +89,19 @@ def test_caption_is_legible_in_the_first_frame_and_in_the_frame_in_which_it_chan
         near = cv2.dilate(np.uint8(letters), np.ones((5, 5))) > 0
         greens = frame[near][:, 1], result[near][:, 1]
         assert np.corrcoef(*greens)[0, 1] > 0.9
+
+
+@pytest.mark.slow
+def test_coloured_caption_between_keyframes_keeps_its_contrast():
+    """The detector misses cyan, so the letters are new pixels like any others."""
+    ground, color = make_ground((216, 384)), (0, 220, 220)
+    titled, letters = add_caption(ground, color, height_fraction=0.1)
+    assert not find_captions(titled).any()
+    stylizer = Stylizer(SAMPLES / "style.jpg", iterations=2, keyframe_iterations=1)
+    _, result, _ = stylizer.video([ground, titled, ground])
+    is_rim = (cv2.dilate(np.uint8(letters), np.ones((5, 5))) > 0) & ~letters
+    filmed, stylized = (
+        np.linalg.norm(image[letters].mean(axis=0) - image[is_rim].mean(axis=0))
+        for image in (titled, result)
+    )
+    assert stylized > filmed

@@ -45,6 +45,9 @@ _MAX_GAP_HEIGHTS = 2.5
 _MIN_LETTERS = 4
 """Fewest letters, among a letter and its neighbours, that make a line. Gaps in foliage often line
 up in twos and threes."""
+_MIN_LINE_WIDTH_PX = 28
+"""Smallest sum of the widths of a line's letters, in pixels. A few narrower shapes, such as the
+gaps between roof tiles, are too coarse to be told from letters."""
 _ROW_MARGIN_FRACTION = 0.02
 """Margin above and below a caption in `find_caption_rows`, relative to the frame's height."""
 _FILL_SIDE_CELLS = 96
@@ -139,8 +142,10 @@ def _find_aligned(boxes: AnyArray, stroke_widths: AnyArray, is_bar: BoolMask) ->
         gaps = np.maximum(lefts - rights[index], lefts[index] - rights)
         offsets = np.minimum(abs(tops - tops[index]), abs(bottoms - bottoms[index]))
         ratios = np.exp(abs(log_sizes - log_sizes[:, index, None]).max(axis=0))
-        is_neighbor = (gaps < _MAX_GAP_HEIGHTS * height) & (ratios < _MAX_SIZE_RATIO)
-        is_neighbor &= offsets <= _MAX_MISALIGNMENT_HEIGHTS * height
+        is_in_line = (offsets <= _MAX_MISALIGNMENT_HEIGHTS * height) & (ratios < _MAX_SIZE_RATIO)
+        if widths[is_in_line].sum() < _MIN_LINE_WIDTH_PX:
+            continue
+        is_neighbor = is_in_line & (gaps < _MAX_GAP_HEIGHTS * height)
         if is_neighbor.sum() >= _MIN_LETTERS and (is_neighbor & ~is_bar).sum() >= _MIN_LETTERS / 2:
             is_aligned |= is_neighbor
     return is_aligned
