@@ -14,6 +14,7 @@ from contextlib import closing, contextmanager, nullcontext
 from dataclasses import replace
 from http.client import HTTPConnection
 from pathlib import Path
+from unittest.mock import Mock
 from urllib.parse import urlsplit
 
 import cv2
@@ -696,6 +697,29 @@ def test_uploads_go_to_the_users_cache_directory(value, expected, tmp_path, monk
         main(bundled_styles()[0], [], "cpu")
     (upload,) = tmp_path.rglob("*.jpg")
     assert upload.parents[1] == tmp_path / expected / "vidstyle" / "studio"
+
+
+@pytest.mark.parametrize("is_loaded", [True, False])
+def test_first_preview_waits_a_while_for_the_page_to_load(is_loaded, tmp_path, monkeypatch):
+    """The time of the preview gives the estimate, and a loading page would add to that time."""
+    has_started = threading.Event()
+
+    def open_page(page, _):
+        assert not has_started.wait(0.5)
+        if is_loaded:
+            page.load.call_args.args[0]()
+        assert has_started.wait(60)
+        sys.exit()
+
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.setenv("GRADIO_TEMP_DIR", "")  # restores the variable after the test
+    monkeypatch.setattr("signal.signal", lambda *_: None)
+    monkeypatch.setattr(FramePreview, "run", lambda _: has_started.set())
+    monkeypatch.setattr("vidstyle.studio._MAX_PAGE_LOAD_SECONDS", 600 if is_loaded else 5)
+    monkeypatch.setattr("vidstyle.studio.build_page", lambda _: nullcontext(Mock()))
+    monkeypatch.setattr("vidstyle.studio.launch", open_page)
+    with pytest.raises(SystemExit):
+        main(bundled_styles()[0], [], "cpu")
 
 
 def test_truncated_style_is_refused(studio, tmp_path):

@@ -39,6 +39,8 @@ from vidstyle.studio.session import Studio
 
 _RETENTION_SECONDS = 7 * 24 * 3600
 """Time since their last use after which uploads and their outputs are deleted, in seconds."""
+_MAX_PAGE_LOAD_SECONDS = 15
+"""Longest time, in seconds, for which the first preview waits for a browser to load the page."""
 
 
 def main(source: Path | None, styles: Sequence[Path], device: str, host: str | None = None) -> None:
@@ -56,10 +58,14 @@ def main(source: Path | None, styles: Sequence[Path], device: str, host: str | N
     delete_expired_uploads(cache)
     os.environ["GRADIO_TEMP_DIR"] = str(cache)
     studio = Studio([*styles, *bundled_styles()], device)
-    if source is not None:
-        studio.open(save_file_to_cache(source, str(cache)))
-    launch(build_page(studio), host)
-    threading.Event().wait()
+    # A browser that is loading the page would slow the preview down, and so inflate the estimate.
+    with studio.postpone_tasks(_MAX_PAGE_LOAD_SECONDS) as start_tasks:
+        if source is not None:
+            studio.open(save_file_to_cache(source, str(cache)))
+        with build_page(studio) as page:
+            page.load(start_tasks, api_visibility="private")
+        launch(page, host)
+        threading.Event().wait()
 
 
 def _find_cache_home() -> Path:

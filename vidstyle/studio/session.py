@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+import threading
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import CancelledError, ThreadPoolExecutor
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -79,6 +81,16 @@ class Studio:
             return None
         info = replace(self.parameters.source.info, frames=len(self.parameters.frames))
         return sample.seconds * relative_cost(sample, info, self.parameters.job.settings)
+
+    @contextmanager
+    def postpone_tasks(self, max_seconds: float) -> Iterator[Callable[[], None]]:
+        """Keeps tasks from starting until the yielded function is called, or the block ends."""
+        may_start = threading.Event()
+        self._executor.submit(may_start.wait, max_seconds)
+        try:
+            yield may_start.set
+        finally:
+            may_start.set()
 
     def open(self, path: str) -> None:
         """Opens a video or image, and resets the parameters that belong to the previous input."""
