@@ -44,9 +44,9 @@ HAIR_WEIGHT = 4.5
 """Weight of a pixel of hair, relative to a pixel of the background."""
 HAIR_CLOSE_UPS = 3
 """Number of close-ups of the hair in a photo. With fewer, a large head gets a hole in its hair."""
-ANIMAL_WEIGHT = 3.0
-"""Weight of an animal's photo, relative to the background, for the output that tells whether a
-person is near. With less, a cat in close-up gets patches of skin."""
+NOBODY_WEIGHTS = 0.7, 10.0
+"""Weights of the background and of an animal's photo, for the output that tells whether a person is
+near. A higher first weight loses dark limbs, and a lower second one gives a cat patches of skin."""
 RIDGE = 8e-3
 """Weight of an output's squared coefficients in its loss, for standardised features."""
 MIN_PART_PIXELS = 80
@@ -122,7 +122,7 @@ def weight_outputs(labels: np.ndarray, shows_animals: bool) -> list[tuple[np.nda
     # In a photo with unknown parts, the labels of skin and faces are rough, and include hair.
     not_hair = ~is_hair * (not is_unknown.any())
     # An output that had to tell hair from fur too would be unsure of dark limbs.
-    not_human = background * (ANIMAL_WEIGHT if shows_animals else 1)
+    not_human = background * NOBODY_WEIGHTS[shows_animals]
     return [
         (weight_parts(is_face), not_skin + (labels == SKIN)),
         (weight_parts(is_skin), not_skin),

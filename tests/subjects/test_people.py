@@ -156,6 +156,12 @@ def test_pet_in_close_up_has_neither_skin_nor_hair(is_coarse):
 
 
 @pytest.mark.slow
+def test_cat_in_close_up_has_neither_skin_nor_hair():
+    cat = to_float(read_style(OTHER_FACE.with_name("chelsea.jpg")))
+    assert find_people(cat).skin_and_hair.mean() < 0.005
+
+
+@pytest.mark.slow
 def test_close_up_of_two_eyes_is_skin_up_to_the_corners():
     eyes = read_style(SAMPLES / "face.jpg")[85:125, 190:260]  # hair fills a twentieth
     assert find_people(to_float(resize(eyes, (180, 320)))).skin.mean() > 0.92
@@ -176,6 +182,12 @@ def test_hair_is_no_skin_and_leaves_no_gap_at_the_hairline(color):
     assert people.hair[HAIR].mean() > 0.9
     assert not people.hair[CHEEKS].any()
     assert people.skin_and_hair[12:60, 52:84].min() > 0.99
+
+
+@pytest.mark.slow
+def test_hair_is_found_without_any_skin_nearby():
+    crown = resize(color_head((22, 20, 20))[:30, 20:116], (112, 256))
+    assert find_people(to_float(crown)).hair.mean() > 0.25
 
 
 def test_nothing_is_hair_without_dinov2():

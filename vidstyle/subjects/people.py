@@ -112,6 +112,8 @@ def find_people(
     faces, skin, hair, human = np.moveaxis(_align_with_edges(cells, small), 2, 0)
 
     radius = round(_PERSON_RADIUS_FRACTION * max(skin.shape))
+    # A head from behind may show no skin. Squaring keeps only certain hair, and so drops fur.
+    human = np.maximum(human, hair**2)
     # In a close-up of one eye, only a part of the skin is recognisably human.
     near_human = np.minimum(np.maximum(skin, hair), grow_mask(human, radius))
     is_person = _to_mask(grow_mask(near_human, radius), _PERSON_PROBABILITIES, size)
