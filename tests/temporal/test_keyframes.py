@@ -242,5 +242,4 @@ def test_keyframes_are_warped_on_both_sides_of_half_of_opencvs_size_limit(width)
 def test_each_keyframe_is_oversampled_once_for_both_of_its_intervals():
     with patch("vidstyle.temporal.state.oversample", wraps=oversample) as spy:
         stack_images(make_engine(keyframe_interval=2).stylize_shot(panning(5)))
-    keyframe_count, warped_previous_count = 3, 4
-    assert spy.call_count == keyframe_count + warped_previous_count
+    assert spy.call_count == 3

@@ -44,6 +44,7 @@ from typing import Literal
 
 import numpy as np
 
+from vidstyle.config.settings import Settings
 from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
 from vidstyle.nst.schedule import plan_keyframe
@@ -81,6 +82,9 @@ frame's weight. High, so that the frames reach a given keyframe without lag."""
 _MAX_TRACE_NOISE_GAIN = 3
 """Amplification of a dim keyframe from which no traces are renewed. In a dip to black, edges vanish
 only for a moment."""
+_MAX_LANCZOS_SCALE = 2
+"""Multiple of the working resolution up to which the previous frame is warped by Lanczos
+interpolation. The faster oversampling would soften the single-pixel strokes of a small frame."""
 _MAX_RESTART_TEMPORAL_WEIGHT = 0.3
 """Weight of the temporal loss in a keyframe, for a `temporal_weight` of 1 or more. A stronger loss
 would restore the old strokes, whose sharpening would then add up from keyframe to keyframe."""
@@ -141,9 +145,7 @@ def stylize_frame(
     # 1. Warp the previous frame, and blend it with the keyframes by warp confidence.
     references = [*keyframes]
     if previous is not None:
-        flow, weight = frame.backward_flow, optimizer.context.settings.temporal_weight
-        reference = warp_reference(frame, previous, flow, oversampled=previous.oversample())
-        references.append(reference._replace(weight=weight))
+        references.append(_warp_previous(frame, previous, optimizer.context.settings))
     warped, confidence = blend_references(references)
 
     # 2. Initialise what no reference shows: disocclusions, and changed detail such as text.
@@ -173,6 +175,14 @@ def _mark_captions(frames: list[FrameAnalysis]) -> list[FrameAnalysis]:
         return frames
     rows = find_caption_rows(frames[index].source.rgb for index in (0, -1))
     return [frame._replace(caption_rows=rows) for frame in frames] if rows.any() else frames
+
+
+def _warp_previous(frame: FrameAnalysis, previous: Stylization, settings: Settings) -> Reference:
+    """Warps the previous stylized frame to `frame`, with the blend weight `temporal_weight`."""
+    is_small = len(previous.image) <= _MAX_LANCZOS_SCALE * len(frame.backward_flow)
+    pixels = None if is_small else previous.oversample()
+    reference = warp_reference(frame, previous, frame.backward_flow, oversampled=pixels)
+    return reference._replace(weight=settings.temporal_weight)
 
 
 def _select_warped_pixels(
