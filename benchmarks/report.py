@@ -55,6 +55,9 @@ MAX_CPU_DIFFERENCE = 3.0
 `--content-weight 1.5` gives 3.3 to 4.4."""
 MAX_GPU_DIFFERENCE = 6.0
 """A guess, since GPUs round more. With a single optimiser step, the cases are off by 6.2 to 14."""
+MAX_REAL_JOB_DIFFERENCE = 9.0
+"""Mean, in 8-bit grey levels, with the precision of a real job. bfloat16 gives up to 6.5 on a
+healthy CPU, and TF32 keeps three more bits."""
 
 
 @contextmanager
@@ -110,11 +113,11 @@ def check_golden_case(name: str, device: str, settings: Settings) -> bool:
     real = stylize_golden_case(name, device, settings.model, settings.bfloat16, tf32=True)
     exact_error, real_error = golden_difference(name, exact), golden_difference(name, real)
     tolerance = MAX_CPU_DIFFERENCE if device == "cpu" else MAX_GPU_DIFFERENCE
-    passes = exact_error < tolerance and real_error < MAX_GPU_DIFFERENCE
+    passes = exact_error < tolerance and real_error < MAX_REAL_JOB_DIFFERENCE
     print(
         f"- {name}: {'ok' if passes else 'FAILED'}, "
         f"off by {exact_error:.1f} of {tolerance:g} grey levels in float32, "
-        f"and by {real_error:.1f} of {MAX_GPU_DIFFERENCE:g} with a real job's precision"
+        f"and by {real_error:.1f} of {MAX_REAL_JOB_DIFFERENCE:g} with a real job's precision"
     )
     return passes
 

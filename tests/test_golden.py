@@ -81,7 +81,7 @@ def test_gpu_check_compares_without_tf32(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("float32_error", "tf32_error", "passes"), [(1, 5, True), (1, 7, False), (7, 1, False)]
+    ("float32_error", "tf32_error", "passes"), [(5, 8, True), (1, 10, False), (7, 1, False)]
 )
 def test_gpu_check_also_compares_with_tf32(float32_error, tf32_error, passes, monkeypatch, capsys):
     golden = report.read_image(report.GOLDEN_DIRECTORY / "photo_starry-night.png").astype(int)
@@ -92,8 +92,14 @@ def test_gpu_check_also_compares_with_tf32(float32_error, tf32_error, passes, mo
     monkeypatch.setattr("vidstyle.engine.resolve_device", lambda _: torch.device("cpu"))
     monkeypatch.setattr("vidstyle.Stylizer.video", add_error)
     assert report.check_golden_case("photo_starry-night", "cuda", Settings.load()) == passes
-    figures = re.findall(r"by (\S+) of 6", capsys.readouterr().out)
+    figures = re.findall(r"by (\S+) of", capsys.readouterr().out)
     assert figures == [f"{float32_error}.0", f"{tf32_error}.0"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", report.GOLDEN_CASES)
+def test_healthy_cpu_passes_the_check_with_the_precision_of_a_real_job(name):
+    assert report.check_golden_case(name, "cpu", Settings.load())
 
 
 @pytest.mark.slow
