@@ -55,6 +55,15 @@ def test_line_needs_four_letters_of_which_two_are_no_bars(text, is_found):
     assert find_captions(image).any() == is_found
 
 
+@pytest.mark.parametrize("radii_px", [(4, 4), (9, 9), (9, 5), (3, 12)], ids=str)
+@pytest.mark.parametrize("name", COLORS)
+def test_polka_dots_and_slanted_slots_are_no_captions(name, radii_px):
+    image = make_ground((360, 640))
+    for left in range(100, 500, 22):
+        cv2.ellipse(image, (left, 200), radii_px, 25, 0, 360, COLORS[name], cv2.FILLED, cv2.LINE_AA)
+    assert not find_captions(image).any()
+
+
 def test_foliage_and_noise_are_no_captions():
     assert find_captions(resize(PHOTO, (720, 1080))).mean() < 0.002
     noise = cv2.GaussianBlur(np.random.default_rng(0).normal(128, 400, (240, 320)), (0, 0), 1.5)

@@ -33,9 +33,9 @@ _MIN_SHARP_FRACTION = 0.9
 """Smallest fraction of a letter's outline that is sharp. Most shadows have a soft side."""
 _MIN_FILL_FRACTION = 0.35
 """Smallest fraction of its bounding box that a bold letter covers. Twigs cover less."""
-_BAR_FILL_FRACTION = 0.8
-"""Fraction of its bounding box above which a letter is a bar, such as an I. A row with only
-one other shape is a grille."""
+_MIN_CONVEX_SOLIDITY = 0.87
+"""Fraction of its convex hull above which a shape is convex, such as an I or a dot. A row with only
+one other shape is a pattern, such as a grille or polka dots."""
 _MAX_SIZE_RATIO = 1.6
 """Largest ratio of the heights, and of the stroke widths, of two letters in a line."""
 _MAX_MISALIGNMENT_HEIGHTS = 0.08
@@ -112,12 +112,12 @@ def _select_letters(shapes: AnyArray, steps: AnyArray, side_px: int) -> BoolMask
     lowest_px, highest_px = np.multiply(_LETTER_HEIGHT_FRACTIONS, side_px)
     is_mark = (sharp_fractions > 0.5) & (heights <= highest_px)
     is_letter = is_mark & (sharp_fractions > _MIN_SHARP_FRACTION) & (heights >= lowest_px)
-    fills = areas / (widths * heights).clip(1)
-    is_letter &= fills > _MIN_FILL_FRACTION
+    is_letter &= areas > _MIN_FILL_FRACTION * widths * heights
 
     # A line also includes dots, punctuation, and letters that match none of their neighbours.
     boxes, stroke_widths = stats[is_letter, :4], (2 * areas / outline_px)[is_letter]
-    is_aligned = _find_aligned(boxes, stroke_widths, fills[is_letter] > _BAR_FILL_FRACTION)
+    solidities = [_measure_solidity(labels, x, stats[x, :4]) for x in np.flatnonzero(is_letter)]
+    is_aligned = _find_aligned(boxes, stroke_widths, np.greater(solidities, _MIN_CONVEX_SOLIDITY))
     is_in_line = np.zeros(count, bool)
     for left, top, width, height in boxes[is_aligned]:
         reach_px = round(_MAX_GAP_HEIGHTS * height)
@@ -126,13 +126,26 @@ def _select_letters(shapes: AnyArray, steps: AnyArray, side_px: int) -> BoolMask
     return np.asarray((is_mark & is_in_line)[labels])
 
 
-def _find_aligned(boxes: AnyArray, stroke_widths: AnyArray, is_bar: BoolMask) -> BoolMask:
+def _measure_solidity(labels: AnyArray, label: int, box: AnyArray) -> float:
+    """Returns the fraction of its convex hull that a connected component covers, in (0, 1].
+
+    Args:
+        labels: the component of each pixel, (h, w).
+        box: the left, top, width and height of the component `label`, in pixels.
+    """
+    left, top, width, height = box
+    shape = (labels[top : top + height, left : left + width] == label).astype(np.uint8)
+    hull = cv2.fillConvexPoly(shape.copy(), cv2.convexHull(cv2.findNonZero(shape)), 1)
+    return float(shape.sum() / hull.sum())
+
+
+def _find_aligned(boxes: AnyArray, stroke_widths: AnyArray, is_convex: BoolMask) -> BoolMask:
     """Returns whether each of N letters, (N,), stands in a line with similar letters.
 
     Args:
         boxes: the left, top, width and height of each letter, (N, 4) in pixels.
         stroke_widths: the width of each letter's strokes, (N,) in pixels.
-        is_bar: whether each letter is a plain bar, (N,).
+        is_convex: whether each letter is a convex shape, (N,).
     """
     lefts, tops, widths, heights = boxes.T
     rights, bottoms = lefts + widths, tops + heights
@@ -146,6 +159,7 @@ def _find_aligned(boxes: AnyArray, stroke_widths: AnyArray, is_bar: BoolMask) ->
         if widths[is_in_line].sum() < _MIN_LINE_WIDTH_PX:
             continue
         is_neighbor = is_in_line & (gaps < _MAX_GAP_HEIGHTS * height)
-        if is_neighbor.sum() >= _MIN_LETTERS and (is_neighbor & ~is_bar).sum() >= _MIN_LETTERS / 2:
+        concave_count = (is_neighbor & ~is_convex).sum()
+        if is_neighbor.sum() >= _MIN_LETTERS and concave_count >= _MIN_LETTERS / 2:
             is_aligned |= is_neighbor
     return is_aligned
