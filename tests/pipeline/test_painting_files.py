@@ -34,7 +34,7 @@ from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.errors import UsageError
 from vidstyle.media import images
 from vidstyle.media.paintings import Paintings
-from vidstyle.media.source import open_source
+from vidstyle.media.source import Source, open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.pipeline.painting_files import export_frames, find_paintings
@@ -439,3 +439,42 @@ def test_preview_has_outlines_only_in_a_shot_without_paintings(painted, video, t
         return JobInputs(prepare_preview(job, 48)).stylize_frame(1).image
 
     assert np.array_equal(render(True), render(False)) == (painted < FRAMES)
+
+
+@pytest.fixture(scope="module")
+def long_take(tmp_path_factory):
+    """A directory of 800 equal frames."""
+    directory = tmp_path_factory.mktemp("long_take")
+    first = write_png(directory / "frame_000000.png", procedural_image(32, 48, seed=1))
+    for index in range(1, 800):
+        shutil.copy(first, directory / f"frame_{index:06}.png")
+    return directory
+
+
+def preview_take(take, index, painted, directory, **settings):
+    """Returns the preview of the frame `index` of a job that has a painting of another frame."""
+    file = write_png(directory / f"frame_{painted:06}.png", OTHER_PAINTING)
+    settings = fast_settings(keyframes=[str(file)], **settings)
+    job = Job.create(take, SAMPLES / "style.jpg", directory / "out", settings)
+    return JobInputs(prepare_preview(job, 48)).stylize_frame(index).image
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("index", "painted"), [(600, 10), (10, 600)])
+@pytest.mark.parametrize("cut", [10, 11, 255, 256, 257, 512, 600, 601])
+def test_preview_finds_a_cut_anywhere_before_a_far_painting(
+    index, painted, cut, long_take, tmp_path
+):
+    plain, outlined = (
+        preview_take(long_take, index, painted, tmp_path, cuts=[f"{cut}f"], outlines=outlines)
+        for outlines in (False, True)
+    )
+    assert np.array_equal(plain, outlined) == (cut in (10, 601))
+
+
+@pytest.mark.slow
+def test_preview_of_the_next_frame_does_not_read_the_whole_shot_again(long_take, tmp_path):
+    preview_take(long_take, 790, 0, tmp_path)
+    with patch.object(Source, "to_frame", autospec=True, side_effect=Source.to_frame) as spy:
+        preview_take(long_take, 791, 0, tmp_path)
+    assert 0 < spy.call_count < 400

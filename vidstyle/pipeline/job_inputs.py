@@ -5,7 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Generator, Iterable
 from dataclasses import replace
-from functools import cached_property, lru_cache, partial
+from functools import cache, cached_property, partial
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +26,10 @@ from vidstyle.shots.letterbox import STABLE_LETTERBOX_FRAMES
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Flow, Frame, ImageArray, MediaInfo, Size
+
+_CUT_SEARCH_FRAMES = 256
+"""Length of the blocks, in frames, in which a preview searches for cuts. The previews of other
+frames reuse the result of each whole block."""
 
 
 class JobInputs:
@@ -111,7 +116,7 @@ class JobInputs:
         spans = [(other, index) for other in earlier[-1:]] + [(index, other) for other in later[:1]]
         values = {key: getattr(self.job.settings, key) for key in SourceSettings.model_fields}
         video = self.job.source, SourceSettings.model_construct(**values), self.source.info.size
-        return any(_is_uncut(*video, *span) for span in spans)
+        return any(all(_is_uncut(*video, *part) for part in _split_span(*span)) for span in spans)
 
     def finish_preview(self, stylized: ImageArray, frame: Frame, settings: Settings) -> ImageArray:
         """Finishes a stylized image of any size, (h, w, 3), for a job from `prepare_preview`.
@@ -123,7 +128,14 @@ class JobInputs:
         return finisher.finish(resize(stylized, size_of(frame.image)), frame, frame).image
 
 
-@lru_cache  # the previews of other styles and presets need not decode the frames again
+def _split_span(first: int, last: int) -> Iterable[tuple[int, int]]:
+    """Splits a span of frames at the multiples of `_CUT_SEARCH_FRAMES`, which two parts share."""
+    block_start = first - first % _CUT_SEARCH_FRAMES
+    borders = range(block_start + _CUT_SEARCH_FRAMES, last, _CUT_SEARCH_FRAMES)
+    return pairwise([first, *borders, last])
+
+
+@cache  # the previews of other frames, styles and presets need not decode the frames again
 def _is_uncut(path: Path, settings: SourceSettings, size: Size, first: int, last: int) -> bool:
     """Returns whether two frames, given by index, share a shot. Decodes up to the next cut."""
     source = open_source(path, settings).downscale(max(size))
