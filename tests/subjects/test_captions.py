@@ -64,6 +64,28 @@ def test_polka_dots_and_slanted_slots_are_no_captions(name, radii_px):
     assert not find_captions(image).any()
 
 
+@pytest.mark.parametrize("text", ["Summer Holiday", "Alaska 2024 trip"])
+def test_title_is_kept_or_painted_as_a_whole(text):
+    """From the first size to the last, the tall letters outgrow a caption before the short ones."""
+    kept_fractions = []
+    for height_fraction in np.arange(0.12, 0.24, 0.01):
+        image, letters = add_caption(
+            make_ground((360, 640)), COLORS["white"], text, height_fraction
+        )
+        kept_fractions.append(round(find_captions(image)[letters].mean(), 1))
+    assert kept_fractions[0] == 1
+    assert set(kept_fractions) == {0, 1}
+
+
+def test_caption_below_a_title_is_kept():
+    ground = make_ground((180, 640))
+    title, _ = add_caption(ground, COLORS["white"], "Summer Holiday", height_fraction=0.38)
+    caption, letters = add_caption(ground, COLORS["white"], height_fraction=0.12)
+    above, below = np.split(find_captions(np.vstack([title, caption])), 2)
+    assert not above.any()
+    assert below[letters].mean() > 0.97
+
+
 def test_foliage_and_noise_are_no_captions():
     assert find_captions(resize(PHOTO, (720, 1080))).mean() < 0.002
     noise = cv2.GaussianBlur(np.random.default_rng(0).normal(128, 400, (240, 320)), (0, 0), 1.5)

@@ -25,8 +25,8 @@ _COLOR_RANGES = {
 _MAX_SIDE_PX = 1920
 """Longer side, in pixels, above which a frame is shrunk to find captions."""
 _LETTER_HEIGHT_FRACTIONS = 0.006, 0.07
-"""Range of a letter's height, relative to the frame's longer side. Larger letters are legible among
-strokes."""
+"""Range of a letter's height, relative to the frame's longer side. A line with a taller letter is a
+title, which is legible among strokes."""
 _MIN_STEP_GREY_LEVELS = 80
 """Contrast within 5 × 5 pixels, in 8-bit grey levels, from which an outline is sharp."""
 _MIN_SHARP_FRACTION = 0.9
@@ -110,20 +110,35 @@ def _select_letters(shapes: AnyArray, steps: AnyArray, side_px: int) -> BoolMask
     sharp_fractions = np.bincount(labels[is_outline], is_step, count) / outline_px
     _, _, widths, heights, areas = stats.T
     lowest_px, highest_px = np.multiply(_LETTER_HEIGHT_FRACTIONS, side_px)
-    is_mark = (sharp_fractions > 0.5) & (heights <= highest_px)
+    is_mark = (sharp_fractions > 0.5) & (heights <= _MAX_SIZE_RATIO * highest_px)
     is_letter = is_mark & (sharp_fractions > _MIN_SHARP_FRACTION) & (heights >= lowest_px)
     is_letter &= areas > _MIN_FILL_FRACTION * widths * heights
 
-    # A line also includes dots, punctuation, and letters that match none of their neighbours.
     boxes, stroke_widths = stats[is_letter, :4], (2 * areas / outline_px)[is_letter]
     solidities = [_measure_solidity(labels, x, stats[x, :4]) for x in np.flatnonzero(is_letter)]
     is_aligned = _find_aligned(boxes, stroke_widths, np.greater(solidities, _MIN_CONVEX_SOLIDITY))
+
+    # A line also includes dots, punctuation, and letters that match none of their neighbours.
     is_in_line = np.zeros(count, bool)
-    for left, top, width, height in boxes[is_aligned]:
+    for left, top, width, height in _drop_titles(boxes[is_aligned], highest_px):
         reach_px = round(_MAX_GAP_HEIGHTS * height)
         columns = slice(max(left - reach_px, 0), left + width + reach_px)
         is_in_line[labels[max(top - height // 3, 0) : top + height, columns]] = True
     return np.asarray((is_mark & is_in_line)[labels])
+
+
+def _drop_titles(boxes: AnyArray, max_height_px: float) -> AnyArray:
+    """Returns the letters that share no line with a letter that is too tall for a caption.
+
+    A title whose short letters alone were copied would be half painted and half filmed.
+
+    Args:
+        boxes: the left, top, width and height of each letter, (N, 4) in pixels.
+    """
+    _, tops, _, heights = boxes.T
+    middles, is_tall = tops + heights / 2, heights > max_height_px
+    is_beside_tall = abs(middles[:, None] - middles[is_tall]) < heights[is_tall] / 2
+    return np.asarray(boxes[~is_beside_tall.any(axis=1)])
 
 
 def _measure_solidity(labels: AnyArray, label: int, box: AnyArray) -> float:
