@@ -66,6 +66,14 @@ def test_detector_decides_about_another_colour_on_a_person(detect, is_skin):
     assert (skin[INSIDE_LEFT] == is_skin).all()
 
 
+def test_object_that_covers_a_side_of_a_person_is_no_skin_up_to_its_edge(detect):
+    glove, arm = np.s_[20:60, 35:], np.s_[:20]
+    hue = draw(LEFT, arm) * (1 - draw(glove))
+    detect.return_value = make_people(skin=hue)
+    (skin,) = follow([hue], draw(LEFT))
+    assert skin[glove].mean() < 0.02
+
+
 @pytest.mark.parametrize(("last_width", "detections"), [(39, 1), (41, 2)])
 def test_brown_animal_is_searched_again_only_when_its_area_doubles(detect, last_width, detections):
     hues = [draw(np.s_[10:70, :width]) for width in (20, 25, last_width)]

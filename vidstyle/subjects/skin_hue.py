@@ -5,9 +5,9 @@ from __future__ import annotations
 import cv2
 import numpy as np
 
-from vidstyle.ops.filters import gaussian_blur
+from vidstyle.ops.filters import close_mask, gaussian_blur
 from vidstyle.ops.resize import size_of
-from vidstyle.types import FloatArray, Mask, to_float
+from vidstyle.types import FloatArray, Mask
 
 _HUE_DEGREES = 20.0
 """HSV hue of skin. It is nearly the same for every tone."""
@@ -35,7 +35,4 @@ def match_skin_hue(frame: FloatArray) -> Mask:
     hue_match = np.exp(-np.square(np.square(hue_distance / _HUE_RADIUS_DEGREES)))
     saturation_match = np.interp(saturation, _SATURATIONS, (0, 1, 1, 0))
     likelihood = gaussian_blur((hue_match * saturation_match).astype(np.float32), 1)
-    diameter = round(_HOLE_FRACTION * min(size_of(frame))) | 1
-    disc = cv2.getStructuringElement(cv2.MORPH_ELLIPSE, (diameter, diameter))
-    quantized = cv2.convertScaleAbs(likelihood, alpha=255)  # morphology is faster in 8 bits
-    return to_float(cv2.morphologyEx(quantized, cv2.MORPH_CLOSE, disc))
+    return close_mask(likelihood, round(_HOLE_FRACTION * min(size_of(frame))))

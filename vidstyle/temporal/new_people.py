@@ -10,7 +10,7 @@ from __future__ import annotations
 import numpy as np
 
 from vidstyle.flow.occlusion import extract_skin_hue
-from vidstyle.ops.filters import grow_mask, ramp, shrink_mask
+from vidstyle.ops.filters import close_mask, grow_mask, ramp, shrink_mask
 from vidstyle.progress import timed
 from vidstyle.subjects.people import find_people, spread_hair
 from vidstyle.temporal.analysis import FrameContent
@@ -28,9 +28,9 @@ _LIMB_RADIUS_FRACTION = 1 / 48
 _LIMB_HUES = 0.2, 0.6
 """Two values of `match_skin_hue` at which a thin shape is no limb and fully a limb. A fast hand is
 blurred with its background, and with a partial mask would turn grey."""
-_HIGHLIGHT_FRACTION = 1 / 16
-"""Largest distance from the hue of skin, relative to the frame's longer side, at which another
-colour on a person counts as a highlight. The detector can take a highlight for an object."""
+_HIGHLIGHT_FRACTION = 1 / 8
+"""Largest diameter of a hole in the hue of skin that counts as a highlight, relative to the frame's
+longer side. The detector can take a highlight for an object."""
 _MIN_TRUST = 0.01
 """Weight, in [0, 1], with which the warped mask of hair counts in new pixels. The weight is above
 0, so that hair is still found where all nearby pixels are new."""
@@ -65,7 +65,7 @@ class NewPeopleFinder:
         estimate = np.maximum.reduce([interior, limbs, hue * warped.skin])
         unexpected = (hue - estimate - hair).clip(0)
         highlight_px = round(_HIGHLIGHT_FRACTION * max(new.shape))
-        agreed = interior * (grow_mask(hue, highlight_px) > 0.5)
+        agreed = interior * (close_mask(hue, highlight_px) > 0.5)
         missing = interior - agreed
         doubt = float(np.mean(new * np.maximum(unexpected, missing)))
         if doubt <= self._max_doubt:
