@@ -64,6 +64,11 @@ def test_black_hair_takes_the_hue_of_the_style():
     assert blue > red + 20
 
 
+def test_black_hair_in_a_saturated_style_has_no_clipped_channel():
+    hair = Stylizer(STYLE, preset="draft")(color_head(BLACK))[HAIR]
+    assert (hair.min(axis=2) == 0).mean() < 0.1
+
+
 def test_red_hair_in_a_dim_shot_does_not_count_as_black():
     assert measure_warm_fraction(Stylizer(STYLE, preset="draft")(color_head(RED) // 4)) > 0.8
 

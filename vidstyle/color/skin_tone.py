@@ -33,6 +33,9 @@ highlights, at which the hair counts as black and as coloured."""
 _BLACK_HAIR_SATURATIONS = 0.25, 0.4
 """Two HSV saturations of the mean colour of hair at which the hair counts as black and as coloured.
 In the style's hue, dark brown hair would turn grey-green."""
+_MAX_TINT_SATURATION = 0.6
+"""Largest HSI saturation of black hair in the style's hue. With more, the weak channels would clip,
+and the hair would be a flat area without strokes."""
 _HEAD_SIDE_CELLS = 7
 """Number of cells along the frame's longer side in which the mean colour of hair is measured. With
 more, the shadows and the highlights of one head would get different hues."""
@@ -66,7 +69,7 @@ class SkinLimits:
         limited = self._limit_colors(mapped, original)
         if people.hair.any():
             is_black = _find_black_hair(original / self._white_level, people.hair)
-            tinted = mapped + (limited - mapped).mean(dim=1, keepdim=True)
+            tinted = _tint(limited.mean(dim=1, keepdim=True), mapped)
             limited = torch.lerp(limited, tinted, is_black)
         return torch.lerp(mapped, limited, people.skin_and_hair)
 
@@ -108,6 +111,14 @@ def restore_skin_tone(stylized: Tensor, content: Tensor, people: People[Tensor])
     rest = difference - shift
     shift += _RESTORED_CHROMA_FRACTION * people.skin * (rest - rest.mean(dim=1, keepdim=True))
     return (stylized + resize(shift, size_of(stylized), "bilinear")).clamp(0, 1)
+
+
+def _tint(brightness: Tensor, colors: Tensor) -> Tensor:
+    """Returns an image, (1, 3, H, W), with a brightness, (1, 1, H, W), and the hues of `colors`."""
+    chroma = colors - colors.mean(dim=1, keepdim=True)
+    deficit = -chroma.amin(dim=1, keepdim=True)
+    gain = _MAX_TINT_SATURATION * brightness / deficit.clamp_min(1e-3)
+    return brightness + gain.clamp(max=1) * chroma
 
 
 def _find_black_hair(frame: Tensor, hair: Tensor) -> Tensor:
