@@ -86,6 +86,22 @@ def test_caption_below_a_title_is_kept():
     assert below[letters].mean() > 0.97
 
 
+def test_caption_beside_a_large_logo_is_kept():
+    logo, _ = add_caption(make_ground((180, 320)), COLORS["white"], "NEWS", height_fraction=0.4)
+    caption, letters = add_caption(make_ground((180, 320)), COLORS["white"], height_fraction=0.12)
+    left, right = np.hsplit(find_captions(np.hstack([logo, caption])), 2)
+    assert not left.any()
+    assert right[letters].mean() > 0.97
+
+
+def test_tall_object_beside_a_caption_is_painted():
+    image, letters = add_caption(make_ground((360, 640)), COLORS["white"])
+    right = np.flatnonzero(letters.any(axis=0))[-1]
+    door = np.s_[250:315, right + 15 : right + 45]
+    image[door] = 255
+    assert not find_captions(image)[door].any()
+
+
 def test_foliage_and_noise_are_no_captions():
     assert find_captions(resize(PHOTO, (720, 1080))).mean() < 0.002
     noise = cv2.GaussianBlur(np.random.default_rng(0).normal(128, 400, (240, 320)), (0, 0), 1.5)

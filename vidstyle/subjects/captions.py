@@ -110,12 +110,14 @@ def _select_letters(shapes: AnyArray, steps: AnyArray, side_px: int) -> BoolMask
     sharp_fractions = np.bincount(labels[is_outline], is_step, count) / outline_px
     _, _, widths, heights, areas = stats.T
     lowest_px, highest_px = np.multiply(_LETTER_HEIGHT_FRACTIONS, side_px)
-    is_mark = (sharp_fractions > 0.5) & (heights <= _MAX_SIZE_RATIO * highest_px)
-    is_letter = is_mark & (sharp_fractions > _MIN_SHARP_FRACTION) & (heights >= lowest_px)
+    is_mark = (sharp_fractions > 0.5) & (heights <= highest_px)
+    is_letter = (sharp_fractions > _MIN_SHARP_FRACTION) & (heights >= lowest_px)
+    is_letter &= heights <= _MAX_SIZE_RATIO * highest_px  # taller letters reveal a title
     is_letter &= areas > _MIN_FILL_FRACTION * widths * heights
 
     boxes, stroke_widths = stats[is_letter, :4], (2 * areas / outline_px)[is_letter]
-    solidities = [_measure_solidity(labels, x, stats[x, :4]) for x in np.flatnonzero(is_letter)]
+    letters = np.flatnonzero(is_letter).tolist()
+    solidities = [_measure_solidity(labels, letter, stats[letter, :4]) for letter in letters]
     is_aligned = _find_aligned(boxes, stroke_widths, np.greater(solidities, _MIN_CONVEX_SOLIDITY))
 
     # A line also includes dots, punctuation, and letters that match none of their neighbours.
@@ -138,7 +140,9 @@ def _drop_titles(boxes: AnyArray, max_height_px: float) -> AnyArray:
     _, tops, _, heights = boxes.T
     middles, is_tall = tops + heights / 2, heights > max_height_px
     is_beside_tall = abs(middles[:, None] - middles[is_tall]) < heights[is_tall] / 2
-    return np.asarray(boxes[~is_beside_tall.any(axis=1)])
+    # Squared, since a letter can join a title through a neighbour of medium size.
+    is_similar = _MAX_SIZE_RATIO**2 * heights[:, None] > heights[is_tall]
+    return np.asarray(boxes[~(is_beside_tall & is_similar).any(axis=1)])
 
 
 def _measure_solidity(labels: AnyArray, label: int, box: AnyArray) -> float:
