@@ -11,6 +11,7 @@ import numpy as np
 
 from vidstyle.flow.occlusion import extract_skin_hue
 from vidstyle.ops.filters import close_mask, grow_mask, ramp, shrink_mask
+from vidstyle.ops.resize import resize, shrink, size_of
 from vidstyle.progress import timed
 from vidstyle.subjects.people import find_people, spread_hair
 from vidstyle.temporal.analysis import FrameContent
@@ -31,6 +32,9 @@ blurred with its background, and with a partial mask would turn grey."""
 _HIGHLIGHT_FRACTION = 1 / 8
 """Largest diameter of a hole in the hue of skin that counts as a highlight, relative to the frame's
 longer side. The detector can take a highlight for an object."""
+_MAX_HIGHLIGHT_SIDE_PX = 384
+"""Longer side, in pixels, above which a mask is shrunk to fill highlights. The time for filling
+grows with the fourth power of the side."""
 _MIN_TRUST = 0.01
 """Weight, in [0, 1], with which the warped mask of hair counts in new pixels. The weight is above
 0, so that hair is still found where all nearby pixels are new."""
@@ -64,8 +68,7 @@ class NewPeopleFinder:
         limbs = ramp(hue, *_LIMB_HUES) * (1 - is_wide) * grow_mask(warped.skin, reach_px)
         estimate = np.maximum.reduce([interior, limbs, hue * warped.skin])
         unexpected = (hue - estimate - hair).clip(0)
-        highlight_px = round(_HIGHLIGHT_FRACTION * max(new.shape))
-        agreed = interior * (close_mask(hue, highlight_px) > 0.5)
+        agreed = interior * (_fill_highlights(hue) > 0.5)
         missing = interior - agreed
         doubt = float(np.mean(new * np.maximum(unexpected, missing)))
         if doubt <= self._max_doubt:
@@ -82,6 +85,13 @@ class NewPeopleFinder:
         hair = np.maximum(hair, _follow_hair(content, detected.hair)) * (1 - detected.faces)
         skin = np.minimum(skin, 1 - hair)
         return People(detected.faces, skin, hair)
+
+
+def _fill_highlights(hue: Mask) -> Mask:
+    """Fills the holes in a mask of the hue of skin, (h, w) in [0, 1], and keeps the outline."""
+    small = shrink(hue, _MAX_HIGHLIGHT_SIDE_PX, min_side=1)
+    filled = close_mask(small, round(_HIGHLIGHT_FRACTION * max(small.shape)))
+    return resize(filled, size_of(hue), "bilinear")
 
 
 def _follow_hair(content: FrameContent, hair: Mask, trust: Mask | None = None) -> Mask:
