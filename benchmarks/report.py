@@ -51,7 +51,7 @@ GOLDEN_CASES = {
 }
 """Name of a golden file → its photo, style, number of frames and settings."""
 MAX_CPU_DIFFERENCE = 3.0
-"""Mean, in 8-bit grey levels. Rounding moves strokes: other instruction sets give up to 2, whereas
+"""Mean, in 8-bit grey levels. Rounding moves strokes: other instruction sets give up to 2.9, but
 `--content-weight 1.5` gives 3.3 to 4.4."""
 MAX_GPU_DIFFERENCE = 6.0
 """A guess, since GPUs round more. With a single optimiser step, the cases are off by 6.2 to 14."""
