@@ -114,7 +114,10 @@ def restore_skin_tone(stylized: Tensor, content: Tensor, people: People[Tensor])
 
 
 def _tint(brightness: Tensor, colors: Tensor) -> Tensor:
-    """Returns an image, (1, 3, H, W), with a brightness, (1, 1, H, W), and the hues of `colors`."""
+    """Returns an image, (1, 3, H, W), with a brightness, (1, 1, H, W), and the hues of `colors`.
+
+    The saturation is limited to `_MAX_TINT_SATURATION`.
+    """
     chroma = colors - colors.mean(dim=1, keepdim=True)
     deficit = -chroma.amin(dim=1, keepdim=True)
     gain = _MAX_TINT_SATURATION * brightness / deficit.clamp_min(1e-3)

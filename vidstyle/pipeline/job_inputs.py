@@ -129,7 +129,11 @@ class JobInputs:
 
 
 def _split_span(first: int, last: int) -> Iterable[tuple[int, int]]:
-    """Splits a span of frames at the multiples of `_CUT_SEARCH_FRAMES`, which two parts share."""
+    """Splits a span of frames at the multiples of `_CUT_SEARCH_FRAMES`.
+
+    Returns the first and last index of each part. Consecutive parts overlap by one frame, so that
+    no cut falls between two parts.
+    """
     block_start = first - first % _CUT_SEARCH_FRAMES
     borders = range(block_start + _CUT_SEARCH_FRAMES, last, _CUT_SEARCH_FRAMES)
     return pairwise([first, *borders, last])

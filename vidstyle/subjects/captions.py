@@ -34,8 +34,8 @@ _MIN_SHARP_FRACTION = 0.9
 _MIN_FILL_FRACTION = 0.35
 """Smallest fraction of its bounding box that a bold letter covers. Twigs cover less."""
 _MIN_CONVEX_SOLIDITY = 0.87
-"""Fraction of its convex hull above which a shape is convex, such as an I or a dot. A row with only
-one other shape is a pattern, such as a grille or polka dots."""
+"""Solidity (area over the convex hull's area) above which a shape is convex, such as an I or a dot.
+A row with fewer than two concave shapes is a pattern, such as a grille or polka dots."""
 _MAX_SIZE_RATIO = 1.6
 """Largest ratio of the heights, and of the stroke widths, of two letters in a line."""
 _MAX_MISALIGNMENT_HEIGHTS = 0.08
@@ -130,12 +130,13 @@ def _select_letters(shapes: AnyArray, steps: AnyArray, side_px: int) -> BoolMask
 
 
 def _drop_titles(boxes: AnyArray, max_height_px: float) -> AnyArray:
-    """Returns the letters that share no line with a letter that is too tall for a caption.
+    """Returns the boxes, (M, 4), of the letters that do not stand in a row with a title's letter.
 
     A title whose short letters alone were copied would be half painted and half filmed.
 
     Args:
         boxes: the left, top, width and height of each letter, (N, 4) in pixels.
+        max_height_px: the height above which a letter belongs to a title.
     """
     _, tops, _, heights = boxes.T
     middles, is_tall = tops + heights / 2, heights > max_height_px
