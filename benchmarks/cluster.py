@@ -3,9 +3,8 @@
     sudo python -m benchmarks.cluster [CLIP STYLE [FLAGS OF VIDSTYLE ...]]
 
 Needs Linux, root, iproute2 and Ray. Each node has its own network namespace and address. The nodes
-are connected by one bridge, which has no route to any other network, and Ray's usage statistics are
-off. The nodes share this machine's cores and file system, so the script tests recovery from a
-failure and says nothing about speed.
+are connected by one bridge, which has no route to any other network. The nodes share this machine's
+cores and file system, so the script tests recovery from a failure and says nothing about speed.
 """
 
 from __future__ import annotations
@@ -18,7 +17,10 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
+from secrets import token_hex
 from tempfile import TemporaryDirectory
+
+from huggingface_hub import constants
 
 from vidstyle.networks.weights import download_dinov2, weights_file
 from vidstyle.pipeline.workspace import Workspace
@@ -32,6 +34,21 @@ RAY_ADDRESS = f"{ADDRESSES[0]}:6379"
 KILL_AFTER_FRAMES = 200
 TIMEOUT_SECONDS = 1800
 """Limit on each command, so that the script always ends by itself."""
+
+
+def make_ray_home(directory: Path) -> dict[str, str]:
+    """Prepares a home directory for a new Ray cluster, and returns the environment variables.
+
+    Without `ray_bootstrap_config.yaml` in its home directory, a new cluster asks the metadata
+    addresses of three clouds where it runs, even if its usage statistics are off.
+    """
+    (directory / "ray_bootstrap_config.yaml").write_text("{}")
+    return {
+        "HOME": str(directory),
+        "USERPROFILE": str(directory),
+        "HF_HOME": constants.HF_HOME,
+        "RAY_USAGE_STATS_ENABLED": "0",
+    }
 
 
 def ip(command: str) -> str:
@@ -75,7 +92,6 @@ def start_on(node: str, module: str, *arguments: object, **options: int) -> subp
         HF_HUB_OFFLINE="1",
         MKL_CBWR="AUTO",  # as the command sets it, for reproducible results
         RAY_ADDRESS=RAY_ADDRESS,
-        RAY_USAGE_STATS_ENABLED="0",
     )
     command = ["ip", "netns", "exec", node, "timeout", TIMEOUT_SECONDS, sys.executable, "-m"]
     return subprocess.Popen([*map(str, [*command, module, *arguments])], env=environment, **options)
@@ -118,6 +134,7 @@ def main(arguments: list[object]) -> None:
     download_dinov2()
     print(f"{len(ADDRESSES)} nodes share this machine's {os.cpu_count()} cores", flush=True)
     with TemporaryDirectory() as name, isolated_network() as nodes:
+        os.environ.update(make_ray_home(Path(name)), RAY_AUTH_TOKEN=token_hex())
         start_ray(nodes, Path(name))
         undisturbed = run_job(nodes, arguments, Path(name, "undisturbed.mp4"), victim=None)
         disturbed = run_job(nodes, arguments, Path(name, "disturbed.mp4"), victim=nodes[-1])

@@ -14,17 +14,20 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+pytest.register_assert_rewrite("tests.pipeline.worker_cases")
+
 if TYPE_CHECKING:
     from vidstyle.networks.vgg import VGG
 
 # Set before torch is imported. Subprocesses inherit them.
 os.environ.update(
-    MKL_CBWR="AUTO",  # as in the CLI, so that Ray workers give bit-identical results
+    MKL_CBWR="AUTO",  # as in the CLI, so that workers give bit-identical results
     OMP_NUM_THREADS="1",
     OMP_WAIT_POLICY="PASSIVE",
     OPENCV_FOR_THREADS_NUM="1",
     VIDSTYLE_DEVICE="cpu",  # results on a GPU are not bit-identical
 )
+os.environ.pop("RAY_ADDRESS", None)  # no test may reach a developer's cluster
 if platform.machine() in ("x86_64", "AMD64"):
     # L-BFGS amplifies rounding errors, which differ between processors with and without AVX-512.
     # Without AVX-512 there is no bfloat16 either, so only tests that ask for it leave float32.
@@ -40,6 +43,7 @@ def pytest_itemcollected(item: pytest.Function) -> None:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Starts the longest files first, so that neither core waits for the other at the end."""
     longest = {"ablation", "cluster", "in_memory", "long_takes", "properties", "readme", "studio"}
+    longest |= {"workers"}
     items.sort(key=lambda item: item.path.stem.removeprefix("test_") not in longest)
 
 

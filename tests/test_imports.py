@@ -13,7 +13,7 @@ import pytest
 
 ROOT = Path(__file__).parent.parent
 LEVELS = [
-    {"_version", "errors", "paths", "types", "progress", "concurrency"},
+    {"_version", "errors", "paths", "types", "progress", "concurrency", "runtime"},
     {"device", "config", "ops"},
     {"console", "networks", "color", "flow", "media"},
     {"subjects", "synthesis", "shots"},
@@ -23,7 +23,7 @@ LEVELS = [
     {"stylizer", "pipeline", "blocks"},
     {"studio"},
     {"cli"},
-    {"__init__", "__main__"},
+    {"__init__", "__main__", "worker"},
 ]
 """From lowest to highest. Within a level, only the modules of the lowest may import each other."""
 CONFINED_DEPENDENCIES = {

@@ -7,7 +7,6 @@ appear without delay.
 from __future__ import annotations
 
 import argparse
-import ctypes
 import difflib
 import io
 import logging
@@ -44,6 +43,7 @@ from vidstyle.console import (
 from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
 from vidstyle.paths import advise_directory, to_path, to_paths
 from vidstyle.progress import Progress
+from vidstyle.runtime import configure_allocators
 
 _DESCRIPTION = """\
 Neural style transfer for videos and images.
@@ -87,9 +87,6 @@ _FLAGS_WITHOUT_PREVIEW = [
 _MAX_NEIGHBOR_STYLES = 4
 """Most styles before the last one that may come from the directory of an input image, unless
 weights or masks show that the styles are meant. More are taken for the files of a wildcard."""
-_MAX_MALLOC_ARENAS = 2
-"""Most heaps of glibc's allocator, whose default is eight per core. Each heap keeps its own freed
-memory. With a single heap, the threads wait for each other."""
 _PREVIEW_PRESETS = "balanced,bold,motifs,broad-strokes,small-strokes,own-colors"
 """The presets that `--preview` compares, unless `--preset` lists others."""
 
@@ -137,7 +134,7 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
         "--workers",
         metavar="N",
         type=int,
-        help="stylize N video segments in parallel (needs Ray)",
+        help="stylize N video segments in parallel",
     )
     add_boolean("-q", "--quiet", help="print only errors, and a warning if faces cannot be found")
     add_boolean(
@@ -337,14 +334,8 @@ def configure_runtime() -> None:
         if isinstance(stream, io.TextIOWrapper):  # the locale may not encode a file name
             stream.reconfigure(errors="backslashreplace")
     warnings.filterwarnings("ignore", module="PIL")  # `media.diagnostics` logs Pillow's warnings
-    os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")  # idle threads sleep instead of spinning
     os.environ.setdefault("MKL_CBWR", "AUTO")  # reproducible results
-    os.environ.setdefault("THP_MEM_ALLOC_ENABLE", "1")  # huge pages cause fewer page faults
-    if sys.platform == "linux":
-        for option in (-1, -3):  # M_TRIM_THRESHOLD, M_MMAP_THRESHOLD: reuse freed memory
-            ctypes.CDLL(None).mallopt(option, 1 << 30)
-        ctypes.CDLL(None).mallopt(-8, _MAX_MALLOC_ARENAS)  # M_ARENA_MAX
-        os.environ.setdefault("MALLOC_ARENA_MAX", str(_MAX_MALLOC_ARENAS))  # for local workers
+    configure_allocators()
 
 
 @translate_memory_errors()
@@ -394,7 +385,7 @@ def _run_studio(argv: Sequence[str]) -> None:
         read_image_size(style)
     if find_spec("gradio") is None:
         raise UsageError(
-            "the studio requires Gradio and Transformers: pip install gradio 'transformers>=5'"
+            "the studio requires Gradio and Transformers: pip install gradio 'transformers>=5.1'"
         )
     log_to_terminal()
 

@@ -13,6 +13,8 @@ from contextvars import ContextVar, copy_context
 from threading import Event
 from typing import Any, Generic, Self, TypeVar
 
+from vidstyle.runtime import count_machine_cores
+
 Item = TypeVar("Item")
 Result = TypeVar("Result")
 
@@ -37,9 +39,7 @@ def thread_count() -> int:
 
 def count_cores() -> int:
     """Returns the number of cores that this process may use, limited by `OMP_NUM_THREADS`."""
-    cores = os.cpu_count() or 1
-    if hasattr(os, "sched_getaffinity"):
-        cores = len(os.sched_getaffinity(0))
+    cores = count_machine_cores()
     limit = os.environ.get("OMP_NUM_THREADS", "")
     if limit.isdigit():
         cores = min(cores, int(limit))

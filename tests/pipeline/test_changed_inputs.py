@@ -113,9 +113,7 @@ def test_change_while_the_audio_is_copied_leaves_the_earlier_output(monkeypatch)
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore")  # Ray warns about its own files and processes
 def test_workers_of_a_batch_save_nothing_from_a_changed_input():
-    pytest.importorskip("ray")
     Path("clips").mkdir()
     shutil.copy("clip.mp4", "clips")
     progress = Changer("analysing the shot", lambda: shutil.copy("other.mp4", "clips/clip.mp4"))

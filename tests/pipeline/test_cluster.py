@@ -1,73 +1,54 @@
-"""Tests of parallel stylization with Ray."""
+"""Tests of workers on a Ray cluster."""
 
 from __future__ import annotations
 
-import logging
-import time
-from collections.abc import Iterator
+import shutil
+import subprocess
+import sys
+from concurrent.futures import Future
 from contextlib import nullcontext
+from importlib.util import find_spec
 from pathlib import Path
-from typing import Any
 from unittest.mock import Mock
 
 import pytest
 
-from tests.clips import make_clip, read_frames
-from tests.pipeline.helpers import (
-    FAST_KEYWORDS,
-    Interrupted,
-    Recorder,
-    fast_keywords,
-    fast_settings,
-    make_style,
-    make_take,
-    make_video,
-    make_wooden_take,
-    read_files,
-    write_png,
-)
-from tests.scenes import procedural_image
-from vidstyle import stylize, stylize_batch
-from vidstyle.errors import BatchError, UsageError, WorkspaceError
+from tests.pipeline.helpers import Recorder, fast_keywords, make_style
+from vidstyle import stylize
+from vidstyle.errors import UsageError
 from vidstyle.pipeline.cluster import task_resources
-from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
+from vidstyle.pipeline.workers import uses_cluster
 
-pytestmark = pytest.mark.slow
-
-
-class NodeKiller(Recorder):
-    """Kills a node after the first frame, and checks that the workspace is locked."""
-
-    def __init__(self, cluster: Any, workspace: Path) -> None:
-        super().__init__()
-        self._cluster, self._workspace = cluster, workspace
-        self.has_killed = False
-
-    def frame(self, index: int, image: object) -> None:
-        if not self.has_killed:
-            self.has_killed = True
-            self._cluster.remove_node(next(iter(self._cluster.worker_nodes)), allow_graceful=False)
-            with pytest.raises(WorkspaceError, match="in use"):
-                Workspace(self._workspace).clear()
+WITHOUT_NETWORK = [
+    *("unshare", "--map-root-user", "--net"),
+    *("sh", "-c", 'ip link set lo up && exec "$@"', "sh"),
+]
+"""Runs a command in a new network namespace, which has only the loopback interface."""
 
 
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[Any]:
-    """Two nodes of one CPU each."""
-    ray = pytest.importorskip("ray")
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("RAY_worker_niceness", "0")  # niced workers starve on a busy machine
-        patch.setenv("RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER", "1")
-        patch.setenv("RAY_health_check_period_ms", "500")  # notice a dead node soon
-        nodes = pytest.importorskip("ray.cluster_utils").Cluster()
-        try:
-            for _ in range(2):
-                nodes.add_node(num_cpus=1, include_dashboard=False)
-            with ray.init(nodes.address, log_to_driver=False, logging_level=logging.ERROR):
-                yield nodes
-        finally:
-            nodes.shutdown()
+@pytest.mark.slow
+@pytest.mark.skipif(not find_spec("ray"), reason="needs Ray")
+def test_real_cluster(tmp_path: Path) -> None:
+    can_isolate = shutil.which("unshare") and not subprocess.call([*WITHOUT_NETWORK, "true"])
+    cases = Path(__file__).with_name("ray_cases.py")
+    command = [sys.executable, "-m", "pytest", cases, "-m", "slow", f"--basetemp={tmp_path}/run"]
+    assert subprocess.call([*(WITHOUT_NETWORK if can_isolate else []), *command]) == 0
+
+
+@pytest.mark.parametrize(
+    ("address", "expected"), [("", False), ("local", False), ("auto", True), ("head:6379", True)]
+)
+def test_only_an_existing_cluster_is_used(address, expected, monkeypatch) -> None:
+    monkeypatch.setenv("RAY_ADDRESS", address)
+    assert uses_cluster() == expected
+
+
+def test_cluster_needs_ray(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("RAY_ADDRESS", "auto")
+    monkeypatch.setitem(sys.modules, "ray", None)
+    style = make_style(tmp_path / "style.png")
+    with pytest.raises(UsageError, match=r"pip install 'ray>=2\.59'"):
+        stylize(style, style, tmp_path / "out.png", workers=1)
 
 
 @pytest.mark.parametrize(
@@ -91,137 +72,22 @@ def test_tasks_fit_on_the_nodes(
     assert (resources["CPU"], resources["GPU"]) == expected
 
 
-@pytest.mark.usefixtures("cluster")
-def test_failed_submission_is_raised(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("vidstyle.pipeline.cluster.plan_segments", lambda *_: 1 / 0)
-    style = make_style(tmp_path / "style.png")
-    with pytest.raises(ZeroDivisionError):
-        stylize(style, style, tmp_path / "out.png", workers=2, **FAST_KEYWORDS)
-    assert list(tmp_path.iterdir()) == [style]
-
-
-@pytest.mark.usefixtures("cluster")
-def test_workers_that_have_dinov2_follow_a_head_that_has_not(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    inputs = make_wooden_take(tmp_path / "take.mkv", 2), make_style(tmp_path / "style.png")
-    with_model = read_files(stylize(*inputs, tmp_path / "model", **FAST_KEYWORDS))
-    monkeypatch.setattr("vidstyle.subjects.people._prefer_dinov2", lambda: "hue")
-    with_hue = read_files(stylize(*inputs, tmp_path / "hue", **FAST_KEYWORDS))
-    on_workers = read_files(stylize(*inputs, tmp_path / "out", workers=2, **FAST_KEYWORDS))
-    assert on_workers == with_hue != with_model
-    assert "a worker failed" not in caplog.text
-
-
-@pytest.mark.usefixtures("cluster")
-def test_workers_share_one_long_take(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    take, style = make_take(tmp_path / "take.mkv", 48), make_style(tmp_path / "style.png")
-    job = take, style, tmp_path / "out"
-    settings = fast_keywords(keyframe_interval=8)
-    progress = Recorder()
-    stylize(*job, **settings, progress=progress, workers=2, keep_workspace=True)
-    assert Workspace(Job.create(*job, fast_settings(**settings)).workspace_directory).load_split(
-        0
-    ) == [24]
-    assert sorted(progress.frames) == list(range(48))
-    assert progress.steps == []  # nothing was left to this process
-    assert "a worker failed" not in caplog.text
-
-
-@pytest.mark.usefixtures("cluster")
-def test_workers_stylize_at_the_render_size(tmp_path: Path) -> None:
-    inputs = make_video(tmp_path / "in.mkv"), make_style(tmp_path / "style.png")
-    settings = fast_keywords(render_size=24, strength=0.8)
-    progress = Recorder()
-    parallel = stylize(*inputs, tmp_path / "a", **settings, progress=progress, workers=2)
-    assert progress.steps == []  # nothing was left to this process
-    assert read_files(parallel) == read_files(stylize(*inputs, tmp_path / "b", **settings))
-
-
-@pytest.mark.usefixtures("cluster")
-def test_workers_encode_all_chunks(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    """The second job only encodes. The third finds a damaged frame, which a worker reports."""
-    clip = make_clip(tmp_path / "clip.mp4", 2 * CHUNK_FRAMES + 20, audio="aac")
-    job = clip, [], tmp_path / "out.mp4"
-    settings = fast_keywords(style_weight=0)
-    options: dict[str, Any] = {"workers": 2, "keep_workspace": True, "overwrite": True}
-    expected = {
-        crf: stylize(*job, **settings, crf=crf, overwrite=True).read_bytes() for crf in (20, 30)
-    }
-    with monkeypatch.context() as patch:
-        patch.delattr("vidstyle.pipeline.encoder.write_chunk")  # only in this process
-        for crf in (20, 30):
-            assert stylize(*job, **settings, crf=crf, **options).read_bytes() == expected[crf]
-    assert not caplog.messages
-    Workspace(Job.create(*job, fast_settings(**settings)).workspace_directory).frame_file(
-        300
-    ).write_bytes(b"damaged")
-    assert stylize(*job, **settings, crf=20, **options).read_bytes() == expected[20]
-    assert "0000300.png is damaged" in caplog.text
-
-
-@pytest.mark.usefixtures("cluster")
-@pytest.mark.parametrize("is_resumed", [False, True])
-def test_only_frames_of_an_earlier_run_count_as_resumed(is_resumed: bool, tmp_path: Path) -> None:
-    """The workers finish the batch's second job while the progress still shows the first."""
-    (tmp_path / "in").mkdir()
-    _, second = (make_take(tmp_path / "in" / name, 8) for name in ("a.mkv", "b.mkv"))
-    output = tmp_path / "out"
-    workspace = Workspace(output / "b.mkv.vidstyle")
-    if is_resumed:
-        with pytest.raises(Interrupted):
-            stylize(second, [], output / "b.mkv", style_weight=0, progress=Recorder(stop_after=1))
-    earlier_count = len(workspace.finished_frames())
-    assert bool(earlier_count) == is_resumed
-
-    class SlowRecorder(Recorder):
-        def frame(self, index: int, image: Any) -> None:
-            super().frame(index, image)
-            while len(self.started) == 1 and len(workspace.finished_frames()) < 8:
-                time.sleep(0.1)
-
-    progress = SlowRecorder()
-    stylize_batch(tmp_path / "in", [], output, style_weight=0, progress=progress, workers=2)
-    assert progress.started == [(8, 0), (8, earlier_count)]
-    assert len(progress.frames) == 16 - earlier_count
-
-
-def test_parallel_batch_survives_killed_node_and_corrupt_input(
-    cluster: Any, tmp_path: Path
-) -> None:
-    """The frames are identical to those of a sequential run, since no shot is split."""
-    style = make_style(tmp_path / "style.png")
-    inputs = tmp_path / "in"
-    (inputs / "frames").mkdir(parents=True)
-    for index, image in enumerate(read_frames(make_video(tmp_path / "video.mkv"))):
-        write_png(inputs / "frames" / f"{index}.png", image)
-    write_png(inputs / "photo.png", procedural_image(32, 48, seed=1))
-    (inputs / "broken.mp4").write_bytes(b"not a video")
-
-    killer = NodeKiller(cluster, tmp_path / "out" / "frames.vidstyle")
-    with pytest.raises(BatchError, match="1 of 3 failed"):
-        stylize_batch(inputs, style, tmp_path / "out", progress=killer, workers=2, **FAST_KEYWORDS)
-    assert killer.has_killed
-    assert killer.steps == []  # the other node took over
-    stylize(inputs / "frames", style, tmp_path / "sequential", **FAST_KEYWORDS)
-    assert sorted(path.name for path in (tmp_path / "out").iterdir()) == ["frames", "photo.png"]
-    assert read_files(tmp_path / "out" / "frames") == read_files(tmp_path / "sequential")
-
-
 @pytest.fixture
 def resources(monkeypatch: pytest.MonkeyPatch) -> dict[str, int]:
     """The resources of a simulated cluster, which runs its tasks in this process."""
-    pytest.importorskip("ray")
+
+    def remote(function):
+        def run(*arguments):
+            future = Future()
+            future.set_result(function(*arguments))
+            return Mock(future=lambda: future)
+
+        return Mock(options=lambda **_: Mock(remote=run))
+
     resources = {"CPU": 1}
-    ray = Mock(
-        nodes=lambda: [{"Alive": True, "Resources": resources}],
-        remote=lambda function: Mock(options=lambda **_: Mock(remote=function)),
-        wait=lambda tasks, timeout: (tasks, []),
-        get=lambda result: result,
-    )
-    monkeypatch.setattr("vidstyle.pipeline.cluster._connect_ray", lambda: nullcontext(ray))
+    ray = Mock(nodes=lambda: [{"Alive": True, "Resources": resources}], remote=remote)
+    monkeypatch.setattr("vidstyle.pipeline.scheduler.uses_cluster", lambda: True)
+    monkeypatch.setattr("vidstyle.pipeline.scheduler.connect_ray", lambda: nullcontext(ray))
     return resources
 
 

@@ -23,13 +23,13 @@ from tests.scenes import Scene
 from vidstyle import stylize
 from vidstyle.config.settings import Settings
 from vidstyle.pipeline.chunks import ChunkStore
-from vidstyle.pipeline.cluster import plan_segments
 from vidstyle.pipeline.encoder import ChunkEncoder
 from vidstyle.pipeline.fingerprint import find_workspace
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.pipeline.run import run_job
+from vidstyle.pipeline.scheduler import plan_segments
 from vidstyle.pipeline.segments import split_evenly, stylize_segment
 from vidstyle.shots.scan import scan_shot
 

@@ -73,14 +73,14 @@ def test_16_bit_alpha_counts_as_a_mask():
 
 
 def test_sigterm_handler_survives_the_start_of_ray(monkeypatch):
-    from vidstyle.pipeline.cluster import _connect_ray
+    from vidstyle.pipeline.cluster import connect_ray
 
     def init(**_):
         signal.signal(signal.SIGTERM, lambda *_: None)
         return nullcontext()
 
     monkeypatch.setitem(sys.modules, "ray", SimpleNamespace(is_initialized=bool, init=init))
-    with cli._interrupt_on_signals(""), _connect_ray(), pytest.raises(KeyboardInterrupt):
+    with cli._interrupt_on_signals(""), connect_ray(), pytest.raises(KeyboardInterrupt):
         signal.raise_signal(signal.SIGTERM)
 
 

@@ -13,6 +13,7 @@ ranges of frames), which are finally joined. Read `run` first.
 - `workspace`, `saving`, `checkpoints`: save the frames and state from which a job resumes.
 - `encoder`, `chunks`: finish and encode the saved frames, then verify and join the chunks.
 - `batch`: runs one job per input in a directory.
-- `cluster`: stylizes segments in parallel with Ray.
+- `scheduler`: stylizes segments in parallel, on workers.
+- `workers`, `local_workers`, `cluster`: their interface, local processes, and Ray tasks.
 - `preview`: writes a contact sheet of presets or styles.
 """

@@ -115,9 +115,10 @@ def stylize_batch(
 
         ready: Generator[tuple[Job, Exception | None]] = ((job, None) for job in pending)
         if workers is not None and pending:
-            from vidstyle.pipeline.cluster import on_local_device, stylize_on_ray  # loads torch
+            # The scheduler loads torch.
+            from vidstyle.pipeline.scheduler import on_local_device, stylize_on_workers
 
-            ready = stylize_on_ray(pending, workers, progress, keep_workspace)
+            ready = stylize_on_workers(pending, workers, progress, keep_workspace)
             settings = on_local_device(jobs[0]).settings
         for job, submission_error in stack.enter_context(closing(ready)):
             with record_failure(job):

@@ -61,8 +61,8 @@ def stylize(
         keep_workspace: keep all stylized frames, also when the job has finished. A later job with
             the same frames and output then only composites and encodes the frames.
         progress: True for a progress bar, or a `Progress` that receives the job's events.
-        workers: the number of shots, or segments of long shots, to stylize in parallel. Requires
-            Ray.
+        workers: the number of shots, or segments of long shots, to stylize in parallel: in
+            processes of this machine, or on the Ray cluster that `RAY_ADDRESS` names.
         **keywords: settings, named like the flags: `style_scale=2` for `--style-scale 2`.
 
     Returns:
@@ -102,8 +102,8 @@ def run_job(
         progress.stage("starting")
         job = prepare_job(job, bool(workers), fresh)
         from vidstyle.device import default_torch_state
-        from vidstyle.pipeline.cluster import on_local_device, stylize_on_ray
         from vidstyle.pipeline.job_inputs import JobInputs
+        from vidstyle.pipeline.scheduler import on_local_device, stylize_on_workers
 
         stack.enter_context(default_torch_state())
         inputs = JobInputs(on_local_device(job) if workers else job, progress.step)
@@ -112,7 +112,7 @@ def run_job(
         if fresh:
             workspace.clear()
         if workers is not None:
-            [(_, error)] = stylize_on_ray([job], workers, progress, keep_workspace)
+            [(_, error)] = stylize_on_workers([job], workers, progress, keep_workspace)
             if error is not None:
                 raise error
         with workspace:

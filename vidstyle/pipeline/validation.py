@@ -20,6 +20,7 @@ from vidstyle.media.source import check_init_image, input_kind, open_source
 from vidstyle.paths import advise_directory
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.painting_files import check_paintings, find_paintings
+from vidstyle.pipeline.workers import uses_cluster
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.tracking import check_installed
 from vidstyle.types import MediaInfo
@@ -159,10 +160,10 @@ def are_swapped(source: Path, styles: Sequence[Path]) -> bool:
 
 
 def check_workers(workers: int | None) -> None:
-    """Raises UsageError if `workers` is below 1 or Ray is missing. None means no parallelism."""
+    """Raises UsageError if `workers` is below 1, or a cluster needs Ray. None means none."""
     if workers is None:
         return
     if workers < 1:
         raise UsageError(f"--workers: must be at least 1, got {workers}")
-    if find_spec("ray") is None:
-        raise UsageError("parallel stylization requires Ray: pip install ray")
+    if uses_cluster() and find_spec("ray") is None:
+        raise UsageError("RAY_ADDRESS names a cluster: pip install 'ray>=2.59', or unset it")

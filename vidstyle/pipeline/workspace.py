@@ -17,7 +17,7 @@ The numbers are frame indices. A frame is *finished* if the frame is in `frames/
 No other record of progress exists, so deleting a damaged file makes the job recompute the file.
 A file counts as damaged only if its bytes were read and are wrong. A failed read stops the job.
 
-The process that runs the job locks the directory. Ray workers do not: two workers that stylize the
+The process that runs the job locks the directory. Workers do not: two workers that stylize the
 same segment write identical files.
 
 A workspace is untrusted, since a downloaded project can carry one. `Workspace.check_ownership`

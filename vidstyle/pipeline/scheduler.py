@@ -1,0 +1,293 @@
+"""Schedules the shots of jobs on workers: processes of this machine, or of a Ray cluster.
+
+Each task stylizes one shot, or one segment of a long shot, and encodes the chunks that its frames
+complete. Tasks write to the job's workspace, so no frames are sent back. If a worker dies,
+another worker resumes from the last checkpoint. A chunk whose frames are all saved, but which is
+not encoded when the job starts or when the other tasks have ended, gets its own encoding task.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+import sys
+from collections.abc import Generator, Iterator, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, wait
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
+from functools import lru_cache
+from logging.handlers import BufferingHandler
+from typing import NamedTuple, TypeVar
+from uuid import UUID, uuid4
+
+import cv2
+import torch
+
+from vidstyle.device import resolve_device
+from vidstyle.errors import UsageError, translate_memory_errors
+from vidstyle.networks.weights import resolve_model
+from vidstyle.pipeline.chunks import ChunkStore
+from vidstyle.pipeline.cluster import RayWorkers, connect_ray
+from vidstyle.pipeline.encoder import ChunkEncoder
+from vidstyle.pipeline.fingerprint import find_workspace
+from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.job_inputs import JobInputs
+from vidstyle.pipeline.local_workers import LocalWorkers
+from vidstyle.pipeline.preparation import PreparedJob, prepare_job
+from vidstyle.pipeline.segments import (
+    Segment,
+    find_gaps,
+    load_segments,
+    scan_shots,
+    split_evenly,
+    stylize_segment,
+)
+from vidstyle.pipeline.tracked_masks import track_masks
+from vidstyle.pipeline.validation import check_inputs
+from vidstyle.pipeline.workers import Workers, uses_cluster
+from vidstyle.pipeline.workspace import Workspace
+from vidstyle.progress import Progress
+
+logger = logging.getLogger(__name__)
+
+JobT = TypeVar("JobT", bound=Job)
+
+_MAX_LOCKED_JOBS = 128
+"""Largest number of jobs of a batch that are submitted at once. Each job's lock is an open file,
+and macOS allows a process 256 open files."""
+_WORKER_BASE_BYTES = 1.4e9
+"""Peak memory of a worker, in bytes, without the part that grows with the frames."""
+_VIDEO_BYTES_PER_PIXEL = 900
+"""Peak memory of a worker, in bytes per pixel of a video's render size."""
+_PHOTO_BYTES_PER_PIXEL = 200
+"""Peak memory of a worker, in bytes per pixel of a photo."""
+
+
+class _WorkOrder(NamedTuple):
+    """The description of a job that is sent to a worker with each of the job's tasks."""
+
+    job: PreparedJob
+    submission_id: UUID
+    """Identifies one submission of the job, so that a worker knows when to reread the inputs."""
+    keep_workspace: bool
+    working_directory: str
+    """The directory to which the job's paths are relative."""
+
+
+class _Submission:
+    """A job that is submitted to workers, with the job's running tasks and workspace lock."""
+
+    _workers: Workers
+
+    def __init__(self, job: Job, keep_workspace: bool) -> None:
+        self.job = job
+        self.error: Exception | None = None
+        """The error that prevented the submission of the job, in whole or in part, if any."""
+        self.lock = ExitStack()
+        """Holds the workspace lock. Closing the stack stops the tasks, then releases the lock."""
+        self.frame_count = 0
+        self.worker_bytes = _WORKER_BASE_BYTES
+        """The peak memory of a worker that stylizes the job, in bytes."""
+        self._tasks: set[Future[list[str]]] = set()
+        """The tasks that have not ended."""
+        self._resumed_frames: set[int] = set()
+        """Indices of the frames that were finished before the first task was submitted."""
+        # Another machine may be able to download another model.
+        model = resolve_model(job.settings.model)
+        try:
+            self.job = prepare_job(job, has_workers=True)
+            job = self.job.override(model=model)
+            job = replace(job, people_detector=job.resolve_detector())
+            self._order = _WorkOrder(job, uuid4(), keep_workspace, os.getcwd())
+            info = check_inputs(job)
+            self._chunks = ChunkStore(job, job.open_source(), keep_workspace)
+        except Exception as error:  # a corrupt input must not stop the other jobs
+            self.error = error
+            return
+        self.frame_count = info.frames
+        pixel_bytes = _PHOTO_BYTES_PER_PIXEL if info.kind == "image" else _VIDEO_BYTES_PER_PIXEL
+        self.worker_bytes += pixel_bytes * math.prod(job.render_format.size)
+
+    def start(self, workers: Workers, frames_per_worker: float, progress: Progress) -> None:
+        """Locks the workspace, and submits each segment as soon as its shot is scanned."""
+        if self.error is not None:
+            return
+        self._workers = workers
+        job = self._order.job
+        try:
+            with ExitStack() as lock:
+                workspace = lock.enter_context(find_workspace(job))
+                lock.callback(lambda: workers.stop(self._tasks))
+                self._chunks.prepare()
+                self._resumed_frames = workspace.finished_frames()
+                if self._chunks.open_chunks():
+                    track_masks(on_local_device(job), progress)
+                self._submit_ready_chunks()
+                if find_gaps(workspace, range(self.frame_count)):
+                    self._chunks.check_disk_space()
+                    for segment in plan_segments(job, workspace, frames_per_worker, progress):
+                        if find_gaps(workspace, segment.frames):
+                            self._submit(segment)
+                self.lock.push(lock.pop_all())
+        except Exception as error:  # a job that cannot start must not stop the others
+            self._tasks.clear()
+            self.error = error
+
+    def finish(self, progress: Progress) -> None:
+        """Waits for the tasks, has the remaining chunks encoded, and unlocks the workspace."""
+        with self.lock:
+            if self._tasks and self._wait(progress):
+                self._submit_ready_chunks()
+                self._wait(Progress())
+
+    def _submit(self, work: Segment | range) -> None:
+        """Submits a task that stylizes a segment, or encodes the chunk with these frames."""
+        self._tasks.add(self._workers.submit(_run_task, self._order, work, self._workers.threads))
+
+    def _submit_ready_chunks(self) -> None:
+        for chunk in filter(self._chunks.is_ready, self._chunks.ranges):
+            self._submit(chunk)
+
+    def _wait(self, progress: Progress) -> bool:
+        """Reports frames as they appear in the workspace, until all tasks of the job have ended.
+
+        Returns:
+            False if the cluster has become too small to run the tasks.
+        """
+        name = self.job.source.name
+        workspace = self._chunks.workspace
+        reported = self._resumed_frames.copy()
+        progress.start(self.job.source, self.frame_count, len(reported))
+        while self._tasks:
+            if not self._workers.can_run():
+                logger.warning(
+                    "%s: no remaining node is large enough for a worker; "
+                    "continuing on this machine",
+                    name,
+                )
+                return False
+            ended, self._tasks = wait(self._tasks, 0.5, FIRST_COMPLETED)
+            new_frames = workspace.finished_frames() - reported
+            for index in sorted(new_frames):
+                progress.frame(index, None)
+            reported |= new_frames
+            for task in ended:
+                try:
+                    for message in task.result():
+                        logger.warning("%s", message)
+                except Exception as error:
+                    logger.warning("%s: a worker failed: %s", name, str(error).splitlines()[-1])
+        return True
+
+
+def stylize_on_workers(
+    jobs: Sequence[Job], count: int, progress: Progress, keep_workspace: bool
+) -> Generator[tuple[Job, Exception | None]]:
+    """Has `count` workers stylize and encode jobs into their workspaces, but not join the chunks.
+
+    All jobs must name the same device. Each workspace is locked until the job's tasks have ended.
+
+    Yields each job once its tasks have ended: prepared, or with the error that prevented its
+    submission. A failed task is logged and leaves chunks open, for `stylize` to complete. Closing
+    the generator stops the remaining tasks.
+    """
+    submissions = [_Submission(job, keep_workspace) for job in jobs]
+    device = jobs[0].settings.device
+    with ExitStack() as stack:
+        workers: Workers
+        if uses_cluster():
+            workers = RayWorkers(stack.enter_context(connect_ray()), count, device)
+        else:
+            worker_bytes = max(submission.worker_bytes for submission in submissions)
+            workers = stack.enter_context(closing(LocalWorkers(count, device, worker_bytes)))
+        frame_count = sum(submission.frame_count for submission in submissions)
+        for number, submission in enumerate(submissions):
+            if number % _MAX_LOCKED_JOBS == 0:
+                for upcoming in submissions[number : number + _MAX_LOCKED_JOBS]:
+                    stack.enter_context(upcoming.lock)
+                    upcoming.start(workers, frame_count / workers.count, progress)
+            submission.finish(progress)
+            yield submission.job, submission.error
+
+
+def on_local_device(job: JobT) -> JobT:
+    """Returns the job, with the device changed to `auto` if this process lacks the job's device.
+
+    The head node may have no GPU, and Ray shows each worker its own GPU as `cuda:0`.
+    """
+    try:
+        resolve_device(job.settings.device)
+    except UsageError:
+        return job.override(device="auto")
+    return job
+
+
+def plan_segments(
+    job: PreparedJob, workspace: Workspace, frames_per_worker: float, progress: Progress
+) -> Iterator[Segment]:
+    """Yields the segments of all shots, after splitting long shots for parallel stylization.
+
+    Only the unfinished end of a shot is split, and the split is saved in the workspace. A shot that
+    an earlier run has split keeps its segments, and a shot with a painting stays whole.
+
+    A shot's segments are yielded last to first. Each segment blends into the first frame of the
+    next segment, and in this order can find that frame in the workspace.
+
+    Args:
+        frames_per_worker: the target length of a segment, in frames.
+    """
+    source, _ = job.open_sources()
+    finished = workspace.finished_frames()
+    for shot in scan_shots(job, source, workspace, progress):
+        frames = shot.frames
+        # A painting determines the rest of its shot, which other segments would not see.
+        is_painted = any(index in frames for index in job.paintings)
+        if not (workspace.load_split(shot.first) or is_painted):
+            last_finished = max(finished.intersection(frames), default=frames.start - 1)
+            count = round(len(frames) / frames_per_worker)
+            unfinished = range(last_finished + 1, frames.stop)
+            if starts := split_evenly(unfinished, count, job.settings):
+                workspace.save_split(shot.first, starts)
+        yield from reversed(load_segments(workspace, shot))
+
+
+@translate_memory_errors()
+def _run_task(order: _WorkOrder, work: Segment | range, threads: int) -> list[str]:
+    """Stylizes a segment, or encodes the chunk with these frames. Runs in a worker.
+
+    Returns:
+        The warnings that were logged, such as about damaged files, for the user to see.
+    """
+    os.chdir(order.working_directory)
+    os.environ["OMP_NUM_THREADS"] = str(threads)  # for `thread_count`
+    torch.set_num_threads(threads)
+    cv2.setNumThreads(threads)
+    inputs = _cached_inputs(on_local_device(order.job), order.submission_id)
+    chunks = ChunkStore(order.job, inputs.output_source, order.keep_workspace)
+    chunks.workspace.check_ownership()  # the path can lead elsewhere on this machine
+    with _collect_warnings() as records, ChunkEncoder(inputs, chunks) as encoder:
+        if isinstance(work, Segment):
+            stylize_segment(inputs, work, encoder, Progress())
+            encoder.finish()
+        else:
+            encoder.encode(work, Progress())
+        return [record.getMessage() for record in records]
+
+
+@lru_cache(maxsize=1)
+def _cached_inputs(job: PreparedJob, _submission_id: UUID) -> JobInputs:
+    """Reads a job's files once per submission. The files may change before the next submission."""
+    return JobInputs(job)
+
+
+@contextmanager
+def _collect_warnings() -> Iterator[list[logging.LogRecord]]:
+    """Yields a list that receives the warnings that vidstyle logs during the block."""
+    handler = BufferingHandler(capacity=sys.maxsize)
+    handler.setLevel(logging.WARNING)
+    logging.getLogger("vidstyle").addHandler(handler)
+    try:
+        yield handler.buffer
+    finally:
+        logging.getLogger("vidstyle").removeHandler(handler)
