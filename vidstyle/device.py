@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import logging
 import os
+import warnings
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from functools import cache
 
 import torch
 
 from vidstyle.errors import UsageError
+
+logger = logging.getLogger(__name__)
 
 
 def available_devices() -> list[str]:
@@ -25,14 +30,14 @@ def resolve_device(name: str) -> torch.device:
     """Returns the torch device for a value of `--device`, such as `cpu` or `cuda:1`.
 
     `auto` selects the device that the environment variable `VIDSTYLE_DEVICE` names, or else the
-    first of `available_devices`.
+    first of `available_devices`. If that GPU cannot compute, `auto` is the CPU, with a warning.
 
     Raises:
         UsageError: the device is not available.
     """
     available = available_devices()
     if name == "auto":
-        name = os.getenv("VIDSTYLE_DEVICE") or available[0]
+        name = os.getenv("VIDSTYLE_DEVICE") or _choose_working_device(available[0])
     try:
         return torch.empty(0, device=name).device
     except (RuntimeError, AssertionError, ImportError) as error:
@@ -40,6 +45,23 @@ def resolve_device(name: str) -> torch.device:
         if name.startswith("cuda") and not torch.backends.cuda.is_built():  # type: ignore[no-untyped-call, unused-ignore]
             reason += ", and this build of torch has no CUDA (see pytorch.org/get-started)"
         raise UsageError(f"--device: {name} is not available; {reason}") from error
+
+
+@cache  # warns once, and keeps the choice
+def _choose_working_device(name: str) -> str:
+    """Returns the name of a device if a convolution runs there, or else "cpu", with a warning.
+
+    torch lists a card as available even if its build has no kernels for that card.
+    """
+    try:
+        with warnings.catch_warnings(action="ignore"):  # torch explains such a card at length
+            ones = torch.ones(1, 1, 3, 3, device=name)
+            torch.nn.functional.conv2d(ones, ones).cpu()  # the copy waits for the result
+    except (RuntimeError, AssertionError) as error:
+        reason = str(error).partition("\n")[0]
+        logger.warning("--device auto: using the CPU, since %s fails: %s", name, reason)
+        return "cpu"
+    return name
 
 
 @contextmanager

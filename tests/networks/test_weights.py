@@ -119,7 +119,9 @@ def download_errors(empty_cache, monkeypatch):
 
 
 def http_error(status):
-    return OSError(f"HTTP status {status}")
+    error = OSError(f"HTTP status {status}")
+    error.response = SimpleNamespace(status_code=status)
+    return error
 
 
 def system_error(code):
@@ -146,7 +148,6 @@ def test_only_the_papers_fall_back_and_warn_once(download_errors, caplog):
 @pytest.mark.parametrize("is_cached", [False, True])
 def test_busy_hub_names_a_network_that_is_cached(is_cached, download_errors, tmp_path):
     busy = http_error(503)
-    busy.response = SimpleNamespace(status_code=503)
     download_errors["timm/vgg19.tv_in1k"] = download_errors["timm/vgg16.tv_in1k"] = busy
     revision = weights.HUB_MODELS["vgg16"][1]
     file = tmp_path / "models--timm--vgg16.tv_in1k" / "snapshots" / revision / "model.safetensors"
@@ -157,6 +158,13 @@ def test_busy_hub_names_a_network_that_is_cached(is_cached, download_errors, tmp
     with pytest.raises(WeightsError, match="again later") as raised:
         weights_file(model="prefer-vgg19")
     assert ("--model vgg16" in str(raised.value)) == is_cached
+
+
+@pytest.mark.parametrize("error", [TimeoutError(), ConnectionResetError(), http_error(401)])
+def test_failing_connection_does_not_choose_the_network(error, download_errors):
+    download_errors["timm/vgg19.tv_in1k"] = error
+    with pytest.raises(WeightsError, match=r"cannot download VGG-19 .*HF_HUB_OFFLINE=1"):
+        weights_file(model="prefer-vgg19")
 
 
 def test_default_does_not_fall_back(download_errors):

@@ -73,21 +73,21 @@ def test_quiet_command_warns_of_smeared_faces(restart, tmp_path, capsys):
     assert "faces are smeared" in line
 
 
-@pytest.mark.parametrize("status", [403, 429, 503])
-def test_busy_hub_does_not_decide_the_look(status, restart, monkeypatch):
+@pytest.mark.parametrize("status", [None, 401, 403, 404, 429, 503])
+def test_failing_connection_does_not_decide_the_look(status, restart, monkeypatch):
     def fail(*_):
-        cause = OSError(f"HTTP status {status}")
-        cause.response = SimpleNamespace(status_code=status)
+        cause = OSError(f"HTTP status {status}") if status else TimeoutError()
+        cause.response = status and SimpleNamespace(status_code=status)
         raise FileNotFoundError("not in the cache") from cause
 
+    settings = Settings.load(model=weights.weights_file())
     restart(has_models=True)
     with monkeypatch.context() as patch:
         patch.setattr(weights, "download_file", fail)
-        if status == 403:
-            assert people.choose_detector(Settings()) == "hue"
-            return
-        with pytest.raises(WeightsError, match="run the same command again later"):
-            people.choose_detector(Settings())
+        patch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", False)
+        with pytest.raises(WeightsError, match="HF_HUB_OFFLINE=1") as raised:
+            people.choose_detector(settings)
+    assert ("run the same command again later" in str(raised.value)) == (status in (429, 503))
     assert people.choose_detector(Settings()) == "dinov2"
 
 
@@ -101,6 +101,7 @@ def test_advice_of_a_busy_hub_works(restart, tmp_path, monkeypatch):
     restart(has_models=False)
     with monkeypatch.context() as patch:
         patch.setattr("huggingface_hub.get_hf_file_metadata", fail)
+        patch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", False)
         with pytest.raises(WeightsError, match="with HF_HUB_OFFLINE=1, the job runs now"):
             people.choose_detector(settings)
         with pytest.raises(WeightsError, match="--fresh with HF_HUB_OFFLINE=1"):

@@ -1088,3 +1088,18 @@ def test_studio_with_a_host_answers_any_name_after_the_password(server, redirect
 def test_style_in_a_directory_named_tilde_is_not_expanded_again(studio):
     parameters = replace(studio.parameters, styles=["~/style.png"])
     assert parameters.job.styles[0].parts == ("~", "style.png")
+
+
+def test_segmentation_shares_the_thread_of_the_previews(studio, monkeypatch):
+    threads = set()
+
+    def segment(image, *_):
+        threads.add(threading.current_thread())
+        raise VidstyleError("no model")
+
+    monkeypatch.setattr("vidstyle.studio.selection.segment", segment)
+    with pytest.raises(VidstyleError, match="no model"):
+        studio.add_stroke([[0.5, 0.3]])
+    assert threads == {studio._executor.submit(threading.current_thread).result()}
+    wait_for_preview(studio)
+    assert studio.preview.result

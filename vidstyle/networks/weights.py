@@ -58,10 +58,8 @@ with default_torch_state():  # this module is imported on first use
     """Standard deviation of ImageNet's R, G and B in [0, 1], for normalising a network's input."""
 _BUSY_STATUSES = frozenset([408, 429, *range(500, 600)])
 """HTTP status codes of a passing fault of the hub."""
-
-
-class HubBusyError(WeightsError):
-    """A download has failed for the moment, so no other model may stand in for a whole job."""
+_ABSENT_STATUSES = frozenset([403, 404])
+"""HTTP status codes by which a hub, such as a mirror, says that it does not offer a model."""
 
 
 def load_vgg(model: PathLike = "vgg16", device: torch.device | str = "cpu") -> VGG:
@@ -106,20 +104,27 @@ def normalize_imagenet(image: Tensor) -> Tensor:
 # Downloading --------------------------------------------------------------------------------------
 
 
+def is_offline() -> bool:
+    """Returns whether the user has chosen, by `HF_HUB_OFFLINE=1`, to do with the cached models."""
+    import huggingface_hub as hub  # slow to import
+
+    return hub.constants.HF_HUB_OFFLINE
+
+
 @cache  # warns once, and keeps the choice even if the connection changes during a job
 def _prefer_vgg19() -> str:
-    """Returns "vgg19" if its weights are available, or else "vgg16", with a warning."""
+    """Returns "vgg19", or "vgg16" with a warning if VGG-19 is neither cached nor on offer.
+
+    Raises:
+        WeightsError: the download has failed in another way, which must not decide the look.
+    """
     try:
         _download("vgg19")
-    except HubBusyError:
-        raise
     except WeightsError as error:
-        try:
-            _download("vgg16")
-        except HubBusyError:
-            raise
-        except WeightsError:
-            raise error from error.__cause__
+        if not (is_offline() or _find_status(error) in _ABSENT_STATUSES):
+            advice = "with HF_HUB_OFFLINE=1, a downloaded VGG-16 stands in"
+            raise WeightsError(f"{error}; {advice}") from error
+        _download("vgg16")
         logger.warning(
             "cannot download VGG-19: %s; using VGG-16 (set --model to vgg16 to hide this warning)",
             describe_failure(error.__cause__),
@@ -152,19 +157,19 @@ def download_model(
         return download_file(repository, file, revision)
     except Exception as error:  # errors can come from several libraries
         problem = f"cannot download {name} ({repository}): {describe_failure(error)}"
-        if _is_passing_fault(error):
+        if _find_status(error) in _BUSY_STATUSES:
             advice = f"run the same command again later, or {alternative}"
-            raise HubBusyError(f"{problem}; {advice}") from error
+            raise WeightsError(f"{problem}; {advice}") from error
         proxy = ", check the proxy (https_proxy)" if getproxies().keys() - {"no"} else ""
         raise WeightsError(f"{problem}; fix that{proxy}, or {alternative}") from error
 
 
-def _is_passing_fault(error: BaseException | None) -> bool:
-    """Returns whether an error, or one of its causes, is an HTTP response that asks for a retry."""
+def _find_status(error: BaseException | None) -> int | None:
+    """Returns the HTTP status code of an error or of one of its causes, or None without any."""
     if error is None:
-        return False
+        return None
     status = getattr(getattr(error, "response", None), "status_code", None)
-    return status in _BUSY_STATUSES or _is_passing_fault(error.__cause__)
+    return status or _find_status(error.__cause__)
 
 
 def advise_deletion(path: Path) -> str:

@@ -7,7 +7,9 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import CancelledError, ThreadPoolExecutor
 from contextlib import contextmanager
+from contextvars import Context
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -157,9 +159,16 @@ class Studio:
         Args:
             points: the pointer's path as points (x, y), both as fractions of the frame width.
         """
-        parameters = self.parameters
-        selection = parameters.selection.with_stroke(parameters.frame, points, parameters.device)
-        self.update(selection=selection)
+        if self.is_running:
+            return
+        selection, device = self.parameters.selection, self.parameters.device
+        # Only the worker thread may use the device, since two threads abort the process on MPS.
+        self.task.is_cancelled = True
+        try:
+            stroke = partial(selection.with_stroke, self.parameters.frame, points, device)
+            selection = self._executor.submit(Context().run, stroke).result()
+        finally:
+            self.update(selection=selection)  # after an error, this resumes the preview
 
     def add_object(self) -> None:
         """Makes the next click or drag select a new object, instead of correcting a mask."""

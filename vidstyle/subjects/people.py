@@ -21,8 +21,8 @@ from vidstyle.config.settings import Settings
 from vidstyle.errors import WeightsError
 from vidstyle.networks.dinov2 import CHANNELS, PATCH_PX
 from vidstyle.networks.weights import (
-    HubBusyError,
     download_dinov2,
+    is_offline,
     load_dinov2,
     normalize_imagenet,
     weights_file,
@@ -149,14 +149,14 @@ def choose_detector(settings: Settings) -> PeopleDetector:
     """Returns how a new job finds people, and downloads DINOv2 if the settings protect people.
 
     Raises:
-        HubBusyError: DINOv2 can probably be downloaded later.
+        WeightsError: the download has failed. Only `HF_HUB_OFFLINE=1` lets a job do without.
     """
     try:
         return _prefer_dinov2() if settings.protects_people else "none"
-    except HubBusyError as error:
+    except WeightsError as error:
         weights_file(settings.model)  # without VGG, going offline would be no way out
         advice = f"with HF_HUB_OFFLINE=1, the job runs now, but {WITHOUT_DINOV2}"
-        raise HubBusyError(f"{error}; {advice}") from error
+        raise WeightsError(f"{error}; {advice}") from error
 
 
 def load_detector(detector: PeopleDetector) -> None:
@@ -170,7 +170,7 @@ def load_detector(detector: PeopleDetector) -> None:
     try:
         download_dinov2()
     except WeightsError as error:  # a new job would have chosen another detector
-        condition = " with HF_HUB_OFFLINE=1" if isinstance(error, HubBusyError) else ""
+        condition = "" if is_offline() else " with HF_HUB_OFFLINE=1"
         advice = f"this job began with DINOv2, and --fresh{condition} starts anew"
         raise WeightsError(f"{error}; {advice}") from error
     load_dinov2(max(PROBE_BLOCKS))
@@ -216,12 +216,12 @@ def _load_probe() -> dict[str, Tensor]:
 
 @cache  # warns once, and keeps the choice even if the connection changes during a job
 def _prefer_dinov2() -> PeopleDetector:
-    """Returns "dinov2" if the model's weights are available, or else "hue", with a warning."""
+    """Returns "dinov2", or "hue" with a warning if the user is offline without the model."""
     try:
         download_dinov2()
-    except HubBusyError:
-        raise
     except WeightsError as error:
+        if not is_offline():
+            raise
         logger.warning("%s; until vidstyle is started again, %s", error, WITHOUT_DINOV2)
         return "hue"
     return "dinov2"
