@@ -3,6 +3,7 @@
     VidstyleError        exit code 1: the job failed
     ├── UsageError       exit code 2: invalid flags, settings or paths; nothing was started
     ├── MediaError       an input cannot be read, or an output cannot be written
+    │   └── TooLargeError
     ├── WeightsError     model weights cannot be loaded
     ├── WorkspaceError   the workspace is locked or cannot be written
     ├── OutOfMemoryError the GPU or the main memory is full
@@ -46,6 +47,10 @@ class UsageError(VidstyleError):
 
 class MediaError(VidstyleError):
     """An input cannot be read, or an output cannot be written."""
+
+
+class TooLargeError(MediaError):
+    """An image or a video exceeds a limit of `vidstyle.limits`."""
 
 
 class WeightsError(VidstyleError):

@@ -163,6 +163,20 @@ class MediaInfo:
     first file is `shot.1001.png`."""
     has_variable_rate: bool = False
     """Whether the times of the frames depart from `rate` by more than jitter."""
+    audio_lead: Fraction = Fraction(0)
+    """Seconds of audio before the first frame that belong to the selected range."""
+    audio_tail: Fraction = Fraction(0)
+    """Seconds of audio after the last frame that belong to the selected range."""
+
+    @property
+    def file_start(self) -> Fraction:
+        """The time of the input, in seconds, that becomes time 0 in a video file."""
+        return self.start - self.audio_lead
+
+    @property
+    def file_duration(self) -> Fraction:
+        """The duration of a video file in seconds, with the audio around the frames."""
+        return self.audio_lead + self.duration + self.audio_tail
 
     @property
     def size(self) -> Size:

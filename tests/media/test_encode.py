@@ -145,10 +145,11 @@ def test_nonstandard_frame_rate(tmp_path: Path) -> None:
     assert [float(time) for time in times] == pytest.approx(expected, abs=1e-6)
 
 
-def test_odd_sizes_are_kept_except_in_mp4(tmp_path: Path) -> None:
-    """Few players support odd dimensions in H.264."""
+def test_odd_sizes_lose_no_row(tmp_path: Path) -> None:
+    """H.264 with subsampled chroma has only even sizes, so the last row and column are repeated."""
     odd = quadrants(67, 45)
-    for name, expected in (("a.webm", odd), ("a.mov", odd), ("a.mp4", odd[:44, :66])):
+    padded = np.pad(odd, ((0, 1), (0, 1), (0, 0)), "edge")
+    for name, expected in (("a.webm", odd), ("a.mov", odd), ("a.mp4", padded)):
         (image,) = read_frames(write(tmp_path / name, [odd]))
         assert image.shape == expected.shape
         assert mean_abs_error(image, expected) < 5

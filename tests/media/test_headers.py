@@ -6,6 +6,7 @@ import io
 import struct
 import sys
 from fractions import Fraction
+from pathlib import Path
 
 import av
 import numpy as np
@@ -13,7 +14,7 @@ import OpenEXR
 import pytest
 from PIL import Image, ImageCms, PngImagePlugin
 
-from tests.clips import Colors, Display, Extras, make_clip, moving, read_frames, read_times
+from tests.clips import Colors, Display, make_clip, moving, read_frames, read_times
 from tests.media.helpers import convert, write_frames
 from vidstyle.config.settings import EncodeSettings, Settings, SourceSettings
 from vidstyle.errors import UsageError
@@ -59,8 +60,6 @@ def test_crop_of_the_container_is_applied(tmp_path, start):
     [
         ({"display": Display(rotation=30)}, "the oblique rotation"),
         ({"colors": Colors(transfer=9)}, "the colour space"),
-        ({"audio": "aac", "extras": Extras(audio_seconds=1.16)}, "audio beyond the frames"),
-        ({"audio": "aac", "pts": [25, 26, 27, 28]}, "audio beyond the frames"),
     ],
 )
 def test_what_is_not_applied_is_named(tmp_path, caplog, contents, lost):
@@ -124,11 +123,14 @@ def test_variable_rate_is_named_for_image_files(tmp_path, caplog, fps):
     assert ("variable frame rate" in caplog.text) == (fps is None)
 
 
-def test_primaries_of_an_exr_are_named(tmp_path, caplog):
+def test_primaries_of_an_exr_are_converted(tmp_path, caplog):
+    """The pixels are white, and a red of (0.5, 0.1, 0.1) in linear sRGB, both in ACEScg."""
     header = {"chromaticities": (0.713, 0.293, 0.165, 0.83, 0.128, 0.044, 0.32168, 0.33767)}
-    OpenEXR.File(header, {"RGB": np.ones((32, 32, 3), np.float16)}).write(str(tmp_path / "a.exr"))
-    open_source(tmp_path / "a.exr", SourceSettings())
-    assert "primaries" in caplog.text
+    pixels = np.float16([[[1, 1, 1], [0.3452, 0.1281, 0.1082]]])
+    OpenEXR.File(header, {"RGB": pixels}).write(str(tmp_path / "a.exr"))
+    (frame,) = open_source(tmp_path / "a.exr", SourceSettings()).frames()
+    np.testing.assert_allclose(frame.rgb[0], [[255, 255, 255], [188, 89, 89]], atol=1)
+    assert not caplog.messages
 
 
 @pytest.fixture
@@ -185,3 +187,18 @@ def test_exr_without_openexr_is_refused_before_the_work(tmp_path, source, monkey
 def test_ignored_crf_is_named(tmp_path, source, caplog):
     check_output(tmp_path / "a.mov", EncodeSettings(crf=12), False, source.info)
     assert "prores_ks ignores" in caplog.text
+
+
+@pytest.mark.parametrize(("width", "matrix"), [(1280, 1), (1264, 6)])
+def test_untagged_video_is_bt709_from_a_width_of_1280(tmp_path, width, matrix):
+    red = np.full((32, width, 3), (200, 40, 40), np.uint8)
+    path = make_clip(tmp_path / "a.mp4", [red], colors=Colors(matrix, tagged=False))
+    np.testing.assert_allclose(next(open_source(path).frames()).image, red, atol=3)
+
+
+@pytest.mark.parametrize("suffix", [".mp4", ".mkv", ".webm"])
+def test_recording_that_ends_at_rest_keeps_its_length(tmp_path, suffix):
+    """The file has 5 frames that change, and 6 that Theora repeats by empty packets."""
+    output = convert(Path(__file__).with_name("ends_at_rest.ogv"), tmp_path / f"a{suffix}")
+    with av.open(str(output)) as container:
+        assert container.duration / av.time_base == pytest.approx(1.1, abs=0.01)

@@ -14,7 +14,7 @@ import numpy as np
 import OpenEXR
 import pytest
 import tifffile
-from PIL import Image
+from PIL import Image, ImageCms, PngImagePlugin
 
 from tests.clips import quadrants
 from tests.media.helpers import convert, mean_abs_error, read
@@ -308,3 +308,70 @@ def test_truncated_images_raise_media_error(tmp_path: Path) -> None:
         ) as caught:
             read(path)
         assert "\n" not in str(caught.value)
+
+
+def test_profile_counts_by_its_content(tmp_path: Path) -> None:
+    stored = np.full((48, 64, 3), (ADOBE_RED * 255).round(), np.uint8)
+    Image.fromarray(stored).save(
+        tmp_path / "a.png", icc_profile=ADOBE_RGB.replace(b"wide", b"sRGB")
+    )
+    assert mean_abs_error(read_image(tmp_path / "a.png"), SRGB_RED) < 2
+    srgb = ImageCms.ImageCmsProfile(ImageCms.createProfile("sRGB")).tobytes()
+    noise = noise_16_bit(3)
+    tifffile.imwrite(tmp_path / "a.tif", noise, iccprofile=srgb)
+    assert np.array_equal(read_image(tmp_path / "a.tif"), noise)
+
+
+RAMP = np.tile(np.linspace(0, 1, 64), (48, 1))
+DEEP_RAMP = np.dstack([np.uint16(65535 * RAMP)] * 3)
+RAMP_12_BIT = (4095 * RAMP).astype(">u2")
+LOSSLESS_JPEG2000 = cv2.IMWRITE_JPEG2000_COMPRESSION_X1000, 1000
+DEEP_WRITERS = {
+    "grey.jp2": lambda path: Image.fromarray(DEEP_RAMP[..., 0]).save(path),
+    "colour.jp2": lambda path: cv2.imwrite(path, DEEP_RAMP, LOSSLESS_JPEG2000),
+    "12.pgm": lambda path: path.write_bytes(b"P5 64 48 4095\n" + RAMP_12_BIT.tobytes()),
+    "tiled.tif": lambda path: tifffile.imwrite(path, DEEP_RAMP, tile=(16, 16)),
+    "big.tif": lambda path: tifffile.imwrite(path, DEEP_RAMP, bigtiff=True),
+    "premultiplied.tif": lambda path: tifffile.imwrite(
+        path, np.dstack([DEEP_RAMP, np.full_like(DEEP_RAMP[..., 0], 65535)]) // 2, extrasamples=[1]
+    ),
+}
+
+
+@pytest.mark.parametrize("name", DEEP_WRITERS)
+def test_deep_images_keep_their_levels(name: str, tmp_path: Path) -> None:
+    DEEP_WRITERS[name](tmp_path / name)
+    image = read_image(tmp_path / name)
+    np.testing.assert_allclose(image[..., 0] / np.iinfo(image.dtype).max, RAMP, atol=0.02)
+    if image.shape[2] == 3:
+        assert read_style(tmp_path / name, 400).mean() == pytest.approx(127.5, abs=1.5)
+
+
+@pytest.mark.parametrize("dtype", ["float32", "float16", "int16", "uint32"])
+def test_pixels_without_a_known_white_are_refused(dtype: str, tmp_path: Path) -> None:
+    tifffile.imwrite(tmp_path / "a.tif", RAMP.astype(dtype))
+    for reader in read_image, read_style:
+        with pytest.raises(MediaError, match=r"floating-point.*save it with 8 or 16 bits"):
+            reader(tmp_path / "a.tif")
+
+
+@pytest.mark.parametrize("kind", ["chunk", "profile"])
+def test_hdr_photo_is_tone_mapped(kind: str, tmp_path: Path) -> None:
+    """The code 77 of 255 is 10 cd/m² in PQ, which is 73 in SDR. The code 192 is the peak."""
+    chunks = PngImagePlugin.PngInfo()
+    chunks.add(b"cICP", bytes([9, 16, 0, 1]))
+    profile = ADOBE_RGB + b"cicp" + bytes([0, 0, 0, 0, 9, 16, 0, 1])
+    options = {"pnginfo": chunks} if kind == "chunk" else {"icc_profile": profile}
+    Image.fromarray(np.uint8([[77, 192]])).convert("RGB").save(tmp_path / "a.png", **options)
+    np.testing.assert_allclose(read_image(tmp_path / "a.png")[0, :, 1], [73, 255], atol=1)
+
+
+def test_tiff_of_several_pages_is_refused_but_a_thumbnail_is_no_page(tmp_path: Path) -> None:
+    page = Image.fromarray(quadrants())
+    page.save(tmp_path / "pages.tif", save_all=True, append_images=[page])
+    with pytest.raises(MediaError, match=r"pages\.tif has several pages"):
+        read_image(tmp_path / "pages.tif")
+    with tifffile.TiffWriter(tmp_path / "pyramid.tif") as writer:
+        writer.write(quadrants())
+        writer.write(quadrants()[::2, ::2], subfiletype=1)
+    assert np.array_equal(read_image(tmp_path / "pyramid.tif"), quadrants())

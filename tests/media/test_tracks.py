@@ -128,7 +128,7 @@ TIMECODE = {"timecode": "01:02:03:04"}
             {"extras": Extras(subtitles=SUBTITLES, font=FONT)},
             "a.mp4",
             None,
-            "attachment tracks, subtitle tracks",
+            "attachment tracks",
         ),
         (
             "in.mp4",
@@ -394,16 +394,48 @@ def test_audio_and_subtitles_are_trimmed_with_the_video(tmp_path: Path, audio: s
         assert container.duration / av.time_base == pytest.approx(0.6, abs=0.04)
 
 
-def test_output_starts_at_the_first_video_frame(tmp_path: Path) -> None:
-    """The source's audio starts two seconds before its video."""
+@pytest.mark.parametrize("suffix", [".mov", ".mkv"])
+@pytest.mark.parametrize(
+    ("trim", "frames", "seconds"),
+    [
+        ({}, range(20, 40), 6),
+        ({"start": "2.5", "end": "3"}, range(5), 0.5),
+        ({"start": "1", "end": "5"}, range(10, 30), 4),
+        ({"start": "3"}, range(10), 3),
+        ({"start": "0f", "end": "20f"}, range(20), 2),
+    ],
+)
+def test_audio_around_the_frames_stays_unless_trimmed(tmp_path, suffix, trim, frames, seconds):
+    """The source's audio starts two seconds before its video, and ends two seconds after."""
     late_pts = list(range(20, 40))
     original = make_clip(
-        tmp_path / "in.mov", 20, rate=10, pts=late_pts, audio="aac", extras=Extras(audio_seconds=4)
+        tmp_path / "in.mov", 20, rate=10, pts=late_pts, audio="aac", extras=Extras(audio_seconds=6)
     )
-    for run, duration in (({}, 2), ({"start": "2.5", "end": "3"}, 0.5)):
-        output = convert(original, tmp_path / "a.mov", overwrite=True, **run)
-        assert read_times(output) == [Fraction(number, 10) for number in range(int(10 * duration))]
-        assert audio_summary(output)[1:3] == pytest.approx((0, duration), abs=0.03)
+    output = convert(original, tmp_path / f"a{suffix}", **trim)
+    _, start, end, _ = audio_summary(output)
+    expected = [number / 10 for number in frames]
+    assert [*map(float, read_times(output))] == pytest.approx(expected, abs=0.05)
+    assert (start, end) == pytest.approx((0, seconds), abs=0.07)
+
+
+@pytest.mark.parametrize(
+    ("source", "target"), [("mkv", "mp4"), ("mkv", "mov"), ("mkv", "webm"), ("mp4", "mkv")]
+)
+def test_text_subtitles_are_converted(tmp_path, source, target, caplog):
+    cues = [(0.1, 0.35, "one, two"), (0.5, 0.9, "zweite Wörter")]
+    original = make_clip(tmp_path / f"in.{source}", 30, extras=Extras(subtitles=cues))
+    output = convert(original, tmp_path / f"a.{target}", start="0.2")
+    assert read_subtitles(output) == [(0, b"one, two"), (Fraction(3, 10), cues[1][2].encode())]
+    with av.open(str(output)) as container:
+        assert container.streams.subtitles[0].language == "deu" or target == "mov"  # it has "ger"
+    assert not caplog.messages
+
+
+def test_overlapping_subtitles_are_joined_in_mp4(tmp_path):
+    cues = [(0, 0.4, "a"), (0, 0.2, "b"), (0.3, 0.6, "c")]
+    original = make_clip(tmp_path / "in.mkv", 30, extras=Extras(subtitles=cues))
+    texts = [text for _, text in read_subtitles(convert(original, tmp_path / "a.mp4"))]
+    assert texts == [b"a\nb", b"a", b"a\nc", b"c"]
 
 
 def test_transport_stream_offset_is_removed_in_sync(tmp_path: Path) -> None:

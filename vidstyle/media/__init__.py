@@ -20,11 +20,13 @@ Output:
 - `encode`: validation of output paths, and writing in chunks (runs of consecutive frames).
 - `video`: encoding of video chunks, and joining of the chunks without re-encoding.
 - `animation`: writing of animated GIF, WebP and PNG files.
-- `tracks`: copying of audio, subtitles and metadata from the source video to the output.
+- `tracks`, `subtitles`, `tags`, `packets`: copying of audio, subtitles and metadata from a video.
+- `privacy`: which tags, EXIF and subtitles may be copied.
 
 Used for both:
 
 - `images`, `exr`: single image files.
+- `image_headers`, `deep_images`, `profiles`: their checks, their bit depths, and their colours.
 - `sequences`: the file names of image sequences.
 - `color_spaces`: conversion between sRGB and YUV, wide gamut, HDR or linear light.
 - `diagnostics`: capture of the messages that FFmpeg and the image libraries print.

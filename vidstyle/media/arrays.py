@@ -11,15 +11,11 @@ import torch
 from PIL import Image, ImageOps
 
 from vidstyle.errors import UsageError
+from vidstyle.limits import MAX_PIXELS, MAX_SCAN_PIXELS, describe_excess
 from vidstyle.media.color_spaces import quantize
-from vidstyle.media.images import (
-    check_aspect_ratio,
-    check_format,
-    read_image,
-    read_style,
-    to_srgb_array,
-    to_style,
-)
+from vidstyle.media.image_headers import check_format
+from vidstyle.media.images import check_aspect_ratio, read_image, read_style, to_style
+from vidstyle.media.profiles import ImageColors
 from vidstyle.media.source import input_kind
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.paths import PathLike, is_path, to_path
@@ -63,10 +59,10 @@ def load_style(style: ImageLike) -> ImageArray:
     """Returns a style image as (H, W, 3) uint8 sRGB, of at most about `MAX_STYLE_PIXELS`."""
     if is_path(style):
         return read_style(image_path(style))
-    return to_style(to_pixels(style)[0])
+    return to_style(to_pixels(style, MAX_SCAN_PIXELS)[0])
 
 
-def to_pixels(image: ImageLike) -> tuple[ImageArray, Restorer]:
+def to_pixels(image: ImageLike, max_pixels: int = MAX_PIXELS) -> tuple[ImageArray, Restorer]:
     """Converts a caller's image to an integer array, and returns the inverse conversion too.
 
     Returns:
@@ -74,17 +70,19 @@ def to_pixels(image: ImageLike) -> tuple[ImageArray, Restorer]:
         to the type of `image`. Floats become uint16. For a path, the function gives a Pillow image.
 
     Raises:
-        UsageError: the type, shape, dtype or range of the image is not supported, or a path does
-            not name a still image.
+        UsageError: the type, shape, size, dtype or range of the image is not supported, or a path
+            does not name a still image.
         MediaError: the image file is corrupt or has an unsupported format.
     """
     if is_path(image):
         return read_image(image_path(image)), lambda result: Image.fromarray(to_uint8(result))
     if isinstance(image, Image.Image):
         check_format(image)
+        _check_size((image.height, image.width), max_pixels)
         if image.mode.startswith(("I", "F")):  # Pillow would clip these to 8 bits
             raise UsageError(f"cannot read Pillow's mode {image.mode}; pass a path or an array")
-        return to_srgb_array(ImageOps.exif_transpose(image)), Image.fromarray
+        colors = ImageColors.read(image)
+        return colors.convert_image(ImageOps.exif_transpose(image)), Image.fromarray
     if isinstance(image, torch.Tensor):
         return _tensor_to_pixels(image)
     if not isinstance(image, np.ndarray):
@@ -93,6 +91,7 @@ def to_pixels(image: ImageLike) -> tuple[ImageArray, Restorer]:
         )
     if image.shape[2:] not in ((3,), (4,)) or not image.size:
         raise UsageError(f"expected an array (H, W, 3 or 4), got {image.shape}")
+    _check_size(size_of(image), max_pixels)
     dtype = image.dtype
     if dtype in (np.uint8, np.uint16):
         return image.copy(), np.array  # the caller may reuse either buffer
@@ -100,6 +99,11 @@ def to_pixels(image: ImageLike) -> tuple[ImageArray, Restorer]:
         raise UsageError(f"expected an image of uint8, uint16 or float, got {dtype}")
     pixels = quantize(_to_unit_range(image, "float image"))
     return pixels, lambda result: (result / 65535).astype(dtype)
+
+
+def _check_size(size: Size, max_pixels: int) -> None:
+    if excess := describe_excess(size, max_pixels):
+        raise UsageError(f"the image has {excess}; scale it down")
 
 
 def _tensor_to_pixels(image: torch.Tensor) -> tuple[ImageArray, Restorer]:

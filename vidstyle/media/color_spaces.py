@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from contextlib import suppress
 from functools import cache, partial
 from typing import Any
 
@@ -34,8 +36,8 @@ UNSUPPORTED_TRANSFERS = (ColorTrc.LOG, ColorTrc.LOG_SQRT, ColorTrc.SMPTE428)
 """Transfer functions that `to_srgb` does not convert, although they are far from BT.709."""
 _COLORSPACE_UNSPECIFIED = 2
 """FFmpeg's code for a frame that does not name its YUV matrix."""
-_MAX_SD_HEIGHT_PX = 576
-"""Largest height of standard-definition video. Taller untagged frames are assumed to be BT.709."""
+_MAX_SD_SIZE_PX = 576, 1279
+"""Largest (height, width) of standard-definition video. Larger untagged frames count as BT.709."""
 
 _SWSCALE_OPTIONS: dict[str, Any] = {
     # Bit-exact, so that results do not depend on the CPU.
@@ -53,14 +55,16 @@ _SWSCALE_OPTIONS: dict[str, Any] = {
 def to_rgb(frame: VideoFrame) -> ImageArray:
     """Converts a decoded frame to full-range RGB.
 
-    As in video players, a frame without a colour space tag is assumed to be BT.601 if the frame has
-    up to 576 lines, and BT.709 otherwise.
+    As in video players, a frame without a colour space tag is assumed to be BT.709 if the frame has
+    over 576 lines or at least 1280 columns, and BT.601 otherwise.
 
     Returns:
         (H, W, 3), or (H, W, 4) if the pixel format has alpha. uint16 if the frame has more than
         8 bits per channel, otherwise uint8.
     """
-    if frame.colorspace == _COLORSPACE_UNSPECIFIED and frame.height > _MAX_SD_HEIGHT_PX:
+    max_height, max_width = _MAX_SD_SIZE_PX
+    is_hd = frame.height > max_height or frame.width > max_width
+    if frame.colorspace == _COLORSPACE_UNSPECIFIED and is_hd:
         frame.colorspace = BT709
     is_16_bit, with_alpha = count_bits(frame.format) > 8, has_alpha(frame.format)
     convert = partial(frame.reformat, dst_color_range=ColorRange.JPEG, **_SWSCALE_OPTIONS)
@@ -240,6 +244,34 @@ def _hdr_luminance_lut(transfer: int) -> FloatArray:
 
 
 # Linear light, for EXR ------------------------------------------------------------------------
+
+_SRGB_CHROMATICITIES = 0.64, 0.33, 0.3, 0.6, 0.15, 0.06, 0.3127, 0.329
+"""The x and y of red, green, blue and white in sRGB."""
+_BRADFORD = np.array(
+    [[0.8951, 0.2664, -0.1614], [-0.7502, 1.7135, 0.0367], [0.0389, -0.0685, 1.0296]]
+)
+"""The matrix from XYZ to the cone responses, which are scaled to adapt one white to another."""
+
+
+def find_srgb_matrix(chromaticities: Sequence[float] | None) -> AnyArray | None:
+    """Returns the 3×3 matrix from linear RGB to linear sRGB, or None if the two are the same.
+
+    Args:
+        chromaticities: the x and y of red, green, blue and white. Degenerate values count as sRGB.
+    """
+
+    def find_cone_matrix(values: Sequence[float]) -> AnyArray:
+        x, y = np.reshape(values, (4, 2)).T
+        cones = _BRADFORD @ np.stack([x, y, 1 - x - y])
+        primaries, white = cones[:, :3], cones[:, 3]
+        return primaries * np.linalg.solve(primaries, white) / white[:, None]
+
+    if chromaticities is None or np.allclose(chromaticities, _SRGB_CHROMATICITIES, atol=0.001):
+        return None
+    with suppress(np.linalg.LinAlgError), np.errstate(all="ignore"):
+        matrix = np.linalg.solve(*map(find_cone_matrix, (_SRGB_CHROMATICITIES, chromaticities)))
+        return matrix if np.isfinite(matrix).all() else None
+    return None
 
 
 def linear_to_srgb(linear: FloatArray) -> ImageUint16:

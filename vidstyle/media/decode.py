@@ -11,14 +11,14 @@ from fractions import Fraction
 from functools import lru_cache
 from itertools import chain, groupby, islice
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 import av
 import cv2
 import numpy as np
 from av.container import InputContainer
 from av.filter import Graph
-from av.stream import Stream
+from av.stream import Disposition, Stream
 from av.video.frame import VideoFrame
 from av.video.stream import VideoStream
 
@@ -29,12 +29,14 @@ from vidstyle.media.color_spaces import (
     PQ,
     UNSUPPORTED_PRIMARIES,
     UNSUPPORTED_TRANSFERS,
+    has_alpha,
     to_rgb,
 )
 from vidstyle.media.diagnostics import capture_ffmpeg_log
+from vidstyle.media.image_headers import check_file_size
 from vidstyle.media.timeline import exact_rate, snap_to_frame_rate
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.types import ImageArray
+from vidstyle.types import ImageArray, Size
 
 logger = logging.getLogger(__name__)
 
@@ -92,7 +94,7 @@ class VideoDecoder:
         rate: the nominal frame rate, in frames per second.
         times: the start time of every frame, followed by the end of the last frame, in seconds.
         color_tags: FFmpeg's codes of the primaries and of the transfer function, for `to_srgb`.
-        audio_end: the time at which the last audio ends, in seconds, or 0 without audio.
+        audio_span: the start and the end of the audio in seconds, or None without audio.
         interleave_delta: the most by which a packet's decoding time lags behind any packet that is
             stored earlier in the file, in seconds.
         has_late_streams: whether an audio, video or subtitle stream begins mid-file, without being
@@ -103,8 +105,10 @@ class VideoDecoder:
     """
 
     def __init__(self, path: Path) -> None:
+        probe_video(path)  # a file that is too large is not scanned
         self._path = path
-        self.audio_end = self.interleave_delta = Fraction(0)
+        self.audio_span: tuple[Fraction, Fraction] | None = None
+        self.interleave_delta = Fraction(0)
         with open_video(path) as (container, stream):
             context = stream.codec_context  # some decoders drop these tags from the frames
             self.color_tags = context.color_primaries, context.color_trc
@@ -160,8 +164,7 @@ class VideoDecoder:
         if left + right < frame.width and top + bottom < frame.height:  # as FFmpeg does
             image = image[top : frame.height - bottom, left : frame.width - right]
         if abs(sample_aspect_ratio - 1) > 0.01:  # ignore rounding, such as 1281:1280
-            height, width = size_of(image)
-            image = resize(image, (height, max(round(width * sample_aspect_ratio), 1)))
+            image = resize(image, _stretch(self._path, size_of(image), sample_aspect_ratio))
         return _apply_display_matrix(image, frame)
 
     def _decode_from(self, first: int) -> Iterator[_DecodedFrame]:
@@ -189,7 +192,7 @@ class VideoDecoder:
             container.seek(int((time - 1) * av.time_base))
 
     def _scan(self, container: InputContainer, stream: VideoStream) -> tuple[list[Fraction], bool]:
-        """Reads all packets to find the frame times. Also sets `audio_end` and `interleave_delta`.
+        """Reads all packets to find the frame times. Sets `audio_span` and `interleave_delta`.
 
         Returns:
             The start of every frame and the end of the last frame, in seconds, and whether frames
@@ -201,17 +204,23 @@ class VideoDecoder:
         decode_times: list[Fraction] = []
         trimmed_starts: list[Fraction] = []
         untimed = 0
-        end = latest = Fraction(0)
-        for packet in demux_packets(container, list(container.streams)):
+        end = latest = rest_end = Fraction(0)
+        for packet in demux_packets(container, list(container.streams), keeps_empty=True):
             start = _presentation_time(packet)
             duration = max(packet.duration or 0, 0) * packet.time_base or default_duration
             end = max(end, start + duration)
+            if not packet.size:  # Theora repeats the previous frame by an empty packet
+                if packet.stream is stream:
+                    rest_end = max(rest_end, start + duration)
+                continue
             time = decode_time(packet)
             latest = max(latest, time)
             if packet.pts is not None and not packet.is_discard:
                 self.interleave_delta = max(self.interleave_delta, latest - time)
                 if packet.stream.type == "audio":
-                    self.audio_end = max(self.audio_end, start + duration)
+                    first, last = self.audio_span or (start, start)
+                    first = max(min(first, start), Fraction(0))
+                    self.audio_span = first, max(last, start + duration)
             if packet.stream is stream and not packet.is_discard:
                 durations[start] = duration
                 decode_times.append(time)
@@ -228,9 +237,9 @@ class VideoDecoder:
             last_slot_end = min(stream.frames * (stream.time_base or Fraction(0)), end)
             return [*starts, max(starts[-1] + default_duration, last_slot_end)], True
         if untimed > 1:
-            first = round(min(filter(None, durations), default=0) / default_duration)
-            first *= _is_mpeg(container)  # other containers begin at 0
-            return [(first + number) * default_duration for number in range(count + 1)], True
+            offset = round(min(filter(None, durations), default=0) / default_duration)
+            offset *= _is_mpeg(container)  # other containers begin at 0
+            return [(offset + number) * default_duration for number in range(count + 1)], True
         declared = (container.duration or 0) / av.time_base - start_time(container)
         # A lossless trim inside a frame drops the frame, but declares the frame's remaining time.
         cut_frame_seconds = -max(trimmed_starts, default=Fraction(0))
@@ -246,7 +255,45 @@ class VideoDecoder:
                 count - len(durations),
             )
         starts = sorted(durations)
-        return [*starts, starts[-1] + durations[starts[-1]]], False
+        return [*starts, max(starts[-1] + durations[starts[-1]], rest_end)], False
+
+
+class VideoHeader(NamedTuple):
+    """What the header of a file says about its main video stream."""
+
+    size: Size
+    """(height, width) with square pixels, before any crop or rotation."""
+    has_alpha: bool
+    is_cover: bool
+    """Whether the stream is only the cover art of an audio file."""
+
+
+def probe_video(path: Path) -> VideoHeader:
+    """Reads the header of a video. Raises MediaError if the file is no video, or is too large."""
+    with capture_ffmpeg_log(av.logging.ERROR) as log, open_video(path) as (_, stream):
+        codec = stream.codec_context
+        for *_, message in log:  # FFmpeg forgets a size that exceeds its own limit
+            if match := re.search(r"Picture size (\d+)x(\d+) is invalid", message):
+                check_file_size(path, (int(match[2]), int(match[1])))
+        check_file_size(path, (codec.height, codec.width))
+        ratio = stream.sample_aspect_ratio or Fraction(1)
+        is_transparent = _has_side_alpha(stream) or bool(codec.format and has_alpha(codec.format))
+        is_cover = bool(stream.disposition & Disposition.attached_pic)
+        size = _stretch(path, (codec.height, codec.width), ratio)
+        return VideoHeader(size, is_transparent, is_cover)
+
+
+def _stretch(path: Path, size: Size, sample_aspect_ratio: Fraction) -> Size:
+    """Returns a frame's size with square pixels. Raises MediaError if that size is too large."""
+    height, width = size
+    size = height, max(round(width * sample_aspect_ratio), 1)
+    check_file_size(path, size)
+    return size
+
+
+def _has_side_alpha(stream: VideoStream) -> bool:
+    """Returns whether a stream stores alpha beside its frames, as VP8 and VP9 do."""
+    return stream.metadata.get("alpha_mode") == "1" and stream.codec_context.name in _ALPHA_DECODERS
 
 
 def lost_in_decoding(container: InputContainer, stream: VideoStream) -> Iterator[str]:
@@ -324,7 +371,7 @@ def _cached_index(path: Path, *_version: float) -> VideoDecoder:
 def _decode_valid_frames(container: InputContainer, stream: VideoStream) -> Iterator[_DecodedFrame]:
     """Decodes frames in presentation order, skipping corrupt ones."""
     decoder: Any = stream.codec_context
-    if stream.metadata.get("alpha_mode") == "1" and decoder.name in _ALPHA_DECODERS:
+    if _has_side_alpha(stream):
         decoder = av.CodecContext.create(_ALPHA_DECODERS[decoder.name], "r")
     # AV1's decoder holds more frames with more threads. Other decoders keep FFmpeg's choice, since
     # the number of threads changes how H.264 conceals damage.
@@ -401,14 +448,22 @@ def demux_packets(
     streams: Sequence[Stream],
     start: Fraction = Fraction(0),
     end: float = math.inf,
+    keeps_empty: bool = False,
 ) -> Iterator[av.Packet[Stream]]:
-    """Yields the non-empty packets of `streams`, with timestamps relative to `start` seconds.
+    """Yields the packets of `streams`, with timestamps relative to `start` seconds.
 
     The container's start time, which is arbitrary in transport streams, is subtracted too.
     Reading stops at the first packet of any stream that is over `end` seconds after `start`.
+
+    Args:
+        keeps_empty: whether to yield packets that have a timestamp, but no data.
     """
     start += start_time(container)
-    packets: Iterator[Packet] = (packet for packet in container.demux() if packet.size)
+    packets: Iterator[Packet] = (
+        packet
+        for packet in container.demux()
+        if packet.size or (keeps_empty and packet.pts is not None)
+    )
     # After the last packet, PyAV raises IndexError if a stream has appeared since the header.
     with _translate_errors(_path_of(container)), suppress(IndexError):
         for packet in _join_recordings(packets) if _is_mpeg(container) else packets:

@@ -9,7 +9,8 @@ import cv2
 import numpy as np
 from PIL import Image
 
-from vidstyle.media.images import open_image, read_image
+from vidstyle.media.image_headers import open_image
+from vidstyle.media.images import read_image
 from vidstyle.media.paintings import check_painting_size, flatten_painting
 from vidstyle.media.source import Source
 from vidstyle.ops.filters import gaussian_blur

@@ -22,6 +22,7 @@ import numpy as np
 
 from vidstyle.config.settings import EncodeSettings
 from vidstyle.errors import MediaError, UsageError
+from vidstyle.limits import MAX_IMAGE_SIDES_PX, MAX_SIDE_PX, MAX_VIDEO_SIDE_PX, describe_excess
 from vidstyle.media.animation import write_animation
 from vidstyle.media.color_spaces import count_bits
 from vidstyle.media.decode import lost_in_decoding, open_video
@@ -38,6 +39,7 @@ from vidstyle.media.images import (
     write_image,
 )
 from vidstyle.media.sequences import (
+    LiteralPath,
     check_not_stream,
     check_sequence_output,
     existing_frames,
@@ -62,23 +64,29 @@ from vidstyle.paths import (
     retry_while_open,
     to_path,
 )
-from vidstyle.types import BitDepth, Frame, MediaInfo, MediaKind
+from vidstyle.types import BitDepth, Frame, MediaInfo, MediaKind, Size
 
 logger = logging.getLogger(__name__)
 
 
-def output_path(name: PathLike) -> Path:
+def output_path(name: PathLike, is_photo: bool = False) -> Path:
     """Converts the name of an output to a path.
 
     A trailing slash selects a directory, but `Path` drops the slash. If the name would then be
     taken for a file, as `out_0.01/` would, the directory is created.
+
+    Args:
+        is_photo: whether the output is a single image, whose name is then never a pattern.
 
     Raises:
         UsageError: the name is a pipe, a device or a URL, or the directory cannot be created.
     """
     path = to_path(name)
     check_not_stream(path)
-    if path.suffix and expand_path(name).endswith(("/", os.sep)):
+    has_slash = expand_path(name).endswith(("/", os.sep))
+    if is_sequence(path) and (is_photo or has_slash):
+        path = LiteralPath(path)
+    if path.suffix and has_slash:
         try:
             path.mkdir(parents=True, exist_ok=True)
         except OSError as error:
@@ -127,6 +135,25 @@ def find_bit_depth(output: Path, settings: EncodeSettings) -> BitDepth:
         return 16 if count_bits(av.VideoFormat(pix_fmt)) > 8 else 8
     except ValueError as error:
         raise UsageError(f"cannot encode {output}: {error}; change --codec or --pix-fmt") from None
+
+
+def check_output_size(path: Path, size: Size, source: Path) -> None:
+    """Raises UsageError if the format of an output cannot hold frames of this (height, width).
+
+    Args:
+        source: the input, whose images give their formats to a directory of frames.
+    """
+    kind = output_kind(path)
+    is_directory = kind == "frames" and not is_sequence(path)
+    files = (existing_frames(source) or [source]) if is_directory else [path]
+    for suffix in {file.suffix.lower() for file in files}:
+        max_side = MAX_IMAGE_SIDES_PX.get(suffix, MAX_SIDE_PX)
+        if excess := describe_excess(
+            size, max_side=MAX_VIDEO_SIDE_PX if kind == "video" else max_side
+        ):
+            raise UsageError(
+                f"{path} would have {excess} for {suffix}; lower --size, or choose another format"
+            )
 
 
 def check_output(path: Path, settings: EncodeSettings, overwrite: bool, info: MediaInfo) -> None:

@@ -10,7 +10,8 @@ import cv2
 import numpy as np
 
 from vidstyle.errors import MediaError, UsageError
-from vidstyle.media.color_spaces import linear_to_srgb, quantize, srgb_to_linear
+from vidstyle.media.color_spaces import find_srgb_matrix, linear_to_srgb, quantize, srgb_to_linear
+from vidstyle.media.image_headers import check_file_size
 from vidstyle.types import ImageArray, ImageUint16, Size, to_float, to_uint16
 
 
@@ -29,34 +30,42 @@ def import_openexr() -> Any:
 
 
 def read_exr_size(path: Path) -> Size:
-    """Reads (height, width) of an EXR display window. Raises MediaError for a corrupt header."""
-    top_left, bottom_right = _open_exr(path, header_only=True).header()["displayWindow"]
-    width, height = (bottom_right - top_left + 1).tolist()
-    return height, width
+    """Reads (height, width) of an EXR display window.
+
+    Raises:
+        MediaError: the header is corrupt, or any window of any part is too large.
+    """
+    sizes = []
+    for part in _open_exr(path, header_only=True).parts:
+        for name in "displayWindow", "dataWindow":
+            top_left, bottom_right = part.header[name]
+            width, height = (bottom_right.astype(np.int64) - top_left + 1).tolist()
+            check_file_size(path, (height, width))
+            sizes.append((height, width))
+    return sizes[0]
 
 
-def has_srgb_display(path: Path) -> bool:
-    """Returns whether an EXR image has square pixels and the primaries and white point of sRGB."""
-    header = _open_exr(path, header_only=True).header()
-    srgb = 0.64, 0.33, 0.3, 0.6, 0.15, 0.06, 0.3127, 0.329
-    is_srgb = np.allclose(header.get("chromaticities", srgb), srgb, atol=0.01)
-    return is_srgb and header.get("pixelAspectRatio", 1) == 1
+def has_square_pixels(path: Path) -> bool:
+    """Returns whether an EXR image has a pixel aspect ratio of 1."""
+    return _open_exr(path, header_only=True).header().get("pixelAspectRatio", 1) == 1
 
 
 def read_exr(path: Path) -> ImageUint16:
     """Reads an EXR image as uint16 sRGB, (H, W, 3), or (H, W, 4) with straight alpha.
 
-    Linear values above 1 are clipped.
+    Other primaries, such as those of ACES, are converted. Linear values above 1 are clipped.
     """
+    height, width = read_exr_size(path)
     file = _open_exr(path)
     data = np.dstack([channel.pixels for channel in _select_channels(path, file.channels())])
     # Crop or pad the data window to the display window.
     x, y = file.header()["dataWindow"][0] - file.header()["displayWindow"][0]
     translation = np.array([[1, 0, x], [0, 1, y]], np.float32)
-    height, width = read_exr_size(path)
     linear: Any = cv2.warpAffine(
         data.astype(np.float32), translation, (width, height), flags=cv2.INTER_NEAREST
     )
+    if (matrix := find_srgb_matrix(file.header().get("chromaticities"))) is not None:
+        linear[..., :3] = np.nan_to_num(linear[..., :3]) @ matrix.T
     if linear.shape[2] == 3:
         return linear_to_srgb(linear)
     alpha = np.nan_to_num(linear[..., 3:]).clip(0, 1)

@@ -7,16 +7,14 @@ import os
 import re
 import sys
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import groupby, islice, pairwise, zip_longest
 from pathlib import Path
 from unicodedata import normalize
 
 from vidstyle.errors import UsageError
-from vidstyle.media.images import (
-    READABLE_SUFFIXES,
-    WRITABLE_SUFFIXES,
-)
+from vidstyle.media.image_headers import READABLE_SUFFIXES
+from vidstyle.media.images import WRITABLE_SUFFIXES
 from vidstyle.paths import identify_file
 from vidstyle.types import MediaInfo
 
@@ -28,11 +26,17 @@ VIDEO_SUFFIXES = frozenset(
 """Lower-case suffixes by which videos are recognised without opening them."""
 _FRAME_PATTERN = "frame_%06d.png"
 """Pattern of the file names of a video's frames."""
+_PATTERN_NAME = re.compile("[^%]*%(0[1-9]d|d(?![a-z]))[^%]*")
+"""Matches a file name with a place for a frame number, but not a name such as `50%discount.gif`."""
 _STREAM_NAME = re.compile(r"(-|pipe:\d*|/dev/std(in|out|err))(/|$)|[a-zA-Z][a-zA-Z0-9+]+:/")
 """Pattern of the names that denote a standard stream, a pipe or a URL instead of a file.
 
 The pattern expects a single slash after a URL's scheme, because `Path` collapses double slashes.
 """
+
+
+class LiteralPath(type(Path())):  # type: ignore[misc]
+    """A path that names one file or directory, even if its name has a `%d` like a pattern."""
 
 
 def check_not_stream(path: Path) -> None:
@@ -70,8 +74,9 @@ def list_images(directory: Path) -> list[Path]:
 
 def is_sequence(path: Path) -> bool:
     """Returns whether a path is a pattern such as `shot.%04d.png`, and not a video or a file."""
-    has_number = re.fullmatch("[^%]*%(0[1-9])?d[^%]*", path.name) is not None
-    return has_number and path.suffix.lower() not in VIDEO_SUFFIXES and not path.exists()
+    if isinstance(path, LiteralPath) or not _PATTERN_NAME.fullmatch(path.name):
+        return False
+    return path.suffix.lower() not in VIDEO_SUFFIXES and not path.exists()
 
 
 def frame_files(path: Path) -> dict[int, Path]:
@@ -169,6 +174,25 @@ def check_sequence_output(path: Path, overwrite: bool) -> None:
             f"{path} already contains files;"
             " pass --overwrite to replace frames with the same names, or choose another name,"
             " such as a file in that directory"
+        )
+
+
+def check_no_leftovers(output: Path, names: Sequence[str]) -> None:
+    """Raises UsageError if an output would mix a job's frames with those of an earlier job.
+
+    Args:
+        names: the result of `name_output_frames`. Files whose names differ from these only in
+            numbers count as frames.
+    """
+    own = {name.casefold() for name in names}
+    templates = {re.sub("[0-9]+", "0", name) for name in own}
+    others = (file for file in existing_frames(output) if file.name.casefold() not in own)
+    if stale := [
+        file for file in others if re.sub("[0-9]+", "0", file.name.casefold()) in templates
+    ]:
+        raise UsageError(
+            f"{output} has frames that this job would not replace ({len(stale)}, from "
+            f"{stale[0].name} on); move or delete them, or choose another output"
         )
 
 

@@ -18,20 +18,21 @@ from PIL import ImageSequence
 
 from vidstyle.config.settings import Settings, SourceSettings
 from vidstyle.errors import MediaError, UsageError
+from vidstyle.limits import describe_excess
 from vidstyle.media.color_spaces import to_srgb
-from vidstyle.media.decode import VideoDecoder, index_video
-from vidstyle.media.exr import has_srgb_display, is_exr
+from vidstyle.media.decode import VideoDecoder, index_video, probe_video
+from vidstyle.media.exr import has_square_pixels, is_exr
+from vidstyle.media.image_headers import READABLE_SUFFIXES, open_image
 from vidstyle.media.images import (
-    READABLE_SUFFIXES,
     drop_opaque_alpha,
     has_alpha_channel,
     is_animated,
-    open_image,
     read_image,
     read_image_size,
+    read_style_size,
     split_alpha,
-    to_srgb_array,
 )
+from vidstyle.media.profiles import ImageColors
 from vidstyle.media.sequences import (
     VIDEO_SUFFIXES,
     check_not_stream,
@@ -44,6 +45,7 @@ from vidstyle.media.timeline import (
     cut_numbers,
     exact_rate,
     has_variable_rate,
+    measure_audio_overhang,
     resample_timeline,
 )
 from vidstyle.ops.resize import fit_size, resize, scale_size, size_of
@@ -95,6 +97,32 @@ def open_source(path: Path, settings: SourceSettings = _WHOLE_INPUT) -> Source:
     if kind == "image":
         settings = settings.model_copy(update={"start": None, "end": None, "cuts": ()})
     return Source(path, kind, settings)
+
+
+def read_input_size(path: Path) -> Size:
+    """Reads the (height, width) of any input from its first header, without any rotation.
+
+    Raises:
+        UsageError, MediaError: the input is missing, cannot be read, or is too large.
+    """
+    if input_kind(path) == "video" and path.suffix.lower() not in READABLE_SUFFIXES:
+        return probe_video(path).size
+    return read_image_size(next(iter(_list_frame_files(path).values())))
+
+
+def find_output_size(input_size: Size, settings: SourceSettings) -> Size:
+    """Returns the output's (height, width). Raises UsageError if `size` makes it too large."""
+    size = scale_size(input_size, settings.size)
+    if excess := describe_excess(size):
+        raise UsageError(f"--size: {settings.size} gives {excess}; choose a lower size")
+    return size
+
+
+def _list_frame_files(path: Path) -> dict[int, Path]:
+    """Returns `frame_files`. Raises MediaError if there are none."""
+    if files := frame_files(path):
+        return files
+    raise MediaError(f"{path} contains no images; to stylize the videos in it, use --batch")
 
 
 class Source:
@@ -161,8 +189,13 @@ class Source:
         first = next(reader.read([0]))
         height, width, channels = first.shape
         self.input_size = height, width
-        height, width = scale_size(self.input_size, settings.size)
+        height, width = find_output_size(self.input_size, settings)
         selected_times = reader.times[number : self.input_stop + 1]
+        lead = tail = Fraction(0)
+        if isinstance(reader, VideoDecoder) and reader.audio_span:
+            lead, tail = measure_audio_overhang(reader.audio_span, reader.times, settings)
+        if tail:  # another frame rate moves the end of the last frame
+            tail = max(tail + reader.times[-1] - timeline[-1].end, Fraction(0))
         self.info = MediaInfo(
             path,
             kind,
@@ -177,6 +210,8 @@ class Source:
             file_offset=file_offset,
             bytes_per_channel=first.itemsize,
             has_variable_rate=not settings.fps and has_variable_rate(selected_times, reader.rate),
+            audio_lead=lead,
+            audio_tail=tail,
         )
 
     def frames(self, first: int = 0) -> Iterator[Frame]:
@@ -288,9 +323,7 @@ class ImageSequenceReader:
     """
 
     def __init__(self, path: Path, settings: SourceSettings) -> None:
-        files = frame_files(path)
-        if not files:
-            raise MediaError(f"{path} contains no images; to stylize the videos in it, use --batch")
+        files = _list_frame_files(path)
         if any(file.suffix.lower() in VIDEO_SUFFIXES for file in path.glob("[!.]*")):
             logger.warning("%s also contains videos; to stylize them, use --batch", path)
         self.paths = list(files.values())
@@ -305,10 +338,9 @@ class ImageSequenceReader:
                 "resize all frames to one size,"
                 " or stylize them separately with --batch"
             )
-        if is_exr(self.paths[0]) and not has_srgb_display(self.paths[0]):
+        if is_exr(self.paths[0]) and not has_square_pixels(self.paths[0]):
             logger.warning(
-                "%s: ignoring its pixel aspect ratio or primaries; "
-                "export it as sRGB with square pixels",
+                "%s: ignoring its pixel aspect ratio; export it with square pixels",
                 path,
             )
 
@@ -341,9 +373,10 @@ class AnimationReader:
     def read(self, numbers: Iterable[int]) -> Iterator[ImageArray]:
         """Yields the frames with these zero-based numbers as (H, W, 3 or 4) uint8 sRGB."""
         with open_image(self._path) as image:
+            colors = ImageColors.read(image)
             for number in numbers:
                 image.seek(number)
-                yield drop_opaque_alpha(to_srgb_array(image))
+                yield drop_opaque_alpha(colors.convert_image(image))
 
 
 class RenderFormat(NamedTuple):
@@ -387,7 +420,7 @@ def choose_render_format(
         has_paintings: whether the user has paintings.
         bit_depth: the most bits per channel that the stylized frames need.
     """
-    size = output_size = scale_size(input_size, settings.size)
+    size = output_size = find_output_size(input_size, settings)
     limit = settings.find_render_limit(has_paintings)
     if limit and not is_still:
         size = fit_size(size, limit, min(_MIN_RENDER_SIDE_PX, *size))
@@ -424,4 +457,4 @@ def check_init_image(settings: Settings) -> None:
         raise UsageError(
             f"--init: {path}: {problem}; choose content, noise, style or the path of an image"
         )
-    read_image_size(path)  # raises if the file is not an image, despite its suffix
+    read_style_size(path)  # raises if the file is not an image, despite its suffix

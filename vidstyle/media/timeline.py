@@ -16,6 +16,8 @@ from typing import NamedTuple
 from vidstyle.config.settings import Position, SourceSettings
 from vidstyle.errors import UsageError
 
+AUDIO_PRIMING_SECONDS = Fraction(1, 20)
+"""Duration of the audio that is kept before time 0, as pre-roll for the audio decoder."""
 _TIMESTAMP_TOLERANCE_SECONDS = Fraction(1, 1000)
 """Largest distance of a timestamp from the grid of a frame rate that still counts as constant.
 
@@ -70,6 +72,24 @@ def build_timeline(
             stop = end if is_held_at_end else frame_end
             entries.append(TimelineEntry(max(frame_start, start), stop, number))
     return entries
+
+
+def measure_audio_overhang(
+    audio: tuple[Fraction, Fraction], times: Sequence[Fraction], settings: SourceSettings
+) -> tuple[Fraction, Fraction]:
+    """Returns the seconds of audio before the first frame and after the last that are not trimmed.
+
+    Args:
+        audio: the start and the end of the input's audio, in seconds.
+        times: the start time of every frame, followed by the end of the last frame, in seconds.
+    """
+    start, end = audio
+    if settings.start:
+        start = max(start, _to_seconds(settings.start, times))
+    if settings.end:
+        end = min(end, _to_seconds(settings.end, times))
+    lead, tail = times[0] - start, end - times[-1]
+    return lead if lead > AUDIO_PRIMING_SECONDS else Fraction(0), max(tail, Fraction(0))
 
 
 def cut_numbers(times: Sequence[Fraction], settings: SourceSettings) -> list[int]:

@@ -12,11 +12,13 @@ import os
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from fractions import Fraction
 from pathlib import Path
 from typing import Any
 
 import av
+import numpy as np
 from av.codec.context import Flags
 from av.container import OutputContainer
 from av.video.stream import VideoStream
@@ -25,7 +27,8 @@ from vidstyle.config.settings import EncodeSettings
 from vidstyle.errors import MediaError
 from vidstyle.media.color_spaces import BT709, from_rgb, has_alpha
 from vidstyle.media.decode import Packet, demux_packets, open_video
-from vidstyle.media.images import READABLE_SUFFIXES, flatten_alpha, stack_alpha
+from vidstyle.media.image_headers import READABLE_SUFFIXES
+from vidstyle.media.images import flatten_alpha, stack_alpha
 from vidstyle.media.tracks import mux_with_tracks
 from vidstyle.types import Frame, MediaInfo
 
@@ -176,6 +179,15 @@ def choose_encoder(
     return codec, options, settings.pix_fmt or pix_fmts[-1 if with_alpha else 0]
 
 
+def keeps_alpha(output: Path, settings: EncodeSettings) -> bool:
+    """Returns whether the format and the encoder of a video output can store alpha."""
+    with suppress(ValueError):  # `check_output` reports an unknown encoder or pixel format
+        codec, _, pix_fmt = choose_encoder(output, settings, with_alpha=True)
+        is_dropped = codec.startswith("libvpx") and container_format(output) in ("mp4", "mov")
+        return has_alpha(av.VideoFormat(pix_fmt)) and not is_dropped
+    return False
+
+
 def _add_encoder(
     container: OutputContainer, output: Path, settings: EncodeSettings, info: MediaInfo
 ) -> VideoStream:
@@ -192,12 +204,11 @@ def _add_encoder(
             context.options["crf"] = f"{settings.crf:g}"
         else:
             logger.warning("%s: %s ignores --crf", output, codec)
-    context.width = info.width
-    context.height = info.height
-    if codec.startswith("libx26"):  # few players support odd dimensions
-        context.width -= info.width % 2
-        context.height -= info.height % 2
+    context.height, context.width = info.size
     context.pix_fmt = pix_fmt
+    if codec.startswith("libx26"):  # H.264 and HEVC cannot hold half a sample of chroma
+        context.width += info.width % 2 * (context.format.chroma_width(2) == 1)
+        context.height += info.height % 2 * (context.format.chroma_height(2) == 1)
     context.time_base = stream.time_base = _clock(info)
     is_rgb = context.format.is_rgb
     context.colorspace = 0 if is_rgb else BT709
@@ -232,10 +243,13 @@ def _to_video_frames(
     start = None
     for frame in frames:
         start = frame.time if start is None else start
-        image = stack_alpha(frame)
+        image: Any = stack_alpha(frame)
         if not has_alpha(context.format):
             image = flatten_alpha(image)
-        video_frame = from_rgb(image[: context.height, : context.width], context.format.name)
+        if info.size != (context.height, context.width):  # repeat the last row or column
+            padding = (0, context.height - info.height), (0, context.width - info.width), (0, 0)
+            image = np.pad(image, padding, "edge")
+        video_frame = from_rgb(image, context.format.name)
         video_frame.time_base = clock
         video_frame.pts = round((frame.time - start) / clock)
         video_frame.duration = round(1 / info.rate / clock)  # matters for the chunk's last frame
@@ -289,10 +303,11 @@ def _retime_packets(
     a variable frame rate the decoding times of two chunks can overlap.
     """
     clock = _clock(info)
-    ticks = [round((time - info.start) / clock) for time in (*times, info.start + info.duration)]
+    end = info.start + info.duration
+    ticks = [round((time - info.file_start) / clock) for time in (*times, end)]
     delay = stream.codec_context.reorder_depth  # frames by which decoding must precede display
     frame_ticks = round(1 / info.rate / clock)
-    decode_ticks = [*range(-delay * frame_ticks, 0, frame_ticks), *ticks]
+    decode_ticks = [*range(ticks[0] - delay * frame_ticks, ticks[0], frame_ticks), *ticks]
     for decode_index, (index, packet) in enumerate(_read_packets(chunks, stream)):
         packet.stream = stream
         packet.time_base = clock

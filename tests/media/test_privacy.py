@@ -1,0 +1,118 @@
+"""No position and no serial number reaches an output, while speech, titles and dates do."""
+
+import av
+import cv2
+import numpy as np
+import pytest
+from PIL import Image
+from PIL.ExifTags import IFD, Base
+
+from tests.clips import Extras, make_clip, quadrants, read_packets
+from tests.media.helpers import convert
+from vidstyle.media.images import write_image
+from vidstyle.media.privacy import has_position
+
+POSITIONS = [
+    "F/2.8, SS 100, ISO 100, GPS (1.2345, 54.3210, 19), D 2.1m",
+    "HOME(1.2345,54.3210) 2026.01.02 10:00:00",
+    "[iso : 100] [latitude : 54.321000] [longtitude : 1.234500]",
+    "GPS(E:1.23,N:54.32)",
+    "lat=54.32 lon=1.23",
+    "+54.3210+001.2345+012.000/",
+    "54°19'15.6\"N 1°14'04.2\"E",
+    "54 deg 19' 15.60\" N",
+    "N54.32 E1.23 50km/h",
+    "54.32° N, 1.23° E",
+    "54.321,-1.234",
+    "Breite 54,321000 Länge 1,234500",
+    "纬度54.321000 经度1.234500",
+    "$GPRMC,100000,A,5419.260,N,00114.070,E",
+]
+SPEECH = [
+    "We meet at 10.30, on platform 4",
+    "The GPS says 12 miles",
+    "Too late, 10.30 already",
+    "It costs 1.000 or 2.000 euros",
+    "It is 25° outside, in the '90s",
+    "Pi is 3.14159",
+    "00:00:01.250 - 00:00:02.500",
+    "2026-01-02T10:00:00.000000+01:00",
+    "4.25mm f/1.8",
+]
+
+
+@pytest.mark.parametrize("text", POSITIONS + SPEECH)
+def test_positions_are_told_from_speech(text):
+    assert has_position(text) == (text in POSITIONS)
+
+
+@pytest.mark.parametrize("source", ["in.mp4", "in.mkv"])
+@pytest.mark.parametrize("target", ["a.mp4", "a.mkv", "a.webm"])
+def test_log_of_a_drone_is_left_out(tmp_path, source, target, caplog):
+    cues = [(0, 0.1, POSITIONS[0]), (0.2, 0.3, POSITIONS[2])]
+    original = make_clip(tmp_path / source, extras=Extras(subtitles=cues))
+    with av.open(str(convert(original, tmp_path / target))) as container:
+        assert not container.streams.subtitles
+    assert "subtitles with a position" in caplog.text
+
+
+def test_other_cues_of_a_track_stay(tmp_path):
+    cues = [(0, 0.1, POSITIONS[0]), (0.2, 0.3, SPEECH[0])]
+    original = make_clip(tmp_path / "in.mkv", extras=Extras(subtitles=cues))
+    packets = read_packets(convert(original, tmp_path / "a.mkv"), "subtitle")
+    assert [data.decode() for _, data in packets] == [SPEECH[0]]
+
+
+@pytest.mark.parametrize("target", ["a.mp4", "a.mkv"])
+def test_tags_are_copied_by_a_list(tmp_path, target):
+    public = {"title": "Holiday", "artist": "Me", "copyright": "Mine", "date": "2026"}
+    public |= {"com.apple.quicktime.model": "Phone 9"}
+    private = {"GPSCoordinates": "SECRET", "com.apple.quicktime.location.name": "SECRET"}
+    private |= {
+        "camera_serial": "SECRET",
+        "comment": "at 54.3210, 1.2345",
+        "description": "SN: 54321",
+    }
+    extras = Extras(metadata=public | private, chapters=[(0, 0.2, POSITIONS[5])])
+    output = convert(make_clip(tmp_path / "in.mkv", extras=extras), tmp_path / target)
+    data = output.read_bytes()
+    assert not [word for word in (b"SECRET", b"54.321", b"54321") if word in data]
+    with av.open(str(output)) as container:
+        assert {*public.values()} <= {*container.metadata.values()}
+
+
+def test_only_fonts_stay_attached(tmp_path):
+    original = make_clip(tmp_path / "in.mkv", extras=Extras(font=b"SECRET"))
+    assert b"SECRET" in convert(original, tmp_path / "a.mkv").read_bytes()
+    data = original.read_bytes().replace(b"sign.ttf", b"walk.gpx").replace(b"font/ttf", b"text/xml")
+    original.write_bytes(data)
+    assert b"SECRET" not in convert(original, tmp_path / "b.mkv").read_bytes()
+
+
+@pytest.mark.parametrize("source", ["in.jpg", "in.tif", "deep.png"])
+@pytest.mark.parametrize("target", ["a.jpg", "a.png", "a.webp", "a.tif"])
+def test_exif_is_copied_by_a_list(tmp_path, source, target):
+    public = {Base.Artist: "Me", Base.Copyright: "Mine", Base.Model: "Phone 9"}
+    exif = Image.Exif()
+    exif.update(public | {Base.ImageDescription: POSITIONS[5], Base.CameraSerialNumber: "SECRET"})
+    exif[Base.XMLPacket] = b"SECRET"
+    exif[IFD.GPSInfo] = {18: "SECRET"}
+    exif[IFD.Exif] = {
+        Base.DateTimeOriginal: "2026:01:02 10:00:00",
+        Base.MakerNote: b"SECRET",
+        Base.BodySerialNumber: "SECRET",
+        Base.LensSerialNumber: "SECRET",
+        Base.CameraOwnerName: "SECRET",
+    }
+    pixels = quadrants() * np.uint16(257) if source == "deep.png" else quadrants()
+    write_image(tmp_path / source, pixels, exif=exif.tobytes())
+    assert b"SECRET" in (tmp_path / source).read_bytes()
+    output = convert(tmp_path / source, tmp_path / target)
+    assert not [word for word in (b"SECRET", b"54.321") if word in output.read_bytes()]
+    if (source, target) == ("deep.png", "a.tif"):  # a deep TIFF has no EXIF
+        assert cv2.imread(output, cv2.IMREAD_UNCHANGED).dtype == np.uint16
+        return
+    with Image.open(output) as image:
+        tags = image.getexif()
+        assert {tag: tags[tag] for tag in public} == public
+        assert tags.get_ifd(IFD.Exif)[Base.DateTimeOriginal] == "2026:01:02 10:00:00"

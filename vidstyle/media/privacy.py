@@ -1,0 +1,102 @@
+"""Decides which of an input's metadata may reach an output: no position, and no serial number.
+
+Tags and EXIF are copied by lists of what is allowed, since every maker has its own private names.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
+
+from PIL import Image
+from PIL.ExifTags import IFD, Base
+
+_ALLOWED_TAGS = re.compile(
+    r"""(com\.(apple\.(quicktime|proapps)|android)\.)?(
+    (sort_)?(title|name|artist|album|album_artist|composer|show)|displayname|subtitle|summary
+    |comment|description|synopsis|information|keywords|genre|grouping|lyrics|rating|compilation
+    |track|disc|part_number|episode_(id|sort)|season_number|network|media_type|service_name
+    |author|director|producer|performer|publisher|writer|written_by|encoded_by|copyright|licen[cs]e
+    |date|year|creation_?(time|date)|date_(recorded|released)|modification_date
+    |make|model(name)?|manufacturer|company_name|product_name|camera(name|\.lens_model)|software
+    |reel(_name)?|scene|shot|take|project_name|language|handler_name|filename|mimetype
+    )(-\w+)?""",
+    re.IGNORECASE | re.VERBOSE,
+)
+"""Pattern of the names of the tags that are copied from a video. A language can follow a name."""
+_LOCATION_TAG = re.compile("location|gps|xyz|latitude|longitude|coordinates", re.IGNORECASE)
+"""Pattern of the names of tags that say where a video was recorded, for a warning."""
+_ALLOWED_EXIF = {
+    None: """ImageDescription DocumentName XPTitle XPSubject XPComment XPKeywords Rating DateTime
+        Artist XPAuthor Copyright Make Model Software XResolution YResolution ResolutionUnit""",
+    IFD.Exif: """ExifVersion DateTimeOriginal DateTimeDigitized OffsetTime OffsetTimeOriginal
+        OffsetTimeDigitized SubsecTime SubsecTimeOriginal SubsecTimeDigitized LensMake LensModel
+        LensSpecification FocalLength FocalLengthIn35mmFilm FNumber ApertureValue ExposureTime
+        ShutterSpeedValue ExposureProgram ExposureBiasValue ISOSpeedRatings MeteringMode Flash
+        WhiteBalance""",
+}
+"""EXIF directory, with None for the main one → the names of the tags that are copied."""
+_POSITION = re.compile(
+    r"""
+    (?<![a-z])(gps|gnss|lat(itude)?|lo?ng?t?itude|lon|lng)(?![a-z])  # GPS (1.23, [lat: 54.32]
+        [\W_nsew]{0,8}\d{1,3}[.,]\d{2}
+    |(?<!\d)(?<!\d:)\d{1,5}[.,]\d{4,}+.{1,40}?(?<!\d)(?<!\d:)\d{1,5}[.,]\d{4}  # two precise numbers
+    |(?<![\d.])(?<!\d:)\d{1,3}\.\d{3}[\s,;/+°nsew-]{1,6}\d{1,3}\.\d{3}  # 54.321,1.234
+    |[+-]\d{2,6}(\.\d+)?[+-]\d{3,7}(\.\d|/)  # ISO 6709: +54.32+001.23/
+    |(?<!\d)\d{1,3}\s*([°º]|deg)\s*\d{1,2}([.,]\d+)?\s*['′’]  # 54°19'
+    |\d[.,]\d+[\s°,]*[ns]\b\W{0,3}\d{1,5}[.,]\d+[\s°,]*[ew]\b  # 54.32 N, 1.23 E
+    |\b[ns]\W{0,2}\d{1,2}[.,]\d+\W{1,3}[ew]\W{0,2}\d{1,3}[.,]\d  # N54.32 E1.23
+    """,
+    re.IGNORECASE | re.VERBOSE | re.DOTALL,
+)
+"""Pattern of geographic coordinates in a text."""
+_SERIAL_NUMBER = re.compile(
+    r"(serial[ _]?(number|no)?|\bs/?n\b)\W{0,3}[a-z]*\d\w{3}", re.IGNORECASE
+)
+"""Pattern of a labelled serial number in a text."""
+
+
+def has_position(text: str) -> bool:
+    """Returns whether a text has geographic coordinates, as the subtitles of a drone do."""
+    return _POSITION.search(text) is not None
+
+
+def has_location(tags: Mapping[str, str]) -> bool:
+    """Returns whether any of a video's tags says where the video was recorded."""
+    return any(_LOCATION_TAG.search(name) or has_position(value) for name, value in tags.items())
+
+
+def filter_tags(tags: Mapping[str, str]) -> dict[str, str]:
+    """Returns those tags of a container, a stream or a chapter that may be copied."""
+    return {
+        name: value
+        for name, value in tags.items()
+        if _ALLOWED_TAGS.fullmatch(name) and not _is_private(value)
+    }
+
+
+def filter_exif(exif: Image.Exif) -> Image.Exif:
+    """Returns those EXIF tags that may be copied. Damaged tags are left out."""
+    allowed = Image.Exif()
+    for directory, names in _ALLOWED_EXIF.items():
+        values: Mapping[int, Any] = exif.get_ifd(directory) if directory else exif
+        for tag in {Base[name].value for name in names.split()} & values.keys():
+            with suppress(Exception):  # Pillow reads some values that it cannot write
+                if not _is_private(values[tag]):
+                    _add_exif_tag(Image.Exif(), directory, tag, values[tag]).tobytes()
+                    _add_exif_tag(allowed, directory, tag, values[tag])
+    return allowed
+
+
+def _add_exif_tag(exif: Image.Exif, directory: int | None, tag: int, value: Any) -> Image.Exif:
+    (exif.setdefault(directory, {}) if directory else exif)[tag] = value
+    return exif
+
+
+def _is_private(value: object) -> bool:
+    """Returns whether the value of an allowed tag, such as a comment, must stay behind."""
+    if isinstance(value, bytes):  # the tags of Windows are UTF-16
+        value = value.decode("utf-16-le", "replace")
+    return isinstance(value, str) and bool(has_position(value) or _SERIAL_NUMBER.search(value))
