@@ -54,6 +54,7 @@ integrations/comfyui/README
 :caption: Reference
 docs/options
 docs/files
+docs/limits
 docs/reference
 docs/stability
 docs/how-it-works

@@ -13,7 +13,7 @@ import pytest
 
 ROOT = Path(__file__).parent.parent
 LEVELS = [
-    {"_version", "errors", "paths", "types", "progress", "concurrency", "runtime"},
+    {"_version", "errors", "limits", "paths", "types", "progress", "concurrency", "runtime"},
     {"device", "config", "ops"},
     {"console", "networks", "color", "flow", "media"},
     {"subjects", "synthesis", "shots"},

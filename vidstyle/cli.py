@@ -23,9 +23,16 @@ from importlib.metadata import version
 from importlib.util import find_spec
 from itertools import product
 from pathlib import Path
+from typing import NoReturn
 
 from vidstyle._version import __version__
-from vidstyle.config.flags import add_setting_flags, expand_bare_flags, flag_values
+from vidstyle.config.flags import (
+    add_setting_flags,
+    expand_bare_flags,
+    flag_values,
+    format_path,
+    quote_words,
+)
 from vidstyle.config.loading import presets
 from vidstyle.config.settings import (
     FLAG_TABLE,
@@ -36,6 +43,7 @@ from vidstyle.config.settings import (
 )
 from vidstyle.console import (
     ProgressBar,
+    escape_controls,
     format_duration,
     log_to_terminal,
     print_message,
@@ -91,6 +99,13 @@ _PREVIEW_PRESETS = "balanced,bold,motifs,broad-strokes,small-strokes,own-colors"
 """The presets that `--preview` compares, unless `--preset` lists others."""
 
 
+class _Parser(argparse.ArgumentParser):
+    """An argument parser whose errors show the user's words as text."""
+
+    def error(self, message: str) -> NoReturn:
+        super().error(escape_controls(message))
+
+
 def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     """Builds the argument parser of the `vidstyle` command.
 
@@ -98,7 +113,7 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
         full_help: whether the help lists every flag. By default, the help lists only the most
             common settings. The parser accepts all flags either way.
     """
-    parser = argparse.ArgumentParser(
+    parser = _Parser(
         "vidstyle",
         usage="vidstyle INPUT STYLE [STYLE ...] -o OUTPUT [options]",
         description=_DESCRIPTION,
@@ -168,7 +183,12 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
         if not os.path.exists(word) and difflib.get_close_matches(word, ["studio"], cutoff=0.8):
             raise UsageError(f"{word}: no such file or command; did you mean vidstyle studio?")
     parser = build_parser()
-    arguments, unknown = parser.parse_known_intermixed_args(expand_bare_flags(argv))
+    flag_words, paths = _split_at_dashes(argv)  # argparse ignores `--` among intermixed arguments
+    arguments, unknown = parser.parse_known_intermixed_args(expand_bare_flags(flag_words))
+    if arguments.source is None and paths:
+        arguments.source = paths.pop(0)
+    if paths:
+        arguments.styles = [*arguments.styles, *paths]
     if unknown:
         flag = unknown[0].partition("=")[0]
         if flag in ("-i", "--input", "--content", "-s", "--style"):
@@ -184,6 +204,12 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
     if arguments.source is None:
         raise UsageError(f"no input given; use {parser.usage}")
     return arguments
+
+
+def _split_at_dashes(argv: Sequence[str]) -> tuple[list[str], list[str]]:
+    """Returns the words before the first `--`, and the words after it, which are all paths."""
+    end = argv.index("--") if "--" in argv else len(argv)
+    return [*argv[:end]], [*argv[end + 1 :]]
 
 
 def _check_files_not_taken(arguments: argparse.Namespace) -> None:
@@ -284,7 +310,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         or 143 after SIGTERM.
     """
     argv = sys.argv[1:] if argv is None else list(argv)
-    without_fresh = " without --fresh" if "--fresh" in argv else ""
+    without_fresh = " without --fresh" if "--fresh" in _split_at_dashes(argv)[0] else ""
     interrupted_message = f"Interrupted. To resume, run the same command{without_fresh}."
     with _interrupt_on_signals(interrupted_message) as signals:
         return _run_command(argv, interrupted_message, signals)
@@ -293,7 +319,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _run_command(argv: list[str], interrupted_message: str, signals: list[int]) -> int:
     """Runs a command line, and returns the exit code. `signals` has the signal that ends it."""
     configure_runtime()
-    if not argv or "--help-all" in argv:
+    if not argv or "--help-all" in _split_at_dashes(argv)[0]:
         build_parser(full_help=bool(argv)).print_help()
         return 0
     try:
@@ -324,7 +350,7 @@ def _run_command(argv: list[str], interrupted_message: str, signals: list[int]) 
         print_message(f"error: {error.filename}: {error.strerror}; check the path and permissions")
         return 1
     if not arguments.quiet:
-        print(summary)
+        print(escape_controls(summary))
     return 0
 
 
@@ -354,11 +380,11 @@ def _dispatch(arguments: argparse.Namespace, progress: Progress) -> str:
 
 def _run_studio(argv: Sequence[str]) -> None:
     """Serves the browser UI until Ctrl-C is pressed. `argv` is the arguments after `studio`."""
-    from vidstyle.media.images import read_image_size
+    from vidstyle.media.images import read_style_size
     from vidstyle.media.sequences import check_not_stream
     from vidstyle.media.source import open_source
 
-    parser = argparse.ArgumentParser(
+    parser = _Parser(
         "vidstyle studio", description="Stylize videos and images interactively in a browser."
     )
     parser.add_argument("source", metavar="INPUT", type=to_path, nargs="?", help="video or image")
@@ -382,7 +408,7 @@ def _run_studio(argv: Sequence[str]) -> None:
     if arguments.source:
         open_source(arguments.source)
     for style in arguments.styles:
-        read_image_size(style)
+        read_style_size(style)
     if find_spec("gradio") is None:
         raise UsageError(
             "the studio requires Gradio and Transformers: pip install gradio 'transformers>=5.1'"
@@ -453,17 +479,17 @@ def _check_no_wildcard(arguments: argparse.Namespace) -> None:
 
 def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
     """Writes a contact sheet of one frame, stylized with several presets or styles."""
-    from vidstyle.media.sequences import check_not_stream
+    from vidstyle.media.sequences import LiteralPath, check_not_stream
     from vidstyle.pipeline.preview import preview
 
     source, styles = to_path(arguments.source), to_paths(arguments.styles)
     default = "balanced" if any(map(Path.is_dir, styles)) else _PREVIEW_PRESETS
     choices = product(*(names.split(",") for names in arguments.preset or [default]))
     variants = {" --preset ".join(names): settings_of(arguments, names) for names in choices}
-    sheet = to_path(arguments.output or f"{source.stem}.preview.png")
+    sheet: Path = LiteralPath(to_path(arguments.output or f"{source.stem}.preview.png"))
     if arguments.output and arguments.overwrite and sheet.is_symlink():  # as for any named output
         check_not_stream(sheet)
-        sheet = Path(os.path.realpath(sheet))
+        sheet = LiteralPath(os.path.realpath(sheet))
     overwrite = arguments.overwrite or not arguments.output
     given = flag_values(arguments)
     preview(source, styles, variants, sheet, progress, overwrite, given)
@@ -477,4 +503,5 @@ def _run_frame_export(arguments: argparse.Namespace) -> str:
     directory, settings = arguments.export_keyframes, settings_of(arguments)
     source, styles = to_path(arguments.source), to_paths(arguments.styles)
     export_frames(source, to_path(directory), settings, arguments.overwrite, styles)
-    return f"Paint over one or more of the images in {directory}, then add --keyframes {directory}"
+    flag = quote_words(["--keyframes", format_path(to_path(directory))])
+    return f"Paint over one or more of the images in {directory}, then add {flag}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
+import re
 import sys
 import time
 from collections import deque
@@ -35,6 +36,8 @@ _MIN_MEASURED_SECONDS = 2
 """Shortest time, in seconds, from which the remaining time is estimated."""
 _MAX_NAME_COLUMNS = 20
 """Width to which a file name is cut, so that the frames and the time fit into 80 columns."""
+_CONTROL_CHARACTER = re.compile("[\\x00-\\x1f\\x7f-\\x9f\\u2028-\\u202e\\u2066-\\u2069]")
+"""Matches a control character, a line separator, or a change of the writing direction."""
 _LINE_INTERVAL_SECONDS = 30
 """Seconds between two plain progress lines, which replace the bar if stderr is redirected."""
 
@@ -56,13 +59,15 @@ def format_duration(seconds: float) -> str:
     return f"{minutes // 60} h {minutes % 60} min"
 
 
+def escape_controls(text: str) -> str:
+    """Escapes the characters by which a file name could break a line or control the terminal."""
+    return _CONTROL_CHARACTER.sub(lambda match: ascii(match[0])[1:-1], text)
+
+
 @suppress_print_errors()
 def print_message(text: str) -> None:
-    """Prints `text` to stderr as one line, above the progress bar.
-
-    Line breaks, which a file name may contain, become spaces.
-    """
-    tqdm.write(" ".join(text.splitlines()), file=sys.stderr)
+    """Prints `text` to stderr as one line, above the progress bar."""
+    tqdm.write(escape_controls(text), file=sys.stderr)
 
 
 class _TerminalHandler(logging.Handler):
@@ -114,8 +119,9 @@ class ProgressMeter(Progress):
 
     def start(self, source: Path, total: int, done: int) -> None:
         """Begins to count the stylized frames."""
-        name = disp_trim(source.name, _MAX_NAME_COLUMNS)
-        self._name = name if name == source.name else f"{name}…"
+        name = escape_controls(source.name)
+        short_name = disp_trim(name, _MAX_NAME_COLUMNS)
+        self._name = name if short_name == name else f"{short_name}…"
         if done:
             self._first_frame = 1.0
             print_message(f"Resuming: {done} of {total} frames are already stylized.")
@@ -208,6 +214,7 @@ class ProgressBar(ProgressMeter):
                 self._last_line_time = time.monotonic()
                 print_message(f"{fraction:4.0%} {text}")
             return
+        text = escape_controls(text)
         if self._bar is None:
             self._bar = tqdm(
                 desc=text,

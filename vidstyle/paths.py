@@ -85,6 +85,12 @@ def advise_directory(file: Path) -> str:
     )
 
 
+def find_cache_directory() -> Path:
+    """Returns vidstyle's directory in the user's cache, by the XDG Base Directory Specification."""
+    configured = Path(os.getenv("XDG_CACHE_HOME", ""))
+    return (configured if configured.is_absolute() else Path.home() / ".cache") / "vidstyle"
+
+
 def stamp_file(path: Path) -> tuple[int, ...]:
     """Returns a file's modification time in nanoseconds and its size, or () if it is missing."""
     with suppress(FileNotFoundError):
@@ -107,14 +113,16 @@ def walk_tree(path: Path) -> Iterator[tuple[Path, bool]]:
 
     Each path comes with whether it is a regular file or directory, unlike a link, pipe or device.
     """
-    with suppress(FileNotFoundError, NotADirectoryError):
-        status = path.lstat()
-        is_junction = getattr(status, "st_reparse_tag", 0) & _NAME_SURROGATE_BIT
-        is_directory = stat.S_ISDIR(status.st_mode) and not is_junction
-        yield path, is_directory or stat.S_ISREG(status.st_mode)
-        if is_directory:
-            for child in path.iterdir():
-                yield from walk_tree(child)
+    waiting = [path]
+    while waiting:
+        path = waiting.pop()
+        with suppress(FileNotFoundError, NotADirectoryError):
+            status = path.lstat()
+            is_junction = getattr(status, "st_reparse_tag", 0) & _NAME_SURROGATE_BIT
+            is_directory = stat.S_ISDIR(status.st_mode) and not is_junction
+            yield path, is_directory or stat.S_ISREG(status.st_mode)
+            if is_directory:
+                waiting += path.iterdir()
 
 
 def retry_while_open(change: Callable[[Path], Result], path: Path) -> Result:

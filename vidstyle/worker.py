@@ -25,6 +25,7 @@ def main() -> None:
     logging.getLogger("vidstyle").addHandler(logging.NullHandler())  # the job shows the warnings
     calls: SimpleQueue[bytes] = SimpleQueue()
     Thread(target=_receive, args=(requests, calls), daemon=True).start()
+    answer: tuple[object, str | None]
     while True:
         try:
             function, arguments = pickle.loads(calls.get())

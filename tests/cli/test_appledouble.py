@@ -57,8 +57,8 @@ def test_remains_of_a_workspace_are_deleted_on_exfat(exfat, tmp_path):
     frames.mkdir(parents=True)
     frames.with_name("owner").write_text("12 on laptop")  # the last file that a deletion removes
     for index in range(20):  # some files are then listed before their sidecars
-        (frames / f"{index}.png").touch()
-        add_sidecar(frames / f"{index}.png")
+        (frames / f"{index:07}.png").touch()
+        add_sidecar(frames / f"{index:07}.png")
     with Workspace(frames.parent):
         assert not frames.exists()
 

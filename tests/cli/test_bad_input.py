@@ -97,13 +97,17 @@ def test_orientation_tag_of_the_wrong_type():
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ("a = " + "[" * 5000, "a.toml: invalid TOML"),
+        ("a = " + "[" * 5000, "a.toml: has over 100 levels"),
         ("size = 0x" + "f" * 5000, "a.toml: invalid TOML"),
         ("size = 99999999999", "size: must be at most 32768"),
         ('workspace = "a\\u0000"', "a.toml: workspace: "),
         ('device = "hpu"', "--device: hpu is not available"),
         ('codec = "aac"', "aac is not a video codec"),
-        ('"a\\nb" = 1', "unknown setting a b"),
+        ('"a\\nb" = 1', "unknown setting a\\nb"),
+        ("crf = true", "a.toml: crf: takes a value, not true or false"),
+        ("style_blend = [1, false]", "style_blend: takes a value"),
+        (r'mask = "C:\Users\me\a.png"', "put a Windows path in single quotes"),
+        (r'mask = ["D:\new\table.png"]', "mask: has a control character; put a Windows path in"),
     ],
     ids=lambda value: value[:16],
 )

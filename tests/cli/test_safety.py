@@ -56,8 +56,7 @@ def test_scan_is_reduced_while_it_is_read(case, monkeypatch):
     style = read_style(path, 8000)
     assert style.shape == expected.shape == (100, 80, 3)
     assert np.abs(style - expected.astype(int)).mean() < 2
-    with pytest.raises(MediaError, match="megapixels; scale it down"):  # other uses keep the limit
-        read_image(path)
+    assert Image.MAX_IMAGE_PIXELS == 50_000  # the host program keeps its limit
 
 
 @pytest.mark.parametrize("stream", ["-", "https://example.com/a.mp4", "/dev/stdout", "fifo.png"])

@@ -4,21 +4,28 @@ from __future__ import annotations
 
 import os
 import shutil
+from functools import partial
 from pathlib import Path
 
+import numpy as np
 import pytest
 from PIL import Image
 
-from tests.clips import make_clip
+from tests.clips import make_clip, moving
 from tests.pipeline.helpers import (
     FAST_KEYWORDS,
     fast_keywords,
     make_style,
+    make_symlink,
+    read_files,
     write_png,
 )
 from tests.scenes import procedural_image
 from vidstyle import stylize_batch
+from vidstyle.config.settings import EncodeSettings
 from vidstyle.errors import BatchError, UsageError
+from vidstyle.media.source import open_source
+from vidstyle.pipeline.batch_inputs import list_inputs
 
 
 @pytest.mark.slow
@@ -102,12 +109,95 @@ def test_subdirectories_are_mirrored(inputs: Path) -> None:
     assert stylize_batch(*batch, **NO_STYLE) == []
 
 
-@pytest.mark.parametrize("changed", [None, "clip.mp4", "shot_1/1.png"])
-def test_skipped_output_that_is_older_than_its_input_is_named(changed, inputs, tmp_path, caplog):
-    make_clip(inputs / "clip.mp4", 1)
-    clip, _ = stylize_batch(inputs, [], tmp_path / "out", style_weight=0)
-    if changed:
-        os.utime(inputs / changed, (clip.stat().st_mtime + 60,) * 2)
+@pytest.mark.parametrize("change", ["input", "style", "--strength", "--mask"])
+def test_outdated_output_is_not_skipped(change, inputs, tmp_path):
+    style, mask = make_style(tmp_path / "style.png"), tmp_path / "mask.png"
+    write_png(mask, procedural_image(32, 48))
+    batch = partial(stylize_batch, inputs, style, tmp_path / "out", style_weight=0, mask=mask)
+    (output,) = batch()
+    for file in style, mask, inputs / "shot_1" / "1.png":  # the times do not count
+        os.utime(file, (output.stat().st_mtime + 60,) * 2)
+    assert batch(device="cpu", strength=1) == []
+    file = {"input": inputs / "shot_1" / "1.png", "style": style, "--mask": mask}.get(change)
+    if file:
+        write_png(file, procedural_image(32, 48) | 3)
+        os.utime(file, (0, 0))
+    keywords = {} if file else {"strength": 0.5}
+    before = read_files(output)
+    with pytest.raises(BatchError) as raised:
+        batch(**keywords)
+    assert f"this has changed: {change}; delete it" in str(*raised.value.failures.values())
+    assert read_files(output) == before
+    shutil.rmtree(output)
+    assert batch(**keywords) == [output]
+    assert batch(**keywords) == []
+
+
+def test_output_without_a_record_is_judged_by_its_time(inputs, tmp_path, monkeypatch):
+    (output,) = stylize_batch(inputs, [], tmp_path / "out", style_weight=0)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "other machine"))
     assert stylize_batch(inputs, [], tmp_path / "out", style_weight=0) == []
-    warnings = [message for message in caplog.messages if "is older than" in message]
-    assert [Path(changed).parts[0] in warning for warning in warnings] == [True] * bool(changed)
+    os.utime(inputs / "shot_1" / "1.png", (output.stat().st_mtime + 60,) * 2)
+    with pytest.raises(BatchError):
+        stylize_batch(inputs, [], tmp_path / "out", style_weight=0)
+
+
+def list_names(directory: Path, **keywords: str) -> list[str]:
+    outputs = list_inputs(directory, directory / "out", EncodeSettings(**keywords))
+    return [output.relative_to(directory / "out").as_posix() for output in outputs]
+
+
+@pytest.mark.parametrize(
+    ("names", "exif", "is_related", "are_frames"),
+    [
+        ("r_1 r_2 r_3 r_5", {}, True, True),
+        ("a1_v2 a2_v2", {0x0131: "Blender"}, True, True),
+        ("IMG_1 IMG_2 IMG_3", {0x0110: "Phone"}, True, False),
+        ("IMG_1 IMG_2 IMG_3", {}, False, False),
+        ("IMG_1 IMG_4 IMG_9 IMG_20", {}, True, False),
+        ("front side back", {}, True, False),
+        ("0001", {}, True, False),
+    ],
+)
+def test_photos_are_told_from_frames(names, exif, is_related, are_frames, tmp_path):
+    (tmp_path / "set").mkdir()
+    tags = Image.Exif()
+    tags.update(exif)
+    for number, name in enumerate(names.split()):
+        pixels = moving(number) if is_related else np.roll(moving(0), number, axis=2)
+        Image.fromarray(pixels).save(tmp_path / "set" / f"{name}.jpg", exif=tags)
+    photos = sorted(f"set/{name}.jpg" for name in names.split())
+    assert list_names(tmp_path) == (["set"] if are_frames else photos)
+
+
+def test_video_is_taken_whatever_its_suffix(tmp_path, caplog):
+    clip = make_clip(tmp_path / "a.mp4", 1)
+    for name in "b.lrv", "c":
+        shutil.copy(clip, tmp_path / name)
+    (tmp_path / "notes.txt").write_text("not an input")
+    assert list_names(tmp_path) == ["a.mp4", "b.lrv.mp4", "c.mp4"]
+    (warning,) = caplog.messages
+    assert warning.endswith("notes.txt")
+
+
+def test_linked_directory_is_visited_once(tmp_path):
+    for directory in "in/real", "outside":
+        (tmp_path / directory).mkdir(parents=True)
+        make_clip(tmp_path / directory / "a.mp4", 1)
+    links = {"a": "real", "z": "real", "b": "../outside", "c": "../outside", "real/up": ".."}
+    for name, target in links.items():
+        make_symlink(tmp_path / "in" / name, target)
+    first, second = list_names(tmp_path / "in")
+    assert first in ("b/a.mp4", "c/a.mp4")
+    assert second == "real/a.mp4"
+
+
+def test_alpha_stays(tmp_path):
+    (tmp_path / "in").mkdir()
+    for name, codec, pix_fmt in ("a.mov", "qtrle", "argb"), ("b.mkv", "ffv1", "bgra"):
+        make_clip(tmp_path / "in" / name, 1, codec=codec, pix_fmt=pix_fmt)
+    make_clip(tmp_path / "in" / "c.mov", 1)
+    assert list_names(tmp_path / "in", codec="libvpx-vp9") == ["a.mov.webm", "b.mkv", "c.mov.mp4"]
+    outputs = stylize_batch(tmp_path / "in", [], tmp_path / "out", style_weight=0)
+    results = {output.name: open_source(output).info.has_alpha for output in outputs}
+    assert results == {"a.mov": True, "b.mkv.mov": True, "c.mov.mp4": False}

@@ -7,6 +7,7 @@ import re
 import shutil
 import sys
 from contextlib import chdir
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -122,8 +123,59 @@ def test_workspace_resumes_after_a_backup_with_hard_links_and_a_visit_of_a_file_
     progress = Recorder()
     run(overwrite=True, progress=progress)
     assert not progress.frames
-    assert not WORKSPACE.exists()
+    assert [*WORKSPACE.rglob("*.*")] == [WORKSPACE / "frames" / "0000001 copy.png"]
     assert read_tree("backup") == backup
+
+
+@pytest.mark.parametrize("output", ["out.mp4", "out"])
+@pytest.mark.parametrize("options", [{}, {"fresh": True}])
+def test_job_deletes_only_its_own_files(output, options):
+    workspace = Path(f"{output}.vidstyle")
+    job = partial(stylize, "clip.mp4", [], output, style_weight=0, overwrite=True)
+    job(keep_workspace=True)
+    names = {"a.psd", "notes/a.txt", "chunks/best.mp4", "chunks/.git/HEAD", "masks/0/mine.png"}
+    for name in names:
+        write_precious(workspace / name)
+    for _ in range(2):  # the second job finds a workspace without frames
+        job(**options)
+        files = {path for path in workspace.rglob("*") if path.is_file()}
+        assert {path.relative_to(workspace).as_posix() for path in files} - {
+            "lock",
+            "owner",
+        } == names
+
+
+@pytest.mark.parametrize("output", ["frames", "frames/shot.%04d.png"])
+def test_shorter_job_is_refused_before_it_mixes_with_earlier_frames(output):
+    job = partial(stylize, "clip.mp4", [], output, style_weight=0, overwrite=True)
+    job()
+    write_precious(Path("frames/cover.png"))
+    before = read_tree("frames")
+    with pytest.raises(UsageError, match=r"has frames that this job would not replace \(1, from"):
+        job(end="1f", size=16)
+    assert read_tree("frames") == before
+    job(size=16)
+
+
+def test_photos_can_share_an_output_directory():
+    for name in "IMG_1.png", "IMG_2.png":
+        Image.new("RGB", (32, 32)).save(name)
+        stylize(name, [], "out/", style_weight=0, overwrite=True)
+    assert sorted(os.listdir("out")) == ["IMG_1.png", "IMG_2.png"]
+
+
+@pytest.mark.parametrize("name", ["50%discount.jpg", "100%d.png", "a%04d.png"])
+def test_photo_is_written_under_its_name(name):
+    Image.new("RGB", (32, 32)).save("photo.png")
+    assert stylize("photo.png", [], f"out/{name}", style_weight=0) == Path("out", name)
+    assert os.listdir("out") == [name]
+    assert cli.main(["photo.png", "--preview", "--style-weight=0", "-o", f"sheet/{name}"]) == 0
+    assert os.listdir("sheet") == [name]
+
+
+def test_per_cent_sign_in_a_word_is_no_pattern():
+    assert stylize("clip.mp4", [], "50%discount.gif", style_weight=0).is_file()
+    assert len(os.listdir(stylize("clip.mp4", [], "100%d/", style_weight=0))) == 2
 
 
 @pytest.mark.parametrize(
@@ -247,13 +299,13 @@ def test_copies_of_paintings_are_not_deleted_through_a_link(caplog):
 
 def test_worker_checks_the_workspace_on_its_own_machine():
     from vidstyle.config.settings import Settings
-    from vidstyle.pipeline import cluster
+    from vidstyle.pipeline import scheduler
 
-    job = cluster.Job.create("clip.mp4", [], "out.mp4", Settings.load(style_weight=0))
-    order = cluster._WorkOrder(cluster.prepare_job(job), cluster.uuid4(), False, os.getcwd(), 1)
+    job = scheduler.Job.create("clip.mp4", [], "out.mp4", Settings.load(style_weight=0))
+    order = scheduler._WorkOrder(scheduler.prepare_job(job), scheduler.uuid4(), False, os.getcwd())
     make_symlink(WORKSPACE, "other")
     with pytest.raises(UsageError, match="is a link"):
-        cluster._run_task(order, range(2))
+        scheduler._run_task(order, range(2), 1)
 
 
 @pytest.mark.parametrize("fresh", [False, True])
@@ -339,15 +391,6 @@ def test_image_of_a_batch_keeps_a_name_that_looks_like_a_pattern(name):
     assert [*Path("out").rglob("*.*")] == [Path("out", name)]
     assert (read_stack(Path("out", name)) == 90).all()
     assert stylize_batch("in", [], "out", style_weight=0) == []
-
-
-def test_batch_resumes_after_a_kill_has_left_an_empty_output():
-    Path("in").mkdir()
-    Path("out").mkdir()
-    Image.new("RGB", (32, 32)).save("in/50%discount.jpg")
-    Path("out/50%discount.jpg").touch()
-    (output,) = stylize_batch("in", [], "out", style_weight=0)
-    assert read_stack(output).shape == (1, 32, 32, 3)
 
 
 def test_failed_image_with_a_name_like_a_pattern_leaves_no_file():

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import argparse
+import os
+import re
 import shlex
-import subprocess
 import sys
 from collections.abc import Container, Sequence
 from itertools import groupby, pairwise
@@ -12,6 +13,10 @@ from pathlib import Path
 from typing import Any
 
 from vidstyle.config.settings import FLAG_TABLE, FlagInfo, Settings
+from vidstyle.paths import PathLike
+
+_PLAIN_WORD = re.compile(r"[\w.:/\\+-]+")
+"""Matches a word that neither cmd nor PowerShell interprets."""
 
 
 def add_setting_flags(parser: argparse.ArgumentParser, visible: Container[str] | None) -> None:
@@ -81,7 +86,8 @@ def format_command(
 
     The command omits the directory of `source` and all settings that have their value in `preset`.
     """
-    words = ["vidstyle", source.name, *map(str, styles), "-o", str(output)]
+    inputs = map(format_path, [Path(source.name), *styles])
+    words = ["vidstyle", *inputs, "-o", format_path(output)]
     base = Settings.load(preset)
     if base != Settings():
         words += ["--preset", preset]
@@ -93,7 +99,23 @@ def format_command(
             words.append(info.flag if value else info.flag.replace("--", "--no-", 1))
         else:
             for item in value if isinstance(value, tuple) else [value]:
-                words += [info.flag, str(item)]
-    if sys.platform == "win32":
-        return subprocess.list2cmdline(words)
-    return shlex.join(words)
+                words += [info.flag, format_path(str(item))]
+    return quote_words(words)
+
+
+def format_path(path: PathLike) -> str:
+    """Returns a path as an argument that is taken for neither a flag nor a home directory."""
+    name = os.fspath(path)
+    return os.path.join(os.curdir, name) if name.startswith(("-", "~")) else name
+
+
+def quote_words(words: Sequence[str]) -> str:
+    """Joins words into a command for the system's shell, in which each word stays text."""
+    if sys.platform != "win32":
+        return shlex.join(words)
+    # A name on Windows has no quotes. A backslash before the closing quote would escape the quote.
+    quoted = (
+        word if _PLAIN_WORD.fullmatch(word) else re.sub(r"(\\*)$", r'\1\1"', f'"{word}', count=1)
+        for word in words
+    )
+    return " ".join(quoted)

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import json
+import re
 import tomllib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
 from pydantic import ValidationError
 
 from vidstyle.errors import UsageError
+from vidstyle.limits import MAX_NESTING, MAX_SETTINGS_BYTES
 from vidstyle.paths import PathLike, expand_path, to_path
 
 Presets = PathLike | Sequence[PathLike] | None
@@ -20,6 +22,12 @@ _PRESET_DIRECTORY = Path(__file__).parents[1] / "configs"
 """Directory of the built-in presets, with one TOML file per preset."""
 if not _PRESET_DIRECTORY.is_dir():  # a source checkout rather than an installed wheel
     _PRESET_DIRECTORY = Path(__file__).parents[2] / "configs"
+_BACKSLASH_ADVICE = "put a Windows path in single quotes, as in 'C:\\clips\\mask.png'"
+"""The advice for a path whose backslashes TOML has read as escapes."""
+_DEEP_KEY = re.compile(rf"(\.[\w \t\"'-]++){{{MAX_NESTING}}}")
+"""Matches a dotted key of TOML that has too many parts."""
+_SCHEDULE_SPACE = re.compile(r"^\s++(?=\d)|(?<=,)\s+|\s+$")
+"""Matches the white space around the entries of a style schedule."""
 
 
 def presets() -> list[str]:
@@ -48,16 +56,44 @@ def is_built_in(file: Path) -> bool:
 
 def preset_values(file: Path) -> dict[str, Any]:
     """Reads a preset or a settings file as unvalidated `{keyword: value}`."""
+    too_deep = f"{file}: has over {MAX_NESTING} levels of nesting, which is the limit"
+    text = ""
     try:
+        if file.stat().st_size > MAX_SETTINGS_BYTES:
+            limit = f"{MAX_SETTINGS_BYTES // 10**6} MB"
+            raise UsageError(f"{file}: is over {limit}, which is the limit for a settings file")
         data = file.read_bytes()
-        values = tomllib.loads(data.decode(json.detect_encoding(data)))  # Windows may write UTF-16
+        text = data.decode(json.detect_encoding(data))  # Windows may write UTF-16
+        if _DEEP_KEY.search(text):  # the parser's time grows with the square of a key's length
+            raise UsageError(too_deep)
+        values = tomllib.loads(text)
         repr(values)  # raises for an integer that is too long for an error message
-        values.pop("description", None)
-        return values
     except OSError as error:
         raise UsageError(f"cannot read {file}: {error.strerror}; choose another file") from None
-    except (ValueError, RecursionError) as error:
-        raise UsageError(f"{file}: invalid TOML: {error}") from None
+    except RecursionError:
+        raise UsageError(too_deep) from None
+    except ValueError as error:
+        advice = f"; {_BACKSLASH_ADVICE}" if re.search(r'"[^"\n]*\\', text) else ""
+        raise UsageError(f"{file}: invalid TOML: {error}{advice}") from None
+    values.pop("description", None)
+    for depth, key, value in _walk_values(values):
+        if depth > MAX_NESTING:
+            raise UsageError(too_deep)
+        # "C:\new\table.png" is valid TOML. Only a schedule's own lines may break and be indented.
+        if isinstance(value, str) and re.search(r"[\x00-\x1f]", _SCHEDULE_SPACE.sub("", value)):
+            raise UsageError(f"{file}: {key}: has a control character; {_BACKSLASH_ADVICE}")
+    return values
+
+
+def _walk_values(value: object, key: str = "", depth: int = 0) -> Iterator[tuple[int, str, object]]:
+    """Yields (depth, innermost key, value) for a value of TOML, and for all values inside it."""
+    yield depth, key, value
+    if isinstance(value, dict):
+        for name, item in value.items():
+            yield from _walk_values(item, name, depth + 1)
+    elif isinstance(value, list):
+        for item in value:
+            yield from _walk_values(item, key, depth + 1)
 
 
 _REQUIREMENTS = {

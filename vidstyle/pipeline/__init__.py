@@ -11,8 +11,9 @@ ranges of frames), which are finally joined. Read `run` first.
 - `job_inputs`, `tracked_masks`, `painting_files`: read the source, styles, masks and paintings.
 - `segments`: stylizes the unfinished frames of each shot or segment.
 - `workspace`, `saving`, `checkpoints`: save the frames and state from which a job resumes.
+- `own_files`: which files of a workspace a job may delete.
 - `encoder`, `chunks`: finish and encode the saved frames, then verify and join the chunks.
-- `batch`: runs one job per input in a directory.
+- `batch`, `batch_inputs`, `provenance`: one job per input in a directory, unless it is done.
 - `scheduler`: stylizes segments in parallel, on workers.
 - `workers`, `local_workers`, `cluster`: their interface, local processes, and Ray tasks.
 - `preview`: writes a contact sheet of presets or styles.

@@ -153,8 +153,8 @@ class ChunkStore:
         with translate_disk_errors(self.workspace.chunk_directory):
             for chunk in outdated:
                 self._discard(chunk)
-            for directory in self.workspace.chunk_directory.glob(".*/"):  # left by a killed `store`
-                shutil.rmtree(directory, ignore_errors=True)
+            for directory in self.workspace.chunk_directory.glob("." + 6 * "[0-9a-f]"):
+                shutil.rmtree(directory, ignore_errors=True)  # left by a killed `store`
             self.discard_damaged()
             self._delete_frames(self.workspace.encoded_chunks())  # a killed run leaves frames
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from zlib import crc32
 
@@ -11,7 +11,6 @@ from vidstyle._version import __version__
 from vidstyle.config.settings import schedule_entries
 from vidstyle.media.encode import output_kind
 from vidstyle.media.sequences import existing_frames, frame_files, is_sequence
-from vidstyle.paths import PathLike
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.workspace import (
@@ -27,6 +26,25 @@ _HASHED_WEIGHTS_BYTES = 2**20
 Hashing the whole file would take a second."""
 
 
+def describe_files(job: Job, hash_files: Callable[[Iterable[Path]], str]) -> dict[str, str]:
+    """Returns a digest of a job's input, of its styles, and of its masks and flow files, by name.
+
+    Args:
+        hash_files: returns a digest of the content of some files or directories of frames.
+    """
+    settings = job.settings
+    values = {"input": hash_files([job.source]), "style": hash_files(job.styles)}
+    values["--mask"] = hash_files(map(Path, settings.mask))
+    if settings.init_image:
+        values["--init"] = hash_files([settings.init_image])
+    if settings.style_schedule:
+        times = [time for time, _ in schedule_entries(settings.style_schedule)]
+        values["--style-schedule"] = str(times)
+    if flows := settings.flow_files:
+        values["--flow"] = hash_files(flows) + str([file.stem for file in flows])
+    return values
+
+
 def compute_fingerprint(job: PreparedJob) -> dict[str, str]:
     """Returns the file hashes and setting values that determine the stylized frames, by name.
 
@@ -35,37 +53,24 @@ def compute_fingerprint(job: PreparedJob) -> dict[str, str]:
     """
     from vidstyle.networks.weights import weights_file  # loads torch
 
-    def hash_files(paths: Iterable[PathLike]) -> str:
+    def hash_files(paths: Iterable[Path]) -> str:
         digest = hashlib.sha256()
         for path in paths:
             digest.update(b"/")  # separates the frames of one mask from those of the next
-            for file in frame_files(Path(path)).values():
+            for file in frame_files(path).values():
                 digest.update(job.stamps.find_digest(file).encode())
         return digest.hexdigest()
 
     settings, render = job.settings, job.render_format
-    values = settings.frame_values()
+    values = describe_files(job, hash_files)
+    values |= {key: value for key, value in settings.frame_values().items() if key not in values}
     values["--render-size"] = str(max(render.size) if render.is_enlarged else None)
-    values["--mask"] = hash_files(settings.mask)
-    if settings.init_image:
-        values["--init"] = hash_files([settings.init_image])
-    if settings.style_schedule:
-        times = [time for time, _ in schedule_entries(settings.style_schedule)]
-        values["--style-schedule"] = str(times)
     if settings.keyframes:
         values[PAINTINGS_KEY] = job.paintings.digest
-    if flows := settings.flow_files:
-        values["--flow"] = hash_files(flows) + str([file.stem for file in flows])
     # Only the content of the weights matters, not how the file was selected.
     with weights_file(settings.model).open("rb") as weights:
         values["--model"] = hashlib.sha256(weights.read(_HASHED_WEIGHTS_BYTES)).hexdigest()
-    return {
-        "input": hash_files([job.source]),
-        "style": hash_files(job.styles),
-        VERSION_KEY: __version__,
-        DETECTOR_KEY: job.resolve_detector(),
-        **values,
-    }
+    return values | {VERSION_KEY: __version__, DETECTOR_KEY: job.resolve_detector()}
 
 
 def list_chunk_settings(job: Job) -> dict[str, str]:

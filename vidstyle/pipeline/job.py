@@ -5,23 +5,24 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Self
 
 from vidstyle.config.settings import Settings
-from vidstyle.errors import UsageError
+from vidstyle.errors import UsageError, VidstyleError
 from vidstyle.media.encode import output_path
 from vidstyle.media.images import shorten_name
-from vidstyle.media.sequences import written_paths
-from vidstyle.media.source import Source, open_source
+from vidstyle.media.sequences import is_sequence, written_paths
+from vidstyle.media.source import Source, input_kind, open_source
 from vidstyle.paths import PathLike, to_path, to_paths
 from vidstyle.pipeline.workspace import Workspace
 
 
 @dataclass(frozen=True)
 class Job:
-    """The paths and settings for stylizing one input. Creating a job reads no input."""
+    """The paths and settings for stylizing one input."""
 
     source: Path
     """The input: a video, an image, a directory of frames, or a pattern such as `shot.%04d.png`."""
@@ -43,7 +44,10 @@ class Job:
         settings: Settings,
     ) -> Self:
         """Creates a job from the arguments of `vidstyle.stylize`, with `~` expanded."""
-        return cls.from_paths(to_path(source), to_paths(styles), output_path(output), settings)
+        source, is_photo = to_path(source), False
+        with suppress(VidstyleError):  # `check_job` reports an invalid input
+            is_photo = is_sequence(to_path(output)) and input_kind(source) == "image"
+        return cls.from_paths(source, to_paths(styles), output_path(output, is_photo), settings)
 
     @classmethod
     def from_paths(

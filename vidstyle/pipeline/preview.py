@@ -13,6 +13,7 @@ from PIL import Image, ImageDraw
 
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
+from vidstyle.limits import MAX_IMAGE_SIDES_PX, MAX_SIDE_PX, describe_excess
 from vidstyle.media.encode import check_file, check_no_overlap, check_parent_writable, output_kind
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import existing_frames
@@ -65,6 +66,7 @@ def preview(
     if output_kind(sheet) != "image":
         raise UsageError(f"{sheet}: a preview must be an image; use a name that ends in .png")
     alternatives = [existing_frames(style) or [style] for style in styles]
+    _check_sheet_size(sheet, len(styles) + 1 + math.prod(map(len, [*alternatives, presets])))
     jobs = {}
     for blend, preset in product(product(*alternatives), presets):
         names = [style.name for style in blend if style not in styles]
@@ -98,6 +100,15 @@ def preview(
     originals = [(stylized.frame.image, f"source\nat {float(stylized.frame.time):.1f} s")]
     originals += [(read_style(path), path.name) for path in styles if path.is_file()]
     write_image(sheet, _draw_contact_sheet(originals + cells))
+
+
+def _check_sheet_size(sheet: Path, cell_count: int) -> None:
+    """Raises UsageError if a contact sheet with this many cells could exceed a limit."""
+    stride = _MAX_THUMBNAIL_SIDE_PX + _MARGIN_PX
+    height = math.ceil(cell_count / _COLUMNS) * (stride + _CAPTION_HEIGHT_PX) + _MARGIN_PX
+    max_side = MAX_IMAGE_SIDES_PX.get(sheet.suffix.lower(), MAX_SIDE_PX)
+    if excess := describe_excess((height, _COLUMNS * stride + _MARGIN_PX), max_side=max_side):
+        raise UsageError(f"{sheet}: {cell_count} tiles need up to {excess}; compare fewer styles")
 
 
 def preview_settings(settings: Settings) -> Settings:

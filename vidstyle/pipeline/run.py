@@ -132,7 +132,7 @@ def run_job(
                     workspace.remove()
             except UsageError as error:
                 logger.warning("the output is complete, but the workspace stays: %s", error)
-    return job.output
+    return Path(job.output)
 
 
 def _report_render_format(inputs: JobInputs) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
 from functools import cache, partial
 from itertools import chain, dropwhile, islice
 from pathlib import Path
@@ -19,7 +20,7 @@ from vidstyle.media.masks import MaskSequence
 from vidstyle.media.sequences import format_frames, frame_name
 from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.paths import delete_directory
+from vidstyle.paths import delete_file
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preparation import PreparedJob
@@ -88,7 +89,7 @@ def track_masks(job: PreparedJob, progress: Progress) -> None:
         try:
             job.stamps.check_all()
         except MediaError:
-            delete_directory(masks.path.parent)  # the masks may stem from both versions of a file
+            _delete_masks(masks.path.parent)  # the masks may stem from both versions of a file
             raise
         is_present = (_read_mask(masks.file(index)).any() for index in indices)
         # A class may come and go, so only the object of a pixel or a mask is reported as absent.
@@ -99,7 +100,7 @@ def track_masks(job: PreparedJob, progress: Progress) -> None:
                     "--select: %s; stylizing everything", _describe_miss(source, settings)
                 )
                 continue
-            delete_directory(masks.path.parent)  # or the next run would accept the empty masks
+            _delete_masks(masks.path.parent)  # or the next run would accept the empty masks
             if settings.selected_names:
                 miss = _describe_miss(source, settings)
                 raise UsageError(f"--select: {miss}. Choose another name, or a pixel X,Y")
@@ -124,6 +125,15 @@ def track_masks(job: PreparedJob, progress: Progress) -> None:
                 name,
                 format_frames(absent),
             )
+
+
+def _delete_masks(directory: Path) -> None:
+    """Deletes the masks in a `tracked_masks_path`, and the directories that are empty then."""
+    for file in [*directory.glob("[0-9]*.npz"), *directory.glob("[0-9]*/frame_*[0-9].png")]:
+        delete_file(file)
+    for emptied in [*directory.glob("[0-9]*/"), directory]:
+        with suppress(OSError):
+            emptied.rmdir()
 
 
 @timed("mask tracking")

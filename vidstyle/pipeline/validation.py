@@ -11,12 +11,31 @@ from pathlib import Path
 
 from vidstyle.config.settings import Need
 from vidstyle.errors import UsageError, VidstyleError
-from vidstyle.media.encode import check_no_overlap, check_output, check_parent_writable, output_kind
-from vidstyle.media.images import read_image_size
+from vidstyle.media.encode import (
+    check_no_overlap,
+    check_output,
+    check_output_size,
+    check_parent_writable,
+    output_kind,
+)
+from vidstyle.media.images import read_image_size, read_style_size
 from vidstyle.media.masks import check_mask
 from vidstyle.media.pairing import report_pairing
-from vidstyle.media.sequences import existing_frames, is_sequence, warn_about_gaps
-from vidstyle.media.source import check_init_image, input_kind, open_source
+from vidstyle.media.sequences import (
+    check_no_leftovers,
+    existing_frames,
+    frame_files,
+    is_sequence,
+    name_output_frames,
+    warn_about_gaps,
+)
+from vidstyle.media.source import (
+    check_init_image,
+    find_output_size,
+    input_kind,
+    open_source,
+    read_input_size,
+)
 from vidstyle.paths import advise_directory
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.painting_files import check_paintings, find_paintings
@@ -52,9 +71,13 @@ def check_job(job: Job, overwrite: bool = False) -> None:
         UsageError: a path or setting is invalid.
         MediaError: a file cannot be read.
     """
+    check_limits(job)
     info = check_inputs(job)
     check_no_overlap(job.outputs, job.inputs)
     check_output(job.output, job.settings, overwrite, info)
+    if info.kind != "image" and existing_frames(job.output):
+        names = name_output_frames(job.output, job.open_source().names, info)
+        check_no_leftovers(job.output, names)
     if sys.platform == "win32":
         names = [file.name for file in existing_frames(job.source)]
         names += [job.output.name] * is_sequence(job.output)
@@ -67,6 +90,22 @@ def check_job(job: Job, overwrite: bool = False) -> None:
         raise UsageError(
             f"--workspace: cannot write to {directory}; choose a writable directory"
         ) from None
+
+
+def check_limits(job: Job) -> None:
+    """Checks the sizes of the inputs and the output from headers, since a long video opens slowly.
+
+    Raises:
+        UsageError, MediaError: an input is missing or cannot be read, or something is too large.
+    """
+    size = find_output_size(read_input_size(job.source), job.settings)
+    check_styles(job)
+    for path in map(Path, job.settings.mask):
+        read_input_size(path)
+    for path in filter(Path.exists, map(Path, job.settings.keyframes)):
+        for file in frame_files(path).values():
+            read_image_size(file)
+    check_output_size(job.output, size, job.source)
 
 
 def check_inputs(job: Job) -> MediaInfo:
@@ -121,7 +160,7 @@ def check_styles(job: Job) -> None:
             raise UsageError(
                 f"{path}: a style must be an image; pass the input first, then the styles" + advice
             )
-        read_image_size(path)  # raises if the file is not an image, despite its suffix
+        read_style_size(path)  # raises if the file is not an image, despite its suffix
     if job.styles:
         # Raises if the number of weights or masks does not match.
         job.settings.blend_weights(len(job.styles), job.settings.mask_count)

@@ -49,7 +49,8 @@ from PIL.PngImagePlugin import PngImageFile
 from vidstyle.errors import MediaError, UsageError, VidstyleError, WorkspaceError
 from vidstyle.media.images import atomic_write, write_with_opencv
 from vidstyle.media.paintings import Paintings
-from vidstyle.paths import delete_directory, delete_spent_file, flush_to_disk, walk_tree
+from vidstyle.paths import delete_spent_file, flush_to_disk, walk_tree
+from vidstyle.pipeline.own_files import delete_own_paths
 from vidstyle.types import BitDepth, ImageArray, PeopleDetector
 
 logger = logging.getLogger(__name__)
@@ -184,7 +185,7 @@ class Workspace:
         return has_owner or VERSION_KEY.encode() in read_file(self.directory / "job.json")
 
     def list_paths(self) -> list[Path]:
-        """Returns the existing files and directories that `remove` would delete."""
+        """Returns the existing files and directories of the workspace, which no job may read."""
         with suppress(OSError):  # `check_ownership` reports the error, for this job alone
             return [path for path, is_regular in walk_tree(self.directory) if is_regular]
         return []
@@ -226,9 +227,10 @@ class Workspace:
                     + (recipe if "--end" in changed else "")
                 )
             return
-        for subdirectory in self.directory.glob("*/"):  # remains of an interrupted deletion
-            if subdirectory.name != MASKS_DIRECTORY or saved != self._fingerprint:
-                delete_directory(subdirectory)
+        kept = {"job.json", "lock", "owner", *[MASKS_DIRECTORY] * (saved == self._fingerprint)}
+        delete_own_paths(  # remains of an interrupted deletion
+            self.directory, lambda path: path.relative_to(self.directory).parts[0] not in kept
+        )
         _write_text(self.directory / "job.json", json.dumps(self._fingerprint, indent=2))
 
     def check_windows_limit(self, frame_names: Iterable[str]) -> None:
@@ -254,24 +256,20 @@ class Workspace:
                 self.remove()
 
     def remove(self) -> None:
-        """Deletes the workspace, which this process must have locked."""
+        """Deletes the locked workspace, except for files that a user has put there."""
         self.check_ownership()  # hours may have passed since the last check
         # The manifest goes first, so that the remains of an interrupted deletion are not reused.
         delete_spent_file(self.directory / "job.json")
         # The file `owner` goes last, so that such remains are still recognised as a workspace.
-        for path in self._list_contents():
-            if path.is_dir():
-                shutil.rmtree(path, ignore_errors=True)
-            else:
-                delete_spent_file(path)
-        is_empty = not self._list_contents()
+        claim = {self._lock_file, self._owner_file}
+        delete_own_paths(self.directory, lambda path: path not in claim, delete_spent_file)
+        is_empty = {path.name.removeprefix("._") for path in self.directory.glob("*")} <= {
+            "lock",
+            "owner",
+        }
         self._lock.release()  # Windows cannot delete a locked file
         if is_empty:
             shutil.rmtree(self.directory, ignore_errors=True)
-
-    def _list_contents(self) -> set[Path]:
-        """Returns the entries of the workspace's directory, except for `lock` and `owner`."""
-        return {*self.directory.glob("*")} - {self._lock_file, self._owner_file}
 
     # Frames and chunks ------------------------------------------------------------------------
 
@@ -353,7 +351,10 @@ class Workspace:
         """Deletes the copies of the paintings, so that no later job takes them for its own."""
         self.check_ownership()
         delete_spent_file(self._origin_file)
-        shutil.rmtree(self._origin_file.parent, ignore_errors=True)
+        directory = self._origin_file.parent
+        delete_own_paths(
+            self.directory, lambda path: path.is_relative_to(directory), delete_spent_file
+        )
 
     def _save_paintings(self, paintings: Paintings) -> None:
         for index in paintings:

@@ -32,7 +32,7 @@ from gradio.processing_utils import save_file_to_cache
 
 from vidstyle.console import print_message
 from vidstyle.errors import UsageError
-from vidstyle.paths import delete_directory
+from vidstyle.paths import delete_directory, find_cache_directory
 from vidstyle.studio.access import LOCAL_MIDDLEWARE
 from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
 from vidstyle.studio.session import Studio
@@ -54,7 +54,7 @@ def main(source: Path | None, styles: Sequence[Path], device: str, host: str | N
             connections, without a password.
     """
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # exit at once; completed frames are on disk
-    cache = _find_cache_home() / "vidstyle" / "studio"
+    cache = find_cache_directory() / "studio"
     delete_expired_uploads(cache)
     os.environ["GRADIO_TEMP_DIR"] = str(cache)
     studio = Studio([*styles, *bundled_styles()], device)
@@ -66,12 +66,6 @@ def main(source: Path | None, styles: Sequence[Path], device: str, host: str | N
             page.load(start_tasks, api_visibility="private")
         launch(page, host)
         threading.Event().wait()
-
-
-def _find_cache_home() -> Path:
-    """Returns the user's directory for caches, by the XDG Base Directory Specification."""
-    configured = Path(os.getenv("XDG_CACHE_HOME", ""))
-    return configured if configured.is_absolute() else Path.home() / ".cache"
 
 
 def launch(page: gr.Blocks, host: str | None) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import shorten_name
-from vidstyle.media.sequences import frame_name
+from vidstyle.media.sequences import LiteralPath, frame_name
 from vidstyle.media.source import Source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preview import preview_settings
@@ -151,7 +151,9 @@ class Parameters:
                 # A style without a mask fills the remaining region.
                 styles = [*(styles or paintings[:1]), self.mask_mode]
         settings = Settings.load(self.preset, device=self.device, **keywords)
-        return Job.from_paths(self.source.info.path, [*map(Path, styles)], Path(output), settings)
+        return Job.from_paths(
+            self.source.info.path, [*map(Path, styles)], LiteralPath(output), settings
+        )
 
 
 @lru_cache

@@ -13,6 +13,7 @@ from PIL import Image
 from vidstyle.console import ProgressMeter
 from vidstyle.errors import UsageError
 from vidstyle.media.masks import read_masks
+from vidstyle.media.sequences import LiteralPath
 from vidstyle.pipeline.fingerprint import compute_fingerprint
 from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.pipeline.preparation import PreparedJob, prepare_job, prepare_preview
@@ -137,7 +138,7 @@ class VideoJob(Task):
         if self.parameters.select_people:
             self._track_people(prepared)
         digest = hashlib.sha256(repr(compute_fingerprint(prepared)).encode()).hexdigest()
-        path = job.source.parent / digest[:12] / job.output
+        path = LiteralPath(job.source.parent, digest[:12], job.output)
         self._inputs = JobInputs(prepare_preview(job, PREVIEW_SIDE_PX))
         self._content_frames = self._inputs.source.frames()
         output = run_job(replace(job, output=path), self, overwrite=True, keep_workspace=True)

@@ -1,0 +1,203 @@
+"""Finds the videos, photos and directories of frames of a batch, and names their outputs."""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections import Counter, deque
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from statistics import median
+
+import numpy as np
+
+from vidstyle.config.settings import EncodeSettings
+from vidstyle.errors import MediaError, TooLargeError, UsageError
+from vidstyle.limits import MAX_NESTING
+from vidstyle.media.decode import probe_video
+from vidstyle.media.encode import output_kind
+from vidstyle.media.image_headers import READABLE_SUFFIXES
+from vidstyle.media.images import (
+    OPAQUE_SUFFIXES,
+    WRITABLE_SUFFIXES,
+    has_alpha_channel,
+    is_animated,
+    is_from_camera,
+    read_image_size,
+    read_style,
+)
+from vidstyle.media.sequences import (
+    VIDEO_SUFFIXES,
+    LiteralPath,
+    check_not_stream,
+    list_images,
+    measure_steps,
+)
+from vidstyle.media.video import CONTAINERS, keeps_alpha
+from vidstyle.ops.resize import resize
+from vidstyle.paths import identify_file
+
+logger = logging.getLogger(__name__)
+
+_SAMPLED_PAIRS = 5
+"""Number of pairs of consecutive images that are compared, to tell frames from photos."""
+_THUMBNAIL_SIZE_PX = 4, 4
+"""Size at which two images are compared. So few pixels hardly change even in a fast pan."""
+_MAX_FRAME_CHANGE_GREY_LEVELS = 20
+"""Largest typical difference between the thumbnails of consecutive frames, in 8-bit grey levels."""
+
+
+def list_inputs(
+    directory: Path, output_directory: Path, settings: EncodeSettings
+) -> dict[Path, Path]:
+    """Maps each output path to its input: a video, image or directory of frames below `directory`.
+
+    Raises:
+        UsageError: there are no inputs, two inputs share an output, the directories are nested too
+            deeply, or `output_directory` is not a separate directory.
+    """
+    check_not_stream(directory)
+    if not directory.is_dir():
+        raise UsageError(f"{directory}: not a directory; a batch needs a directory of inputs")
+    if (
+        identify_file(output_directory) == identify_file(directory)
+        or output_kind(output_directory) != "frames"
+        or output_directory.is_file()
+    ):
+        raise UsageError(
+            f"{output_directory}: the output of a batch must be a separate directory, "
+            "such as stylized/"
+        )
+    inputs: dict[Path, Path] = {}
+    skipped = []
+    for source in sorted(_walk(directory, output_directory)):
+        name = source.name.replace(".", "_") if source.is_dir() else _name_output(source, settings)
+        if name is None:
+            skipped.append(source)
+            continue
+        output = LiteralPath(output_directory, source.parent.relative_to(directory), name)
+        if output in inputs:
+            raise UsageError(
+                f"{inputs[output]} and {source} would both be written to {output}; rename one"
+            )
+        inputs[output] = source
+    if not inputs:
+        raise UsageError(
+            f"{directory}: contains no videos, images or directories of frames; "
+            "choose another directory"
+        )
+    if skipped:
+        logger.warning(
+            "skipping the files that are neither videos nor supported images: %s%s",
+            ", ".join(map(str, skipped[:3])),
+            f" and {len(skipped) - 3} more" if len(skipped) > 3 else "",
+        )
+    return inputs
+
+
+def _walk(root: Path, output_directory: Path) -> Iterator[Path]:
+    """Yields the directories of frames in a tree, and all other files that are not hidden.
+
+    Each directory is visited once: under its own name if it lies in the tree, or else by a link.
+    """
+    visited = {identify_file(output_directory)}
+    waiting = deque([(root, set[str]())])
+    while waiting:
+        directory, sibling_names = waiting.pop()
+        if (identity := identify_file(directory)) in visited:
+            continue
+        visited.add(identity)
+        if len(directory.relative_to(root).parts) > MAX_NESTING:
+            raise UsageError(
+                f"{root}: has over {MAX_NESTING} levels of directories, which is the limit; "
+                "choose one of its subdirectories"
+            )
+        images = [] if directory == root else list_images(directory)
+        if images and all({file.name, file.stem} & sibling_names for file in images):
+            logger.warning(
+                "skipping %s as an earlier output; if it is not, run it alone", directory
+            )
+            continue
+        entries = sorted(directory.glob("[!.]*"))
+        files = {path for path in entries if path.is_file()}
+        names = {file.name for file in files}
+        if _are_frames(images):
+            yield directory
+            files -= set(images)
+        yield from files
+        for path in entries:
+            if path.is_dir() and path.suffix != ".vidstyle":
+                (waiting.appendleft if path.is_symlink() else waiting.append)((path, names))
+
+
+def _are_frames(images: list[Path]) -> bool:
+    """Returns whether images are the frames of one video, rather than separate photos.
+
+    Frames are evenly numbered, have one size, name no camera, and resemble their neighbours.
+    """
+    if len(images) < 2 or not _are_numbered(images):
+        return False
+    with suppress(MediaError, UsageError):  # the job reports the error when it runs
+        if len(set(map(read_image_size, images))) > 1:
+            return False
+        starts = range(0, len(images) - 1, max(len(images) // _SAMPLED_PAIRS, 1))
+        if any(is_from_camera(images[start]) or is_animated(images[start]) for start in starts):
+            return False
+        changes = (_measure_change(images[start], images[start + 1]) for start in starts)
+        return median(changes) <= _MAX_FRAME_CHANGE_GREY_LEVELS
+    return True
+
+
+def _are_numbered(files: list[Path]) -> bool:
+    """Returns whether names differ only in numbers, the last of which mostly rises evenly."""
+    parts = [re.split("([0-9]+)", file.stem.casefold()) for file in files]
+    if len({tuple(words[::2]) for words in parts}) > 1 or len(parts[0]) == 1:
+        return False
+    varying = [column for column in zip(*parts, strict=True) if len(set(column)) > 1]
+    steps = Counter(measure_steps(map(int, varying[-1])) if varying else [])
+    return 2 * max(steps.values(), default=0) >= len(files) - 1
+
+
+def _measure_change(*files: Path) -> float:
+    """Returns the mean difference between the thumbnails of two images, in 8-bit grey levels."""
+    first, second = (resize(read_style(file, 128**2), _THUMBNAIL_SIZE_PX, "area") for file in files)
+    return float(np.abs(first.astype(int) - second).mean())
+
+
+def _name_output(file: Path, settings: EncodeSettings) -> str | None:
+    """Returns the name of a file's output, or None if the file is neither a video nor an image.
+
+    The name is the input's own, if that format is suitable.
+    """
+    suffix = file.suffix.lower()
+    if suffix in READABLE_SUFFIXES:
+        return _name_image_output(file)
+    try:
+        header = probe_video(file)
+    except MediaError as error:  # the job reports the error when it runs
+        if suffix not in VIDEO_SUFFIXES and not isinstance(error, TooLargeError):
+            return None
+    else:
+        if header.is_cover and suffix not in VIDEO_SUFFIXES:
+            return None
+        for other in (suffix, ".mov", ".webm") if header.has_alpha else ():
+            if other in CONTAINERS and keeps_alpha(Path(f"output{other}"), settings):
+                return file.name if other == suffix else file.name + other
+    # .mov selects ProRes, ten times the size of a phone's video.
+    return file.name if suffix in CONTAINERS and suffix != ".mov" else f"{file.name}.mp4"
+
+
+def _name_image_output(file: Path) -> str:
+    """Returns the name of the output of a photo or an animation."""
+    suffix = file.suffix.lower()
+    is_video = has_alpha = False
+    with suppress(MediaError, UsageError):  # the job reports the error when it runs
+        is_video, has_alpha = is_animated(file), has_alpha_channel(file)
+    if is_video and suffix == ".png":
+        return f"{file.stem}.apng"
+    if suffix in WRITABLE_SUFFIXES and not (has_alpha and suffix in OPAQUE_SUFFIXES):
+        return file.name
+    if is_video:
+        return f"{file.name}.{'webp' if has_alpha else 'mp4'}"
+    return f"{file.name}.png"

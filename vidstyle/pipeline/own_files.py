@@ -1,0 +1,57 @@
+"""Tells the files that jobs write into a workspace from those that a user has put there."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+from vidstyle.paths import delete_file, walk_tree
+
+_OWN_PATH = re.compile(
+    r"""job\.json|owner|lock|frames|scans|checkpoints|splits|paintings|chunks|masks(/\d+)?
+    |(frames|paintings)/\d{7}\.png|(scans|checkpoints)/\d{7}\.npz|splits/\d{7}\.json
+    |paintings/origin|masks/\d+(\.npz|/frame_\d{6,}\.png)
+    |chunks/(\d{7}-\d{7}\.\w+|moving|\.[0-9a-f]{6}(/.*)?)
+    |(.*/)?(\.DS_Store|Thumbs\.db|desktop\.ini)  # a file manager's notes on a directory""",
+    re.VERBOSE,
+)
+"""Pattern of the files and directories of a job, relative to the workspace."""
+
+
+def list_own_paths(workspace: Path) -> list[Path]:
+    """Returns the paths that jobs have written below a workspace, each before its directory."""
+    frames = set()
+    for record in workspace.glob("chunks/*.json"):  # an output's frames have the input's names
+        with suppress(OSError, ValueError, TypeError, KeyError, RecursionError):
+            frames |= {f"chunks/{name}" for name in json.loads(record.read_bytes())["digests"]}
+
+    def is_own(path: Path) -> bool:
+        # macOS adds `._NAME` on some drives, and `atomic_write` leaves `.STEM.part.SUFFIX`.
+        name = re.sub(r"^\.(.+)\.part(\.\w+)?$", r"\1\2", path.name.removeprefix("._"))
+        relative = (path.parent.relative_to(workspace) / name).as_posix()
+        return relative in frames or _OWN_PATH.fullmatch(relative) is not None
+
+    paths = (path for path, is_regular in walk_tree(workspace) if is_regular and path != workspace)
+    # Records go after the files that they name.
+    return sorted(
+        filter(is_own, paths), key=lambda path: (-len(path.parts), path.suffix == ".json")
+    )
+
+
+def delete_own_paths(
+    workspace: Path, is_chosen: Callable[[Path], bool], delete: Callable[[Path], None] = delete_file
+) -> None:
+    """Deletes the chosen results of `list_own_paths`. A directory stays if it is not empty then.
+
+    Args:
+        delete: deletes one file. By default, a file that cannot be deleted raises OSError.
+    """
+    for path in filter(is_chosen, list_own_paths(workspace)):
+        if path.is_dir():
+            with suppress(OSError):
+                path.rmdir()
+        else:
+            delete(path)

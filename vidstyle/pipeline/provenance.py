@@ -1,0 +1,102 @@
+"""Remembers what the outputs of batches were made from, so that none is skipped by mistake.
+
+The records lie in the user's cache, so the output directory holds nothing but outputs. A record is
+named after the content of its output, which may therefore be moved. It holds only digests.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import logging
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+
+from vidstyle.config.settings import RunSettings, Settings, to_flag
+from vidstyle.media.sequences import frame_files
+from vidstyle.paths import find_cache_directory, hash_file, stamp_file
+from vidstyle.pipeline.fingerprint import describe_files
+from vidstyle.pipeline.job import Job
+
+logger = logging.getLogger(__name__)
+
+Origin = dict[str, str]
+"""The name of an input or of a setting that is not at its default → a digest of its value."""
+
+
+class Provenance:
+    """Reads and writes the records of one batch, and hashes the files that its jobs share once."""
+
+    def __init__(self) -> None:
+        self._hash_version: Callable[..., str] = cache(lambda path, *_: hash_file(path))
+
+    def describe(self, job: Job) -> Origin:
+        """Returns all that the user has given to a job, with each file counted by its content."""
+        defaults = Settings()
+        ignored = RunSettings.model_fields.keys() - {"model", "seed"}
+        values = {
+            to_flag(key): str(value)
+            for key, value in job.settings
+            if value != getattr(defaults, key) and key not in ignored
+        }
+        values |= describe_files(job, self._hash_files)
+        if job.settings.keyframes:
+            paths = [*map(Path, job.settings.keyframes)]
+            names = [file.name for path in paths for file in frame_files(path).values()]
+            values["--keyframes"] = self._hash_files(paths) + ascii(names)
+        if model_file := job.settings.model_file:
+            values["--model"] = self._hash_files([model_file])
+        return {name: _hash_text(value) for name, value in values.items()}
+
+    def record(self, output: Path, origin: Origin) -> None:
+        """Notes the origin of a finished output. Logs a warning if the cache cannot be written."""
+        try:
+            file = self._find_record(output)
+            file.parent.mkdir(parents=True, exist_ok=True)
+            with file.open("a") as stream:  # several jobs can give the same output
+                print(json.dumps(origin), file=stream)
+        except OSError as error:
+            logger.warning(
+                "cannot write to %s: %s; a later batch will not notice other settings",
+                find_cache_directory(),
+                error.strerror,
+            )
+
+    def list_changes(self, job: Job) -> list[str]:
+        """Returns the names of the inputs and settings that differ from those of a job's output.
+
+        Without a record, as for a retouched output, only the files' times reveal a change.
+        """
+        origins: list[Origin] = []
+        with suppress(OSError, ValueError, TypeError):
+            lines = self._find_record(job.output).read_text().splitlines()
+            origins = [dict(json.loads(line)) for line in lines]
+        if not origins:
+            written = _find_last_change(job.output)
+            paths = job.source, *job.styles, *map(Path, job.settings.mask + job.settings.keyframes)
+            return [str(path) for path in paths if _find_last_change(path) > written]
+        current = self.describe(job)
+        changes = ({name for name, _ in current.items() ^ other.items()} for other in origins)
+        return min(map(sorted, changes), key=len)
+
+    def _find_record(self, output: Path) -> Path:
+        return find_cache_directory() / "outputs" / f"{self._hash_files([output])}.jsonl"
+
+    def _hash_files(self, paths: Iterable[Path]) -> str:
+        """Returns a digest of the content of files, or of their frames if they are directories."""
+        groups = (frame_files(path).values() for path in paths)
+        digests = [
+            [self._hash_version(file, stamp_file(file)) for file in files] for files in groups
+        ]
+        return _hash_text(str(digests))
+
+
+def _hash_text(text: str) -> str:
+    return hashlib.sha256(ascii(text).encode()).hexdigest()[:32]
+
+
+def _find_last_change(path: Path) -> float:
+    """Returns the modification time, in seconds, of a file or of a directory's newest frame."""
+    return max((file.stat().st_mtime for file in frame_files(path).values()), default=0)
