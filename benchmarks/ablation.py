@@ -15,7 +15,7 @@ from PIL import Image
 
 from benchmarks.styles import add_caption, stack_rows
 from vidstyle import Stylizer
-from vidstyle.config.settings import MethodSettings
+from vidstyle.config.sections import MethodSettings
 
 
 def main() -> None:

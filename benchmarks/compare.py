@@ -22,8 +22,8 @@ import numpy as np
 from PIL import Image
 
 from benchmarks.report import ROOT, SAMPLES
-from vidstyle import cli
-from vidstyle.config.settings import SourceSettings
+from vidstyle.cli.arguments import parse, settings_of
+from vidstyle.config.sections import SourceSettings
 from vidstyle.media.source import VIDEO_SUFFIXES, open_source
 
 SHOWN_FRAMES = 4
@@ -96,7 +96,7 @@ def main(argv: list[str] | None = None) -> None:
             if failed:  # the job has printed its own error
                 summary, figures = f"FAILED with {' and '.join(failed)}", ""
             else:
-                summary, figures = compare(clip, cli.settings_of(cli.parse(job)), old, new)
+                summary, figures = compare(clip, settings_of(parse(job)), old, new)
             print(f"{clip.name}: {summary}", flush=True)
             page += f"<h2>{html.escape(clip.name)}: {summary}</h2>{figures}"
             arguments.output.write_text(page, "utf-8")

@@ -31,7 +31,7 @@ import vidstyle.pipeline.batch
 import vidstyle.pipeline.job_inputs  # noqa: F401  (loads torch once, before forking)
 from tests.clips import Display, Extras, make_clip, moving
 from vidstyle import cli
-from vidstyle.config.settings import SourceSettings
+from vidstyle.config.sections import SourceSettings
 from vidstyle.media.images import write_image
 from vidstyle.media.source import open_source
 

@@ -16,7 +16,7 @@ import numpy as np
 from benchmarks.metrics import GAPS, VideoMetrics, measure
 from benchmarks.report import SAMPLES
 from vidstyle import cli
-from vidstyle.config.settings import SourceSettings
+from vidstyle.config.sections import SourceSettings
 from vidstyle.media.source import open_source
 from vidstyle.types import Frame
 

@@ -50,7 +50,7 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from vidstyle.config.settings import SourceSettings
+from vidstyle.config.sections import SourceSettings
 from vidstyle.errors import MediaError, UsageError, VidstyleError
 from vidstyle.flow.estimators import read_flow_file
 from vidstyle.media.images import read_image, write_image

@@ -29,6 +29,7 @@ from pathlib import Path
 import numpy as np
 
 from vidstyle import VidstyleError, cli
+from vidstyle.cli.arguments import describe_versions, parse, settings_of
 from vidstyle.concurrency import count_cores
 from vidstyle.config.settings import Settings
 from vidstyle.media.images import read_image
@@ -174,7 +175,7 @@ def describe_machine(device: str) -> str:
         names = re.findall(r"model name\s*: (.+)", Path("/proc/cpuinfo").read_text())
         processor = names[0] if names else processor
     gpu = f" ({torch.cuda.get_device_name(device)})" if device.startswith("cuda") else ""
-    return f"{cli.describe_versions()}; {processor}, {count_cores()} cores; device {device}{gpu}"
+    return f"{describe_versions()}; {processor}, {count_cores()} cores; device {device}{gpu}"
 
 
 def print_table(columns: dict[str, list[dict[str, float]]]) -> None:
@@ -197,7 +198,7 @@ def main() -> int:
     parser.add_argument("--runs", type=int, default=1, help="report the median of this many")
     arguments, flags = parser.parse_known_args()
     argv = [str(arguments.clip), str(arguments.style), *flags]
-    run = cli.settings_of(cli.parse(argv))
+    run = settings_of(parse(argv))
     info = open_source(arguments.clip, run).info
     cli.configure_runtime()
     from vidstyle.device import resolve_device

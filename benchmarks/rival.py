@@ -22,7 +22,7 @@ from PIL import Image, ImageDraw
 from benchmarks.metrics import GAPS, measure
 from benchmarks.report import SAMPLES
 from vidstyle import cli
-from vidstyle.config.settings import SourceSettings
+from vidstyle.config.sections import SourceSettings
 from vidstyle.media.source import open_source
 
 CLIPS = "clip.mp4", "city.mp4", "cockatoo.mp4", "rabbit.mp4"

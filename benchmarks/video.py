@@ -18,7 +18,8 @@ import numpy as np
 
 from benchmarks.metrics import measure
 from benchmarks.styles import SAMPLES, add_caption, stack_rows
-from vidstyle.config.settings import Settings, SourceSettings
+from vidstyle.config.sections import SourceSettings
+from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.source import open_source

@@ -15,7 +15,8 @@ from typing import NamedTuple
 from make_images import GALLERY_ENTRY, IMAGES, RESULTS, ROOT, join, label_of, read_frames
 from PIL import Image, ImageDraw, ImageFont, ImageOps
 
-from vidstyle import Progress, Step, cli
+from vidstyle import Progress, Step
+from vidstyle.cli.arguments import parse, settings_of
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.run import run_job
 
@@ -52,13 +53,13 @@ class LossRecorder(Progress):
 
 def run(command: str) -> Result:
     """Runs a documented command in `sample_media`, unless its result is kept already."""
-    arguments = cli.parse([*SHARED_FLAGS, *shlex.split(command, comments=True)[1:]])
+    arguments = parse([*SHARED_FLAGS, *shlex.split(command, comments=True)[1:]])
     output = RESULTS / "experiments" / arguments.output
     log = output.with_suffix(".json")
     if not log.exists():
         print(command, flush=True)
         recorder = LossRecorder()
-        job = Job.create(arguments.source, arguments.styles, output, cli.settings_of(arguments))
+        job = Job.create(arguments.source, arguments.styles, output, settings_of(arguments))
         run_job(job, recorder, overwrite=True)
         log.write_text(json.dumps(recorder.losses))
     paths = map(Path, [arguments.source, *arguments.styles])

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from PIL import Image, ImageDraw, ImageFont, ImageOps
 
-from vidstyle import cli
-from vidstyle.config.settings import SourceSettings
+from vidstyle.cli.arguments import parse
+from vidstyle.config.sections import SourceSettings
 from vidstyle.media.source import open_source
 
 ROOT = Path(__file__).parent.parent
@@ -33,7 +33,7 @@ about 40 kB. A comparison keeps all frames, since dropping frames would change t
 def run(command: str) -> tuple[list[Image.Image], Path, Path, float]:
     """Runs a documented command. Returns its frames, input, style and frame duration in ms."""
     argv = shlex.split(command, comments=True)[1:]
-    arguments = cli.parse(argv)
+    arguments = parse(argv)
     output = RESULTS / Path(arguments.output).name
     if not output.exists():
         print(command, flush=True)

@@ -7,7 +7,7 @@ from typing import Any
 
 from vidstyle.config.flags import describe_flag
 from vidstyle.config.loading import preset_file, presets
-from vidstyle.config.settings import FLAG_TABLE
+from vidstyle.config.sections import FLAG_TABLE
 
 HEADER = """\
 # Options

@@ -17,6 +17,7 @@ import pytest
 from tests.clips import make_clip, moving, read_frames
 from tests.pipeline.helpers import fast_toml, read_stack
 from vidstyle import cli
+from vidstyle.cli.arguments import parse, settings_of
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.validation import check_job
@@ -112,13 +113,13 @@ def name_output(arguments):
 
 def check_outputs(argv):
     """Checks that a command has written the frames that it selects, and has stylized them."""
-    arguments = cli.parse(argv)
+    arguments = parse(argv)
     source = Path(arguments.source)
     if arguments.preview:
         (sheet,) = read_stack(name_output(arguments))
         assert sheet.std() > MIN_CHANGE_GREY_LEVELS, argv
         return
-    run = cli.settings_of(arguments)
+    run = settings_of(arguments)
     output = name_output(arguments)
     if arguments.batch:
         source, output = source / "a.mp4", output / "a.mp4"
@@ -136,7 +137,7 @@ def check_outputs(argv):
 def test_every_command_on_a_page_runs(page, inputs, tmp_path, monkeypatch, sam, detector):
     for number, argv in enumerate(documented_commands(page)):
         monkeypatch.chdir(shutil.copytree(inputs, tmp_path / f"{number}"))
-        if cli.parse(argv).output in LONG_CLIP_OUTPUTS:
+        if parse(argv).output in LONG_CLIP_OUTPUTS:
             write_dog(Path("clip.mp4"), 27)
         Path("fast.toml").write_text(FAST_SETTINGS)
         assert cli.main([*argv, *FAST_FLAGS]) == 0, argv
@@ -144,7 +145,7 @@ def test_every_command_on_a_page_runs(page, inputs, tmp_path, monkeypatch, sam, 
 
 
 def test_no_command_of_the_readme_replaces_the_result_of_another():
-    outputs = [name_output(cli.parse(argv)) for argv in documented_commands("README.md")]
+    outputs = [name_output(parse(argv)) for argv in documented_commands("README.md")]
     assert len(set(outputs)) == len(outputs)
 
 
@@ -190,16 +191,16 @@ def test_gallery_commands_pass_validation(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     shutil.copytree(ROOT / "sample_media", "sample_media")
     for argv in documented_commands("docs/gallery.md"):
-        arguments = cli.parse(argv)
-        settings = cli.settings_of(arguments)
+        arguments = parse(argv)
+        settings = settings_of(arguments)
         check_job(Job.create(arguments.source, arguments.styles, arguments.output, settings))
 
 
 def test_experiment_commands_pass_validation(tmp_path, monkeypatch):
     """`tests/test_experiments.py` runs smaller versions of the commands."""
     monkeypatch.chdir(shutil.copytree(ROOT / "sample_media", tmp_path / "sample_media"))
-    for arguments in map(cli.parse, documented_commands("docs/experiments.md")):
-        settings = cli.settings_of(arguments)
+    for arguments in map(parse, documented_commands("docs/experiments.md")):
+        settings = settings_of(arguments)
         check_job(Job.create(arguments.source, arguments.styles, arguments.output, settings))
 
 

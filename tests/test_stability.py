@@ -13,9 +13,10 @@ import pytest
 import vidstyle
 from tests.clips import make_clip
 from tests.pipeline.helpers import Interrupted, Recorder, make_style
-from vidstyle import cli
+from vidstyle.cli.arguments import build_parser, parse, settings_of
 from vidstyle.config.loading import presets
-from vidstyle.config.settings import FLAG_TABLE, Settings
+from vidstyle.config.sections import FLAG_TABLE
+from vidstyle.config.settings import Settings
 
 ROOT = Path(__file__).parent.parent
 COMMAND_FLAGS = """
@@ -68,7 +69,7 @@ def test_flags_settings_and_presets():
     stable = {info.keyword for info in FLAG_TABLE.values() if info.flag not in unstable}
     assert stable == {*SETTINGS.split()}
     assert stable == {info.keyword for info in FLAG_TABLE.values() if info.is_stable}
-    flags = {flag for flag in cli.build_parser()._option_string_actions if "--no-" not in flag}
+    flags = {flag for flag in build_parser()._option_string_actions if "--no-" not in flag}
     assert flags - {info.flag for info in FLAG_TABLE.values()} == {*COMMAND_FLAGS.split()}
     assert {*presets()} == {*PRESETS.split()}
 
@@ -109,7 +110,7 @@ def files(tmp_path, monkeypatch):
 
 def test_repeated_presets_apply_in_order():
     names = ["draft", "broad-strokes", "small-strokes"]
-    settings = cli.settings_of(cli.parse(["clip.mp4", *(f"--preset={name}" for name in names)]))
+    settings = settings_of(parse(["clip.mp4", *(f"--preset={name}" for name in names)]))
     assert settings == Settings.load(names)
     assert (settings.network_width, settings.style_scale) == ("pruned", 0.5)
 
@@ -141,7 +142,7 @@ def test_settings_file_with_sections_is_refused(files):
 @pytest.mark.parametrize("flag", ["--batch", "--workers=2", "--fresh", "--crf=20", "--loop"])
 def test_flag_that_a_mode_would_ignore_is_refused(mode, flag):
     with pytest.raises(vidstyle.UsageError, match=f"run it without {flag.partition('=')[0]}$"):
-        cli.parse(["clip.mp4", "style.png", mode, flag])
+        parse(["clip.mp4", "style.png", mode, flag])
 
 
 def test_resuming_after_an_upgrade_names_the_earlier_version(files):
@@ -170,8 +171,8 @@ def test_batch_error_has_the_outputs_and_the_failures(files, capsys):
 @pytest.mark.parametrize(("old", "new"), [("first-iterations", "iterations"), ("weights", "model")])
 def test_old_name_is_refused_with_its_successor(old, new):
     with pytest.raises(vidstyle.UsageError, match=rf"did you mean --{new}\?"):
-        cli.parse(["clip.mp4", f"--{old}", "5"])
+        parse(["clip.mp4", f"--{old}", "5"])
     with pytest.raises(vidstyle.UsageError, match=rf"did you mean --{new}\?"):
-        cli.parse(["clip.mp4", f"--{old}=5"])
+        parse(["clip.mp4", f"--{old}=5"])
     with pytest.raises(vidstyle.UsageError, match=rf"did you mean {new}\?"):
         Settings.load(**{old.replace("-", "_"): 5})

@@ -12,7 +12,8 @@ from PIL import Image
 from tests.clips import moving
 from tests.pipeline.helpers import make_symlink
 from vidstyle import cli
-from vidstyle.config.settings import SourceSettings
+from vidstyle.cli.arguments import parse
+from vidstyle.config.sections import SourceSettings
 from vidstyle.media.images import write_image
 from vidstyle.media.source import open_source
 
@@ -151,7 +152,7 @@ def test_misplaced_files(words, expected, capfd):
 def test_repeated_flag_takes_no_file():
     Path("person").touch()
     words = "photo.png photo.png -o out.png --select dog --select person"
-    assert cli.parse(words.split()).select == ["dog", "person"]
+    assert parse(words.split()).select == ["dog", "person"]
 
 
 def test_mask_without_white(capfd):

@@ -12,14 +12,17 @@ from PIL import Image
 from tests.clips import make_clip, read_frames
 from tests.pipeline.helpers import fast_flags
 from vidstyle import cli
+from vidstyle.cli.arguments import build_parser, parse
+from vidstyle.cli.arguments import settings_of as merge_settings
 from vidstyle.config.flags import format_command
-from vidstyle.config.settings import FLAG_TABLE, Settings
+from vidstyle.config.sections import FLAG_TABLE
+from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 
 
 def settings_of(*words):
-    arguments = cli.parse(["clip.mp4", "style.jpg", *words])
-    return cli.settings_of(arguments)
+    arguments = parse(["clip.mp4", "style.jpg", *words])
+    return merge_settings(arguments)
 
 
 def test_flags_override_the_config_which_overrides_the_preset(tmp_path):
@@ -53,7 +56,7 @@ def test_negated_flag_overrides_a_preset(info, tmp_path):
 )
 def test_boolean_flags_of_the_command_have_no_negation(name):
     def value(*flags):
-        return getattr(cli.parse(["clip.mp4", *flags]), name.replace("-", "_"))
+        return getattr(parse(["clip.mp4", *flags]), name.replace("-", "_"))
 
     assert value() is False
     assert value(f"--{name}") is True
@@ -63,7 +66,7 @@ def test_boolean_flags_of_the_command_have_no_negation(name):
 
 def test_flags_and_paths_can_be_interleaved():
     for words in ("clip a b --size 9", "--size 9 clip a b", "clip --size 9 a --loop b"):
-        arguments = cli.parse(words.split())
+        arguments = parse(words.split())
         assert arguments.source == "clip"
         assert arguments.styles == ["a", "b"]
 
@@ -83,16 +86,16 @@ def test_flags_and_paths_can_be_interleaved():
     ],
 )
 def test_preserve_color_takes_an_optional_amount(words, amount):
-    arguments = cli.parse(words.split())
+    arguments = parse(words.split())
     assert (arguments.source, arguments.styles) == ("clip", ["a"])
-    assert cli.settings_of(arguments).preserve_color == amount
+    assert settings_of(arguments).preserve_color == amount
 
 
 @pytest.mark.parametrize("name", ["brightness", "skin"])
 def test_bare_flag_overrides_the_preset_film(name):
-    arguments = cli.parse([f"--preserve-{name}", "clip", "a", "--preset", "film"])
+    arguments = parse([f"--preserve-{name}", "clip", "a", "--preset", "film"])
     assert arguments.source == "clip"
-    assert getattr(cli.settings_of(arguments), f"preserve_{name}") == 1
+    assert getattr(settings_of(arguments), f"preserve_{name}") == 1
 
 
 def test_help_is_short_and_help_all_has_every_setting(capsys, monkeypatch):
@@ -108,7 +111,7 @@ def test_help_is_short_and_help_all_has_every_setting(capsys, monkeypatch):
 
 
 def test_help_marks_what_is_not_stable():
-    actions = cli.build_parser(full_help=True)._option_string_actions
+    actions = build_parser(full_help=True)._option_string_actions
     assert actions["--iterations"].help.endswith("(not stable)")
     assert "raft (not stable" in actions["--flow"].help
     assert "stable" not in actions["--style-scale"].help
@@ -131,9 +134,9 @@ def test_formatted_command_is_quoted_for_the_shell(monkeypatch):
 def test_formatted_command_keeps_every_painting():
     settings = Settings.load(keyframes=["a.png", "b.png"])
     words = format_command(Path("clip.mp4"), [Path("style.jpg")], Path("a.mp4"), settings).split()
-    arguments = cli.parse(words[1:])
+    arguments = parse(words[1:])
     assert arguments.styles == ["style.jpg"]
-    assert cli.settings_of(arguments) == settings
+    assert settings_of(arguments) == settings
 
 
 @pytest.fixture

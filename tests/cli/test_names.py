@@ -8,6 +8,7 @@ import pytest
 
 from tests.clips import make_clip
 from vidstyle import cli
+from vidstyle.cli.arguments import parse
 from vidstyle.config.flags import format_command, quote_words
 from vidstyle.config.settings import Settings
 
@@ -37,7 +38,7 @@ def test_two_dashes_end_the_flags(name, clip):
     clip.rename(name)
     assert cli.main(["-o", "a.mp4", "--style-weight=0", "-q", "--", name]) == 0
     assert Path("a.mp4").exists()
-    arguments = cli.parse(["clip.mp4", "a.jpg", "--mask", "m.png", "--", name, "-q"])
+    arguments = parse(["clip.mp4", "a.jpg", "--mask", "m.png", "--", name, "-q"])
     assert (arguments.styles, arguments.mask) == (["a.jpg", name, "-q"], ["m.png"])
     assert not arguments.quiet
 

@@ -102,7 +102,7 @@ def test_second_interrupt_does_not_break_the_cleanup():
                     raise ValueError("generator already executing")
 
         signal.signal(signal.SIGINT, signal.default_int_handler)
-        cli._dispatch = work
+        cli.command.dispatch = work
         sys.exit(__main__.main())
     """
     environment = os.environ | {"PYTHONPATH": str(Path(vidstyle.__file__).parents[1])}

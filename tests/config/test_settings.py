@@ -5,12 +5,9 @@ import tomllib
 import pytest
 
 from vidstyle.config.loading import preset_file, presets
-from vidstyle.config.settings import (
-    FLAG_TABLE,
-    Position,
-    Settings,
-    schedule_entries,
-)
+from vidstyle.config.sections import FLAG_TABLE
+from vidstyle.config.settings import Settings
+from vidstyle.config.values import Position, schedule_entries
 from vidstyle.errors import UsageError
 
 

@@ -11,7 +11,7 @@ import numpy as np
 import numpy.typing as npt
 
 from tests.clips import moving
-from vidstyle.config.settings import EncodeSettings, SourceSettings
+from vidstyle.config.sections import EncodeSettings, SourceSettings
 from vidstyle.media.encode import check_output, join_chunks, output_kind, write_chunk
 from vidstyle.media.sequences import name_output_frames
 from vidstyle.media.source import open_source

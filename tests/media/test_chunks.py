@@ -16,7 +16,7 @@ import pytest
 
 from tests.clips import make_clip, moving, read_packets, read_times
 from tests.media.helpers import convert, matches_frame, mean_abs_error, read
-from vidstyle.config.settings import EncodeSettings
+from vidstyle.config.sections import EncodeSettings
 from vidstyle.errors import MediaError
 from vidstyle.media.encode import join_chunks, write_chunk
 from vidstyle.media.images import write_image

@@ -18,7 +18,7 @@ from tests.clips import make_clip, moving, quadrants, read_frames, read_times
 from tests.media.helpers import convert, matches_frame, mean_abs_error, read, write_frames
 from tests.pipeline.helpers import make_symlink
 from tests.scenes import procedural_image
-from vidstyle.config.settings import EncodeSettings, SourceSettings
+from vidstyle.config.sections import EncodeSettings, SourceSettings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.animation import write_animation
 from vidstyle.media.encode import (

@@ -16,7 +16,8 @@ from PIL import Image, ImageCms, PngImagePlugin
 
 from tests.clips import Colors, Display, make_clip, moving, read_frames, read_times
 from tests.media.helpers import convert, write_frames
-from vidstyle.config.settings import EncodeSettings, Settings, SourceSettings
+from vidstyle.config.sections import EncodeSettings, SourceSettings
+from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.encode import check_output
 from vidstyle.media.source import open_source

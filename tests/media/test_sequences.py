@@ -12,7 +12,7 @@ from PIL import Image
 
 from tests.clips import make_clip, moving
 from tests.media.helpers import convert, matches_frame, read, write_frames
-from vidstyle.config.settings import EncodeSettings, SourceSettings
+from vidstyle.config.sections import EncodeSettings, SourceSettings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.images import read_image, write_image
 from vidstyle.media.source import open_source

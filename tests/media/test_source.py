@@ -25,7 +25,7 @@ from tests.clips import (
     quadrants,
 )
 from tests.media.helpers import matches_frame, mean_abs_error, read
-from vidstyle.config.settings import SourceSettings
+from vidstyle.config.sections import SourceSettings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.media.color_spaces import to_srgb
 from vidstyle.media.source import input_kind, open_source
@@ -356,7 +356,7 @@ def test_process_can_fork_while_a_thread_decodes(clip: Path) -> None:
 import subprocess, threading
 from pathlib import Path
 from vidstyle.media.source import open_source
-from vidstyle.config.settings import SourceSettings
+from vidstyle.config.sections import SourceSettings
 
 def read():
     source = open_source(Path({str(clip)!r}), SourceSettings())

@@ -13,7 +13,7 @@ import pytest
 
 from tests.clips import Colors, Extras, make_clip, moving, read_packets, read_times
 from tests.media.helpers import convert
-from vidstyle.config.settings import EncodeSettings, SourceSettings
+from vidstyle.config.sections import EncodeSettings, SourceSettings
 from vidstyle.media.encode import check_output
 from vidstyle.media.source import open_source
 

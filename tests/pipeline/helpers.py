@@ -15,7 +15,8 @@ import pytest
 
 from tests.clips import make_clip, moving
 from tests.scenes import Scene, procedural_image
-from vidstyle.config.settings import Settings, SourceSettings
+from vidstyle.config.sections import SourceSettings
+from vidstyle.config.settings import Settings
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.fingerprint import compute_fingerprint
 from vidstyle.pipeline.job import Job

@@ -22,7 +22,7 @@ from tests.pipeline.helpers import (
 )
 from tests.scenes import procedural_image
 from vidstyle import stylize_batch
-from vidstyle.config.settings import EncodeSettings
+from vidstyle.config.sections import EncodeSettings
 from vidstyle.errors import BatchError, UsageError
 from vidstyle.media.source import open_source
 from vidstyle.pipeline.batch_inputs import list_inputs

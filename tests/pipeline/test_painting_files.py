@@ -30,7 +30,8 @@ from tests.pipeline.helpers import (
 )
 from tests.scenes import procedural_image
 from vidstyle import Progress, stylize
-from vidstyle.config.settings import Settings, SourceSettings
+from vidstyle.config.sections import SourceSettings
+from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.media import images
 from vidstyle.media.paintings import Paintings

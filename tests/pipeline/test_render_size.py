@@ -103,7 +103,7 @@ def test_settings_that_render_keyframes_differently_are_not_equal():
 
 @pytest.mark.slow
 def test_painted_keyframe_keeps_its_detail_in_a_job_and_in_memory(monkeypatch):
-    monkeypatch.setattr("vidstyle.config.settings.preset_values", lambda _: KEYWORDS)
+    monkeypatch.setattr("vidstyle.config.parsing.preset_values", lambda _: KEYWORDS)
     painting = 255 - FRAMES[0]
     stylize("in", [], "out", preset="draft", keyframes=write_png(Path("0.png"), painting))
     np.testing.assert_array_equal(read_stack(Path("out"))[0], painting)

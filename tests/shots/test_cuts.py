@@ -14,7 +14,8 @@ from tests.clips import make_clip, read_frames
 from tests.pipeline.helpers import FAST_KEYWORDS
 from tests.scenes import Scene, procedural_image
 from vidstyle import Stylizer
-from vidstyle.config.settings import Settings, SourceSettings
+from vidstyle.config.sections import SourceSettings
+from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
 from vidstyle.shots.cuts import split_shots

@@ -11,7 +11,7 @@ pytest.importorskip("gradio")
 from tests.clips import make_clip
 from tests.pipeline.helpers import read_stack
 from tests.scenes import Scene
-from vidstyle.config.settings import SourceSettings
+from vidstyle.config.sections import SourceSettings
 from vidstyle.errors import UsageError
 from vidstyle.media.source import open_source
 from vidstyle.studio.selection import Selection

@@ -15,6 +15,7 @@ from PIL import Image
 
 from tests.clips import make_clip, moving, read_frames
 from vidstyle import cli
+from vidstyle.cli.signals import interrupt_on_signals
 from vidstyle.media.images import write_image
 from vidstyle.pipeline.workspace import Workspace
 
@@ -80,7 +81,7 @@ def test_sigterm_handler_survives_the_start_of_ray(monkeypatch):
         return nullcontext()
 
     monkeypatch.setitem(sys.modules, "ray", SimpleNamespace(is_initialized=bool, init=init))
-    with cli._interrupt_on_signals(""), connect_ray(), pytest.raises(KeyboardInterrupt):
+    with interrupt_on_signals(""), connect_ray(), pytest.raises(KeyboardInterrupt):
         signal.raise_signal(signal.SIGTERM)
 
 
@@ -160,6 +161,6 @@ def test_interrupt_that_breaks_a_lock_of_python_is_still_an_interrupt(has_signal
         finally:
             raise RuntimeError("release unlocked lock")
 
-    monkeypatch.setattr(cli, "_dispatch", wait_for_thread)
+    monkeypatch.setattr(cli.command, "dispatch", wait_for_thread)
     with nullcontext() if has_signal else pytest.raises(RuntimeError):
         assert cli.main([*COMMAND, "-o", "a.mp4"]) == 143

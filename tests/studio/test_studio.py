@@ -28,7 +28,7 @@ from tests.clips import make_clip, moving, read_frames
 from tests.pipeline.helpers import fast_keywords
 from tests.scenes import Scene
 from tests.tracking.helpers import draw, replace_models, write_video
-from vidstyle import cli
+from vidstyle.cli.arguments import parse, settings_of
 from vidstyle.config.loading import preset_values
 from vidstyle.config.settings import Settings
 from vidstyle.errors import VidstyleError
@@ -52,7 +52,7 @@ SCENE = Scene(size=(144, 256), disc_start=(0.4, 0.5), disc_step=(6, 0), disc_rad
 @pytest.fixture(autouse=True)
 def fast_settings(monkeypatch):
     """Uses a small working size, few iterations and shallow layers."""
-    monkeypatch.setattr("vidstyle.config.settings.preset_values", lambda _: FAST_SETTINGS)
+    monkeypatch.setattr("vidstyle.config.parsing.preset_values", lambda _: FAST_SETTINGS)
 
 
 @pytest.fixture
@@ -183,7 +183,7 @@ def test_result_keeps_the_name_of_its_style(studio):
 
 
 def test_draft_preset_can_be_chosen(monkeypatch):
-    monkeypatch.setattr("vidstyle.config.settings.preset_values", preset_values)
+    monkeypatch.setattr("vidstyle.config.parsing.preset_values", preset_values)
     studio = Studio(bundled_styles())
     properties_of(studio, "preset")["on_input"]("draft")
     assert studio.parameters.job.settings == Settings.load("draft")
@@ -473,7 +473,7 @@ def test_status_says_that_people_are_being_searched(studio, searches):
 
 def test_displayed_command_names_the_preset(studio, monkeypatch):
     shut_down(studio)
-    monkeypatch.setattr("vidstyle.config.settings.preset_values", preset_values)
+    monkeypatch.setattr("vidstyle.config.parsing.preset_values", preset_values)
     studio.parameters = replace(studio.parameters, preset="draft", scale=2)
     command = properties_of(studio, "command")["value"]
     assert command.endswith("-o 'clip.a style.mp4' --preset draft --style-scale 2.0")
@@ -519,9 +519,9 @@ def test_stroke_outside_image_is_ignored(selecting):
 def test_displayed_command_reproduces_job(studio, fields):
     studio.update(**fields)
     words = shlex.split(properties_of(studio, "command")["value"].replace("\\", "/"))
-    arguments = cli.parse(words[1:])
+    arguments = parse(words[1:])
     assert words[0] == "vidstyle"
-    assert cli.settings_of(arguments) == studio.parameters.job.settings
+    assert settings_of(arguments) == studio.parameters.job.settings
     assert (str(arguments.source), arguments.output) == ("clip.mp4", "clip.a style.mp4")
     assert list(map(str, arguments.styles)) == studio.parameters.styles
 
@@ -1001,7 +1001,7 @@ def test_previewed_frame_stays_inside_the_range(studio):
 
 
 def test_preset_film_moves_its_sliders_and_other_presets_do_not(studio, monkeypatch):
-    monkeypatch.setattr("vidstyle.config.settings.preset_values", preset_values)
+    monkeypatch.setattr("vidstyle.config.parsing.preset_values", preset_values)
     studio.update(preserve_brightness=0.3)
     for preset, expected in ("draft", (0.3, 1)), ("film", (0.6, 0)), ("balanced", (0, 1)):
         studio.update(preset=preset)

@@ -10,7 +10,7 @@ import pytest
 from tests.clips import make_clip
 from tests.pipeline.helpers import fast_settings, make_style
 from tests.scenes import Scene
-from vidstyle.config.settings import SourceSettings
+from vidstyle.config.sections import SourceSettings
 from vidstyle.device import resolve_device
 from vidstyle.errors import UsageError, WeightsError
 from vidstyle.media.source import open_source

@@ -12,7 +12,9 @@ from itertools import groupby, pairwise
 from pathlib import Path
 from typing import Any
 
-from vidstyle.config.settings import FLAG_TABLE, FlagInfo, Settings
+from vidstyle.config.fields import FlagInfo
+from vidstyle.config.sections import FLAG_TABLE
+from vidstyle.config.settings import Settings
 from vidstyle.paths import PathLike
 
 _PLAIN_WORD = re.compile(r"[\w.:/\\+-]+")

@@ -20,7 +20,7 @@ from tempfile import TemporaryDirectory
 import av
 import numpy as np
 
-from vidstyle.config.settings import EncodeSettings
+from vidstyle.config.sections import EncodeSettings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.limits import MAX_IMAGE_SIDES_PX, MAX_SIDE_PX, MAX_VIDEO_SIDE_PX, describe_excess
 from vidstyle.media.animation import write_animation

@@ -16,7 +16,8 @@ import cv2
 import numpy as np
 from PIL import ImageSequence
 
-from vidstyle.config.settings import Settings, SourceSettings
+from vidstyle.config.sections import SourceSettings
+from vidstyle.config.settings import Settings
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.limits import describe_excess
 from vidstyle.media.color_spaces import to_srgb

@@ -13,7 +13,8 @@ from fractions import Fraction
 from itertools import pairwise
 from typing import NamedTuple
 
-from vidstyle.config.settings import Position, SourceSettings
+from vidstyle.config.sections import SourceSettings
+from vidstyle.config.values import Position
 from vidstyle.errors import UsageError
 
 AUDIO_PRIMING_SECONDS = Fraction(1, 20)

@@ -23,7 +23,7 @@ from av.codec.context import Flags
 from av.container import OutputContainer
 from av.video.stream import VideoStream
 
-from vidstyle.config.settings import EncodeSettings
+from vidstyle.config.sections import EncodeSettings
 from vidstyle.errors import MediaError
 from vidstyle.media.color_spaces import BT709, from_rgb, has_alpha
 from vidstyle.media.decode import Packet, demux_packets, open_video

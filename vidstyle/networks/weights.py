@@ -17,7 +17,7 @@ import torch
 from safetensors import safe_open
 from torch import Tensor
 
-from vidstyle.config.settings import MODELS, VGG_LAYERS
+from vidstyle.config.values import MODELS, VGG_LAYERS
 from vidstyle.device import default_torch_state
 from vidstyle.errors import OutOfMemoryError, WeightsError, is_out_of_memory
 from vidstyle.networks.dinov2 import DINOv2

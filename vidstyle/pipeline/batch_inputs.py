@@ -12,7 +12,7 @@ from statistics import median
 
 import numpy as np
 
-from vidstyle.config.settings import EncodeSettings
+from vidstyle.config.sections import EncodeSettings
 from vidstyle.errors import MediaError, TooLargeError, UsageError
 from vidstyle.limits import MAX_NESTING
 from vidstyle.media.decode import probe_video

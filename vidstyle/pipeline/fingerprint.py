@@ -8,7 +8,7 @@ from pathlib import Path
 from zlib import crc32
 
 from vidstyle._version import __version__
-from vidstyle.config.settings import schedule_entries
+from vidstyle.config.values import schedule_entries
 from vidstyle.media.encode import output_kind
 from vidstyle.media.sequences import existing_frames, frame_files, is_sequence
 from vidstyle.pipeline.job import Job

@@ -14,7 +14,9 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
-from vidstyle.config.settings import RunSettings, Settings, to_flag
+from vidstyle.config.fields import to_flag
+from vidstyle.config.sections import RunSettings
+from vidstyle.config.settings import Settings
 from vidstyle.media.sequences import frame_files
 from vidstyle.paths import find_cache_directory, hash_file, stamp_file
 from vidstyle.pipeline.fingerprint import describe_files

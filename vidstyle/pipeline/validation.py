@@ -9,7 +9,7 @@ from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 
-from vidstyle.config.settings import Need
+from vidstyle.config.fields import Need
 from vidstyle.errors import UsageError, VidstyleError
 from vidstyle.media.encode import (
     check_no_overlap,

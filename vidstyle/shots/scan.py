@@ -9,7 +9,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from vidstyle.config.settings import FLOW_ESTIMATORS, Settings
+from vidstyle.config.settings import Settings
+from vidstyle.config.values import FLOW_ESTIMATORS
 from vidstyle.progress import timed
 from vidstyle.shots.black import MAX_BLACK_LEVEL, is_black_highlight, measure_highlight
 from vidstyle.shots.cuts import split_shots

@@ -9,7 +9,8 @@ import cv2
 import numpy as np
 import torch
 
-from vidstyle.config.settings import Position, Settings, schedule_entries
+from vidstyle.config.settings import Settings
+from vidstyle.config.values import Position, schedule_entries
 from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.types import FloatArray, Frame, MaskReader, Size
 

@@ -30,13 +30,8 @@ from vidstyle import (
     stylize_batch,
 )
 from vidstyle.concurrency import TaskQueue
-from vidstyle.config.settings import (
-    FLAG_TABLE,
-    FlowSettings,
-    OptimizeSettings,
-    Settings,
-    TemporalSettings,
-)
+from vidstyle.config.sections import FLAG_TABLE, FlowSettings, OptimizeSettings, TemporalSettings
+from vidstyle.config.settings import Settings
 from vidstyle.networks import weights
 from vidstyle.ops.resize import resize
 from vidstyle.pipeline.preview import preview
@@ -78,7 +73,7 @@ def test_image_and_video_with_a_cut_match_the_command(monkeypatch):
     np.testing.assert_array_equal(stylizer(PHOTO), read_stack(Path("out.png"))[0])
     shots = []
     monkeypatch.setattr(
-        "vidstyle.stylizer.split_shots",
+        "vidstyle.stylizer.streaming.split_shots",
         lambda frames: (shots.append(shot.first) or shot for shot in split_shots(frames)),
     )
     np.testing.assert_array_equal(list(stylizer.video(iter(FRAMES))), read_stack(Path("out")))

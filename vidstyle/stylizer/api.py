@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import logging
 import math
-from collections import deque
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence, Set
-from contextlib import closing, contextmanager, suppress
-from dataclasses import dataclass, replace
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence, Set
+from contextlib import closing
+from dataclasses import replace
 from fractions import Fraction
 from functools import partial
-from itertools import chain, islice
+from itertools import chain
 from numbers import Real
 from pathlib import Path
 from typing import Any, TypeVar, cast, overload
@@ -20,7 +19,8 @@ import torch
 from PIL import Image
 
 from vidstyle.config.loading import Presets
-from vidstyle.config.settings import FLAG_TABLE, Settings
+from vidstyle.config.sections import FLAG_TABLE
+from vidstyle.config.settings import Settings
 from vidstyle.device import default_torch_state
 from vidstyle.engine import Engine
 from vidstyle.errors import UsageError, translate_memory_errors
@@ -47,15 +47,18 @@ from vidstyle.media.source import (
     choose_render_format,
     fill_transparent_pixels,
 )
-from vidstyle.media.spool import Spool
 from vidstyle.media.timeline import exact_rate
 from vidstyle.ops.resize import resize, size_of
 from vidstyle.paths import PathLike, is_path
 from vidstyle.progress import StepCallback, ignore_progress
-from vidstyle.shots.cuts import split_shots
-from vidstyle.shots.scan import ShotScan, cut_after_leader, read_opening, scan_shot
-from vidstyle.temporal.driver import StylizedFrame
-from vidstyle.temporal.intervals import PAINTING_REACH_FRAMES
+from vidstyle.stylizer.caller_frames import (
+    CallerFrame,
+    ImageQueue,
+    convert_images,
+    read_matte,
+    record_frames,
+)
+from vidstyle.stylizer.streaming import stylize_shots
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.tracking.named import track_selection
 from vidstyle.tracking.segment import matte
@@ -63,9 +66,7 @@ from vidstyle.types import (
     AnyArray,
     Frame,
     ImageArray,
-    Mask,
     MaskReader,
-    Shot,
     Size,
 )
 
@@ -74,23 +75,6 @@ logger = logging.getLogger(__name__)
 Masks = MaskLike | Sequence[MaskLike]
 """A single mask, or a sequence of masks that assigns styles to regions."""
 ImageT = TypeVar("ImageT", Image.Image, AnyArray, torch.Tensor)
-
-
-@dataclass(frozen=True, kw_only=True)
-class _CallerFrame(Frame):
-    """One of the caller's images at the render size, with all that finishing the image needs."""
-
-    restore: Restorer
-    """Converts the finished frame back to the type and dtype of the caller's image."""
-    read_original: Callable[[], ImageArray] | None = None
-    """Returns the pixels at the output size, (H, W, 3 or 4). None if this frame serves instead.
-    A function, since stylization reads frames far ahead, and the large pixels can wait on disk."""
-    matte: Mask | None = None
-    """Opacity of the objects that `select` names, (h, w) in [0, 1]."""
-
-    def load_original(self) -> Frame:
-        """Returns the frame at the output size if finishing needs that size, or else this frame."""
-        return replace(self, **split_alpha(self.read_original())) if self.read_original else self
 
 
 class Stylizer:
@@ -256,7 +240,7 @@ class Stylizer:
         engine = self._engine
         if settings.style_weight and settings.content_weight and not (engine.styles or paintings):
             raise UsageError("no style image given; pass at least one, or keyframes for a video")
-        converted = _convert_images(images)
+        converted = convert_images(images)
         first = next(converted, None)
         if first is None:
             return
@@ -270,9 +254,9 @@ class Stylizer:
         masks = self._open_masks(mask, render.output_size)
         selects_by_name = settings.selected_names and not masks
         if selects_by_name:
-            masks = [_read_matte]
+            masks = [read_matte]
 
-        queue = _ImageQueue(chain([first], converted), paintings.transparent, render.output_size)
+        queue = ImageQueue(chain([first], converted), paintings.transparent, render.output_size)
         reads_ahead = settings.follow_light or (is_finite and bool(paintings))
         read_background = partial(queue.read_background, reads_ahead=reads_ahead)
         paintings = paintings.fit(render, read_background)
@@ -284,7 +268,7 @@ class Stylizer:
 
         frames = self._to_frames(queue, is_still, fps, finisher)
         seen: list[Frame] = []  # `tee` would hold dozens of frames, with their large originals
-        engine = engine.prepare_styles(self._style_names, paintings, _record(frames, seen))
+        engine = engine.prepare_styles(self._style_names, paintings, record_frames(frames, seen))
         frames = chain(iter(seen), frames)
         del seen  # so that the list is freed once it has been used
         if selects_by_name:
@@ -295,10 +279,10 @@ class Stylizer:
             paintings=paintings,
             on_step=on_step or ignore_progress,
         )
-        results = _stylize_shots(frames, settings, stylize_shot, paintings, reads_ahead)
+        results = stylize_shots(frames, settings, stylize_shot, paintings, reads_ahead)
         with closing(results):
             for result in results:
-                frame = cast(_CallerFrame, result.frame)
+                frame = cast(CallerFrame, result.frame)
                 finished = finisher.finish(result.image, frame, frame.load_original())
                 yield frame.restore(stack_alpha(finished))
         _warn_about_unused({index for index in paintings if not 0 <= index <= frame.index})
@@ -319,14 +303,14 @@ class Stylizer:
         fps: float | Fraction,
         finisher: FrameFinisher,
     ) -> Iterator[Frame]:
-        """Yields a `_CallerFrame` for each result of `_convert_images`."""
+        """Yields a `CallerFrame` for each result of `convert_images`."""
         render = finisher.render_format
         for index, (pixels, restore) in enumerate(images):
             filled = fill_transparent_pixels(pixels)
             original = resize(filled, render.output_size)
             small = resize(filled, render.size)[..., :3] if render.is_enlarged else original
             keeps_original = render.is_enlarged and finisher.needs_original(pixels.shape[2] == 4)
-            yield _CallerFrame(
+            yield CallerFrame(
                 index,
                 index / exact_rate(float(fps)),
                 **split_alpha(small),
@@ -345,7 +329,7 @@ class Stylizer:
         names, is_found = self._settings.selected_names, False
         for frame, mask in track_selection(frames, names, self._engine.device):
             is_found |= bool(mask.any())
-            yield replace(cast(_CallerFrame, frame), matte=matte(frame.rgb, mask))
+            yield replace(cast(CallerFrame, frame), matte=matte(frame.rgb, mask))
         if not is_found:
             logger.warning("--select: found no %s", " or ".join(names))
 
@@ -368,144 +352,6 @@ def _warn_about_unused(indices: Set[int]) -> None:
 def _cut_indices(settings: Settings) -> list[int | None]:
     """Returns the frame index of each cut in `--cuts`, or None for a cut given in seconds."""
     return [cut.frames for cut in settings.cuts if cut != "none"]
-
-
-def _convert_images(images: Iterable[ImageLike]) -> Iterator[tuple[ImageArray, Restorer]]:
-    """Yields `to_pixels` of each image. Raises UsageError if the size or the bit depth changes."""
-    first_format = None
-    for index, (pixels, restore) in enumerate(map(to_pixels, images)):
-        frame_format = f"{pixels.shape[1]}×{len(pixels)} with {8 * pixels.itemsize} bits"
-        first_format = first_format or frame_format
-        if frame_format != first_format:
-            raise UsageError(
-                f"frame {index} is {frame_format}, but frame 0 is {first_format}; "
-                "convert all frames to one size and dtype"
-            )
-        yield pixels, restore
-
-
-def _record(frames: Iterator[Frame], seen: list[Frame]) -> Iterator[Frame]:
-    """Yields frames, and appends each frame that is read to `seen`."""
-    for frame in frames:
-        seen.append(frame)
-        yield frame
-
-
-def _read_matte(frame: Any) -> Mask:
-    """Returns the matte of a `_CallerFrame` at the size of the frame's image."""
-    return resize(frame.matte, size_of(frame.image), "bilinear")
-
-
-class _ImageQueue(Iterator[tuple[ImageArray, Restorer]]):
-    """Passes on the results of `_convert_images`, and reads ahead for transparent paintings.
-
-    Args:
-        painted: the indices of the frames that `read_background` can be asked for.
-        size: the output size, (height, width).
-    """
-
-    def __init__(
-        self, images: Iterable[tuple[ImageArray, Restorer]], painted: Set[int], size: Size
-    ) -> None:
-        self._spool = Spool()
-        self._backgrounds: dict[int, int] = {}
-        self._waiting: deque[tuple[int, Restorer]] = deque()
-        self._images = enumerate(images)
-        self._kept_indices = {0, *painted} if painted else set()
-        self._size = size
-
-    def __next__(self) -> tuple[ImageArray, Restorer]:
-        if not self._waiting:
-            return self._read_next()
-        key, restore = self._waiting.popleft()
-        return self._spool[key], restore
-
-    def read_background(self, index: int, reads_ahead: bool) -> ImageArray:
-        """Returns a painted frame at the output size, or frame 0 if that frame cannot be had.
-
-        Args:
-            reads_ahead: whether to wait for a later frame, which an endless source must not.
-        """
-        awaited_index = max(index, 0) if reads_ahead else 0
-        with suppress(StopIteration):
-            while awaited_index not in self._backgrounds:
-                pixels, restore = self._read_next()
-                self._waiting.append((self._spool.append(pixels), restore))
-        pixels = self._spool[self._backgrounds.get(index, self._backgrounds[0])]
-        return resize(fill_transparent_pixels(pixels), self._size)
-
-    def _read_next(self) -> tuple[ImageArray, Restorer]:
-        index, (pixels, restore) = next(self._images)
-        if index in self._kept_indices:
-            self._backgrounds[index] = self._spool.append(pixels)
-        return pixels, restore
-
-
-def _stylize_shots(
-    frames: Iterator[Frame],
-    settings: Settings,
-    stylize_shot: Callable[..., Iterator[StylizedFrame]],
-    paintings: Paintings,
-    reads_ahead: bool,
-) -> Generator[StylizedFrame]:
-    """Splits a video into shots, and yields the results of `Engine.stylize_shot` for each shot.
-
-    Args:
-        reads_ahead: whether to read each shot as a whole first, which an endless source forbids.
-    """
-    if not settings.temporal_weight:  # the engine would ignore the scans, which delay the results
-        yield from stylize_shot(frames)
-        return
-    for shot in split_shots(frames if settings.follow_light else cut_after_leader(frames)):
-        if reads_ahead:
-            with _scan_ahead(shot.frames, settings) as (replay, scan):
-                yield from stylize_shot(replay, scan)
-        else:
-            replay, scan, is_painted = _scan_opening(shot, settings, paintings)
-            yield from stylize_shot(replay, scan, is_painted=is_painted)
-
-
-def _scan_opening(
-    shot: Shot, settings: Settings, paintings: Paintings
-) -> tuple[Iterator[Frame], ShotScan, bool]:
-    """Scans the start of a shot that may be endless.
-
-    Returns:
-        The shot's frames, the scan, and whether the shot has a painting. A painting that is too
-        far ahead to wait for counts if the shot lasts `PAINTING_REACH_FRAMES`.
-    """
-    held = read_opening(shot.frames)
-    scan = scan_shot(held, settings)
-    lengths = [index + 1 - shot.first for index in paintings if index >= shot.first]
-    awaited_count = min(*lengths, PAINTING_REACH_FRAMES) if lengths else 0
-    held += islice(shot.frames, max(awaited_count - len(held), 0))
-    is_painted = 0 < awaited_count <= len(held)
-    return chain(iter(held), shot.frames), scan, is_painted  # `iter` frees the list after its use
-
-
-@contextmanager
-def _scan_ahead(
-    frames: Iterator[Frame], settings: Settings
-) -> Iterator[tuple[Iterator[Frame], ShotScan]]:
-    """Scans a shot whose frames can be read only once, and yields the frames and the scan.
-
-    Estimating the illumination gain needs the whole shot, which then waits in a temporary file.
-    Only each frame's functions, which cannot be pickled, stay in memory.
-    """
-
-    def store(value: object) -> Callable[[], Any]:
-        return partial(spool.__getitem__, spool.append(value))
-
-    def save(frame: Any) -> Frame:
-        read_original = frame.read_original and store(frame.read_original())
-        functions = {"restore": frame.restore, "read_original": read_original}
-        saved.append((store(replace(frame, restore=None, read_original=None)), functions))
-        return frame
-
-    saved: list[tuple[Callable[[], _CallerFrame], dict[str, Any]]] = []
-    with closing(Spool(advice=", or pass follow_light=False")) as spool:
-        scan = scan_shot(map(save, frames), settings)
-        yield (replace(read(), **functions) for read, functions in saved), scan
 
 
 def _isolate(results: Generator[Any]) -> Generator[Any]:

@@ -1,0 +1,175 @@
+"""What the command can do: stylize, preview, export keyframes, or serve the studio."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import signal
+import time
+from collections.abc import Sequence
+from importlib.util import find_spec
+from itertools import product
+from pathlib import Path
+
+from vidstyle.cli.arguments import Parser, list_presets, settings_of
+from vidstyle.config.flags import (
+    flag_values,
+    format_path,
+    quote_words,
+)
+from vidstyle.console import (
+    format_duration,
+    log_to_terminal,
+)
+from vidstyle.errors import UsageError, translate_memory_errors
+from vidstyle.paths import advise_directory, to_path, to_paths
+from vidstyle.progress import Progress
+
+_MAX_NEIGHBOR_STYLES = 4
+"""Most styles before the last one that may come from the directory of an input image, unless
+weights or masks show that the styles are meant. More are taken for the files of a wildcard."""
+_PREVIEW_PRESETS = "balanced,bold,motifs,broad-strokes,small-strokes,own-colors"
+"""The presets that `--preview` compares, unless `--preset` lists others."""
+
+
+@translate_memory_errors()
+def dispatch(arguments: argparse.Namespace, progress: Progress) -> str:
+    """Runs the action that the flags select, and returns a summary for the user."""
+    if arguments.preview:
+        return _run_preview(arguments, progress)
+    if arguments.export_keyframes:
+        return _run_frame_export(arguments)
+    if arguments.output:
+        return _run_stylization(arguments, progress)
+    raise UsageError(
+        "no output given; use -o, as in vidstyle clip.mp4 style.jpg -o out.mp4, or --preview"
+    )
+
+
+def run_studio(argv: Sequence[str]) -> None:
+    """Serves the browser UI until Ctrl-C is pressed. `argv` is the arguments after `studio`."""
+    from vidstyle.media.images import read_style_size
+    from vidstyle.media.sequences import check_not_stream
+    from vidstyle.media.source import open_source
+
+    parser = Parser(
+        "vidstyle studio", description="Stylize videos and images interactively in a browser."
+    )
+    parser.add_argument("source", metavar="INPUT", type=to_path, nargs="?", help="video or image")
+    parser.add_argument(
+        "styles", metavar="STYLE", type=to_path, nargs="*", help="extra style image to offer"
+    )
+    parser.add_argument(
+        "--device", default="auto", help="compute device: auto, cpu, cuda, cuda:1, or mps"
+    )
+    parser.add_argument(
+        "--host",
+        metavar="ADDRESS",
+        help="serve other machines on this address, such as 0.0.0.0, behind a generated password",
+    )
+    arguments = parser.parse_args(argv)
+    for path in filter(None, [arguments.source, *arguments.styles]):
+        check_not_stream(path)
+        if not path.is_file():
+            raise UsageError(f"{path}: no such file; check the path")
+    # Reject unreadable files before Gradio and torch are loaded.
+    if arguments.source:
+        open_source(arguments.source)
+    for style in arguments.styles:
+        read_style_size(style)
+    if find_spec("gradio") is None:
+        raise UsageError(
+            "the studio requires Gradio and Transformers: pip install gradio 'transformers>=5.1'"
+        )
+    log_to_terminal()
+
+    from vidstyle import studio
+    from vidstyle.device import resolve_device
+
+    resolve_device(arguments.device)  # fail before the browser opens
+    # Exit at once, as the studio does on Ctrl-C: an exception would wait for the running job.
+    signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
+    studio.main(arguments.source, arguments.styles, arguments.device, arguments.host)
+
+
+def _run_stylization(arguments: argparse.Namespace, progress: Progress) -> str:
+    """Stylizes one input, or with `--batch` a directory of inputs, and returns a summary."""
+    from vidstyle.pipeline.batch import stylize_batch
+    from vidstyle.pipeline.run import stylize
+
+    _check_no_wildcard(arguments)
+    start_time = time.monotonic()
+    run = stylize_batch if arguments.batch else stylize
+    result = run(
+        arguments.source,
+        arguments.styles,
+        arguments.output,
+        preset=list_presets(arguments),
+        overwrite=arguments.overwrite,
+        fresh=arguments.fresh,
+        keep_workspace=arguments.keep_workspace,
+        workers=arguments.workers,
+        progress=progress,
+        **flag_values(arguments),
+    )
+    written = arguments.output
+    if isinstance(result, list):  # a batch skips complete outputs
+        written = f"{len(result)} output{'' if len(result) == 1 else 's'} to {written}"
+    return f"Wrote {written} in {format_duration(time.monotonic() - start_time)}."
+
+
+def _check_no_wildcard(arguments: argparse.Namespace) -> None:
+    """Raises UsageError if the shell has spread a wildcard's images over INPUT and STYLE.
+
+    The signs are several styles that lie beside an input image, and either an output for several
+    frames, or more such styles than anyone would blend.
+    """
+    from vidstyle.media.encode import output_kind, output_path
+    from vidstyle.media.source import input_kind
+    from vidstyle.pipeline.validation import are_swapped
+
+    source, styles = to_path(arguments.source), to_paths(arguments.styles)
+    settings = settings_of(arguments)
+    extra_styles = styles[:-1]
+    if settings.style_blend or settings.mask_count >= len(extra_styles):
+        return
+    neighbor_count = sum(style.parent == source.parent for style in extra_styles)
+    output = output_path(arguments.output)
+    is_still = output_kind(output) == "image" and output.suffix.lower() not in (".gif", ".apng")
+    limit = _MAX_NEIGHBOR_STYLES if is_still else 0
+    has_many_photos = neighbor_count > limit and input_kind(source) == "image"
+    if has_many_photos and not are_swapped(source, styles):
+        raise UsageError(
+            f"only {source} would be stylized, with the other files as styles; "
+            f"{advise_directory(source)}. To blend the styles, add --style-blend with a weight each"
+        )
+
+
+def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
+    """Writes a contact sheet of one frame, stylized with several presets or styles."""
+    from vidstyle.media.sequences import LiteralPath, check_not_stream
+    from vidstyle.pipeline.preview import preview
+
+    source, styles = to_path(arguments.source), to_paths(arguments.styles)
+    default = "balanced" if any(map(Path.is_dir, styles)) else _PREVIEW_PRESETS
+    choices = product(*(names.split(",") for names in arguments.preset or [default]))
+    variants = {" --preset ".join(names): settings_of(arguments, names) for names in choices}
+    sheet: Path = LiteralPath(to_path(arguments.output or f"{source.stem}.preview.png"))
+    if arguments.output and arguments.overwrite and sheet.is_symlink():  # as for any named output
+        check_not_stream(sheet)
+        sheet = LiteralPath(os.path.realpath(sheet))
+    overwrite = arguments.overwrite or not arguments.output
+    given = flag_values(arguments)
+    preview(source, styles, variants, sheet, progress, overwrite, given)
+    return f"Wrote {sheet}. To apply a tile: vidstyle INPUT STYLE --preset NAME -o FILE"
+
+
+def _run_frame_export(arguments: argparse.Namespace) -> str:
+    """Exports frames for the user to paint over, and returns instructions for the next step."""
+    from vidstyle.pipeline.painting_files import export_frames
+
+    directory, settings = arguments.export_keyframes, settings_of(arguments)
+    source, styles = to_path(arguments.source), to_paths(arguments.styles)
+    export_frames(source, to_path(directory), settings, arguments.overwrite, styles)
+    flag = quote_words(["--keyframes", format_path(to_path(directory))])
+    return f"Paint over one or more of the images in {directory}, then add {flag}"

@@ -1,0 +1,81 @@
+"""The means by which `config.sections` declares a setting, with its flag and its needs."""
+
+from __future__ import annotations
+
+from typing import Any, Literal, NamedTuple
+
+from pydantic import (
+    BaseModel,
+    ConfigDict,
+    Field,
+)
+
+Need = Literal[
+    "files",
+    "full run",
+    "video input",
+    "video output",
+    "video",
+    "mask",
+    "visible input",
+    "style schedule",
+    "colour transfer",
+    "patch replacement",
+    "published method",
+    "temporal loss",
+]
+"""Something without which a setting has no effect.
+
+`Stylizer` has no *files*, and `--preview` is no *full run*; both refuse a setting that needs more.
+A job that lacks one of the others only warns. Either the input or the output can be the *video*.
+"""
+
+
+class FlagInfo(NamedTuple):
+    """The metadata of one setting, from which its flag, its checks and its documentation follow."""
+
+    section: type[BaseModel]
+    """The base class of `Settings` that defines the setting."""
+    keyword: str
+    """Name of the field, of the keyword argument and of the key in a file: `style_scale`."""
+    flag: str
+    """Command-line flag, such as `--style-scale`."""
+    default: Any
+    is_list: bool
+    """Whether the setting takes several values."""
+    help: str
+    is_stable: bool = True
+    """Whether the setting is kept until the next major release."""
+    needs: tuple[Need, ...] = ()
+    """Conditions under which the setting acts. `warn_about_ignored` says how to meet them."""
+    affects_frames: bool = True
+    """Whether changing the setting invalidates the stylized frames in a workspace. A codec sets the
+    `RenderFormat.bit_depth` of a new job, but a resumed job keeps the depth of its frames."""
+    has_bare_flag: bool = False
+    """Whether the flag without a number stands for the amount 1."""
+    has_single_values: bool = False
+    """Whether the flag is repeated for each value of a list, so that STYLE can follow the flag."""
+    metavar: str = ""
+    """Name of the flag's value in the help. By default, the last word of the keyword."""
+
+
+def setting(default: Any, help: str, **properties: Any) -> Any:
+    """Defines a setting: a pydantic field that carries the metadata of a `FlagInfo`.
+
+    Args:
+        **properties: fields of `FlagInfo`, such as `is_stable=False`, and constraints of pydantic's
+            `Field`, such as `ge=0`.
+    """
+    metadata = {name: properties.pop(name) for name in FlagInfo._fields if name in properties}
+    return Field(default, json_schema_extra={"help": help, **metadata}, **properties)
+
+
+class Section(BaseModel):
+    """Base class of the settings: immutable, and rejects unknown keys, infinity and NaN."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False)
+
+
+def to_flag(keyword: str) -> str:
+    """Returns the command-line flag for a keyword: `--style-scale` for `style_scale`."""
+    return "--" + keyword.replace("_", "-")
