@@ -88,14 +88,14 @@ def test_flags_and_paths_can_be_interleaved():
 def test_preserve_color_takes_an_optional_amount(words, amount):
     arguments = parse(words.split())
     assert (arguments.source, arguments.styles) == ("clip", ["a"])
-    assert settings_of(arguments).preserve_color == amount
+    assert merge_settings(arguments).preserve_color == amount
 
 
 @pytest.mark.parametrize("name", ["brightness", "skin"])
 def test_bare_flag_overrides_the_preset_film(name):
     arguments = parse([f"--preserve-{name}", "clip", "a", "--preset", "film"])
     assert arguments.source == "clip"
-    assert getattr(settings_of(arguments), f"preserve_{name}") == 1
+    assert getattr(merge_settings(arguments), f"preserve_{name}") == 1
 
 
 def test_help_is_short_and_help_all_has_every_setting(capsys, monkeypatch):
@@ -136,7 +136,7 @@ def test_formatted_command_keeps_every_painting():
     words = format_command(Path("clip.mp4"), [Path("style.jpg")], Path("a.mp4"), settings).split()
     arguments = parse(words[1:])
     assert arguments.styles == ["style.jpg"]
-    assert settings_of(arguments) == settings
+    assert merge_settings(arguments) == settings
 
 
 @pytest.fixture

@@ -27,6 +27,15 @@ POSITIONS = [
     "Breite 54,321000 Länge 1,234500",
     "纬度54.321000 经度1.234500",
     "$GPRMC,100000,A,5419.260,N,00114.070,E",
+    "N47°36.372 W122°19.926",
+    "47 36.372 N 122 19.926 W",
+    "N 47 36 22 W 122 19 55",
+    "47d36m22sN 122d19m55sW",
+    "47:36:22N 122:19:55W",
+    "geo:47.61,-122.33",
+    "lat=476062095 lon=-1223320708",
+    "37.774, −122.419",
+    "GPSLatitude=47.61",
 ]
 SPEECH = [
     "We meet at 10.30, on platform 4",
@@ -38,6 +47,12 @@ SPEECH = [
     "00:00:01.250 - 00:00:02.500",
     "2026-01-02T10:00:00.000000+01:00",
     "4.25mm f/1.8",
+    "Es kamen 10.000-20.000 Menschen",
+    "1.500, 2.000 oder 3.000 Euro",
+    "Lap times 31.245 / 30.998",
+    "(c) Jo, +49-221/123456",
+    "EUR/USD 1.0845 to 1.0912",
+    "S01 E02 1080p",
 ]
 
 
@@ -105,7 +120,7 @@ def test_exif_is_copied_by_a_list(tmp_path, source, target):
         Base.CameraOwnerName: "SECRET",
     }
     pixels = quadrants() * np.uint16(257) if source == "deep.png" else quadrants()
-    write_image(tmp_path / source, pixels, exif=exif.tobytes())
+    write_image(tmp_path / source, pixels, exif=exif)
     assert b"SECRET" in (tmp_path / source).read_bytes()
     output = convert(tmp_path / source, tmp_path / target)
     assert not [word for word in (b"SECRET", b"54.321") if word in output.read_bytes()]
@@ -116,3 +131,11 @@ def test_exif_is_copied_by_a_list(tmp_path, source, target):
         tags = image.getexif()
         assert {tag: tags[tag] for tag in public} == public
         assert tags.get_ifd(IFD.Exif)[Base.DateTimeOriginal] == "2026:01:02 10:00:00"
+
+
+@pytest.mark.parametrize("target", ["a.jpg", "a.png", "a.webp", "a.tif"])
+def test_names_keep_their_letters(tmp_path, target):
+    exif = Image.Exif()
+    exif[Base.Copyright] = name = "© Jörg 山田".encode()
+    write_image(tmp_path / "in.jpg", quadrants(), exif=exif)
+    assert name in convert(tmp_path / "in.jpg", tmp_path / target).read_bytes()

@@ -431,6 +431,13 @@ def test_text_subtitles_are_converted(tmp_path, source, target, caplog):
     assert not caplog.messages
 
 
+def test_subtitle_that_cannot_be_converted_is_named(tmp_path, caplog):
+    original = make_clip(tmp_path / "in.mkv", extras=Extras(subtitles=[(0, 0.2, "wXrld")]))
+    original.write_bytes(original.read_bytes().replace(b"wXrld", "wörld".encode("latin-1")))
+    convert(original, tmp_path / "a.mp4")
+    assert "skipping 1 subtitles that are not valid UTF-8" in caplog.text
+
+
 def test_overlapping_subtitles_are_joined_in_mp4(tmp_path):
     cues = [(0, 0.4, "a"), (0, 0.2, "b"), (0.3, 0.6, "c")]
     original = make_clip(tmp_path / "in.mkv", 30, extras=Extras(subtitles=cues))

@@ -167,6 +167,12 @@ def test_failing_connection_does_not_choose_the_network(error, download_errors):
         weights_file(model="prefer-vgg19")
 
 
+def test_gateway_that_blocks_everything_does_not_choose_the_network(download_errors, monkeypatch):
+    monkeypatch.setattr("huggingface_hub.get_hf_file_metadata", Mock(side_effect=http_error(403)))
+    with pytest.raises(WeightsError, match=r"cannot download VGG-19 .*HF_HUB_OFFLINE=1"):
+        weights_file(model="prefer-vgg19")
+
+
 def test_default_does_not_fall_back(download_errors):
     download_errors["timm/vgg16.tv_in1k"] = http_error(403)
     with pytest.raises(WeightsError, match="cannot download VGG-16"):

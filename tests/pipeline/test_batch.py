@@ -12,6 +12,7 @@ import pytest
 from PIL import Image
 
 from tests.clips import make_clip, moving
+from tests.helpers import random_blocks
 from tests.pipeline.helpers import (
     FAST_KEYWORDS,
     fast_keywords,
@@ -117,7 +118,7 @@ def test_outdated_output_is_not_skipped(change, inputs, tmp_path):
     (output,) = batch()
     for file in style, mask, inputs / "shot_1" / "1.png":  # the times do not count
         os.utime(file, (output.stat().st_mtime + 60,) * 2)
-    assert batch(device="cpu", strength=1) == []
+    assert batch(device="cpu", strength=1, crf=20) == []
     file = {"input": inputs / "shot_1" / "1.png", "style": style, "--mask": mask}.get(change)
     if file:
         write_png(file, procedural_image(32, 48) | 3)
@@ -168,6 +169,24 @@ def test_photos_are_told_from_frames(names, exif, is_related, are_frames, tmp_pa
         Image.fromarray(pixels).save(tmp_path / "set" / f"{name}.jpg", exif=tags)
     photos = sorted(f"set/{name}.jpg" for name in names.split())
     assert list_names(tmp_path) == (["set"] if are_frames else photos)
+
+
+def test_frames_may_have_a_stray_image_or_timestamps_as_names(tmp_path):
+    names = {"stray": ["1", "2", "3", "4", "poster"], "times": ["9.90", "9.98", "10.07", "10.14"]}
+    for directory, stems in names.items():
+        (tmp_path / directory).mkdir()
+        for number, stem in enumerate(stems):
+            write_png(tmp_path / directory / f"{stem}.png", moving(number))
+    assert list_names(tmp_path) == [*names]
+
+
+def test_photos_on_one_background_are_no_frames(tmp_path):
+    (tmp_path / "set").mkdir()
+    for number in range(6):
+        image = np.full((64, 96, 3), 255, np.uint8)
+        image[16:48, 24:72] = random_blocks(number, (32, 48))
+        write_png(tmp_path / "set" / f"item{number}.png", image)
+    assert len(list_names(tmp_path)) == 6
 
 
 def test_video_is_taken_whatever_its_suffix(tmp_path, caplog):

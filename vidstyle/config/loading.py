@@ -24,7 +24,7 @@ if not _PRESET_DIRECTORY.is_dir():  # a source checkout rather than an installed
     _PRESET_DIRECTORY = Path(__file__).parents[2] / "configs"
 _BACKSLASH_ADVICE = "put a Windows path in single quotes, as in 'C:\\clips\\mask.png'"
 """The advice for a path whose backslashes TOML has read as escapes."""
-_DEEP_KEY = re.compile(rf"(\.[\w \t\"'-]++){{{MAX_NESTING}}}")
+_DEEP_KEY = re.compile(rf"(\.[ \t]*+[\w\"'-]++[ \t]*+){{{MAX_NESTING}}}")
 """Matches a dotted key of TOML that has too many parts."""
 _SCHEDULE_SPACE = re.compile(r"^\s++(?=\d)|(?<=,)\s+|\s+$")
 """Matches the white space around the entries of a style schedule."""

@@ -15,11 +15,12 @@ from PIL.ExifTags import IFD, Base
 
 _ALLOWED_TAGS = re.compile(
     r"""(com\.(apple\.(quicktime|proapps)|android)\.)?(
-    (sort_)?(title|name|artist|album|album_artist|composer|show)|displayname|subtitle|summary
-    |comment|description|synopsis|information|keywords|genre|grouping|lyrics|rating|compilation
+    (sort_)?(title|name|artists?|album|album_artist|composer|show)|displayname|subtitle|summary
+    |comments?|description|synopsis|information|keywords|genre|grouping|lyrics|rating|compilation
     |track|disc|part_number|episode_(id|sort)|season_number|network|media_type|service_name
-    |author|director|producer|performer|publisher|writer|written_by|encoded_by|copyright|licen[cs]e
-    |date|year|creation_?(time|date)|date_(recorded|released)|modification_date
+    |authors?|creator|director|producer|performer|publisher|writer|(written|encoded|edited)_by
+    |copyright|rights|licen[cs]e|terms_of_use
+    |date|year|creation_?(time|date)|date_(recorded|released|written)|modification_date
     |make|model(name)?|manufacturer|company_name|product_name|camera(name|\.lens_model)|software
     |reel(_name)?|scene|shot|take|project_name|language|handler_name|filename|mimetype
     )(-\w+)?""",
@@ -40,16 +41,18 @@ _ALLOWED_EXIF = {
 """EXIF directory, with None for the main one → the names of the tags that are copied."""
 _POSITION = re.compile(
     r"""
-    (?<![a-z])(gps|gnss|lat(itude)?|lo?ng?t?itude|lon|lng)(?![a-z])  # GPS (1.23, [lat: 54.32]
-        [\W_nsew]{0,8}\d{1,3}[.,]\d{2}
-    |(?<!\d)(?<!\d:)\d{1,5}[.,]\d{4,}+.{1,40}?(?<!\d)(?<!\d:)\d{1,5}[.,]\d{4}  # two precise numbers
-    |(?<![\d.])(?<!\d:)\d{1,3}\.\d{3}[\s,;/+°nsew-]{1,6}\d{1,3}\.\d{3}  # 54.321,1.234
-    |[+-]\d{2,6}(\.\d+)?[+-]\d{3,7}(\.\d|/)  # ISO 6709: +54.32+001.23/
+    (?i:(?<![a-z])(gps|gnss|geo:|(gps)?(lat(itude)?|lo?ng?t?itude|lon|lng))(?![a-z])[\W_nsew]{0,8})
+        (\d{1,3}[.,]\d{2}|\d{7})  # GPS (1.23, [latitude: 54.32
+    |\d[\d\s.,:°º'′’"″dms]{2,20}[NS]\W{0,3}\d[\d\s.,:°º'′’"″dms]{2,20}[EW]\b  # 54.32 N, 1.23 E
+    |\b[NS]\W{0,2}\d+\W{1,2}\d[\d\s.,;:'′’"″]{1,20}[EW]\W{0,2}\d+\W{1,2}\d  # N54°19.26 E1°14.07
     |(?<!\d)\d{1,3}\s*([°º]|deg)\s*\d{1,2}([.,]\d+)?\s*['′’]  # 54°19'
-    |\d[.,]\d+[\s°,]*[ns]\b\W{0,3}\d{1,5}[.,]\d+[\s°,]*[ew]\b  # 54.32 N, 1.23 E
-    |\b[ns]\W{0,2}\d{1,2}[.,]\d+\W{1,3}[ew]\W{0,2}\d{1,3}[.,]\d  # N54.32 E1.23
-    """,
-    re.IGNORECASE | re.VERBOSE | re.DOTALL,
+    |[+-]\d\d(\d\d){0,2}(\.\d+[+-]\d{3}|[+-]\d{3,7}/(?!\d))  # ISO 6709: +54.32+001.23/
+    |(?<![\d.])(?<!\d:)\d{1,3}(  # a pair of numbers that are too precise for a price or a time:
+        \.\d{3}(?<!00)[,;]\s*[−+-]?\d{1,3}\.\d{3}(?<!00)  # 54.321,1.234
+        |\.\d{4,}+[\s,;/−+-]{1,4}\d{1,3}\.\d{4}  # 54.3210 1.2345
+        |[.,]\d{5,}+.{1,40}?(?<!\d)(?<!\d:)\d{1,3}[.,]\d{5}  # with labels in any language
+    )""",
+    re.VERBOSE | re.DOTALL,
 )
 """Pattern of geographic coordinates in a text."""
 _SERIAL_NUMBER = re.compile(
@@ -91,7 +94,14 @@ def filter_exif(exif: Image.Exif) -> Image.Exif:
 
 
 def _add_exif_tag(exif: Image.Exif, directory: int | None, tag: int, value: Any) -> Image.Exif:
-    (exif.setdefault(directory, {}) if directory else exif)[tag] = value
+    # Pillow reads any bytes as Latin-1, but writes only ASCII. It knows the main tags' types.
+    if isinstance(value, str) and directory is None:
+        value = value.encode("latin-1")
+    if directory is None:
+        exif[tag] = value
+    else:  # TIFF's writer needs the directory both as a tag and from `get_ifd`
+        exif[directory] = exif.get_ifd(directory)
+        exif[directory][tag] = value
     return exif
 
 

@@ -42,8 +42,8 @@ class Cue(NamedTuple):
     """A packet of subtitles, timed from the start of the output."""
 
     packet: Packet
-    text: bytes
-    """The text with ASS markup. Empty for a bitmap, a drawing, a gap or a damaged packet."""
+    text: bytes | None
+    """The text with ASS markup. Empty for a bitmap, a drawing or a gap, and None if illegible."""
 
 
 def read_cues(
@@ -74,7 +74,7 @@ def read_cues(
             clip_end(packet, info.file_duration)
         cues = [*filter(None, map(_read_public_cue, packets))]
         has_positions |= len(cues) < len(packets)
-        if len(cues) == len(packets) or any(cue.text for cue in cues):
+        if len(cues) == len(packets) or any(cue.text != b"" for cue in cues):
             selected[stream] = cues
     return selected, has_positions
 
@@ -89,7 +89,7 @@ def _read_public_cue(packet: Packet) -> Cue | None:
         text = rb"\N".join(text for text in texts if not re.search(rb"\\p[1-9]", text))
         words = re.sub(rb"\{\\[^{}]*\}|\\[Nnh]", b" ", text)  # markup has coordinates of its own
     except av.FFmpegError:  # not UTF-8, or damaged; a copy may still be legible
-        text, words = b"", bytes(packet)
+        return None if has_position(bytes(packet).decode(errors="replace")) else Cue(packet, None)
     return None if has_position(words.decode(errors="replace")) else Cue(packet, text)
 
 

@@ -206,6 +206,14 @@ def mux_with_tracks(
             [*_subtitle_packets(cues[stream], tracks[stream.index], _can_copy(stream, container))]
             for stream in cues
         ]
+        converted = (cues[stream] for stream in cues if not _can_copy(stream, container))
+        if illegible_count := sum(cue.text is None for track in converted for cue in track):
+            logger.warning(
+                "%s: skipping %d subtitles that are not valid UTF-8; to copy them, "
+                "write the input's format",
+                info.path,
+                illegible_count,
+            )
     audio = _audio_packets(tracks, info, skipped)
     for packet in merge(video_packets, audio, *subtitles, key=decode_time):
         try:

@@ -121,7 +121,7 @@ def _prefer_vgg19() -> str:
     try:
         _download("vgg19")
     except WeightsError as error:
-        if not (is_offline() or _find_status(error) in _ABSENT_STATUSES):
+        if not (is_offline() or _lacks_only_vgg19(error)):
             advice = "with HF_HUB_OFFLINE=1, a downloaded VGG-16 stands in"
             raise WeightsError(f"{error}; {advice}") from error
         _download("vgg16")
@@ -131,6 +131,18 @@ def _prefer_vgg19() -> str:
         )
         return "vgg16"
     return "vgg19"
+
+
+def _lacks_only_vgg19(error: WeightsError) -> bool:
+    """Returns whether the hub has declined VGG-19, but offers VGG-16, unlike a blocking gateway."""
+    if _find_status(error) not in _ABSENT_STATUSES:
+        return False
+    repository, revision = HUB_MODELS["vgg16"]
+    try:
+        _request_etag(repository, HUB_FILE, revision)
+    except Exception:  # errors can come from several libraries
+        return False
+    return True
 
 
 def _download(model: str) -> Path:
@@ -193,8 +205,7 @@ def download_file(repository: str, name: str, revision: str) -> Path:
     if cached := _find_cached(repository, name, revision):
         return cached
     # Without a connection, this request fails at once, whereas the download would be retried.
-    url = hub.hf_hub_url(repository, name, revision=revision)
-    etag = hub.get_hf_file_metadata(url, timeout=hub.constants.HF_HUB_ETAG_TIMEOUT).etag or ""
+    etag = _request_etag(repository, name, revision)
     try:
         path = Path(hub.hf_hub_download(repository, name, revision=revision))
     except KeyboardInterrupt as interrupt:
@@ -205,6 +216,14 @@ def download_file(repository: str, name: str, revision: str) -> Path:
         path.unlink(missing_ok=True)
         raise OSError("the file arrived damaged, and was deleted")
     return path
+
+
+def _request_etag(repository: str, name: str, revision: str) -> str:
+    """Asks the hub for the checksum of a repository's file."""
+    import huggingface_hub as hub  # slow to import
+
+    url = hub.hf_hub_url(repository, name, revision=revision)
+    return hub.get_hf_file_metadata(url, timeout=hub.constants.HF_HUB_ETAG_TIMEOUT).etag or ""
 
 
 def _find_cached(repository: str, name: str, revision: str) -> Path | None:

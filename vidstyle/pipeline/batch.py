@@ -140,7 +140,7 @@ def _check_up_to_date(job: Job, provenance: Provenance) -> None:
     if changes := provenance.list_changes(job):
         raise UsageError(
             f"{job.output} is outdated, since this has changed: {', '.join(changes)}; "
-            "delete it to stylize it again, or use --overwrite for all outputs"
+            "delete it to stylize it again"
         )
 
 

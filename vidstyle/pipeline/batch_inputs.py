@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import logging
 import re
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import cache
+from itertools import pairwise
 from pathlib import Path
-from statistics import median
+from statistics import median, median_low
 
 import numpy as np
 
@@ -32,20 +34,25 @@ from vidstyle.media.sequences import (
     LiteralPath,
     check_not_stream,
     list_images,
-    measure_steps,
 )
 from vidstyle.media.video import CONTAINERS, keeps_alpha
 from vidstyle.ops.resize import resize
 from vidstyle.paths import identify_file
+from vidstyle.types import FloatArray
 
 logger = logging.getLogger(__name__)
 
 _SAMPLED_PAIRS = 5
 """Number of pairs of consecutive images that are compared, to tell frames from photos."""
-_THUMBNAIL_SIZE_PX = 4, 4
-"""Size at which two images are compared. So few pixels hardly change even in a fast pan."""
-_MAX_FRAME_CHANGE_GREY_LEVELS = 20
-"""Largest typical difference between the thumbnails of consecutive frames, in 8-bit grey levels."""
+_THUMBNAIL_SIZE_PX = 16, 16
+"""Size at which two images are compared."""
+_MAX_CALM_CHANGE_GREY_LEVELS = 6
+"""Difference between the thumbnails of neighbours, in 8-bit grey levels, that only frames have."""
+_MAX_NEIGHBOR_CHANGE_RATIO = 0.75
+"""Largest difference between neighbouring frames, as a fraction of that between distant frames.
+Separate photos differ from their neighbours as much as from any other."""
+_MAX_STEP_JITTER = 0.25
+"""Largest deviation of a step between two file numbers, as a fraction of the usual step."""
 
 
 def list_inputs(
@@ -123,6 +130,7 @@ def _walk(root: Path, output_directory: Path) -> Iterator[Path]:
         files = {path for path in entries if path.is_file()}
         names = {file.name for file in files}
         if _are_frames(images):
+            logger.info("%s: taking its images as the frames of one video", directory)
             yield directory
             files -= set(images)
         yield from files
@@ -144,25 +152,30 @@ def _are_frames(images: list[Path]) -> bool:
         starts = range(0, len(images) - 1, max(len(images) // _SAMPLED_PAIRS, 1))
         if any(is_from_camera(images[start]) or is_animated(images[start]) for start in starts):
             return False
-        changes = (_measure_change(images[start], images[start + 1]) for start in starts)
-        return median(changes) <= _MAX_FRAME_CHANGE_GREY_LEVELS
+        read = cache(lambda index: _read_thumbnail(images[index % len(images)]))
+        near, far = (
+            median(np.abs(read(start) - read(start + distance)).mean() for start in starts)
+            for distance in (1, len(images) // 2)
+        )
+        return bool(near <= max(_MAX_CALM_CHANGE_GREY_LEVELS, _MAX_NEIGHBOR_CHANGE_RATIO * far))
     return True
 
 
 def _are_numbered(files: list[Path]) -> bool:
-    """Returns whether names differ only in numbers, the last of which mostly rises evenly."""
-    parts = [re.split("([0-9]+)", file.stem.casefold()) for file in files]
-    if len({tuple(words[::2]) for words in parts}) > 1 or len(parts[0]) == 1:
-        return False
-    varying = [column for column in zip(*parts, strict=True) if len(set(column)) > 1]
-    steps = Counter(measure_steps(map(int, varying[-1])) if varying else [])
-    return 2 * max(steps.values(), default=0) >= len(files) - 1
+    """Returns whether most names differ from the next name only in a number that rises evenly."""
+    steps = [
+        int(re.sub("[^0-9]", "", later)) - int(re.sub("[^0-9]", "", earlier))
+        for earlier, later in pairwise(file.stem.casefold() for file in files)
+        if re.sub("[0-9]+", "0", earlier) == re.sub("[0-9]+", "0", later) and earlier != later
+    ]
+    usual = median_low(steps or [0])
+    even_count = sum(abs(step - usual) <= _MAX_STEP_JITTER * usual for step in steps)
+    return 2 * even_count > len(files) - 1
 
 
-def _measure_change(*files: Path) -> float:
-    """Returns the mean difference between the thumbnails of two images, in 8-bit grey levels."""
-    first, second = (resize(read_style(file, 128**2), _THUMBNAIL_SIZE_PX, "area") for file in files)
-    return float(np.abs(first.astype(int) - second).mean())
+def _read_thumbnail(file: Path) -> FloatArray:
+    """Returns an image at `_THUMBNAIL_SIZE_PX`, (h, w, 3) in [0, 255]."""
+    return resize(read_style(file, 128**2), _THUMBNAIL_SIZE_PX, "area").astype(np.float32)
 
 
 def _name_output(file: Path, settings: EncodeSettings) -> str | None:

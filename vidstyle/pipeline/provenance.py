@@ -15,8 +15,9 @@ from functools import cache
 from pathlib import Path
 
 from vidstyle.config.fields import to_flag
-from vidstyle.config.sections import RunSettings
+from vidstyle.config.sections import EncodeSettings, RunSettings
 from vidstyle.config.settings import Settings
+from vidstyle.media.encode import output_kind
 from vidstyle.media.sequences import frame_files
 from vidstyle.paths import find_cache_directory, hash_file, stamp_file
 from vidstyle.pipeline.fingerprint import describe_files
@@ -38,6 +39,8 @@ class Provenance:
         """Returns all that the user has given to a job, with each file counted by its content."""
         defaults = Settings()
         ignored = RunSettings.model_fields.keys() - {"model", "seed"}
+        if output_kind(job.output) != "video":
+            ignored |= EncodeSettings.model_fields.keys()
         values = {
             to_flag(key): str(value)
             for key, value in job.settings
