@@ -27,8 +27,9 @@ from vidstyle.media.sequences import frame_name
 from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.mask_directory import write_mask
 from vidstyle.pipeline.preparation import prepare_job
-from vidstyle.pipeline.tracked_masks import track_masks, tracked_masks_path, write_mask
+from vidstyle.pipeline.tracked_masks import track_masks, tracked_masks_path
 from vidstyle.progress import Progress
 from vidstyle.tracking.model import load_model, preprocess
 from vidstyle.tracking.segment import iou

@@ -40,7 +40,8 @@ def page() -> str:
             ]
             lines += ["| flag | default | description |", "|---|---|---|"]
         default = format_default(info.default)
-        lines.append(f"| `{info.flag}` | {default} | {describe_flag(info)} |")
+        name = info.flag if info.has_flag else info.keyword
+        lines.append(f"| `{name}` | {default} | {describe_flag(info)} |")
     lines += ["## Presets", "", "| preset | description |", "|---|---|"]
     for name in presets():
         description = tomllib.loads(preset_file(name).read_text("utf-8"))["description"]

@@ -113,20 +113,23 @@ class ProgressMeter(Progress):
     only if that time is measured. Subclasses display both in `_show`.
     """
 
+    _first_frame: float
+    _done: dict[str, float]
+
     def __init__(self) -> None:
         self._marks: deque[tuple[float, float]] = deque(maxlen=_RECENT_FRAMES)  # time, frames done
         self.close()
 
     def start(self, source: Path, total: int, done: int) -> None:
-        """Begins to count the stylized frames."""
+        """Begins to count the frames that remain to be stylized."""
         name = escape_controls(source.name)
         short_name = disp_trim(name, _MAX_NAME_COLUMNS)
         self._name = name if short_name == name else f"{short_name}…"
-        if done:
-            self._first_frame = 1.0
-            print_message(f"Resuming: {done} of {total} frames are already stylized.")
-        self._done["encoding"] = 0
-        self._count("stylizing", done, total)
+        self._count("stylizing", 0, max(total - done, 1))
+
+    def report(self, text: str) -> None:
+        """Prints a line above the bar."""
+        print_message(text)
 
     def step(self, step: Step) -> None:
         """Counts the steps of the first frame."""
@@ -152,6 +155,7 @@ class ProgressMeter(Progress):
         self._name, self._stage, self._total = "", "", 1
         self._fraction = self._first_frame = 0.0
         self._done = {"stylizing": 0.0, "encoding": 0.0}
+        self._shares = self._done.copy()  # each stage counts other frames
 
     def _show(self, fraction: float, text: str) -> None:
         """Displays the job's completed fraction, in [0, 1], and the text, after every event."""
@@ -164,11 +168,13 @@ class ProgressMeter(Progress):
         if advance or not self._marks:
             self._marks.append((time.monotonic(), done))
         self._stage, self._done[stage], self._total = stage, done, total
-        self._done["stylizing"] = max(self._done["stylizing"], self._done["encoding"])  # if resumed
+        shares = self._shares
+        shares[stage] = min(done / total, 1)
+        shares["stylizing"] = max(shares["stylizing"], shares["encoding"])  # if nothing is stylized
 
-        first_frame = max(self._first_frame, self._done["stylizing"] / total)  # workers lack steps
-        work = sum(_WORK_PER_FRAME[name] * min(count, total) for name, count in self._done.items())
-        all_work = total * sum(_WORK_PER_FRAME[name] for name in self._done)
+        first_frame = max(self._first_frame, shares["stylizing"])  # workers lack steps
+        work = total * sum(_WORK_PER_FRAME[name] * share for name, share in shares.items())
+        all_work = total * sum(_WORK_PER_FRAME[name] for name in shares)
         fraction = (_FIRST_FRAME_WORK * first_frame + work) / (_FIRST_FRAME_WORK + all_work)
         self._fraction = max(self._fraction, fraction)
 

@@ -19,12 +19,12 @@ import torch
 
 from vidstyle.color.linear import match_colors
 from vidstyle.color.transfer import ShotColors
-from vidstyle.config.settings import Settings
+from vidstyle.config.settings import Look, Settings
 from vidstyle.device import resolve_device, suggest_cpu
 from vidstyle.flow.estimators import FlowEstimator, create_flow_estimator, read_flow_file
 from vidstyle.media.borders import crop_border
 from vidstyle.media.images import MAX_INIT_PIXELS, read_style
-from vidstyle.media.paintings import Paintings
+from vidstyle.media.paintings import Paintings, are_all_styles, find_lender
 from vidstyle.networks.weights import load_vgg
 from vidstyle.nst.image_stylizer import ImageStylizer
 from vidstyle.nst.style_bank import StyleBank
@@ -55,6 +55,34 @@ _MPS_CACHE_FRAMES = 50
 graph for every tensor shape, without a limit (pytorch/pytorch#181485)."""
 
 
+def find_palette(frames: Iterable[Frame], looks: Iterable[Look]) -> Frame | None:
+    """Returns the first frame that is not blank. Reads none unless a look has `recolor_style`."""
+    if not any(look.settings.recolor_style for look in looks):
+        return None
+    return next((frame for frame in frames if frame.rgb.std() > _MAX_BLANK_STD), None)
+
+
+class LookEngines:
+    """The engine of each look of a job. Only two keep their features, which bounds the memory.
+
+    Args:
+        engines: an engine for each result of `Settings.list_looks`. Equal looks should share one.
+    """
+
+    def __init__(self, engines: Sequence[Engine]) -> None:
+        self.all = engines
+        self._latest = engines[0]
+
+    def take(self, look: int) -> Engine:
+        """Returns the engine of the look with this position, for stylizing a shot."""
+        engine, usual = self.all[look], self.all[0]
+        if engine is not usual and engine is not self._latest:
+            if self._latest is not usual:
+                self._latest.free_styles()
+            self._latest = engine
+        return engine
+
+
 class Engine:
     """Stylizes shots with fixed styles and settings. The networks are loaded on first use.
 
@@ -65,8 +93,8 @@ class Engine:
         read_flow: reads a .flo file, if the setting `flow` names a directory.
     """
 
-    _borrowed: Engine | None = None
-    """The latest result of `_borrow_style`, whose features the next shot may share."""
+    _latest: Engine | None = None
+    """The latest copy that `_select_styles` has made, whose features the next shot may share."""
     _palette: ImageArray | None = None
     """The frame, (H, W, 3), whose colours `recolor_style` gives to the styles."""
 
@@ -134,7 +162,8 @@ class Engine:
             for shot in shots:
                 frames = shot if scan else [*shot]
                 shot_scan = scan or scan_uncut(bounds.shot_frames or frames, settings)
-                engine = self._borrow_style(shot_scan.frames, paintings)
+                shown, shot_schedule = schedule.select(shot_scan.frames)
+                engine = self._select_styles(shown, shot_scan.frames, paintings)
                 # A painter decides which lines a shot has.
                 has_painting = is_painted or any(index in shot_scan.frames for index in paintings)
                 no_outlines = has_painting or not self.styles
@@ -144,7 +173,7 @@ class Engine:
                     partial(engine._create_stylizer, no_outlines=no_outlines),
                     lru_cache(_CACHED_ANALOGIES)(self._create_analogy),
                     self.flow_estimator,
-                    schedule,
+                    shot_schedule,
                     paintings,
                     on_step,
                     runs_ahead and self.device.type == "cpu",  # MPS allows only one thread
@@ -158,18 +187,24 @@ class Engine:
         """Returns the number of styles in each shot. A painting stands in for a missing style."""
         return len(self.styles) or int(has_paintings)
 
-    def _borrow_style(self, shot: range, paintings: Mapping[int, ImageArray]) -> Engine:
-        """Returns an engine whose style is a shot's first painting, or else the nearest painting.
+    def _select_styles(
+        self, shown: list[int], shot: range, paintings: Mapping[int, ImageArray]
+    ) -> Engine:
+        """Returns an engine with only the styles that a shot shows, or with a painting as style.
 
-        Returns this engine itself if there are styles, or no paintings.
+        Args:
+            shown: the positions of those styles in `styles`.
         """
         if self.styles or not paintings:
-            return self
-        index = min(sorted(paintings), key=lambda index: max(shot[0] - index, index - shot[-1], 0))
-        style = self._recolor(paintings[index])
-        engine = self._borrowed
-        if engine is None or not np.array_equal(engine.styles[0], style):
-            engine = self._borrowed = self.with_styles([style])
+            if len(shown) == len(self.styles):
+                return self
+            styles = [self.styles[position] for position in shown]
+        else:
+            styles = [self._recolor(paintings[find_lender(shot, paintings)])]
+        engine = self._latest
+        is_alike = engine is not None and len(engine.styles) == len(styles)
+        if engine is None or not (is_alike and all(map(np.array_equal, engine.styles, styles))):
+            engine = self._latest = self.with_styles(styles)
             engine.load_networks()
         return engine
 
@@ -189,13 +224,19 @@ class Engine:
             _ = self._style_bank
         load_detector(self._get_detector())
 
+    def free_styles(self) -> None:
+        """Frees the styles' features and pruned networks, which are computed again when needed."""
+        vars(self).pop("_style_bank", None)
+        self._latest = None
+
     def choose_styles(self, paintings: Paintings, mask_count: int) -> Engine:
-        """Returns an engine with the styles that `Paintings.choose_styles` selects for a job."""
-        chosen = paintings.choose_styles(self.styles, self.settings, mask_count)
-        return self.with_styles(chosen) if chosen and not self.styles else self
+        """Returns an engine whose styles are all paintings, if the settings assign them as such."""
+        if self.styles or not (paintings and are_all_styles(self.settings, mask_count)):
+            return self
+        return self.with_styles(paintings.values())
 
     def prepare_styles(
-        self, names: Sequence[str], paintings: Paintings, frames: Iterable[Frame]
+        self, names: Sequence[str], paintings: Paintings, palette: Frame | None
     ) -> Engine:
         """Returns an engine with `crop_style` and `recolor_style` applied to the styles.
 
@@ -205,7 +246,7 @@ class Engine:
             names: the name of each style in a warning. Styles without a name are not cropped.
             paintings: the job's paintings. A style that equals a painting keeps its border, which
                 is the video's letterbox.
-            frames: the frames of the input. Only `recolor_style` reads any.
+            palette: the result of `find_palette`, whose colours `recolor_style` gives the styles.
         """
         to_crop = tuple(
             index
@@ -222,7 +263,7 @@ class Engine:
                 )
                 styles[index] = self._artworks[index]
             self._cropped_engines[to_crop] = self.with_styles(styles)
-        return self._cropped_engines[to_crop]._recolor_styles(frames)
+        return self._cropped_engines[to_crop]._recolor_styles(palette)
 
     @cached_property
     def _artworks(self) -> list[ImageArray]:
@@ -234,20 +275,14 @@ class Engine:
         """The cache of `prepare_styles`, by the indices of the styles that are cropped."""
         return {}
 
-    def _recolor_styles(self, frames: Iterable[Frame]) -> Self:
-        """Returns a copy whose style images have the colours of the first non-blank frame.
-
-        Returns this engine itself if `recolor_style` is off or all frames are blank.
-        """
-        if not self.settings.recolor_style:
+    def _recolor_styles(self, palette: Frame | None) -> Self:
+        """Returns a copy whose styles have the colours of a frame, if `recolor_style` is on."""
+        if palette is None or not self.settings.recolor_style:
             return self
-        for frame in frames:
-            if frame.rgb.std() > _MAX_BLANK_STD:
-                engine = self.with_styles([])
-                engine._palette = frame.rgb
-                engine.styles = [*map(engine._recolor, self.styles)]
-                return engine
-        return self
+        engine = self.with_styles([])
+        engine._palette = palette.rgb
+        engine.styles = [*map(engine._recolor, self.styles)]
+        return engine
 
     def _recolor(self, style: ImageArray) -> ImageArray:
         if self._palette is None:

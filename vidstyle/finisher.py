@@ -5,9 +5,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
-from itertools import count, repeat
+from itertools import repeat
 from typing import NamedTuple
 
 import torch
@@ -15,7 +15,7 @@ import torch
 from vidstyle.color.linear import transfer_luminance
 from vidstyle.concurrency import parallel_map
 from vidstyle.config.settings import Settings
-from vidstyle.media.source import RenderFormat, Source
+from vidstyle.media.source import RenderFormat
 from vidstyle.ops.blending import add_difference, blend_poisson, mix_integers, transfer_brightness
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import enlarge, resize, size_of
@@ -82,25 +82,21 @@ class FrameFinisher:
 
     def finish_all(
         self,
-        images: Iterable[ImageArray],
-        first: int,
-        source: Source,
-        output: Source,
+        stylized: Iterable[Frame],
+        read_inputs: Callable[[bool], Iterable[tuple[Frame, Frame]]],
         has_alpha: bool,
     ) -> Iterator[Frame]:
-        """Finishes consecutive stylized images in a pool, and decodes the input only if needed.
+        """Finishes consecutive stylized frames in a pool, and decodes the input only if needed.
 
         Args:
-            first: the index of the frame to which the first image belongs.
-            source, output: the input in the render format, and in the output's format.
+            read_inputs: given `needs_original`, yields the arguments `frame` and `original` of
+                `finish` for each frame.
             has_alpha: whether any frame of the input has alpha.
         """
         inputs: Iterable[_Input | None] = repeat(None)
         if has_alpha or self._composites:
-            originals = output if self.needs_original(has_alpha) else source
-            inputs = map(self._read_masks, source.frame_pairs(originals, first))
-        pairs = zip(map(source.to_frame, count(first), images), inputs, strict=False)
-        return parallel_map(lambda pair: self._finish(*pair), pairs)
+            inputs = map(self._read_masks, read_inputs(self.needs_original(has_alpha)))
+        return parallel_map(lambda pair: self._finish(*pair), zip(stylized, inputs, strict=False))
 
     def _read_masks(self, frames: tuple[Frame, Frame]) -> _Input:
         """Adds the masks to an input frame at the render size and at the output size."""

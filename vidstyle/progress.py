@@ -56,6 +56,10 @@ class Progress:
     def start(self, source: Path, total: int, done: int) -> None:
         """Called before stylization. An earlier run has completed `done` of `total` frames."""
 
+    def report(self, text: str) -> None:
+        """Called with a line on the shots of an earlier run that are reused. Logs it as INFO."""
+        logger.info("%s", text)
+
     def step(self, step: Step) -> None:
         """Called for every optimiser step. The steps of a later keyframe can arrive together."""
 

@@ -26,10 +26,7 @@ from vidstyle.errors import UsageError, VidstyleError, translate_memory_errors
 from vidstyle.media.arrays import mask_reader, to_pixels
 from vidstyle.ops.convert import to_tensor
 from vidstyle.ops.resize import size_of
-from vidstyle.pipeline.fingerprint import compute_fingerprint
-from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.preparation import prepare_job
-from vidstyle.pipeline.validation import check_inputs
+from vidstyle.paths import stamp_file
 from vidstyle.progress import Step
 from vidstyle.tracking.named import track_selection
 from vidstyle.tracking.segment import matte, refine_mask
@@ -120,7 +117,7 @@ def stylize(
 ) -> Path:
     """Stylizes a video file, and returns the path of the output.
 
-    The workspace is named after the job's fingerprint, and is kept. Repeating a cancelled call
+    The workspace is named after the job's inputs, and is kept. Repeating a cancelled call
     thus resumes it, and another strength only composites and encodes the frames again.
 
     Args:
@@ -141,9 +138,7 @@ def stylize(
         keywords |= {"mask": paths, "mask_track": len(masks[0]) == 1}
     preset = keywords.pop("preset")
     settings = Settings.load(preset, **keywords)
-    job = Job.create(source, styles, output_name, settings)
-    check_inputs(job)  # fail before `compute_fingerprint` downloads the weights
-    output = root / _digest(compute_fingerprint(prepare_job(job, fresh=True))) / output_name
+    output = root / _digest((source, styles, settings.frame_values())) / output_name
     vidstyle.stylize(
         source,
         styles,
@@ -156,8 +151,8 @@ def stylize(
         **keywords,
     )
     on_progress(1.0, None)
-    # Another node may still refer to the output with another strength.
-    return output.replace(output.with_stem(_digest(settings)))
+    # Another node may still refer to the output with another strength, or of an earlier input.
+    return output.replace(output.with_stem(_digest((settings, stamp_file(source)))))
 
 
 def _digest(value: object) -> str:

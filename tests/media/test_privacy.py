@@ -120,6 +120,7 @@ def test_exif_is_copied_by_a_list(tmp_path, source, target):
         Base.CameraOwnerName: "SECRET",
     }
     pixels = quadrants() * np.uint16(257) if source == "deep.png" else quadrants()
+    exif.load(exif.tobytes())  # TIFF's writer takes no plain dictionaries
     write_image(tmp_path / source, pixels, exif=exif)
     assert b"SECRET" in (tmp_path / source).read_bytes()
     output = convert(tmp_path / source, tmp_path / target)

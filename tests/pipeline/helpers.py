@@ -18,9 +18,10 @@ from tests.scenes import Scene, procedural_image
 from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Settings
 from vidstyle.media.source import open_source
-from vidstyle.pipeline.fingerprint import compute_fingerprint
+from vidstyle.pipeline.fingerprint import Fingerprinter
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preparation import prepare_job
+from vidstyle.pipeline.scans import scan_looks
 from vidstyle.progress import Progress, Step
 from vidstyle.types import Frame, ImageArray
 
@@ -97,7 +98,13 @@ def fast_toml(**keywords: Any) -> str:
 
 
 def read_fingerprint(job: Job) -> dict[str, str]:
-    return compute_fingerprint(prepare_job(job))
+    """Returns the fingerprint of a job's first shot, without stylizing anything."""
+    prepared = prepare_job(job)
+    source, _ = prepared.open_sources()
+    shots = Fingerprinter(prepared, source).describe_shots(
+        scan_looks(prepared, source, None, Progress())
+    )
+    return shots[0].fingerprint
 
 
 def stylize_still(engine: Engine, image: ImageArray, **options: Any) -> ImageArray:

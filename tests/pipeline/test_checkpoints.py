@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
-from vidstyle.pipeline.workspace import read_arrays, write_arrays
+from vidstyle.pipeline.disk import read_arrays, write_arrays
 from vidstyle.types import ImageArray, Region
 
 

@@ -33,10 +33,11 @@ from vidstyle import stylize
 from vidstyle.errors import UsageError, WorkspaceError
 from vidstyle.media.images import write_image
 from vidstyle.pipeline import encoder
+from vidstyle.pipeline.chunk_records import CHUNK_FRAMES
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preparation import prepare_job
-from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
+from vidstyle.pipeline.workspace import Workspace
 
 CHUNK = 8
 """Frames per chunk under the fixture `short_chunks`."""

@@ -10,7 +10,8 @@ import numpy as np
 import pytest
 
 from vidstyle.errors import MediaError, UsageError, WorkspaceError
-from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
+from vidstyle.pipeline.chunk_records import CHUNK_FRAMES
+from vidstyle.pipeline.workspace import Workspace
 
 FINGERPRINT = {"input": "a", "setting": "b"}
 

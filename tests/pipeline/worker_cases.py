@@ -29,8 +29,9 @@ from tests.pipeline.helpers import (
 from tests.scenes import procedural_image
 from vidstyle import stylize, stylize_batch
 from vidstyle.errors import BatchError, WorkspaceError
+from vidstyle.pipeline.chunk_records import CHUNK_FRAMES
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace
+from vidstyle.pipeline.workspace import Workspace
 
 
 class Killer(Recorder):

@@ -32,8 +32,9 @@ from vidstyle.config.settings import Settings
 from vidstyle.pipeline.fingerprint import find_workspace
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.job_inputs import JobInputs
+from vidstyle.pipeline.mask_directory import MaskDirectory
 from vidstyle.pipeline.preparation import prepare_job
-from vidstyle.pipeline.tracked_masks import MaskDirectory, track_masks, tracked_masks_path
+from vidstyle.pipeline.tracked_masks import track_masks, tracked_masks_path
 from vidstyle.progress import Progress
 from vidstyle.tracking import detect, named, segment
 from vidstyle.tracking.segment import fill_speckles, iou

@@ -22,7 +22,7 @@ from vidstyle.console import (
     log_to_terminal,
 )
 from vidstyle.errors import UsageError, translate_memory_errors
-from vidstyle.paths import advise_directory, to_path, to_paths
+from vidstyle.paths import advise_directory, identify_file, to_path, to_paths
 from vidstyle.progress import Progress
 
 _MAX_NEIGHBOR_STYLES = 4
@@ -37,6 +37,8 @@ def dispatch(arguments: argparse.Namespace, progress: Progress) -> str:
     """Runs the action that the flags select, and returns a summary for the user."""
     if arguments.preview:
         return _run_preview(arguments, progress)
+    if arguments.preview_shots:
+        return _run_shot_preview(arguments, progress)
     if arguments.export_keyframes:
         return _run_frame_export(arguments)
     if arguments.output:
@@ -147,21 +149,47 @@ def _check_no_wildcard(arguments: argparse.Namespace) -> None:
 
 def _run_preview(arguments: argparse.Namespace, progress: Progress) -> str:
     """Writes a contact sheet of one frame, stylized with several presets or styles."""
-    from vidstyle.media.sequences import LiteralPath, check_not_stream
     from vidstyle.pipeline.preview import preview
 
     source, styles = to_path(arguments.source), to_paths(arguments.styles)
     default = "balanced" if any(map(Path.is_dir, styles)) else _PREVIEW_PRESETS
     choices = product(*(names.split(",") for names in arguments.preset or [default]))
     variants = {" --preset ".join(names): settings_of(arguments, names) for names in choices}
-    sheet: Path = LiteralPath(to_path(arguments.output or f"{source.stem}.preview.png"))
-    if arguments.output and arguments.overwrite and sheet.is_symlink():  # as for any named output
-        check_not_stream(sheet)
-        sheet = LiteralPath(os.path.realpath(sheet))
-    overwrite = arguments.overwrite or not arguments.output
+    sheet, overwrite = _name_sheet(arguments, f"{source.stem}.preview.png")
     given = flag_values(arguments)
     preview(source, styles, variants, sheet, progress, overwrite, given)
     return f"Wrote {sheet}. To apply a tile: vidstyle INPUT STYLE --preset NAME -o FILE"
+
+
+def _run_shot_preview(arguments: argparse.Namespace, progress: Progress) -> str:
+    """Writes a contact sheet with a frame of every shot, of one input or of a batch's inputs."""
+    from vidstyle.pipeline.batch_inputs import list_inputs
+    from vidstyle.pipeline.job import Job
+    from vidstyle.pipeline.preview import preview_shots
+
+    source, styles = to_path(arguments.source), to_paths(arguments.styles)
+    settings = settings_of(arguments)
+    sheet, overwrite = _name_sheet(arguments, f"{source.absolute().stem}.shots.png")
+    sources = {source.name: source}
+    if arguments.batch:
+        paths = list_inputs(source, source / ".unused", settings).values()
+        others = (path for path in paths if identify_file(path) != identify_file(sheet))
+        sources = {str(path.relative_to(source)): path for path in others}
+    jobs = {name: Job.from_paths(path, styles, sheet, settings) for name, path in sources.items()}
+    count = preview_shots(jobs, progress, overwrite)
+    advice = "To change a shot, add [[shots]] with its `at` to the file of --config."
+    return f"Wrote {sheet} with {count} shot{'s' * (count > 1)}. {advice}"
+
+
+def _name_sheet(arguments: argparse.Namespace, default: str) -> tuple[Path, bool]:
+    """Returns the path of a contact sheet, and whether the sheet may replace a file."""
+    from vidstyle.media.sequences import LiteralPath, check_not_stream
+
+    sheet: Path = LiteralPath(to_path(arguments.output or default))
+    if arguments.output and arguments.overwrite and sheet.is_symlink():  # as for any named output
+        check_not_stream(sheet)
+        sheet = LiteralPath(os.path.realpath(sheet))
+    return sheet, arguments.overwrite or not arguments.output
 
 
 def _run_frame_export(arguments: argparse.Namespace) -> str:

@@ -17,6 +17,7 @@ from vidstyle.config.flags import (
     add_setting_flags,
     expand_bare_flags,
     flag_values,
+    list_flags,
 )
 from vidstyle.config.loading import presets
 from vidstyle.config.parsing import RENAMED_SETTINGS
@@ -66,6 +67,8 @@ _FLAGS_WITHOUT_PREVIEW = [
     *(info.flag for info in FLAG_TABLE.values() if "full run" in info.needs),
 ]
 """The flags that do not apply to `--preview`."""
+_FLAGS_WITHOUT_SHOT_PREVIEW = {"--preview", *_FLAGS_WITHOUT_PREVIEW} - {"--batch", "--cuts"}
+"""The flags that do not apply to `--preview-shots`."""
 
 
 class Parser(argparse.ArgumentParser):
@@ -97,6 +100,9 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     add("-o", "--output", metavar="FILE", help="output path: .mp4, .png, …")
     add_boolean("-y", "--overwrite", help="replace the output if it exists")
     add_boolean("--preview", help="compare presets or styles on one frame")
+    add_boolean(
+        "--preview-shots", help="show one frame of every shot, in the look that it will get"
+    )
     add(
         "--export-keyframes",
         metavar="DIR",
@@ -111,9 +117,10 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     )
     add_list("--config", metavar="FILE", help="TOML settings file, in the format of a preset")
     add_setting_flags(parser, None if full_help else _SHORT_HELP_FLAGS)
-    add_boolean("--fresh", help="discard the frames of an earlier run instead of resuming")
+    add_boolean("--fresh", help="discard the frames of an earlier run instead of reusing them")
     add_boolean(
-        "--keep-workspace", help="keep the stylized frames, so that encoding them again is quick"
+        "--keep-workspace",
+        help="keep the stylized frames, so that a revision costs only the shots that it changes",
     )
     add(
         "--workers",
@@ -185,7 +192,7 @@ def split_at_dashes(argv: Sequence[str]) -> tuple[list[str], list[str]]:
 def _check_files_not_taken(arguments: argparse.Namespace) -> None:
     """Raises UsageError if a flag with several values has consumed INPUT or STYLE."""
     has_style = arguments.styles or arguments.keyframes
-    for info in FLAG_TABLE.values():
+    for info in list_flags():
         values = getattr(arguments, info.keyword)
         takes_files = info.keyword == "mask" and has_style and arguments.source
         if not isinstance(values, list) or info.has_single_values or takes_files:
@@ -195,12 +202,14 @@ def _check_files_not_taken(arguments: argparse.Namespace) -> None:
 
 
 def _check_flags_apply(flags: list[str]) -> None:
-    """Raises UsageError if `--export-keyframes` or `--preview` would ignore one of the flags."""
+    """Raises UsageError if `--export-keyframes` or a preview would ignore one of the flags."""
     for flag in flags:
         if "--export-keyframes" in flags and flag not in _EXPORT_FLAGS:
             raise UsageError(f"--export-keyframes stylizes nothing; run it without {flag}")
         if "--preview" in flags and flag in _FLAGS_WITHOUT_PREVIEW:
             raise UsageError(f"--preview stylizes a single small frame; run it without {flag}")
+        if "--preview-shots" in flags and flag in _FLAGS_WITHOUT_SHOT_PREVIEW:
+            raise UsageError(f"--preview-shots stylizes a frame per shot; run it without {flag}")
 
 
 def _sort_words(flag: str) -> str:

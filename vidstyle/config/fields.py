@@ -49,8 +49,11 @@ class FlagInfo(NamedTuple):
     needs: tuple[Need, ...] = ()
     """Conditions under which the setting acts. `warn_about_ignored` says how to meet them."""
     affects_frames: bool = True
-    """Whether changing the setting invalidates the stylized frames in a workspace. A codec sets the
-    `RenderFormat.bit_depth` of a new job, but a resumed job keeps the depth of its frames."""
+    """Whether the setting acts before the finisher, so that a change means stylizing again."""
+    is_look: bool = True
+    """Whether single shots can have another value. Otherwise, the setting is the whole file's."""
+    has_flag: bool = True
+    """Whether the command has a flag for the setting."""
     has_bare_flag: bool = False
     """Whether the flag without a number stands for the amount 1."""
     has_single_values: bool = False

@@ -21,6 +21,11 @@ _PLAIN_WORD = re.compile(r"[\w.:/\\+-]+")
 """Matches a word that neither cmd nor PowerShell interprets."""
 
 
+def list_flags() -> list[FlagInfo]:
+    """Returns the settings that the command has a flag for."""
+    return [info for info in FLAG_TABLE.values() if info.has_flag]
+
+
 def add_setting_flags(parser: argparse.ArgumentParser, visible: Container[str] | None) -> None:
     """Adds a flag for every setting, and a negation such as `--no-loop` for boolean settings.
 
@@ -29,7 +34,7 @@ def add_setting_flags(parser: argparse.ArgumentParser, visible: Container[str] |
     Args:
         visible: the flags that the help lists. With None, the help lists all, by section.
     """
-    for section, infos in groupby(FLAG_TABLE.values(), lambda info: info.section):
+    for section, infos in groupby(list_flags(), lambda info: info.section):
         group = parser if visible else parser.add_argument_group(description=section.__doc__)
         for info in infos:
             text = describe_flag(info) if not visible or info.flag in visible else argparse.SUPPRESS
@@ -78,7 +83,7 @@ def _is_number(word: str) -> bool:
 def flag_values(arguments: argparse.Namespace) -> dict[str, Any]:
     """Returns the settings that were given as flags, as unvalidated keywords."""
     values = vars(arguments)
-    return {keyword: values[keyword] for keyword in FLAG_TABLE if values[keyword] is not None}
+    return {keyword: values[keyword] for keyword in FLAG_TABLE if values.get(keyword) is not None}
 
 
 def format_command(
@@ -93,7 +98,7 @@ def format_command(
     base = Settings.load(preset)
     if base != Settings():
         words += ["--preset", preset]
-    for info in FLAG_TABLE.values():
+    for info in list_flags():
         value = getattr(settings, info.keyword)
         if value == getattr(base, info.keyword):
             continue

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import difflib
+import os
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -13,10 +14,11 @@ from pydantic import (
 )
 
 from vidstyle.config.fields import FlagInfo, to_flag
-from vidstyle.config.loading import describe_error, preset_values
+from vidstyle.config.loading import describe_error, is_built_in, preset_file, preset_values, presets
 from vidstyle.config.sections import FLAG_TABLE, Schema
+from vidstyle.config.values import Position, ShotEntry
 from vidstyle.errors import UsageError
-from vidstyle.paths import is_path
+from vidstyle.paths import expand_path, is_path
 
 RENAMED_SETTINGS = {"first_iterations": "iterations", "weights": "model", "settings": "preset"}
 """Keyword before 1.0 → its successor, where the most similar keyword would be a wrong hint."""
@@ -55,6 +57,9 @@ def parse_values(keywords: Mapping[str, Any], directory: Path | None = None) -> 
     values = dict(keywords)
     torch = sys.modules.get("torch")  # importing torch would take seconds
     for keyword, value in keywords.items():
+        if keyword == "shots":
+            values[keyword] = _parse_shots(value, directory)
+            continue
         if directory and isinstance(value, dict):
             raise UsageError(
                 f"[{keyword}]: keys have no sections; write them as in style_scale = 2"
@@ -72,10 +77,74 @@ def parse_values(keywords: Mapping[str, Any], directory: Path | None = None) -> 
     return {keyword: getattr(settings, keyword) for keyword in values}
 
 
-def read_settings_file(file: Path) -> dict[str, Any]:
-    """Returns the parsed values of a preset or a settings file. Raises UsageError if invalid."""
-    values = preset_values(file)
+def _parse_shots(tables: Any, directory: Path | None) -> list[ShotEntry]:
+    """Parses the value of `shots`. Paths are relative to `directory`, as in `parse_values`."""
+    tables = [] if tables is None else tables
+    if not (isinstance(tables, list | tuple) and all(isinstance(t, Mapping) for t in tables)):
+        form = "start each shot with [[shots]]" if directory else "pass a list of dictionaries"
+        raise UsageError(f"shots: {form}")
+    entries = []
+    for number, table in enumerate(tables, 1):
+        try:
+            entries.append(_parse_shot(dict(table), directory))
+        except UsageError as error:
+            raise UsageError(f"shots, entry {number}: {error}") from None
+    return entries
+
+
+def _parse_shot(table: dict[str, Any], directory: Path | None) -> ShotEntry:
+    """Parses one table of `shots`, and removes the keys that are no settings from the table."""
+
+    def pop_paths(key: str) -> list[str]:
+        value = table.pop(key, [])
+        names = value if isinstance(value, list | tuple) else [value]
+        if not all(map(is_path, names)):
+            raise UsageError(f"{key}: must be a path, or a list of paths")
+        return [*map(expand_path, names)]
+
+    if "at" not in table:
+        raise UsageError('has no `at`; name any position in the shot, such as at = "0:12"')
     try:
+        at = Position.parse(table.pop("at"))
+    except ValueError as error:
+        raise UsageError(f"at: {error}") from None
+    styles = None
+    if "style" in table:
+        styles = tuple(Path(directory or "", name) for name in pop_paths("style"))
+    files = [
+        preset_file(name if name in presets() else os.path.join(directory or "", name))
+        for name in pop_paths("preset")
+    ]
+    values: dict[str, Any] = {}
+    for file in files:
+        values |= read_settings_file(file, is_for_shot=True)
+    _check_look(table)
+    values |= parse_values(table, directory)
+    return ShotEntry(at, styles, tuple(values.items()), tuple(file.absolute() for file in files))
+
+
+def _check_look(keywords: Iterable[str]) -> None:
+    """Raises UsageError unless each keyword names a setting that a single shot can have."""
+    for keyword in map(str, keywords):
+        if keyword not in FLAG_TABLE and difflib.get_close_matches(keyword, ["style"], cutoff=0.8):
+            raise UsageError(f"unknown setting {keyword}; did you mean style?")
+        check_keyword(keyword)
+        if not FLAG_TABLE[keyword].is_look:
+            raise UsageError(f"{keyword}: applies to the whole file; set it outside of shots")
+
+
+def read_settings_file(file: Path, is_for_shot: bool = False) -> dict[str, Any]:
+    """Returns the parsed values of a preset or a settings file. Raises UsageError if invalid.
+
+    Args:
+        is_for_shot: whether only settings of the look may appear. A built-in preset's others, such
+            as the render size, are left out.
+    """
+    values = preset_values(file)
+    if is_for_shot and is_built_in(file):
+        values = {key: value for key, value in values.items() if FLAG_TABLE[key].is_look}
+    try:
+        _check_look(values if is_for_shot else ())
         return parse_values(values, file.absolute().parent)
     except UsageError as error:
         raise UsageError(f"{file}: {error}") from None

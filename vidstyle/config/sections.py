@@ -14,6 +14,7 @@ from typing import Annotated, Literal
 from pydantic import (
     AfterValidator,
     Field,
+    InstanceOf,
     PlainValidator,
 )
 
@@ -28,6 +29,7 @@ from vidstyle.config.values import (
     NewPath,
     PathText,
     Pixel,
+    ShotEntry,
     Timestamp,
     Weight,
     check_flow,
@@ -88,12 +90,14 @@ class StyleSettings(Section):
         "styles that change over time, instead of STYLE: '0s: a.jpg, 3s: b.jpg' (times refer to "
         "the output)",
         needs=("files",),
+        is_look=False,
     )
     style_fade: float = setting(
         1.0,
         "duration of the cross-fade between the styles of --style-schedule, in seconds",
         ge=0,
         needs=("video input", "style schedule", "files"),
+        is_look=False,
     )
     keyframes: tuple[PathText, ...] = setting(
         (),
@@ -102,6 +106,7 @@ class StyleSettings(Section):
         needs=("files",),
         has_single_values=True,
         metavar="PATH",
+        is_look=False,
     )
     recolor_style: bool = setting(
         False,
@@ -191,6 +196,7 @@ class MaskSettings(Section):
         "mask image, video or directory that is white where a style applies; give one mask per "
         "STYLE, or one fewer to let the last style fill the rest",
         metavar="PATH",
+        is_look=False,
     )
     select: tuple[Annotated[Pixel | str, PlainValidator(Pixel.parse)], ...] = setting(
         (),
@@ -198,6 +204,7 @@ class MaskSettings(Section):
         "first frame. --mask-invert stylizes the rest. Repeatable",
         has_single_values=True,
         metavar="NAME|X,Y",
+        is_look=False,
     )
     mask_invert: bool = setting(
         False,
@@ -224,6 +231,7 @@ class MaskSettings(Section):
         "track the objects that --mask marks in the first frame of each shot; rough masks are "
         "sufficient",
         needs=("files",),
+        is_look=False,
     )
 
     @property
@@ -286,6 +294,7 @@ class TemporalSettings(Section):
         False,
         "blend the last frames into the first, for a video that loops",
         needs=(*_MOTION, "files"),
+        is_look=False,
     )
 
 
@@ -298,6 +307,7 @@ class FlowSettings(Section):
         "with its weights), none, or a directory of .flo files (backward_2_1.flo, "
         "forward_1_2.flo, …; 1 is the first stylized frame)",
         needs=_MOTION,
+        is_look=False,
     )
 
     @property
@@ -364,6 +374,7 @@ class OptimizeSettings(Section):
         "unless you give this setting",
         ge=16,
         needs=_MOTION,
+        is_look=False,
     )
     network_width: Literal["full", "auto", "pruned"] = setting(
         "auto",
@@ -439,6 +450,7 @@ class EncodeSettings(Section):
         "(default: depends on the output's extension)",
         affects_frames=False,
         needs=_ENCODER,
+        is_look=False,
     )
     codec_profile: str | None = setting(
         None,
@@ -446,6 +458,7 @@ class EncodeSettings(Section):
         "main10",
         affects_frames=False,
         needs=_ENCODER,
+        is_look=False,
     )
     crf: float | None = setting(
         None,
@@ -454,6 +467,7 @@ class EncodeSettings(Section):
         affects_frames=False,
         ge=0,
         needs=_ENCODER,
+        is_look=False,
     )
     pix_fmt: str | None = setting(
         None,
@@ -461,6 +475,7 @@ class EncodeSettings(Section):
         "codec)",
         affects_frames=False,
         needs=_ENCODER,
+        is_look=False,
     )
 
 
@@ -472,22 +487,26 @@ class SourceSettings(Section):
         "longer side of the output in pixels (default: the input's size)",
         ge=16,
         le=MAX_SIZE_PX,
+        is_look=False,
     )
     start: Timestamp | None = setting(
         None,
         "start time: seconds, [HH:]MM:SS.mmm, or a frame (the first is 0f)",
         needs=("video input", "files"),
+        is_look=False,
     )
     end: Timestamp | None = setting(
         None,
         "end time (exclusive): seconds, [HH:]MM:SS.mmm, or a frame, such as 96f",
         needs=("video input", "files"),
+        is_look=False,
     )
     cuts: tuple[Cut, ...] = setting(
         (),
         "scene cuts to add to the detected cuts: the first frame of each new shot, in the formats "
         "of --start; none turns cut detection off",
         needs=_MOTION,
+        is_look=False,
     )
     fps: float | None = setting(
         None,
@@ -495,6 +514,7 @@ class SourceSettings(Section):
         ge=0.001,
         le=1000,
         needs=("video", "files"),
+        is_look=False,
     )
 
 
@@ -511,6 +531,7 @@ class RunSettings(Section):
         "auto",
         "compute device: auto, cpu, cuda, cuda:1, or mps",
         affects_frames=False,
+        is_look=False,
     )
     seed: int = setting(
         0,
@@ -525,12 +546,26 @@ class RunSettings(Section):
         affects_frames=False,
         needs=("full run", "files"),
         metavar="DIR",
+        is_look=False,
     )
 
     @property
     def model_file(self) -> Path | None:
         """The file with the network's weights, if `model` is a path."""
         return None if self.model in MODELS else Path(self.model)
+
+
+class ShotSettings(Section):
+    """Other looks for single shots."""
+
+    shots: tuple[InstanceOf[ShotEntry], ...] = setting(
+        (),
+        "in a settings file or in Python only: a table for each shot that gets another look, with "
+        "the keys at (any position in the shot, as for --cuts), style, preset, and any setting of "
+        "the look",
+        is_look=False,
+        has_flag=False,
+    )
 
 
 class Schema(
@@ -545,6 +580,7 @@ class Schema(
     EncodeSettings,
     SourceSettings,
     RunSettings,
+    ShotSettings,
 ):
     """All settings. The base classes are the sections, by which the help is grouped."""
 

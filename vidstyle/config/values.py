@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import os
 import re
 import typing
@@ -103,6 +104,20 @@ class Pixel:
 
     def __str__(self) -> str:
         return f"{self.x},{self.y}"
+
+
+@dataclass(frozen=True, slots=True)
+class ShotEntry:
+    """One table of the setting `shots`: how the look of one shot differs from the job's."""
+
+    at: Position
+    """Any position in the shot."""
+    styles: tuple[Path, ...] | None
+    """The shot's style images, or None for those of the job."""
+    values: tuple[tuple[str, Any], ...]
+    """The keyword and the parsed value of each setting that differs, including a preset's."""
+    files: tuple[Path, ...] = dataclasses.field(default=(), compare=False, repr=False)
+    """The presets and settings files that the values were read from."""
 
 
 _SCHEDULE_ENTRY = re.compile(r"\s*(?P<time>[0-9][0-9:.]*[sf]?)\s*:\s*(?P<path>\S.*?)\s*")

@@ -8,6 +8,7 @@ Input:
 - `source`: one interface to the frames of a video, an animation, an image or an image sequence.
 - `timeline`: which input frame is shown when, after trimming and frame rate conversion.
 - `decode`: video decoding with FFmpeg.
+- `cursor`: reads consecutive ranges of frames without seeking.
 - `masks`: mask files, synchronised with the frames of the input.
 - `pairing`: the rules by which masks belong to frames.
 - `paintings`, `edits`: the user's paintings, and whether a file has been painted at all.

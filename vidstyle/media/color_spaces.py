@@ -162,6 +162,11 @@ SD video needs no matrix, because most players show SD primaries as BT.709.
 """
 
 
+def needs_conversion(primaries: int, transfer: int) -> bool:
+    """Returns whether `to_srgb` changes frames with these codes of FFmpeg."""
+    return transfer in (PQ, HLG, ColorTrc.LINEAR) or primaries in _TO_BT709
+
+
 def to_srgb(image: ImageArray, primaries: int, transfer: int) -> ImageArray:
     """Converts a wide-gamut, HDR or linear video frame to sRGB. Other frames are not changed.
 
@@ -177,7 +182,7 @@ def to_srgb(image: ImageArray, primaries: int, transfer: int) -> ImageArray:
     is_hdr = transfer in (PQ, HLG)
     if is_hdr and primaries == ColorPrimaries.UNSPECIFIED:
         primaries = ColorPrimaries.BT2020
-    if not (is_hdr or primaries in _TO_BT709 or transfer == ColorTrc.LINEAR):
+    if not needs_conversion(primaries, transfer):
         return image
     matrix = np.array(_TO_BT709.get(primaries, np.eye(3)), np.float32)
     result = image.copy()

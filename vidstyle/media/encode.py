@@ -317,6 +317,7 @@ def join_chunks(
     times: Sequence[Fraction],
     info: MediaInfo,
     check_source: Callable[[], None] = lambda: None,
+    names: Sequence[str] = (),
 ) -> None:
     """Turns the files of all chunks into the output, and flushes the output to disk.
 
@@ -329,11 +330,12 @@ def join_chunks(
         info: the properties of the source, whose audio, subtitles and metadata a video output gets.
         check_source: a function that raises an error if the source has changed. The function runs
             after the audio is copied, and before a video gets its final name.
+        names: the names of the frames in an image sequence. By default, those of `files`.
 
     Raises:
         MediaError: the output cannot be written.
     """
-    targets = [final_path(output, file.name) for file in files]
+    targets = [final_path(output, name) for name in names or [file.name for file in files]]
     try:
         if output_kind(output) == "video":
             with atomic_write(targets[0]) as temporary:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -121,6 +121,16 @@ class MaskSequence:
         self._frames = self.source.frames()
         self._cached_index = -1
         self._cached_mask: Mask
+
+    def digest(self, indices: Sequence[int]) -> list[bytes]:
+        """Returns a digest of the mask of each frame with one of these ascending indices."""
+        last = self.source.info.frames - 1
+        numbers = [min(self._mask_indices[index], last) for index in indices]
+        distinct = sorted(set(numbers))
+        digests = dict(
+            zip(distinct, map(self.source.digest, self.source.decode(distinct)), strict=True)
+        )
+        return [digests[number] + bytes([self._has_labels]) for number in numbers]
 
     def at(self, frame: Frame) -> Mask:
         """Returns the mask for a frame of the input, (H, W) in [0, 1], at the frame's size."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import UserDict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from copy import copy
 from functools import partial
@@ -33,32 +33,28 @@ class Paintings(UserDict[int, Any]):
         images: pairs of a frame index and a painting, (h, w, 3 or 4) uint8 or uint16, in the
             order of the frames.
         files: the files that the user has named as paintings, whether the job uses them or not.
-        origin: an identifier of the paths that the user has given, by which a job on files
-            tells paintings that were saved again from other paintings.
 
     Attributes:
         transparent: the indices of the paintings that have alpha.
-        digest: the SHA-256 digest of the frame indices and the pixels.
+        digests: the SHA-256 digest of each painting's pixels, by frame index.
     """
 
     _render: RenderFormat
     _read_frame: Callable[[int], ImageArray]
 
-    def __init__(
-        self, images: Iterable[tuple[int, ImageArray]], files: Iterable[Path], origin: str = ""
-    ) -> None:
+    def __init__(self, images: Iterable[tuple[int, ImageArray]], files: Iterable[Path]) -> None:
         super().__init__()
-        self.origin = origin
         self._files = [file.absolute() for file in files]
         self._spool = Spool()
         self.transparent: set[int] = set()
-        digest = hashlib.sha256()
+        self.digests: dict[int, str] = {}
         for index, image in images:
             if image.shape[2] == 4:
                 self.transparent.add(index)
-            digest.update(repr((index, image.shape)).encode() + image.tobytes())
+            self.digests[index] = hashlib.sha256(
+                repr(image.shape).encode() + image.tobytes()
+            ).hexdigest()
             self.data[index] = self._spool.append(cv2.imencode(".png", swap_channels(image))[1])
-        self.digest = digest.hexdigest()
 
     def fit(self, render: RenderFormat, read_frame: Callable[[int], ImageArray]) -> Paintings:
         """Returns the same paintings for frames of a format.
@@ -79,11 +75,7 @@ class Paintings(UserDict[int, Any]):
 
     def read_original(self, index: int) -> Any:
         """Returns the painting of a frame as the user has given it, (h, w, 3 or 4)."""
-        return swap_channels(cv2.imdecode(self.read_png(index), cv2.IMREAD_UNCHANGED))
-
-    def read_png(self, index: int) -> Any:
-        """Returns the result of `read_original` as the bytes of a PNG file, (N,) uint8."""
-        return self._spool[self.data[index]]
+        return swap_channels(cv2.imdecode(self._spool[self.data[index]], cv2.IMREAD_UNCHANGED))
 
     def is_painting(self, style: ImageArray) -> bool:
         """Returns whether a style image, (H, W, 3), was made from one of the paintings."""
@@ -93,15 +85,18 @@ class Paintings(UserDict[int, Any]):
                     return True
         return any(np.array_equal(style, to_style(self.read_original(index))) for index in self)
 
-    def choose_styles(
-        self, styles: Sequence[ImageArray], settings: Settings, mask_count: int
-    ) -> Sequence[ImageArray]:
-        """Returns the styles of the whole job, or none if each shot takes a painting as its style.
 
-        Without `styles`, all paintings are the styles if several weights or masks assign them.
-        """
-        are_assigned = len(settings.style_blend or ()) > 1 or mask_count > 1
-        return styles or ([*self.values()] if are_assigned else [])
+def are_all_styles(settings: Settings, mask_count: int) -> bool:
+    """Returns whether weights or masks assign all paintings as styles, if there are no styles."""
+    return len(settings.style_blend or ()) > 1 or mask_count > 1
+
+
+def find_lender(shot: range, painted: Iterable[int]) -> int:
+    """Returns the frame index of the painting that a shot without a style takes as its style.
+
+    That is the shot's first painting, or else the nearest.
+    """
+    return min(sorted(painted), key=lambda index: max(shot[0] - index, index - shot[-1], 0))
 
 
 def check_painting_size(name: str, size: Size, frame_size: Size) -> None:

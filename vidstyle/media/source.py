@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
 import logging
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import copy
 from dataclasses import replace
@@ -16,11 +17,13 @@ import cv2
 import numpy as np
 from PIL import ImageSequence
 
+from vidstyle.concurrency import parallel_map
 from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Settings
+from vidstyle.config.values import ShotEntry
 from vidstyle.errors import MediaError, UsageError
 from vidstyle.limits import describe_excess
-from vidstyle.media.color_spaces import to_srgb
+from vidstyle.media.color_spaces import needs_conversion, to_srgb
 from vidstyle.media.decode import VideoDecoder, index_video, probe_video
 from vidstyle.media.exr import has_square_pixels, is_exr
 from vidstyle.media.image_headers import READABLE_SUFFIXES, open_image
@@ -46,6 +49,7 @@ from vidstyle.media.timeline import (
     cut_numbers,
     exact_rate,
     has_variable_rate,
+    locate_shot_entries,
     measure_audio_overhang,
     resample_timeline,
 )
@@ -231,6 +235,39 @@ class Source:
                 yield frame, frame
             else:
                 yield frame, other.to_frame(index, other._fit(image))
+
+    def digested_frames(self) -> Iterator[tuple[Frame, bytes]]:
+        """Yields each selected frame, with the `digest` of its decoded pixels."""
+
+        def convert(item: tuple[int, ImageArray]) -> tuple[Frame, bytes]:
+            index, image = item
+            frame = self.to_frame(index, self._fit(fill_transparent_pixels(image)))
+            return frame, self.digest(image)
+
+        return parallel_map(convert, enumerate(self.decode(self.numbers)))
+
+    def digest(self, image: ImageArray) -> bytes:
+        """Returns a digest of a result of `decode`, and of all that converts it but this size.
+
+        Unlike the converted pixels, the digest is the same with every version of the libraries.
+        """
+        tags = self._reader.color_tags if isinstance(self._reader, VideoDecoder) else None
+        conversion = (*map(int, tags),) if tags and needs_conversion(*tags) else ()
+        digest = hashlib.sha256(str((image.shape, self.input_size, conversion)).encode())
+        digest.update(np.ascontiguousarray(image).data)
+        return digest.digest()
+
+    def locate_looks(self, entries: Sequence[ShotEntry]) -> dict[int, int]:
+        """Returns the frame index of each entry of `shots` in the selected range, by look.
+
+        The first entry has the look 1. Raises UsageError if an entry lies beyond the input.
+        """
+        numbers = locate_shot_entries(self.input_times, entries)
+        return {
+            look: min(bisect_left(self.numbers, number), len(self.numbers) - 1)
+            for look, number in enumerate(numbers, 1)
+            if self.numbers[0] <= number < self.input_stop
+        }
 
     def to_frame(self, index: int, image: AnyArray) -> Frame:
         """Wraps an image, (H, W, 3 or 4), with the time and the name of a selected frame."""

@@ -14,7 +14,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from vidstyle.config.sections import SourceSettings
-from vidstyle.config.values import Position
+from vidstyle.config.values import Position, ShotEntry
 from vidstyle.errors import UsageError
 
 AUDIO_PRIMING_SECONDS = Fraction(1, 20)
@@ -115,6 +115,26 @@ def cut_numbers(times: Sequence[Fraction], settings: SourceSettings) -> list[int
             )
         numbers.append(number)
     return sorted(numbers)
+
+
+def locate_shot_entries(times: Sequence[Fraction], entries: Sequence[ShotEntry]) -> list[int]:
+    """Returns the zero-based number of the frame that each entry of `shots` names.
+
+    Args:
+        times: the start time of every frame, followed by the end of the last frame, in seconds.
+
+    Raises:
+        UsageError: a position lies beyond the input.
+    """
+    last = len(times) - 2
+    seconds = [_to_seconds(entry.at, times) for entry in entries]
+    for number, (entry, time) in enumerate(zip(entries, seconds, strict=True), 1):
+        if time >= times[-1]:
+            raise UsageError(
+                f"shots, entry {number}: at: {entry.at} is after the last frame, which is {last}f, "
+                f"at {float(times[last]):.2f} s; give seconds, or a frame such as 48f"
+            )
+    return [min(bisect_left(times, time), last) for time in seconds]
 
 
 def _to_seconds(position: Position, times: Sequence[Fraction]) -> Fraction:

@@ -44,8 +44,8 @@ CONTAINERS = {
     ".mov": ("mov", "prores_ks"),
 }
 """FFmpeg's container format and the default encoder for each suffix of a video output."""
-MIN_CHUNK_FRAMES = 3
-"""Fewest frames in a chunk for which x264 and x265 give valid decoding timestamps with B-frames."""
+_MIN_REORDERED_FRAMES = 3
+"""Fewest frames that an encoder can reorder. For fewer, x265 gives invalid decoding timestamps."""
 _ENCODER_OPTIONS: dict[str, dict[str, str]] = {
     # At these CRFs, strokes are intact at full size. With x264, fine texture softens from 26 on.
     # x264's mbtree makes stylized videos larger and non-deterministic. `stitchable` and `info`
@@ -129,7 +129,10 @@ def encode_video_chunk(
         for video_frame in _to_video_frames(frames, stream.codec_context, info):
             container.mux(stream.encode(video_frame))
             frame_count += 1
-        container.mux(stream.encode(None))
+        for packet in stream.encode(None):
+            if frame_count < _MIN_REORDERED_FRAMES:
+                packet.dts = packet.pts
+            container.mux(packet)
     with open_video(file) as (chunk, video):
         packet_count = sum(not packet.is_discard for packet in demux_packets(chunk, [video]))
     if packet_count != frame_count:
@@ -188,6 +191,11 @@ def keeps_alpha(output: Path, settings: EncodeSettings) -> bool:
     return False
 
 
+def allows_reordering(info: MediaInfo) -> bool:
+    """Returns whether a video may have B-frames. MP4 sums durations in decoding order."""
+    return not info.has_variable_rate and info.frames >= _MIN_REORDERED_FRAMES
+
+
 def _add_encoder(
     container: OutputContainer, output: Path, settings: EncodeSettings, info: MediaInfo
 ) -> VideoStream:
@@ -216,8 +224,7 @@ def _add_encoder(
     context.color_primaries = context.color_trc = BT709
     if codec == "libx265":
         context.codec_tag = "hvc1"  # required by Apple's players
-    # MP4 sums durations in decoding order, which B-frames permute.
-    if info.has_variable_rate or info.frames < MIN_CHUNK_FRAMES:
+    if not allows_reordering(info):
         context.max_b_frames = 0
     context.thread_type = "AUTO"
     context.thread_count = _ENCODER_THREADS
@@ -257,6 +264,12 @@ def _to_video_frames(
 
 
 # Joining chunks -------------------------------------------------------------------------------
+
+
+def read_codec_headers(chunk: Path) -> bytes | None:
+    """Returns the codec headers of a chunk, which all chunks of a video must share."""
+    with open_video(chunk) as (_, video):
+        return video.codec_context.extradata
 
 
 def join_video_chunks(
@@ -328,10 +341,7 @@ def _read_packets(chunks: Sequence[Path], stream: VideoStream) -> Iterator[tuple
     for chunk in chunks:
         with open_video(chunk) as (container, video):
             if video.codec_context.extradata != headers:
-                raise MediaError(
-                    f"{chunk} has other codec headers than {chunks[0].name}; "
-                    "delete the chunks that another version of PyAV encoded, and run again"
-                )
+                raise MediaError(f"{chunk} has other codec headers than {chunks[0].name}")
             timestamps = sorted(packet.pts or 0 for packet in demux_packets(container, [video]))
         indices = {pts: index for index, pts in enumerate(timestamps, first_index)}
         with open_video(chunk) as (container, video):  # a chunk may be too large for the memory

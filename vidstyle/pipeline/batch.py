@@ -121,9 +121,14 @@ def stylize_batch(
                     raise submission_error
                 origin = provenance.describe(job)  # a style may be saved again during the job
                 local_job = replace(job, settings=settings)
-                outputs.append(
-                    run_job(local_job, progress, overwrite, keep_workspace=keep_workspace)
+                output = run_job(
+                    local_job,
+                    progress,
+                    overwrite,
+                    keep_workspace=keep_workspace,
+                    follows_workers=bool(workers),
                 )
+                outputs.append(output)
                 provenance.record(job.output, origin)
     if failures:
         raise BatchError(

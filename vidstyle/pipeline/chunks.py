@@ -1,46 +1,45 @@
 """Keeps the encoded chunks of a job in its workspace: stores, verifies and joins them.
 
-A chunk is a fixed range of frame indices, whatever the shots and segments are. The output therefore
-depends neither on interruptions nor on the order of the work. A chunk is *open* until it is
-encoded, and an open chunk is *ready* when all its frames are saved.
-
-A chunk counts as encoded once its record exists. The record is a JSON file with the settings of
-compositing and encoding, and with the SHA-256 digest of each of the chunk's files. The names in a
-record are untrusted: they are compared with the names that the job expects, and never opened.
+A chunk is a fixed range of a shot's frames, whatever the segments are. The output therefore depends
+neither on interruptions nor on the order of the work. A chunk is *open* until it is encoded, and an
+open chunk is *ready* when all its frames are saved. A chunk counts as encoded once its record
+exists; see `chunk_records`.
 """
 
 from __future__ import annotations
 
-import json
 import logging
 import shutil
-import zlib
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from fractions import Fraction
-from itertools import pairwise
 from pathlib import Path
-from typing import NamedTuple
+from secrets import token_hex
 
 from tqdm import tqdm
 
-from vidstyle.errors import UsageError
 from vidstyle.media.encode import final_path, join_chunks, output_kind
 from vidstyle.media.images import atomic_write
 from vidstyle.media.sequences import name_output_frames, written_paths
-from vidstyle.media.source import Source
-from vidstyle.media.video import MIN_CHUNK_FRAMES, estimate_video_bytes
+from vidstyle.media.video import estimate_video_bytes
 from vidstyle.paths import (
     delete_file,
-    delete_spent_file,
     flush_to_disk,
     hash_file,
     retry_while_open,
 )
-from vidstyle.pipeline.fingerprint import list_chunk_settings
+from vidstyle.pipeline.chunk_records import (
+    CHUNK_FRAMES,
+    ChunkRecord,
+    describe_chunk,
+    read_record,
+    read_records,
+)
+from vidstyle.pipeline.disk import translate_disk_errors
+from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preparation import PreparedJob
-from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace, read_file, translate_disk_errors
+from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import timed
 
 logger = logging.getLogger(__name__)
@@ -48,31 +47,6 @@ logger = logging.getLogger(__name__)
 MAX_BACKLOG_FRAMES = 32
 """Number of frames that may be stylized while a chunk is being encoded. After that many frames,
 stylization waits for the encoder, which bounds the temporary disk space."""
-
-
-class ChunkRecord(NamedTuple):
-    """The settings and file digests of an encoded chunk, as stored in the chunk's JSON file."""
-
-    settings: dict[str, str]
-    """The compositing and encoding settings of the chunk, from `list_chunk_settings`."""
-    digests: dict[str, str]
-    """The SHA-256 digest of each of the chunk's files, by file name."""
-
-    def to_json(self) -> str:
-        """Returns the record as JSON text, with a checksum that reveals damage to the text."""
-        checksum = zlib.crc32(json.dumps(self).encode())
-        return json.dumps({**self._asdict(), "checksum": checksum}, indent=2)
-
-
-def _read_record(file: Path) -> ChunkRecord | None:
-    """Returns the record in a chunk's JSON file, or None if the file is damaged."""
-    try:
-        text = read_file(file).decode()
-        fields = json.loads(text)
-        record = ChunkRecord(dict(fields["settings"]), dict(fields["digests"]))
-    except (ValueError, TypeError, KeyError, RecursionError):
-        return None
-    return record if record.to_json() == text else None
 
 
 def is_output_partly_moved(job: Job) -> bool:
@@ -85,8 +59,8 @@ def is_output_partly_moved(job: Job) -> bool:
     if output_kind(job.output) != "frames" or not workspace.move_marker.exists():
         return False
     workspace.check_ownership()
-    records = (_read_record(workspace.record_file(chunk)) for chunk in workspace.encoded_chunks())
-    digests = {str(digest) for record in records if record for digest in record.digests.values()}
+    records = read_records(workspace.chunk_directory).values()
+    digests = {str(digest) for record in records for digest in record.digests.values()}
     files = filter(Path.is_file, written_paths(job.output, job.source))
     return all(hash_file(file) in digests for file in files)
 
@@ -97,7 +71,6 @@ class ChunkStore:
     Several processes may store chunks of the job at once.
 
     Args:
-        source: the job's input, at the size of the output.
         keep_frames: whether to keep the frames and checkpoints of encoded chunks, as
             `--keep-workspace` does.
 
@@ -105,58 +78,39 @@ class ChunkStore:
         ranges: the frame indices of each chunk. An image or an animation is a single chunk.
     """
 
-    def __init__(self, job: PreparedJob, source: Source, keep_frames: bool) -> None:
-        self.workspace = Workspace(job.workspace_directory)
+    def __init__(self, job: PreparedJob, frames: FrameStore, keep_frames: bool) -> None:
+        self.frames = frames
+        self.ranges = [*frames.chunks]
+        self._directory = frames.workspace.chunk_directory
         self._job = job
-        self._settings = list_chunk_settings(job)
-        self._info = info = source.info
+        _, source = job.open_sources()
+        self._info = source.info
         self._keep_frames = keep_frames
         self._kind = output_kind(job.output)
+        self._frame_names: list[str] = []
         if self._kind == "frames":
-            self._frame_names = name_output_frames(job.output, source.names, info)
-        length = info.frames if self._kind == "image" else CHUNK_FRAMES
-        # A remainder that is too short to encode goes to the chunk before it.
-        later_starts = range(length, info.frames - MIN_CHUNK_FRAMES + 1, length)
-        self.ranges = [range(*bounds) for bounds in pairwise([0, *later_starts, info.frames])]
-
-    def chunk_of(self, index: int) -> range:
-        """Returns the chunk that contains the frame with this index."""
-        return self.ranges[min(index // len(self.ranges[0]), len(self.ranges) - 1)]
+            self._frame_names = name_output_frames(job.output, source.names, source.info)
 
     def is_encoded(self, chunk: range) -> bool:
         """Returns whether a chunk is encoded, which is the case once its record file exists."""
-        return self.workspace.record_file(chunk).exists()
+        return self.frames.record_file(chunk).exists()
 
     def is_ready(self, chunk: range) -> bool:
         """Returns whether a chunk is not encoded yet, and has all its frames saved."""
-        return not self.is_encoded(chunk) and self._has_all_frames(chunk)
+        return not self.is_encoded(chunk) and self.has_all_frames(chunk)
 
     def open_chunks(self) -> list[range]:
         """Returns the chunks that have not been encoded yet."""
-        return [chunk for chunk in self.ranges if not self.is_encoded(chunk)]
+        encoded = set(self.frames.encoded_chunks())
+        return [chunk for chunk in self.ranges if chunk not in encoded]
 
     def prepare(self) -> None:
-        """Checks which chunks of an earlier run can be reused. The workspace must be locked.
-
-        Chunks that are damaged, or were made with other settings, are deleted, to be encoded again.
-
-        Raises:
-            UsageError: a chunk has other settings, and its frames are gone. Nothing was deleted.
-        """
-        outdated = []
-        for chunk in self.workspace.encoded_chunks():
-            record = _read_record(self.workspace.record_file(chunk))
-            if record is not None and record.settings != self._settings:
-                if self._are_frames_deleted(chunk):
-                    raise UsageError(self._describe_conflict(record.settings))
-                outdated.append(chunk)
-        with translate_disk_errors(self.workspace.chunk_directory):
-            for chunk in outdated:
-                self._discard(chunk)
-            for directory in self.workspace.chunk_directory.glob("." + 6 * "[0-9a-f]"):
+        """Deletes the chunks of an earlier run that are damaged. The workspace must be locked."""
+        with translate_disk_errors(self._directory):
+            for directory in self._directory.glob("." + 6 * "[0-9a-f]"):
                 shutil.rmtree(directory, ignore_errors=True)  # left by a killed `store`
             self.discard_damaged()
-            self._delete_frames(self.workspace.encoded_chunks())  # a killed run leaves frames
+            self._delete_frames()  # a killed run leaves frames
 
     def store(self, chunk: range, write: Callable[[list[Path]], None]) -> None:
         """Writes, flushes and records a chunk, and only then deletes the chunk's saved frames.
@@ -164,19 +118,19 @@ class ChunkStore:
         Args:
             write: a function that encodes the chunk into the given files, like `write_chunk`.
         """
-        directory = self.workspace.chunk_directory
-        record_file = self.workspace.record_file(chunk)
+        directory = self._directory
+        record_file = self.frames.record_file(chunk)
         with translate_disk_errors(directory):
             directory.mkdir(exist_ok=True)
             # On Windows, the files of a `TemporaryDirectory` stay private once they are moved out.
-            staging = self.workspace.name_staging_directory()
+            staging = directory / f".{token_hex(3)}"
             staging.mkdir()
             try:
-                files = [staging / file.name for file in self._list_files(chunk)]
+                files = [staging / file.name for file in self.list_files(chunk)]
                 write(files)
                 self._job.stamps.check_all()
                 digests = {file.name: hash_file(file) for file in files}
-                record = ChunkRecord(self._settings, digests)
+                record = ChunkRecord(describe_chunk(self.frames.layout, chunk), digests)
                 staged_record = staging / record_file.name
                 staged_record.write_text(record.to_json(), "utf-8", newline="\n")
                 for file in [*files, staged_record]:
@@ -185,16 +139,16 @@ class ChunkStore:
             finally:
                 shutil.rmtree(staging, ignore_errors=True)
             flush_to_disk(directory)
-            self._delete_frames([chunk])
+            self._delete_frames()
 
     @timed("verifying")
     def discard_damaged(self) -> None:
         """Deletes each chunk whose files do not match its record, and warns about the damage."""
-        for chunk in self.workspace.encoded_chunks():
+        for chunk in self.frames.encoded_chunks():
             damaged = self._find_damaged_file(chunk)
             if damaged is None:
                 continue
-            if not self._has_all_frames(chunk):
+            if not self.has_all_frames(chunk):
                 first, last = (self._info.number + index for index in (chunk[0], chunk[-1]))
                 logger.warning(
                     "%s is damaged; frames %d-%d have to be recomputed",
@@ -204,7 +158,7 @@ class ChunkStore:
                 )
             elif damaged.exists():  # a missing file was moved into an earlier output by `join`
                 logger.warning("%s is damaged; its frames have to be encoded again", damaged)
-            self._discard(chunk)
+            self.discard(chunk)
 
     @timed("joining")
     def join(self, times: Sequence[Fraction]) -> None:
@@ -213,19 +167,20 @@ class ChunkStore:
         Args:
             times: the presentation time of each frame in the source, in seconds.
         """
-        files = [file for chunk in self.ranges for file in self._list_files(chunk)]
+        files = [file for chunk in self.ranges for file in self.list_files(chunk)]
         if self._kind == "frames":
-            marker = self.workspace.move_marker
+            marker = self.frames.workspace.move_marker
             with translate_disk_errors(marker.parent), atomic_write(marker) as temporary:
                 temporary.touch()
-        join_chunks(self._job.output, files, times, self._info, self._job.stamps.check_all)
+        check = self._job.stamps.check_all
+        join_chunks(self._job.output, files, times, self._info, check, self._frame_names)
         if self._keep_frames:  # otherwise, the marker goes with the workspace
-            self.workspace.move_marker.unlink(missing_ok=True)
+            self.frames.workspace.move_marker.unlink(missing_ok=True)
 
     def check_disk_space(self) -> None:
         """Logs a warning if the disk is unlikely to hold the remaining frames and chunks."""
         info, render = self._info, self._job.render_format
-        frame_count = info.frames - len(self.workspace.finished_frames())
+        frame_count = info.frames - len(self.frames.finished_frames())
         pixel_bytes = 3 * min(info.bytes_per_channel, render.bit_depth // 8)
         saved_count = frame_count
         if not (self._keep_frames or self._kind == "image"):
@@ -237,87 +192,76 @@ class ChunkStore:
             required_bytes += video_bytes * (1 + frame_count / info.frames)  # joining copies chunks
         elif self._kind == "frames":
             required_bytes += pixel_bytes * info.height * info.width * frame_count
-        free_bytes = shutil.disk_usage(self.workspace.directory).free
+        free_bytes = shutil.disk_usage(self.frames.directory).free
         if required_bytes > free_bytes:
             logger.warning(
                 "%s: needs about %s of temporary disk space, but only %s are free; "
                 "free some, or choose another disk with --workspace",
-                self.workspace.directory,
+                self.frames.directory,
                 tqdm.format_sizeof(required_bytes, "B"),
                 tqdm.format_sizeof(free_bytes, "B"),
             )
 
-    def _has_all_frames(self, chunk: range) -> bool:
-        return all(self.workspace.frame_file(index).exists() for index in reversed(chunk))
+    def has_all_frames(self, chunk: range) -> bool:
+        """Returns whether all frames of a chunk are saved."""
+        return all(self.frames.frame_file(index).exists() for index in reversed(chunk))
 
-    def _are_frames_deleted(self, chunk: range) -> bool:
-        """Returns whether most frames of a chunk are gone. A few may be missing through damage."""
-        saved_count = sum(self.workspace.frame_file(index).exists() for index in chunk)
-        return 2 * saved_count <= len(chunk)
-
-    def _list_files(self, chunk: range) -> list[Path]:
+    def list_files(self, chunk: range) -> list[Path]:
         """Returns the paths of the files into which this job encodes one of its chunks."""
-        if self._kind == "frames":
-            names = self._frame_names[chunk.start : chunk.stop]
-        else:
-            names = [self.workspace.record_file(chunk).stem + self._job.output.suffix.lower()]
-        return [self.workspace.chunk_directory / name for name in names]
+        name = self.frames.chunks[chunk]
+        if self._kind != "frames":
+            return [self._directory / f"{name}{self._job.output.suffix.lower()}"]
+        suffixes = (Path(self._frame_names[index]).suffix for index in chunk)
+        return [self._directory / f"{name}-{n:03}{suffix}" for n, suffix in enumerate(suffixes)]
 
     def _find_damaged_file(self, chunk: range) -> Path | None:
         """Returns the first damaged or missing file of an encoded chunk, or None.
 
         The chunk's record counts as one of the files.
         """
-        record_file = self.workspace.record_file(chunk)
-        record = _read_record(record_file)
-        if record is None or chunk not in self.ranges:
+        record_file = self.frames.record_file(chunk)
+        record = read_record(record_file)
+        if record is None or record.settings != describe_chunk(self.frames.layout, chunk):
             return record_file
-        for file in self._list_files(chunk):
+        names = self._frame_names[chunk.start : chunk.stop] or [self._job.output.name]
+        for file, name in zip(self.list_files(chunk), names, strict=True):
             location = file
             if self._kind != "video" and not file.exists():  # `join` may have moved the image
-                location = final_path(self._job.output, file.name)
+                location = final_path(self._job.output, name)
             with translate_disk_errors(location, "read"):
                 if not location.exists() or hash_file(location) != record.digests.get(file.name):
                     return file
         return None
 
-    def _describe_conflict(self, earlier: dict[str, str]) -> str:
-        """Returns the error message for chunks that were made with the `earlier` settings."""
-        differences = " and ".join(
-            f"{name} {earlier.get(name)} (now {value})".replace("None", "unset")
-            for name, value in self._settings.items()
-            if earlier.get(name) != value
-        )
-        return (
-            f"{self.workspace.directory}: frames have been encoded with {differences}, and then "
-            "deleted; repeat the earlier settings and names to resume, or use --fresh to start over"
-        )
+    def discard(self, chunk: range) -> None:
+        """Deletes a chunk's record and files, so that the chunk no longer counts as encoded."""
+        for file in self.frames.record_file(chunk), *self.list_files(chunk):
+            delete_file(file)
 
-    def _discard(self, chunk: range) -> None:
-        """Deletes a chunk's files and record, so that the chunk no longer counts as encoded."""
-        record_file = self.workspace.record_file(chunk)
-        if record := _read_record(record_file):  # the files can have another format than the job
-            for file in self.workspace.chunk_directory.iterdir():
-                if file.name in record.digests:
-                    delete_file(file)
-        delete_file(record_file)
-
-    def _delete_frames(self, chunks: list[range]) -> None:
+    def _delete_frames(self) -> None:
         """Deletes the frames of encoded chunks, and the checkpoints that no open chunk needs."""
         if self._keep_frames:
             return
-        # The last frames of a loop, or of the previous segment, will blend into these frames.
-        end_keyframes = self.workspace.split_frames()
-        if self._job.settings.loop:
-            end_keyframes.add(0)
-        for index in self.workspace.saved_frames() - end_keyframes:
-            if self.chunk_of(index) in chunks:
-                delete_spent_file(self.workspace.frame_file(index))
-        checkpoints = self.workspace.find_checkpoints(range(self._info.frames))
+        store, open_chunks = self.frames, self.open_chunks()
+        # A loop's last frames blend into frame 0, and a segment's into the next segment's first.
+        # An open chunk can go on from the frame before it.
+        needed = {0} if self._job.settings.loop else set()
+        needed |= {
+            chunk.start - 1
+            for chunk in open_chunks
+            if store.shot_of(chunk.start).first < chunk.start
+        }
+        encoded = set(self.ranges) - set(open_chunks)
+        spent = {index for index in store.saved_frames() if store.chunk_of(index) in encoded}
+        for shot_start in {store.shot_of(index).first for index in spent}:
+            needed.update(store.load_split(shot_start))
+        for index in spent - needed:
+            store.delete_frame(index)
+        checkpoints = store.find_checkpoints(range(self._info.frames))
         needed = set()
         # An open chunk needs its own checkpoints, and the last checkpoint before its start.
-        for chunk in self.open_chunks():
+        for chunk in open_chunks:
             first, stop = (bisect_left(checkpoints, index) for index in (chunk.start, chunk.stop))
             needed.update(checkpoints[max(first - 1, 0) : stop])
         for index in set(checkpoints) - needed:
-            delete_spent_file(self.workspace.checkpoint_file(index))
+            store.delete_checkpoint(index)

@@ -1,90 +1,220 @@
-"""The values by which a job recognises the frames and chunks of an earlier run as its own."""
+"""The fingerprint of each shot: all that decides the shot's stylized frames, and nothing else.
+
+A fingerprint has neither the shot's place nor vidstyle's version, and no setting at its default. A
+kept workspace therefore outlasts a new edit, an upgrade and new settings. To change what goes into
+a fingerprint is to change the workspace's format.
+"""
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Iterable
+import re
+from collections import Counter
+from collections.abc import Sequence
+from functools import cache, cached_property
 from pathlib import Path
-from zlib import crc32
 
-from vidstyle._version import __version__
-from vidstyle.config.values import schedule_entries
-from vidstyle.media.encode import output_kind
-from vidstyle.media.sequences import existing_frames, frame_files, is_sequence
-from vidstyle.pipeline.job import Job
+from vidstyle.config.sections import FLAG_TABLE
+from vidstyle.config.settings import Look, Settings
+from vidstyle.engine import find_palette
+from vidstyle.media.images import read_style
+from vidstyle.media.masks import MaskSequence
+from vidstyle.media.paintings import are_all_styles, find_lender
+from vidstyle.media.source import Source
+from vidstyle.networks.weights import weights_file
+from vidstyle.pipeline.layout import StoredShot, make_key
 from vidstyle.pipeline.preparation import PreparedJob
-from vidstyle.pipeline.workspace import (
-    BIT_DEPTH_KEY,
-    DETECTOR_KEY,
-    PAINTINGS_KEY,
-    VERSION_KEY,
-    Workspace,
-)
+from vidstyle.pipeline.scans import ScannedShot
+from vidstyle.pipeline.segments import closes_loop
+from vidstyle.temporal.style_schedule import StyleSchedule
 
+FRAMES_NAME = "frames"
+"""Name under which a fingerprint holds the digest of the shot's input frames."""
 _HASHED_WEIGHTS_BYTES = 2**20
-"""Number of bytes at the start of the weights file that are hashed for the job's fingerprint.
-Hashing the whole file would take a second."""
+"""Number of bytes at the start of the weights file that are hashed. Hashing the whole file would
+take a second."""
 
 
-def describe_files(job: Job, hash_files: Callable[[Iterable[Path]], str]) -> dict[str, str]:
-    """Returns a digest of a job's input, of its styles, and of its masks and flow files, by name.
+def hash_weights(model: str) -> str:
+    """Returns a digest of the weights that a value of `--model` names. May download them."""
+    with weights_file(model).open("rb") as weights:
+        return hashlib.sha256(weights.read(_HASHED_WEIGHTS_BYTES)).hexdigest()
+
+
+def list_look_values(settings: Settings, affects_frames: bool) -> dict[str, str]:
+    """Returns flag → value for the settings of a look that can act, and are not at their default.
 
     Args:
-        hash_files: returns a digest of the content of some files or directories of frames.
+        affects_frames: whether to list the settings of stylizing, or else those of finishing.
     """
-    settings = job.settings
-    values = {"input": hash_files([job.source]), "style": hash_files(job.styles)}
-    values["--mask"] = hash_files(map(Path, settings.mask))
-    if settings.init_image:
-        values["--init"] = hash_files([settings.init_image])
-    if settings.style_schedule:
-        times = [time for time, _ in schedule_entries(settings.style_schedule)]
-        values["--style-schedule"] = str(times)
-    if flows := settings.flow_files:
-        values["--flow"] = hash_files(flows) + str([file.stem for file in flows])
-    return values
+    return {
+        info.flag: str(getattr(settings, keyword))
+        for keyword, info in FLAG_TABLE.items()
+        if info.is_look
+        and info.affects_frames == affects_frames
+        and getattr(settings, keyword) != info.default
+        and (settings.mask_count or "mask" not in info.needs)
+        and keyword not in ("model", "style_blend")  # these count by their effect
+    }
 
 
-def compute_fingerprint(job: PreparedJob) -> dict[str, str]:
-    """Returns the file hashes and setting values that determine the stylized frames, by name.
+class Fingerprinter:
+    """Describes the shots of a job. Creating it downloads the models, which may fail.
 
-    A job reuses the frames in its workspace only if they were saved with an equal fingerprint.
-    Files count by their contents; a file's name counts only where the name selects a frame.
+    Args:
+        source: the job's input in the render format.
     """
-    from vidstyle.networks.weights import weights_file  # loads torch
 
-    def hash_files(paths: Iterable[Path]) -> str:
-        digest = hashlib.sha256()
-        for path in paths:
-            digest.update(b"/")  # separates the frames of one mask from those of the next
-            for file in frame_files(path).values():
-                digest.update(job.stamps.find_digest(file).encode())
-        return digest.hexdigest()
+    def __init__(self, job: PreparedJob, source: Source) -> None:
+        self._job = job
+        self._source = source
+        self._looks = job.list_looks()
+        self._is_painting = cache(lambda path: job.paintings.is_painting(read_style(path)))
+        self._look_values = [self._describe_look(look.settings) for look in self._looks]
 
-    settings, render = job.settings, job.render_format
-    values = describe_files(job, hash_files)
-    values |= {key: value for key, value in settings.frame_values().items() if key not in values}
-    values["--render-size"] = str(max(render.size) if render.is_enlarged else None)
-    if settings.keyframes:
-        values[PAINTINGS_KEY] = job.paintings.digest
-    # Only the content of the weights matters, not how the file was selected.
-    with weights_file(settings.model).open("rb") as weights:
-        values["--model"] = hashlib.sha256(weights.read(_HASHED_WEIGHTS_BYTES)).hexdigest()
-    return values | {VERSION_KEY: __version__, DETECTOR_KEY: job.resolve_detector()}
+    def describe_shots(self, scanned: Sequence[tuple[ScannedShot, int]]) -> list[StoredShot]:
+        """Returns the fingerprints and keys of all shots, given the result of `scan_looks`."""
+        masks, mask_keys = self._describe_masks([shot for shot, _ in scanned])
+        shots: list[StoredShot] = []
+        repetitions: Counter[str] = Counter()
+        for number, (shot, look) in enumerate(scanned):
+            frames, settings = shot.scan.frames, self._looks[look].settings
+            values = {
+                FRAMES_NAME: shot.frames_key,
+                "letterbox": shot.letterbox_key if settings.keep_bars else "",
+                "--select" if settings.select else "--mask": masks[number],
+                "--keyframes": self._describe_paintings(frames),
+                "--flow": self._describe_flow(frames),
+                **self._look_values[look],
+                **self._describe_styles(self._looks[look], frames),
+            }
+            if values["--keyframes"] or (settings.mask_count and settings.mask_feather):
+                values["--size"] = str(self._job.render_format.output_size)
+            if settings.temporal_weight and closes_loop(self._source, settings, frames):
+                values["--loop"] = shots[0].key if shots else "True"
+            fingerprint = {name: value for name, value in values.items() if value}
+            key = make_key(fingerprint)
+            shots.append(
+                StoredShot(
+                    first=frames.start,
+                    count=len(frames),
+                    look=look,
+                    fingerprint=fingerprint,
+                    key=make_key([key, repetitions[key]]) if repetitions[key] else key,
+                    mask_keys=mask_keys[number],
+                    finishing=list_look_values(settings, affects_frames=False),
+                )
+            )
+            repetitions[key] += 1
+        return shots
 
+    def _describe_look(self, settings: Settings) -> dict[str, str]:
+        """Returns the part of a fingerprint that all shots of a look share."""
+        info = self._source.info
+        values = list_look_values(settings, affects_frames=True)
+        values["render size"] = f"{info.width}x{info.height}"
+        values["bit depth"] = str(8 * info.bytes_per_channel)
+        if settings.changes_frames(bool(self._job.paintings)):
+            values["--model"] = hash_weights(settings.model)[:16]
+            values["detector of people"] = self._job.resolve_detector(settings)
+        if settings.init_image:
+            values["--init"] = self._job.style_stamps.find_digest(settings.init_image)[:16]
+        if settings.recolor_style:
+            values["--recolor-style"] = self._palette_key
+        return values
 
-def list_chunk_settings(job: Job) -> dict[str, str]:
-    """Returns the settings of finishing and encoding by flag, which all chunks must share."""
-    output_format = job.output.name if is_sequence(job.output) else job.output.suffix.lower()
-    settings = {"the output format": output_format, **job.settings.output_values()}
-    names = [file.name for file in existing_frames(job.source)]
-    if names and output_kind(job.output) == "frames":  # the outputs are named after the inputs
-        checksum = crc32(ascii(names).encode())
-        settings["the input frames"] = f"{names[0]} to {names[-1]}, name checksum {checksum:x}"
-    return settings
+    @cached_property
+    def _palette_key(self) -> str:
+        """A digest of the frame whose colours `recolor_style` gives to the styles, if any."""
+        palette = find_palette(self._source.frames(), self._looks)
+        return "" if palette is None else self._describe_frame(palette.index)
 
+    def _describe_frame(self, index: int) -> str:
+        (image,) = self._source.decode([self._source.numbers[index]])
+        return self._source.digest(image).hex()[:16]
 
-def find_workspace(job: PreparedJob) -> Workspace:
-    """Returns a job's workspace with the job's fingerprint, without creating or locking it."""
-    manifest = compute_fingerprint(job) | {BIT_DEPTH_KEY: str(job.render_format.bit_depth)}
-    return Workspace(job.workspace_directory, manifest, job.paintings)
+    def _describe_styles(self, look: Look, frames: range) -> dict[str, str]:
+        """Returns digests of the styles that a shot shows, and of their weights in each frame."""
+        settings, paintings = look.settings, self._job.paintings
+        if not settings.changes_frames(bool(paintings)) or not (look.styles or paintings):
+            return {}
+        if look.styles:
+            styles = [self._describe_style(path, settings) for path in look.styles]
+        elif are_all_styles(settings, settings.mask_count):
+            styles = [*map(self._describe_lender, paintings)]
+        else:  # without the temporal loss, each frame has its own nearest painting
+            parts = [frames] if settings.temporal_weight else [range(i, i + 1) for i in frames]
+            lenders = [find_lender(part, paintings) for part in parts]
+            digests = {index: self._describe_lender(index) for index in set(lenders)}
+            return {"style": make_key([digests[index] for index in lenders])}
+        info = self._source.info
+        schedule = StyleSchedule(
+            settings, len(styles), rate=info.rate, start=info.start, times=self._source.times
+        )
+        shown, _ = schedule.select(frames)
+        weights = [
+            [round(row[style], 9) for style in shown] for row in schedule.list_weights(frames)
+        ]
+        return {
+            "style": make_key([styles[style] for style in shown]),
+            "weights of the styles": make_key(weights) if len(shown) > 1 else "",
+        }
+
+    def _describe_style(self, path: Path, settings: Settings) -> str:
+        """Returns a digest of a style's file. A style that is a painting keeps its border."""
+        is_painting = settings.crop_style and settings.keyframes and self._is_painting(path)
+        return self._job.style_stamps.find_digest(path) + (" uncropped" if is_painting else "")
+
+    def _describe_lender(self, index: int) -> str:
+        """Returns a digest of a painting as a style, with the frame that shows through it."""
+        paintings = self._job.paintings
+        background = self._describe_frame(index) if index in paintings.transparent else ""
+        return paintings.digests[index] + background
+
+    def _describe_paintings(self, frames: range) -> str:
+        digests = self._job.paintings.digests
+        own = [(index - frames.start, digests[index]) for index in digests if index in frames]
+        return make_key(own) if own else ""
+
+    def _describe_flow(self, frames: range) -> str:
+        """Returns a digest of the .flo files between a shot's frames, or else of the estimator."""
+        flow = self._job.settings.flow
+        if not self._flow_files:
+            return "" if flow == FLAG_TABLE["flow"].default else flow
+        own = [
+            (current - frames.start, other - frames.start, self._job.stamps.find_digest(file))
+            for (current, other), file in self._flow_files.items()
+            if current in frames and other in frames
+        ]
+        return make_key(sorted(own))
+
+    @cached_property
+    def _flow_files(self) -> dict[tuple[int, int], Path]:
+        """The .flo files, by the indices of the two frames."""
+        pattern = re.compile(r"(?:back|for)ward_(\d+)_(\d+)")
+        matches = ((pattern.fullmatch(file.stem), file) for file in self._job.settings.flow_files)
+        return {(int(match[1]) - 1, int(match[2]) - 1): file for match, file in matches if match}
+
+    def _describe_masks(self, shots: Sequence[ScannedShot]) -> tuple[list[str], list[list[str]]]:
+        """Returns a digest of each shot's masks, and each shot's `StoredShot.mask_keys`."""
+        settings = self._job.settings
+        ranges = [shot.scan.frames for shot in shots]
+        if not settings.mask_count:
+            return [""] * len(shots), [[]] * len(shots)
+        sequences = [MaskSequence(Path(path), self._source) for path in settings.mask]
+        if not settings.tracks_objects:
+            digests = [sequence.digest(range(ranges[-1].stop)) for sequence in sequences]
+            parts = (
+                [[mask[index].hex() for index in frames] for mask in digests] for frames in ranges
+            )
+            return [*map(make_key, parts)], [[]] * len(shots)
+        starts = [frames.start for frames in ranges]
+        prompts: list[list[object]] = [[*map(bytes.hex, mask.digest(starts))] for mask in sequences]
+        if settings.select:  # the pixels refer to the first frame
+            names = sorted(set(settings.selected_names))
+            prompts = [[[names, [] if start else settings.selected_points] for start in starts]]
+        keys = [
+            [make_key([shot.frames_key, prompt[number]]) for prompt in prompts]
+            for number, shot in enumerate(shots)
+        ]
+        return [*map(make_key, keys)], keys

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Self
 
-from vidstyle.config.settings import Settings
+from vidstyle.config.settings import Look, Settings
 from vidstyle.errors import UsageError, VidstyleError
 from vidstyle.media.encode import output_path
 from vidstyle.media.images import shorten_name
@@ -31,9 +31,6 @@ class Job:
     output: Path
     """The file, directory of frames or numbered sequence to write."""
     settings: Settings
-    mask_cache: Path | None = None
-    """A directory that holds the tracked masks in place of the workspace. Jobs with the same input,
-    range and selection can share the directory, and then track only once."""
 
     @classmethod
     def create(
@@ -101,6 +98,10 @@ class Job:
             *written_paths(self.output, self.source),
             *Workspace(self.workspace_directory).list_paths(),
         ]
+
+    def list_looks(self) -> list[Look]:
+        """Returns the job's own look, and the look of each entry of `shots`."""
+        return self.settings.list_looks(self.styles)
 
     def open_source(self) -> Source:
         """Opens the job's input, with the frame range, rate and size of `settings`."""

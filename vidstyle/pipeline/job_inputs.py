@@ -1,23 +1,26 @@
-"""Reads the input files of a job, and builds an `Engine` from their contents."""
+"""Reads the input files of a job, and builds an `Engine` for each look from their contents."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Generator, Iterable
+from collections.abc import Collection, Generator, Iterable
 from dataclasses import replace
-from functools import cache, cached_property, partial
+from functools import cache, cached_property, lru_cache, partial
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 from vidstyle.config.sections import SourceSettings
-from vidstyle.config.settings import Settings
-from vidstyle.engine import Engine
+from vidstyle.config.settings import Look, Settings
+from vidstyle.engine import Engine, LookEngines, find_palette
 from vidstyle.finisher import FrameFinisher
 from vidstyle.flow.estimators import read_flow_file
 from vidstyle.media.images import read_style
+from vidstyle.media.paintings import find_lender
 from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import resize, size_of
+from vidstyle.paths import stamp_file
+from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.stamps import InputStamps
 from vidstyle.pipeline.tracked_masks import open_masks
@@ -26,7 +29,7 @@ from vidstyle.shots.cuts import split_shots
 from vidstyle.shots.letterbox import STABLE_LETTERBOX_FRAMES
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.temporal.style_schedule import StyleSchedule
-from vidstyle.types import Flow, Frame, ImageArray, MediaInfo, Size
+from vidstyle.types import Flow, Frame, ImageArray, MaskReader, MediaInfo, Size
 
 _CUT_SEARCH_FRAMES = 256
 """Length of the blocks, in frames, in which a preview searches for cuts. The previews of other
@@ -43,24 +46,39 @@ class JobInputs:
     Attributes:
         source: the input as it is stylized, in the job's render format.
         output_source: the input at the size and the bit depth of the output.
+        looks: the result of `Job.list_looks`. An argument `look` is a position in this list.
+        frames: the job's store, which has the tracked masks. Set it before the first frame is
+            stylized, or the objects to track are selected in each frame independently.
 
     Raises:
         UsageError: the device or flow estimator is not available.
         MediaError: a file cannot be read.
     """
 
+    frames: FrameStore | None = None
+
     def __init__(self, job: PreparedJob, on_step: StepCallback = ignore_progress) -> None:
-        settings = job.settings
         self.job = job
+        self.looks = job.list_looks()
         self.source, self.output_source = job.open_sources()
         # A bound method would form a cycle, which keeps the networks in memory after the job.
         read_frame = partial(_read_frame, self.output_source)
         self._paintings = job.paintings.fit(job.render_format, read_frame)
-        styles = [read_style(path) for path in job.styles]
-        engine = Engine(styles, settings, job.people_detector, partial(_read_flow, job.stamps))
-        engine = engine.choose_styles(self._paintings, settings.mask_count)
-        names = [path.name for path in job.styles]
-        self._engine = engine.prepare_styles(names, self._paintings, self.source.frames())
+        palette = find_palette(self.source.frames(), self.looks)
+        read = cache(read_style)
+
+        @cache
+        def create_engine(look: Look) -> Engine:
+            settings, paths = look
+            detector = job.people_detector if settings.protects_people else "none"
+            engine = Engine(
+                [*map(read, paths)], settings, detector, partial(_read_flow, job.stamps)
+            )
+            engine = engine.choose_styles(self._paintings, settings.mask_count)
+            return engine.prepare_styles([path.name for path in paths], self._paintings, palette)
+
+        self._engines = LookEngines([*map(create_engine, self.looks)])
+        job.style_stamps.check_all()
         self._on_step = on_step
 
     @cached_property
@@ -69,63 +87,89 @@ class JobInputs:
         return replace(self.output_source.info, has_alpha=self.source.has_transparency())
 
     @cached_property
-    def schedule(self) -> StyleSchedule:
-        """The style weights and masks of each frame, for use by the stylizing thread only."""
-        return self.open_schedule(self.source)
+    def masks(self) -> list[MaskReader]:
+        """The masks at the render size, for use by the stylizing thread only."""
+        return self.open_masks(self.source)
 
-    def open_schedule(self, source: Source) -> StyleSchedule:
-        """Returns a new schedule of the style weights and masks, at the size of `source`.
+    def open_masks(self, source: Source) -> list[MaskReader]:
+        """Opens the masks at the size of `source`. They keep their position, so share none."""
+        masks = open_masks(self.job, source, self.frames)
+        self.job.stamps.check_all()  # masks may have changed while opening
+        return masks
 
-        Call `track_masks` first, or the objects to track are selected in each frame independently.
-        A schedule keeps its position in the mask files, so each thread needs its own schedule.
-        """
-        info = self.output_source.info
-        masks = open_masks(self.job, source)
-        self.job.stamps.check_all()  # masks or styles may have changed while opening
-        style_count = self._engine.count_styles(bool(self._paintings))
+    def open_schedule(self, look: int, masks: list[MaskReader]) -> StyleSchedule:
+        """Returns the style weights and masks of each frame under a look."""
+        info, settings = self.output_source.info, self.looks[look].settings
+        style_count = self._engines.all[look].count_styles(bool(self._paintings))
         return StyleSchedule(
-            self.job.settings, style_count, masks, info.rate, info.start, info.size
+            settings, style_count, masks, info.rate, info.start, info.size, self.source.times
         )
 
-    def stylize_shot(self, frames: Iterable[Frame], **options: Any) -> Generator[StylizedFrame]:
+    def stylize_shot(
+        self, frames: Iterable[Frame], look: int = 0, **options: Any
+    ) -> Generator[StylizedFrame]:
         """Calls `Engine.stylize_shot` with the job's masks, paintings and step callback."""
-        return self._engine.stylize_shot(
+        options.setdefault("paintings", self._paintings)
+        return self._engines.take(look).stylize_shot(
             frames,
-            schedule=self.schedule,
-            paintings=self._paintings,
+            schedule=self.open_schedule(look, self.masks),
             on_step=self._on_step,
             runs_ahead=True,
             **options,
         )
 
-    def stylize_frame(self, index: int) -> StylizedFrame:
-        """Stylizes one frame independently of its neighbours, and records the time in `seconds`."""
-        frame = self.source.frame_at(index)
-        if self._engine.styles or self._paintings:
-            self._engine.load_networks()  # a download must not count as stylization
-        settings = self.job.settings
-        has_outlines = self._engine.styles and settings.outlines and settings.temporal_weight
-        is_painted = bool(has_outlines) and self._shares_shot_with_painting(index)
+    def stylize_frame(self, index: int, look: int = 0, shot: range | None = None) -> StylizedFrame:
+        """Stylizes one frame independently of its neighbours, and records the time in `seconds`.
+
+        Args:
+            shot: the frame's shot. If that is unknown, a search for cuts may be needed.
+        """
+        frame, engine = self.source.frame_at(index), self._engines.take(look)
+        if engine.styles or self._paintings:
+            engine.load_networks()  # a download must not count as stylization
+        settings, paintings = engine.settings, self._paintings
+        options: dict[str, Any] = {}
+        if engine.styles and settings.outlines and settings.temporal_weight:
+            if shot is None:
+                options["is_painted"] = self._find_in_shot(index, paintings) is not None
+            else:
+                options["is_painted"] = any(other in shot for other in paintings)
+        elif shot and paintings and settings.temporal_weight and not engine.styles:
+            used = {find_lender(shot, paintings), index} & paintings.keys()
+            options["paintings"] = {other: paintings[other] for other in used}
         start = time.monotonic()
-        (result,) = self.stylize_shot([frame], is_painted=is_painted)
+        (result,) = self.stylize_shot([frame], look, **options)
         return replace(result, seconds=time.monotonic() - start)
 
-    def _shares_shot_with_painting(self, index: int) -> bool:
-        """Returns whether no cut lies between a frame and the nearest painting on either side."""
-        earlier = [other for other in self._paintings if other <= index]
-        later = [other for other in self._paintings if other > index]
-        spans = [(other, index) for other in earlier[-1:]] + [(index, other) for other in later[:1]]
-        values = {key: getattr(self.job.settings, key) for key in SourceSettings.model_fields}
-        video = self.job.source, SourceSettings.model_construct(**values), self.source.info.size
-        return any(all(_is_uncut(*video, *part) for part in _split_span(*span)) for span in spans)
+    def find_look(self, index: int) -> int:
+        """Returns the look of a frame's shot, after a search for cuts up to the entries."""
+        located = self.source.locate_looks(self.job.settings.shots)
+        looks: dict[int | None, int] = {other: look for look, other in located.items()}
+        return looks.get(self._find_in_shot(index, sorted(located.values())), 0)
 
-    def finish_preview(self, stylized: ImageArray, frame: Frame, settings: Settings) -> ImageArray:
+    def _find_in_shot(self, index: int, others: Collection[int]) -> int | None:
+        """Returns a neighbour of a frame among ascending frame indices, if no cut lies between."""
+        earlier = [other for other in others if other <= index]
+        later = [other for other in others if other > index]
+        values = {key: getattr(self.job.settings, key) for key in SourceSettings.model_fields}
+        settings = SourceSettings.model_construct(**values)
+        version = hash((*map(stamp_file, dict.fromkeys(self.source.input_files)),)) if others else 0
+        video = self.job.source, version, settings, self.source.info.size
+        for other in earlier[-1:] + later[:1]:
+            if all(_is_uncut(*video, *part) for part in _split_span(*sorted([index, other]))):
+                return other
+        return None
+
+    def finish_preview(
+        self, stylized: ImageArray, frame: Frame, settings: Settings, look: int = 0
+    ) -> ImageArray:
         """Finishes a stylized image of any size, (h, w, 3), for a job from `prepare_preview`.
 
         Args:
-            settings: the settings of finishing, such as `strength`, in place of the job's.
+            settings: the settings of finishing, such as `strength`, in place of the look's.
         """
-        finisher = FrameFinisher(settings, self.job.render_format, self.schedule)
+        schedule = self.open_schedule(look, self.masks)
+        finisher = FrameFinisher(settings, self.job.render_format, schedule)
         return finisher.finish(resize(stylized, size_of(frame.image)), frame, frame).image
 
 
@@ -140,9 +184,14 @@ def _split_span(first: int, last: int) -> Iterable[tuple[int, int]]:
     return pairwise([first, *borders, last])
 
 
-@cache  # the previews of other frames, styles and presets need not decode the frames again
-def _is_uncut(path: Path, settings: SourceSettings, size: Size, first: int, last: int) -> bool:
-    """Returns whether two frames, given by index, share a shot. Decodes up to the next cut."""
+@lru_cache(2**12)  # the previews of other frames, styles and presets need not decode again
+def _is_uncut(
+    path: Path, _version: int, settings: SourceSettings, size: Size, first: int, last: int
+) -> bool:
+    """Returns whether two frames, given by index, share a shot. Decodes up to the next cut.
+
+    `_version` only extends the cache key, so that a changed file misses.
+    """
     source = open_source(path, settings).downscale(max(size))
     start = max(first - STABLE_LETTERBOX_FRAMES, 0)  # a cut depends on the frames before the cut
     for shot in split_shots(source.frames(start)):

@@ -33,9 +33,9 @@ _MAX_ATTEMPTS = 4
 
 @dataclass
 class _Task:
-    """A pickled call, and the state by which another thread stops the call."""
+    """A call, and the state by which another thread stops the call."""
 
-    call: bytes
+    call: tuple[Callable[..., Any], tuple[Any, ...]]
     is_stopped: bool = False
     process: subprocess.Popen[bytes] | None = None
     """The process that is running the call, if any."""
@@ -102,7 +102,7 @@ class LocalWorkers:
 
     def submit(self, function: Callable[..., Any], *arguments: Any) -> Future[Any]:
         """Queues `function(*arguments)`, which must be picklable, and returns its future."""
-        task = _Task(pickle.dumps((function, arguments)))
+        task = _Task((function, arguments))
         future = self._threads.submit(self._run, task)
         self._tasks[future] = task
         future.add_done_callback(self._tasks.pop)
@@ -130,6 +130,7 @@ class LocalWorkers:
 
     def _run(self, task: _Task) -> Any:
         """Has an idle worker run a task, and returns the result or raises the task's error."""
+        call = pickle.dumps(task.call)  # only now, since every task holds the job's paintings
         worker = self._idle.get()
         try:
             for _ in range(_MAX_ATTEMPTS):
@@ -139,7 +140,7 @@ class LocalWorkers:
                     process: Any = worker.start()
                     task.process = process
                 try:
-                    pickle.dump(task.call, process.stdin)
+                    pickle.dump(call, process.stdin)
                     process.stdin.flush()
                     result, error = pickle.load(process.stdout)
                 except (OSError, EOFError, pickle.UnpicklingError):

@@ -11,10 +11,11 @@ from pathlib import Path
 from vidstyle.paths import delete_file, walk_tree
 
 _OWN_PATH = re.compile(
-    r"""job\.json|owner|lock|frames|scans|checkpoints|splits|paintings|chunks|masks(/\d+)?
-    |(frames|paintings)/\d{7}\.png|(scans|checkpoints)/\d{7}\.npz|splits/\d{7}\.json
-    |paintings/origin|masks/\d+(\.npz|/frame_\d{6,}\.png)
-    |chunks/(\d{7}-\d{7}\.\w+|moving|\.[0-9a-f]{6}(/.*)?)
+    r"""job(-1)?\.json|owner|lock|frames|scans|checkpoints|splits|paintings|chunks|masks
+    |frames/([0-9a-f]{16}-)?\d{7}\.png|(scans|checkpoints)/([0-9a-f]{16}-)?\d{7}\.npz
+    |splits/([0-9a-f]{16}|\d{7})\.json|masks/([0-9a-f]{16}|\d+)(\.npz|/frame_\d{6,}\.png)?
+    |chunks/(\d{7}-\d{7}(-[0-9a-f]{8}(-\d+)?)?\.\w+|moving|\.[0-9a-f]{6}(/.*)?)
+    |paintings/(\d{7}\.png|origin)  # this line, and the names without a key, are of format 1
     |(.*/)?(\.DS_Store|Thumbs\.db|desktop\.ini)  # a file manager's notes on a directory""",
     re.VERBOSE,
 )
@@ -24,7 +25,7 @@ _OWN_PATH = re.compile(
 def list_own_paths(workspace: Path) -> list[Path]:
     """Returns the paths that jobs have written below a workspace, each before its directory."""
     frames = set()
-    for record in workspace.glob("chunks/*.json"):  # an output's frames have the input's names
+    for record in workspace.glob("chunks/*.json"):  # in format 1, frames have the input's names
         with suppress(OSError, ValueError, TypeError, KeyError, RecursionError):
             frames |= {f"chunks/{name}" for name in json.loads(record.read_bytes())["digests"]}
 

@@ -1,39 +1,36 @@
-"""Contact sheet of one frame stylized with several presets or styles."""
+"""Previews: one frame with several presets or styles, or one frame of every shot."""
 
 from __future__ import annotations
 
-import math
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import replace
 from itertools import product
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import numpy as np
-from PIL import Image, ImageDraw
 
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
-from vidstyle.limits import MAX_IMAGE_SIDES_PX, MAX_SIDE_PX, describe_excess
 from vidstyle.media.encode import check_file, check_no_overlap, check_parent_writable, output_kind
 from vidstyle.media.images import read_style, write_image
 from vidstyle.media.sequences import existing_frames
 from vidstyle.ops.resize import size_of
+from vidstyle.pipeline.contact_sheet import check_sheet_size, draw_contact_sheet
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.preparation import prepare_preview
+from vidstyle.pipeline.preparation import prepare_job, prepare_preview
 from vidstyle.pipeline.validation import check_inputs, find_unmet_needs, report_blend
 from vidstyle.progress import Progress
-from vidstyle.types import ImageArray, to_uint8
+from vidstyle.types import ImageArray, Size
 
-_MAX_THUMBNAIL_SIDE_PX = 320
-"""Longest side, in pixels, at which the previewed frame is stylized and shown."""
-_MARGIN_PX = 24
-"""Space around and between the cells of the contact sheet, in pixels."""
-_CAPTION_HEIGHT_PX = 48
-"""Height reserved for the two-line caption below each thumbnail, in pixels."""
-_MIN_CAPTION_WIDTH_PX = 200
-"""Smallest width of a cell, in pixels, which leaves room for the caption of a narrow thumbnail."""
-_COLUMNS = 4
-"""Largest number of cells in a row of the contact sheet."""
+if TYPE_CHECKING:
+    from vidstyle.pipeline.job_inputs import JobInputs
+    from vidstyle.shots.scan import ShotScan
+
+_MAX_TILE_SIDE_PX = 320
+"""Longest side, in pixels, at which a previewed frame is stylized and shown without `--size`."""
+_MIN_LIGHT_FRACTION = 0.8
+"""Least light of the frame that stands for a shot, as a fraction of the shot's fullest light."""
 MAX_PREVIEW_STEPS = 6
 """Upper limit on `iterations` in a preview that uses the quarter network."""
 
@@ -63,52 +60,119 @@ def preview(
         UsageError: a path or setting is invalid.
         MediaError: an input cannot be read, or the sheet cannot be written.
     """
-    if output_kind(sheet) != "image":
-        raise UsageError(f"{sheet}: a preview must be an image; use a name that ends in .png")
     alternatives = [existing_frames(style) or [style] for style in styles]
-    _check_sheet_size(sheet, len(styles) + 1 + math.prod(map(len, [*alternatives, presets])))
     jobs = {}
     for blend, preset in product(product(*alternatives), presets):
         names = [style.name for style in blend if style not in styles]
         jobs[", ".join([*names, preset])] = Job.from_paths(source, blend, sheet, presets[preset])
-    for job in jobs.values():
-        check_inputs(job)
-        check_no_overlap(job.outputs, job.inputs)
-    check_parent_writable(sheet)
-    check_file(sheet, overwrite)
+    _check_jobs([*jobs.values()], sheet, overwrite)
+    job = next(reversed(jobs.values()))
+    check_sheet_size(sheet, len(styles) + 1 + len(jobs), _find_tile_size([*jobs.values()]))
     job.settings.warn_about_ignored(keywords, find_unmet_needs(job))
     report_blend(job, source)
-
-    from vidstyle.pipeline.job_inputs import JobInputs  # loads torch, which takes seconds
 
     cache = {}
     cells: list[tuple[ImageArray, str]] = []
     for name, job in jobs.items():
         progress.stage(f"stylizing {name}", len(cells), len(jobs))
         settings = job.settings
-        preview_job = replace(job, settings=preview_settings(settings))
-        inputs = JobInputs(prepare_preview(preview_job, _MAX_THUMBNAIL_SIDE_PX))
+        inputs = _open_preview(job)
         is_prompted = settings.selected_points or settings.mask_track  # prompts refer to frame 0
         index = 0 if settings.start or is_prompted else inputs.source.info.frames // 2
-        cache_key = str((job.styles, settings.frame_values()))
+        look = inputs.find_look(index)
+        own_settings, own_styles = job.list_looks()[look]
+        cache_key = str((own_styles, own_settings.frame_values()))
         if cache_key not in cache:  # presets that differ only in compositing share one result
-            cache[cache_key] = inputs.stylize_frame(index)
+            cache[cache_key] = inputs.stylize_frame(index, look)
         stylized = cache[cache_key]
-        image = inputs.finish_preview(stylized.image, stylized.frame, settings)
+        image = inputs.finish_preview(stylized.image, stylized.frame, own_settings, look)
         cells.append((image, name))
 
     originals = [(stylized.frame.image, f"source\nat {float(stylized.frame.time):.1f} s")]
     originals += [(read_style(path), path.name) for path in styles if path.is_file()]
-    write_image(sheet, _draw_contact_sheet(originals + cells))
+    write_image(sheet, draw_contact_sheet(originals + cells, size_of(stylized.frame.image)))
 
 
-def _check_sheet_size(sheet: Path, cell_count: int) -> None:
-    """Raises UsageError if a contact sheet with this many cells could exceed a limit."""
-    stride = _MAX_THUMBNAIL_SIDE_PX + _MARGIN_PX
-    height = math.ceil(cell_count / _COLUMNS) * (stride + _CAPTION_HEIGHT_PX) + _MARGIN_PX
-    max_side = MAX_IMAGE_SIDES_PX.get(sheet.suffix.lower(), MAX_SIDE_PX)
-    if excess := describe_excess((height, _COLUMNS * stride + _MARGIN_PX), max_side=max_side):
-        raise UsageError(f"{sheet}: {cell_count} tiles need up to {excess}; compare fewer styles")
+def preview_shots(jobs: Mapping[str, Job], progress: Progress, overwrite: bool = False) -> int:
+    """Writes a contact sheet with one frame of every shot, in the look that the shot will get.
+
+    Args:
+        jobs: the name to show in a caption → a job whose output is the sheet.
+
+    Returns:
+        The number of shots.
+
+    Raises:
+        UsageError: a path or setting is invalid.
+        MediaError: an input cannot be read, or the sheet cannot be written.
+    """
+    sheet = next(iter(jobs.values())).output
+    _check_jobs([*jobs.values()], sheet, overwrite)
+    from vidstyle.pipeline.scans import scan_looks  # loads torch, which takes seconds
+
+    shots = {}
+    for name, job in jobs.items():
+        whole = prepare_job(job.override(size=None))  # `size` is the tiles', and could move a cut
+        shots[name] = scan_looks(whole, whole.open_sources()[0], None, progress)
+    count, tile_size = sum(map(len, shots.values())), _find_tile_size([*jobs.values()])
+    check_sheet_size(sheet, count, tile_size)
+
+    cells: list[tuple[ImageArray, str]] = []
+    for name, job in jobs.items():
+        inputs = _open_preview(job)
+        for number, ((scan, *_), look) in enumerate(shots[name], 1):
+            progress.stage(f"stylizing shot {number} of {name}", len(cells), count)
+            is_prompted = job.settings.mask_track or (job.settings.selected_points and number == 1)
+            index = scan.first if is_prompted else _choose_frame(scan)
+            result = inputs.stylize_frame(index, look, scan.frames)
+            settings = inputs.looks[look].settings
+            image = inputs.finish_preview(result.image, result.frame, settings, look)
+            minutes, seconds = divmod(float(result.frame.time), 60)
+            caption = f'at = "{inputs.source.numbers[index]}f" ({minutes:.0f}:{seconds:04.1f})'
+            cells.append((image, f"{caption}\nshot {number} of {name}"))
+    write_image(sheet, draw_contact_sheet(cells, tile_size))
+    return count
+
+
+def _choose_frame(scan: ShotScan) -> int:
+    """Returns the index of the middle frame among a shot's well-lit frames.
+
+    A single frame is stylized without the shot's illumination gain, and so at full light.
+    """
+    light = scan.opacity * np.minimum(scan.illumination_gain.mean(axis=1), 1)
+    lit = np.flatnonzero(light >= _MIN_LIGHT_FRACTION * light.max())
+    return scan.first + int(lit[len(lit) // 2])
+
+
+def _check_jobs(jobs: Sequence[Job], sheet: Path, overwrite: bool) -> None:
+    """Validates the inputs of a preview's jobs, and the path of the sheet."""
+    if output_kind(sheet) != "image":
+        raise UsageError(f"{sheet}: a preview must be an image; use a name that ends in .png")
+    for job in jobs:
+        check_inputs(job)
+        check_no_overlap(job.outputs, job.inputs)
+    check_parent_writable(sheet)
+    check_file(sheet, overwrite)
+
+
+def _find_tile_size(jobs: Sequence[Job]) -> Size:
+    """Returns the (height, width) that holds a previewed frame of any of the jobs."""
+    distinct = {(job.source, job.settings.size): job for job in jobs}.values()
+    sizes = (job.open_source().downscale(_find_tile_side(job)).info.size for job in distinct)
+    height, width = map(max, zip(*sizes, strict=True))
+    return height, width
+
+
+def _find_tile_side(job: Job) -> int:
+    return job.settings.size or _MAX_TILE_SIDE_PX
+
+
+def _open_preview(job: Job) -> JobInputs:
+    """Opens a job's files for stylizing single frames at the size of a tile."""
+    from vidstyle.pipeline.job_inputs import JobInputs  # loads torch, which takes seconds
+
+    fast_job = replace(job, settings=preview_settings(job.settings))
+    return JobInputs(prepare_preview(fast_job, _find_tile_side(job)))
 
 
 def preview_settings(settings: Settings) -> Settings:
@@ -121,25 +185,3 @@ def preview_settings(settings: Settings) -> Settings:
         return settings
     steps = min(settings.iterations, MAX_PREVIEW_STEPS)
     return settings.override(network_width="pruned", iterations=steps)
-
-
-def _draw_contact_sheet(cells: Sequence[tuple[ImageArray, str]]) -> ImageArray:
-    """Arranges (image, caption) pairs in a grid. The first image sets the cell size."""
-    height, width = size_of(cells[0][0])
-    stride_x = max(width, _MIN_CAPTION_WIDTH_PX) + _MARGIN_PX
-    stride_y = height + _CAPTION_HEIGHT_PX + _MARGIN_PX
-    sheet_width = min(len(cells), _COLUMNS) * stride_x + _MARGIN_PX
-    sheet_height = math.ceil(len(cells) / _COLUMNS) * stride_y + _MARGIN_PX
-    sheet = Image.new("RGB", (sheet_width, sheet_height), "white")
-    draw = ImageDraw.Draw(sheet)
-    for index, (image, caption) in enumerate(cells):
-        row, column = divmod(index, _COLUMNS)
-        x = _MARGIN_PX + column * stride_x
-        y = _MARGIN_PX + row * stride_y
-        thumbnail = Image.fromarray(to_uint8(image))
-        thumbnail.thumbnail((width, height))
-        # Paint over the previous cell's caption where it extends into this cell.
-        draw.rectangle((x - _MARGIN_PX, y, sheet_width, y + stride_y), "white")
-        sheet.paste(thumbnail, (x, y))
-        draw.text((x, y + height + 8), caption, "black", font_size=16)
-    return np.asarray(sheet)

@@ -17,10 +17,10 @@ from pathlib import Path
 from vidstyle.config.fields import to_flag
 from vidstyle.config.sections import EncodeSettings, RunSettings
 from vidstyle.config.settings import Settings
+from vidstyle.config.values import schedule_entries
 from vidstyle.media.encode import output_kind
 from vidstyle.media.sequences import frame_files
 from vidstyle.paths import find_cache_directory, hash_file, stamp_file
-from vidstyle.pipeline.fingerprint import describe_files
 from vidstyle.pipeline.job import Job
 
 logger = logging.getLogger(__name__)
@@ -46,14 +46,36 @@ class Provenance:
             for key, value in job.settings
             if value != getattr(defaults, key) and key not in ignored
         }
-        values |= describe_files(job, self._hash_files)
-        if job.settings.keyframes:
-            paths = [*map(Path, job.settings.keyframes)]
-            names = [file.name for path in paths for file in frame_files(path).values()]
-            values["--keyframes"] = self._hash_files(paths) + ascii(names)
-        if model_file := job.settings.model_file:
-            values["--model"] = self._hash_files([model_file])
+        values |= {"input": self._hash_files([job.source])}
+        values |= self._describe_files(job.settings, job.styles)
+        if job.settings.shots:
+            values["--shots"] = str(
+                [
+                    (entry.at, dict(entry.values) | self._describe_files(*look))
+                    for entry, look in zip(job.settings.shots, job.list_looks()[1:], strict=True)
+                ]
+            )
         return {name: _hash_text(value) for name, value in values.items()}
+
+    def _describe_files(self, settings: Settings, styles: Iterable[Path]) -> dict[str, str]:
+        """Returns digests of the styles, and of the files that settings name, by name."""
+        values = {"style": self._hash_files(styles)}
+        if settings.style_schedule:
+            times = [time for time, _ in schedule_entries(settings.style_schedule)]
+            values["--style-schedule"] = str(times)
+        files = {
+            "--mask": [*map(Path, settings.mask)],
+            "--init": [*filter(None, [settings.init_image])],
+            "--model": [*filter(None, [settings.model_file])],
+            "--flow": settings.flow_files,
+            "--keyframes": [*map(Path, settings.keyframes)],
+        }
+        values |= {flag: self._hash_files(paths) for flag, paths in files.items() if paths}
+        for flag in values.keys() & {"--flow", "--keyframes"}:  # their names select the frames
+            values[flag] += ascii(
+                [file.name for path in files[flag] for file in frame_files(path).values()]
+            )
+        return values
 
     def record(self, output: Path, origin: Origin) -> None:
         """Notes the origin of a finished output. Logs a warning if the cache cannot be written."""

@@ -13,15 +13,16 @@ from vidstyle.config.settings import Settings
 from vidstyle.console import ProgressBar
 from vidstyle.errors import UsageError, WorkspaceError, translate_memory_errors
 from vidstyle.paths import PathLike
-from vidstyle.pipeline.chunks import ChunkStore, is_output_partly_moved
-from vidstyle.pipeline.fingerprint import find_workspace
+from vidstyle.pipeline.chunks import is_output_partly_moved
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.pipeline.validation import check_job, check_workers, find_unmet_needs, report_blend
+from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Progress, record_stage_times
 
 if TYPE_CHECKING:
     from vidstyle.pipeline.job_inputs import JobInputs
+    from vidstyle.pipeline.planning import Plan
 
 logger = logging.getLogger(__name__)
 
@@ -45,8 +46,8 @@ def stylize(
 
     Frames are encoded in chunks while the job runs. The chunks, and the frames that wait for their
     chunk, are kept in the workspace `OUTPUT.vidstyle/`, or in the directory `workspace`.
-    Repeating an interrupted call therefore resumes the job. Shots and stage times are logged at
-    level INFO.
+    A later call with the same output reuses each shot that the workspace holds unchanged, and so
+    resumes an interrupted job. Shots and stage times are logged at level INFO.
 
     Args:
         source: a video, an image, a directory of frames, or a pattern such as `shot.%04d.png`.
@@ -57,13 +58,14 @@ def stylize(
         preset: the name of a preset, or the path of a settings file, or a list of those,
             which apply in order.
         overwrite: replace an existing output.
-        fresh: delete the workspace of an earlier run instead of resuming.
+        fresh: delete the workspace of an earlier run instead of reusing its shots.
         keep_workspace: keep all stylized frames, also when the job has finished. A later job with
-            the same frames and output then only composites and encodes the frames.
+            the same output then stylizes only the shots that have changed.
         progress: True for a progress bar, or a `Progress` that receives the job's events.
         workers: the number of shots, or segments of long shots, to stylize in parallel: in
             processes of this machine, or on the Ray cluster that `RAY_ADDRESS` names.
-        **keywords: settings, named like the flags: `style_scale=2` for `--style-scale 2`.
+        **keywords: settings, named like the flags: `style_scale=2` for `--style-scale 2`. `shots`
+            is a list of dictionaries, such as `[{"at": "0:12", "style": "matisse.jpg"}]`.
 
     Returns:
         The path of the output.
@@ -94,21 +96,27 @@ def run_job(
     fresh: bool = False,
     keep_workspace: bool = False,
     workers: int | None = None,
+    follows_workers: bool = False,
 ) -> Path:
-    """Validates and runs a job, and returns the path of the output. See `stylize`."""
+    """Validates and runs a job, and returns the path of the output. See `stylize`.
+
+    Args:
+        follows_workers: whether `stylize_on_workers` has just run the job, and reported its reuse.
+    """
     check_job(job, overwrite or (not fresh and is_output_partly_moved(job)))
     check_workers(workers)
     with record_stage_times(), closing(progress), ExitStack() as stack:
         progress.stage("starting")
-        job = prepare_job(job, bool(workers), fresh)
+        job = prepare_job(job)
         from vidstyle.device import default_torch_state
         from vidstyle.pipeline.job_inputs import JobInputs
+        from vidstyle.pipeline.planning import plan_job
         from vidstyle.pipeline.scheduler import on_local_device, stylize_on_workers
 
         stack.enter_context(default_torch_state())
         inputs = JobInputs(on_local_device(job) if workers else job, progress.step)
-        _report_render_format(inputs)
-        workspace = find_workspace(job)
+        job.render_format.report_enlargement()
+        workspace = Workspace(job.workspace_directory)
         if fresh:
             workspace.clear()
         if workers is not None:
@@ -116,18 +124,19 @@ def run_job(
             if error is not None:
                 raise error
         with workspace:
-            chunks = ChunkStore(job, inputs.output_source, keep_workspace)
-            chunks.prepare()
             try:
-                _complete_chunks(inputs, chunks, progress)
+                plan = plan_job(job, workspace, keep_workspace, progress)
+                if plan.summary and not (workers or follows_workers):
+                    progress.report(plan.summary)
+                _complete_chunks(inputs, plan, progress)
                 progress.stage("joining the chunks")
-                chunks.join(inputs.source.times)
+                plan.chunks.join(inputs.source.times)
             except Exception:  # a half-written input causes errors of any kind
                 job.stamps.check_all()
                 raise
             try:
                 if keep_workspace:
-                    workspace.delete_paintings()
+                    workspace.prune(plan.chunks.frames.layout.list_names())
                 else:
                     workspace.remove()
             except UsageError as error:
@@ -135,48 +144,35 @@ def run_job(
     return Path(job.output)
 
 
-def _report_render_format(inputs: JobInputs) -> None:
-    """Logs a warning if the stylized frames have fewer pixels or bits than the output."""
-    inputs.job.render_format.report_enlargement()
-    if inputs.source.info.bytes_per_channel < inputs.output_source.info.bytes_per_channel:
-        logger.warning(
-            "%s: the frames were stylized in 8 bits, fewer than %s can hold; "
-            "for the input's full depth, stylize them again with --fresh",
-            inputs.job.workspace_directory,
-            inputs.job.output,
-        )
-
-
-def _complete_chunks(inputs: JobInputs, chunks: ChunkStore, progress: Progress) -> None:
+def _complete_chunks(inputs: JobInputs, plan: Plan, progress: Progress) -> None:
     """Stylizes and encodes on this machine the chunks that a job lacks, and verifies all.
 
     Raises:
         WorkspaceError: the workspace cannot be written, or a file in the workspace is damaged.
     """
     from vidstyle.pipeline.encoder import ChunkEncoder
-    from vidstyle.pipeline.segments import scan_shots, stylize_shots
+    from vidstyle.pipeline.segments import stylize_shots
     from vidstyle.pipeline.tracked_masks import track_masks
 
-    if not chunks.open_chunks():
-        return
-    track_masks(inputs.job, progress)
-    frame_count = inputs.source.info.frames
-    workspace = chunks.workspace
+    chunks, frame_count = plan.chunks, inputs.source.info.frames
+    inputs.frames = store = chunks.frames
     with ChunkEncoder(inputs, chunks) as encoder:
-        encoder.encode_ready_chunks(progress)  # an interrupted run may have left ready chunks
-        # In a partly saved chunk, the encoder would find damage too late for this run to repair.
-        unencoded = workspace.saved_frames().difference(*workspace.encoded_chunks())
-        encoder.delete_damaged_frames(unencoded)
-        finished_count = len(workspace.finished_frames())
-        if finished_count < frame_count:
-            chunks.check_disk_space()
-            scans = scan_shots(inputs.job, inputs.source, workspace, progress)
-            progress.start(inputs.job.source, frame_count, finished_count)
-            stylize_shots(inputs, scans, encoder, progress)
-            encoder.encode_ready_chunks(progress)
-    chunks.discard_damaged()
-    if chunks.open_chunks():
-        raise WorkspaceError(
-            f"{workspace.directory}: damaged files were deleted; "
-            "run the same command again to recompute them"
-        )
+        if chunks.open_chunks():
+            track_masks(inputs.job, store, progress)
+            if len(store.finished_frames()) == frame_count:
+                encoder.encode_ready_chunks(progress)
+            # The encoder would find a damaged frame too late for this run to repair it.
+            encoder.delete_damaged_frames(store.saved_frames().difference(*store.encoded_chunks()))
+            finished_count = len(store.finished_frames())
+            if finished_count < frame_count:
+                chunks.check_disk_space()
+                progress.start(inputs.job.source, frame_count, finished_count)
+                stylize_shots(inputs, plan.scans, encoder, progress)
+                encoder.encode_ready_chunks(progress)
+            chunks.discard_damaged()
+        if chunks.open_chunks():
+            raise WorkspaceError(
+                f"{store.directory}: damaged files were deleted; "
+                "run the same command again to recompute them"
+            )
+        encoder.unify_headers()

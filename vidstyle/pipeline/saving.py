@@ -6,9 +6,8 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import Future, wait
 
 from vidstyle.concurrency import TaskQueue, thread_count
-from vidstyle.paths import delete_spent_file
 from vidstyle.pipeline.checkpoints import to_arrays
-from vidstyle.pipeline.workspace import Workspace
+from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.progress import timed
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import ImageArray
@@ -23,7 +22,7 @@ interval at a time, so the queue must hold a typical interval."""
 
 def save_frames(
     frames: Iterable[StylizedFrame],
-    workspace: Workspace,
+    store: FrameStore,
     segment_start: int,
     on_frame: Callable[[int, ImageArray], object],
 ) -> None:
@@ -44,12 +43,12 @@ def save_frames(
         index = result.frame.index
         if index not in finished:
             with timed("saving"):
-                workspace.save_frame(index, result.image)
+                store.save_frame(index, result.image)
         if previous is not None:
             previous.result()  # a checkpoint implies that all earlier frames are on disk
         if result.checkpoint is not None:
             with timed("saving"):
-                workspace.save_checkpoint(index, to_arrays(result.checkpoint), segment_start)
+                store.save_checkpoint(index, to_arrays(result.checkpoint), segment_start)
         return index, result.image
 
     def report(saved: Iterable[_Saved]) -> None:
@@ -57,7 +56,7 @@ def save_frames(
             if index not in finished:
                 on_frame(index, image)
 
-    finished = workspace.finished_frames()
+    finished = store.finished_frames()
     last: Future[_Saved] | None = None
     with TaskQueue[_Saved](thread_count()) as tasks:
         try:
@@ -71,4 +70,4 @@ def save_frames(
                 wait([last])  # leaving the queue would cancel the pending frames
     # No run needs the last frame's checkpoint: the next frame is finished, or begins a segment.
     if last is not None:
-        delete_spent_file(workspace.checkpoint_file(last.result()[0]))
+        store.delete_checkpoint(last.result()[0])

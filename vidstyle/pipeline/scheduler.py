@@ -12,7 +12,7 @@ import logging
 import math
 import os
 import sys
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
@@ -30,16 +30,15 @@ from vidstyle.networks.weights import resolve_model
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.cluster import RayWorkers, connect_ray
 from vidstyle.pipeline.encoder import ChunkEncoder
-from vidstyle.pipeline.fingerprint import find_workspace
+from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.pipeline.local_workers import LocalWorkers
+from vidstyle.pipeline.planning import plan_job
 from vidstyle.pipeline.preparation import PreparedJob, prepare_job
 from vidstyle.pipeline.segments import (
     Segment,
-    find_gaps,
     load_segments,
-    scan_shots,
     split_evenly,
     stylize_segment,
 )
@@ -48,6 +47,7 @@ from vidstyle.pipeline.validation import check_inputs
 from vidstyle.pipeline.workers import Workers, uses_cluster
 from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Progress
+from vidstyle.shots.scan import ShotScan
 
 logger = logging.getLogger(__name__)
 
@@ -79,6 +79,7 @@ class _Submission:
     """A job that is submitted to workers, with the job's running tasks and workspace lock."""
 
     _workers: Workers
+    _chunks: ChunkStore
 
     def __init__(self, job: Job, keep_workspace: bool) -> None:
         self.job = job
@@ -93,41 +94,40 @@ class _Submission:
         """The tasks that have not ended."""
         self._resumed_frames: set[int] = set()
         """Indices of the frames that were finished before the first task was submitted."""
-        # Another machine may be able to download another model.
-        model = resolve_model(job.settings.model)
+        self._summary = ""
         try:
-            self.job = prepare_job(job, has_workers=True)
-            job = self.job.override(model=model)
-            job = replace(job, people_detector=job.resolve_detector())
-            self._order = _WorkOrder(job, uuid4(), keep_workspace, os.getcwd())
-            info = check_inputs(job)
-            self._chunks = ChunkStore(job, job.open_source(), keep_workspace)
+            self.job = prepare_job(job)
+            info = check_inputs(self.job)
+            self._order = _WorkOrder(_pin_models(self.job), uuid4(), keep_workspace, os.getcwd())
         except Exception as error:  # a corrupt input must not stop the other jobs
             self.error = error
             return
         self.frame_count = info.frames
         pixel_bytes = _PHOTO_BYTES_PER_PIXEL if info.kind == "image" else _VIDEO_BYTES_PER_PIXEL
-        self.worker_bytes += pixel_bytes * math.prod(job.render_format.size)
+        self.worker_bytes += pixel_bytes * math.prod(self._order.job.render_format.size)
 
     def start(self, workers: Workers, frames_per_worker: float, progress: Progress) -> None:
-        """Locks the workspace, and submits each segment as soon as its shot is scanned."""
+        """Locks the workspace, plans the job, and submits its unfinished segments."""
         if self.error is not None:
             return
         self._workers = workers
         job = self._order.job
         try:
             with ExitStack() as lock:
-                workspace = lock.enter_context(find_workspace(job))
+                workspace = lock.enter_context(Workspace(job.workspace_directory))
                 lock.callback(lambda: workers.stop(self._tasks))
-                self._chunks.prepare()
-                self._resumed_frames = workspace.finished_frames()
+                scans, self._chunks, self._summary = plan_job(
+                    job, workspace, self._order.keep_workspace, progress
+                )
+                store = self._chunks.frames
+                self._resumed_frames = store.finished_frames()
                 if self._chunks.open_chunks():
-                    track_masks(on_local_device(job), progress)
+                    track_masks(on_local_device(job), store, progress)
                 self._submit_ready_chunks()
-                if find_gaps(workspace, range(self.frame_count)):
+                if len(self._resumed_frames) < self.frame_count:
                     self._chunks.check_disk_space()
-                    for segment in plan_segments(job, workspace, frames_per_worker, progress):
-                        if find_gaps(workspace, segment.frames):
+                    for segment in plan_segments(job, store, scans, frames_per_worker):
+                        if not self._resumed_frames.issuperset(segment.frames):
                             self._submit(segment)
                 self.lock.push(lock.pop_all())
         except Exception as error:  # a job that cannot start must not stop the others
@@ -137,6 +137,8 @@ class _Submission:
     def finish(self, progress: Progress) -> None:
         """Waits for the tasks, has the remaining chunks encoded, and unlocks the workspace."""
         with self.lock:
+            if self._summary:
+                progress.report(self._summary)
             if self._tasks and self._wait(progress):
                 self._submit_ready_chunks()
                 self._wait(Progress())
@@ -156,7 +158,7 @@ class _Submission:
             False if the cluster has become too small to run the tasks.
         """
         name = self.job.source.name
-        workspace = self._chunks.workspace
+        store = self._chunks.frames
         reported = self._resumed_frames.copy()
         progress.start(self.job.source, self.frame_count, len(reported))
         while self._tasks:
@@ -168,7 +170,7 @@ class _Submission:
                 )
                 return False
             ended, self._tasks = wait(self._tasks, 0.5, FIRST_COMPLETED)
-            new_frames = workspace.finished_frames() - reported
+            new_frames = store.finished_frames() - reported
             for index in sorted(new_frames):
                 progress.frame(index, None)
             reported |= new_frames
@@ -211,6 +213,16 @@ def stylize_on_workers(
             yield submission.job, submission.error
 
 
+def _pin_models(job: PreparedJob) -> PreparedJob:
+    """Returns a job with this machine's choice of models, since workers may get other models."""
+    for settings, _ in job.list_looks():
+        if settings.model == "prefer-vgg19":
+            job = replace(job, preferred_model=resolve_model(settings.model))
+        if (detector := job.resolve_detector(settings)) != "none":
+            job = replace(job, people_detector=detector)
+    return job
+
+
 def on_local_device(job: JobT) -> JobT:
     """Returns the job, with the device changed to `auto` if this process lacks the job's device.
 
@@ -224,7 +236,7 @@ def on_local_device(job: JobT) -> JobT:
 
 
 def plan_segments(
-    job: PreparedJob, workspace: Workspace, frames_per_worker: float, progress: Progress
+    job: PreparedJob, store: FrameStore, scans: Iterable[ShotScan], frames_per_worker: float
 ) -> Iterator[Segment]:
     """Yields the segments of all shots, after splitting long shots for parallel stylization.
 
@@ -237,19 +249,18 @@ def plan_segments(
     Args:
         frames_per_worker: the target length of a segment, in frames.
     """
-    source, _ = job.open_sources()
-    finished = workspace.finished_frames()
-    for shot in scan_shots(job, source, workspace, progress):
-        frames = shot.frames
+    finished, looks = store.finished_frames(), job.list_looks()
+    for shot in scans:
+        frames, settings = shot.frames, looks[store.shot_of(shot.first).look].settings
         # A painting determines the rest of its shot, which other segments would not see.
         is_painted = any(index in frames for index in job.paintings)
-        if not (workspace.load_split(shot.first) or is_painted):
+        if not (store.load_split(shot.first) or is_painted):
             last_finished = max(finished.intersection(frames), default=frames.start - 1)
             count = round(len(frames) / frames_per_worker)
             unfinished = range(last_finished + 1, frames.stop)
-            if starts := split_evenly(unfinished, count, job.settings):
-                workspace.save_split(shot.first, starts)
-        yield from reversed(load_segments(workspace, shot))
+            if starts := split_evenly(unfinished, count, settings):
+                store.save_split(shot.first, starts)
+        yield from reversed(load_segments(store, shot))
 
 
 @translate_memory_errors()
@@ -263,9 +274,10 @@ def _run_task(order: _WorkOrder, work: Segment | range, threads: int) -> list[st
     os.environ["OMP_NUM_THREADS"] = str(threads)  # for `thread_count`
     torch.set_num_threads(threads)
     cv2.setNumThreads(threads)
-    inputs = _cached_inputs(on_local_device(order.job), order.submission_id)
-    chunks = ChunkStore(order.job, inputs.output_source, order.keep_workspace)
-    chunks.workspace.check_ownership()  # the path can lead elsewhere on this machine
+    Workspace(order.job.workspace_directory).check_ownership()  # the path can lead elsewhere here
+    inputs, chunks = _open_job(
+        on_local_device(order.job), order.submission_id, order.keep_workspace
+    )
     with _collect_warnings() as records, ChunkEncoder(inputs, chunks) as encoder:
         if isinstance(work, Segment):
             stylize_segment(inputs, work, encoder, Progress())
@@ -276,9 +288,13 @@ def _run_task(order: _WorkOrder, work: Segment | range, threads: int) -> list[st
 
 
 @lru_cache(maxsize=1)
-def _cached_inputs(job: PreparedJob, _submission_id: UUID) -> JobInputs:
+def _open_job(
+    job: PreparedJob, _submission_id: UUID, keep_workspace: bool
+) -> tuple[JobInputs, ChunkStore]:
     """Reads a job's files once per submission. The files may change before the next submission."""
-    return JobInputs(job)
+    inputs = JobInputs(job)
+    inputs.frames = FrameStore(job.workspace_directory)
+    return inputs, ChunkStore(job, inputs.frames, keep_workspace)
 
 
 @contextmanager

@@ -11,23 +11,32 @@ import logging
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing, suppress
 from dataclasses import replace
-from itertools import dropwhile, islice, pairwise
+from itertools import islice, pairwise
 from typing import NamedTuple
 
+from vidstyle._version import __version__
 from vidstyle.config.settings import Settings
 from vidstyle.errors import MediaError
+from vidstyle.media.cursor import FrameCursor
 from vidstyle.media.source import Source
 from vidstyle.ops.resize import resize
-from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.pipeline.checkpoints import from_arrays
+from vidstyle.pipeline.chunk_records import CHUNK_FRAMES
 from vidstyle.pipeline.encoder import ChunkEncoder
+from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.pipeline.job_inputs import JobInputs
-from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.saving import save_frames
-from vidstyle.pipeline.workspace import CHUNK_FRAMES, Workspace, read_arrays, write_arrays
+from vidstyle.pipeline.scans import scan_shots
 from vidstyle.progress import Progress, timed
 from vidstyle.shots.cuts import split_shots
-from vidstyle.shots.scan import ShotScan, scan_shot
-from vidstyle.temporal.driver import Checkpoint, EndKeyframe, SegmentBounds, StylizedFrame
+from vidstyle.shots.scan import ShotScan
+from vidstyle.temporal.driver import (
+    WHOLE_SHOT,
+    Checkpoint,
+    EndKeyframe,
+    SegmentBounds,
+    StylizedFrame,
+)
 from vidstyle.temporal.intervals import END_BLEND_FRAMES
 from vidstyle.types import Frame, ImageArray
 
@@ -47,34 +56,6 @@ class Segment(NamedTuple):
     """Frame indices of the segment."""
 
 
-def scan_shots(
-    job: PreparedJob, source: Source, workspace: Workspace, progress: Progress
-) -> Iterator[ShotScan]:
-    """Lazily yields the scan of each shot: read from the workspace, or made and saved there."""
-    info = source.info
-
-    def report(frames: Iterable[Frame]) -> Iterator[Frame]:
-        for frame in frames:
-            progress.stage(f"scanning frame {info.number + frame.index}")
-            yield frame
-
-    # Cuts depend on the frames before them, so a missing scan needs the video from its start.
-    shots = split_shots(report(source.frames()))
-    start = 0
-    while start < info.frames:
-        file = workspace.scan_file(start)
-        scan = from_arrays(ShotScan, read_arrays(file, "scanning the shot again"))
-        if scan is None:
-            shot = next(shot for shot in shots if shot.first == start)
-            number = info.number + start
-            logger.info("%s: shot %d starts at frame %d", info.path.name, shot.index + 1, number)
-            scan = scan_shot(shot.frames, job.settings)
-            write_arrays(file, to_arrays(scan))
-            progress.stage("analysing the shot")
-        yield scan
-        start = scan.frames.stop
-
-
 def stylize_shots(
     inputs: JobInputs, scans: Iterable[ShotScan], encoder: ChunkEncoder, progress: Progress
 ) -> None:
@@ -82,10 +63,11 @@ def stylize_shots(
 
     A shot that an earlier run has split keeps its segments.
     """
-    decoded = _decode(inputs, range(inputs.source.info.frames))
+    cursor, finished = FrameCursor(inputs.source.frames), encoder.frames.finished_frames()
     for scan in scans:
-        for segment in load_segments(encoder.workspace, scan):
-            stylize_segment(inputs, segment, encoder, progress, decoded)
+        if not finished.issuperset(scan.frames):
+            for segment in load_segments(encoder.frames, scan):
+                stylize_segment(inputs, segment, encoder, progress, cursor)
 
 
 def stylize_segment(
@@ -93,42 +75,44 @@ def stylize_segment(
     segment: Segment,
     encoder: ChunkEncoder,
     progress: Progress,
-    decoded: Iterator[Frame] | None = None,
+    cursor: FrameCursor[Frame] | None = None,
 ) -> None:
     """Stylizes and saves the unfinished frames of a segment, and hands them to the encoder.
 
     Segments can be stylized in any order. Each range of unfinished frames starts from the last
-    checkpoint before the range.
+    checkpoint before the range. Another version's checkpoints do not fit, and this version would
+    not repeat its strokes, so a shot that it has begun goes on from the frame before the range.
 
     Args:
-        decoded: the video's frames from some point before the segment. The segment's frames
-            are taken from this iterator, since seeking in an MPEG stream decodes from the start.
+        cursor: reads the video's frames, and may have read the segment before.
     """
 
     def report(index: int, image: ImageArray) -> None:
         progress.frame(index, resize(image, inputs.output_source.info.size, "bilinear"))
         encoder.advance(index)
 
-    workspace, first = encoder.workspace, segment.frames.start
-    for gap in find_gaps(workspace, segment.frames):
-        start, arrays = workspace.load_checkpoint(range(first, gap.start))
-        if decoded is not None and gap == segment.frames:
-            frames: Iterator[Frame]
-            frames = islice(dropwhile(lambda frame: frame.index < first, decoded), len(gap))
-        else:
-            frames = _decode(inputs, range(start, segment.frames.stop))
-        results = _stylize(inputs, segment, workspace, frames, from_arrays(Checkpoint, arrays))
+    store, first = encoder.frames, segment.frames.start
+    is_foreign = store.layout.versions.get(store.shot_of(first).key) != __version__
+    for gap in find_gaps(store, segment.frames):
+        start, bounds = first, SegmentBounds()
+        if not is_foreign:
+            start, arrays = store.load_checkpoint(range(first, gap.start))
+            bounds = SegmentBounds(from_arrays(Checkpoint, arrays))
+        elif gap.start > first and store.frame_file(gap.start - 1).exists():
+            start, bounds = gap.start - 1, SegmentBounds(start=store.read_frame(gap.start - 1))
+        frames = _decode(inputs, range(start, segment.frames.stop), cursor)
+        results = _stylize(inputs, segment, store, frames, bounds)
         with closing(results):  # ends the threads, even if a callback raises
-            save_frames(islice(results, gap.stop - start), workspace, first, report)
+            save_frames(islice(results, gap.stop - start), store, first, report)
 
 
-def find_gaps(workspace: Workspace, frames: range) -> list[range]:
+def find_gaps(store: FrameStore, frames: range) -> list[range]:
     """Returns ranges that cover the indices in `frames` that are neither saved nor encoded.
 
     Ranges less than a chunk apart are merged, since there may be no checkpoint between them.
     """
     gaps: list[range] = []
-    for index in sorted(set(frames) - workspace.finished_frames()):
+    for index in sorted(set(frames) - store.finished_frames()):
         is_near = gaps and index - gaps[-1].stop < CHUNK_FRAMES
         gaps.append(range(gaps.pop().start if is_near else index, index + 1))
     return gaps
@@ -150,9 +134,9 @@ def split_evenly(frames: range, count: int, settings: Settings) -> list[int]:
     return [frames[len(frames) * number // count] for number in range(1, count)]
 
 
-def load_segments(workspace: Workspace, scan: ShotScan) -> list[Segment]:
+def load_segments(store: FrameStore, scan: ShotScan) -> list[Segment]:
     """Returns a shot's segments as the workspace records them. An unsplit shot is one segment."""
-    starts = {index for index in workspace.load_split(scan.first) if index in scan.frames}
+    starts = {index for index in store.load_split(scan.first) if index in scan.frames}
     bounds = pairwise(sorted({scan.first, *starts, scan.frames.stop}))
     return [Segment(scan, range(start, stop)) for start, stop in bounds]
 
@@ -160,21 +144,26 @@ def load_segments(workspace: Workspace, scan: ShotScan) -> list[Segment]:
 def _stylize(
     inputs: JobInputs,
     segment: Segment,
-    workspace: Workspace,
+    store: FrameStore,
     frames: Iterator[Frame],
-    checkpoint: Checkpoint | None = None,
+    bounds: SegmentBounds = WHOLE_SHOT,
 ) -> Generator[StylizedFrame]:
-    """Lazily stylizes frames of a segment, with the colour transfer of the segment's whole shot."""
+    """Lazily stylizes frames of a segment, with the colour transfer of the segment's whole shot.
+
+    Args:
+        bounds: the checkpoint or the stylized frame from which `frames` go on, if any.
+    """
     scan = segment.scan
-    shot_frames = None if segment.frames == scan.frames else _decode(inputs, scan.frames)
-    end = _end_keyframe(inputs, segment, workspace)
-    return inputs.stylize_shot(
-        frames, scan=scan, bounds=SegmentBounds(checkpoint, shot_frames, end)
-    )
+    if segment.frames != scan.frames or bounds.start is not None:
+        bounds = bounds._replace(shot_frames=_decode(inputs, scan.frames))
+    bounds = bounds._replace(end=_end_keyframe(inputs, segment, store))
+    return inputs.stylize_shot(frames, store.shot_of(scan.first).look, scan=scan, bounds=bounds)
 
 
-def _decode(inputs: JobInputs, indices: range) -> Iterator[Frame]:
-    frames = islice(inputs.source.frames(indices.start), len(indices))
+def _decode(
+    inputs: JobInputs, indices: range, cursor: FrameCursor[Frame] | None = None
+) -> Iterator[Frame]:
+    frames = (cursor or FrameCursor(inputs.source.frames)).read(indices)
     while True:
         with timed("decoding"):
             frame = next(frames, None)
@@ -183,7 +172,7 @@ def _decode(inputs: JobInputs, indices: range) -> Iterator[Frame]:
         yield frame
 
 
-def _end_keyframe(inputs: JobInputs, segment: Segment, workspace: Workspace) -> EndKeyframe | None:
+def _end_keyframe(inputs: JobInputs, segment: Segment, store: FrameStore) -> EndKeyframe | None:
     """Returns the frame into which the end of a segment blends, or None if there is no such frame.
 
     That frame is the first of the next segment, or the first of the video if the segment closes a
@@ -191,26 +180,28 @@ def _end_keyframe(inputs: JobInputs, segment: Segment, workspace: Workspace) -> 
     """
     if segment.frames.stop in segment.scan.frames:
         scan, index = segment.scan, segment.frames.stop
-    elif _closes_loop(inputs, segment.scan.frames):
-        scan, index = next(scan_shots(inputs.job, inputs.source, workspace, Progress())), 0
+    elif closes_loop(inputs.source, inputs.job.settings, segment.scan.frames):
+        settings = inputs.looks[store.shot_of(0).look].settings
+        shots = scan_shots(inputs.job, inputs.source, settings, store.directory, Progress())
+        scan, index = next(shots).scan, 0
     else:
         return None
 
     def read_or_stylize() -> ImageArray:
         with suppress(MediaError):  # not saved yet
-            return workspace.read_frame(index)
-        segments = load_segments(workspace, scan)
+            return store.read_frame(index)
+        segments = load_segments(store, scan)
         following = next(other for other in segments if other.frames.start == index)
-        return next(_stylize(inputs, following, workspace, _decode(inputs, following.frames))).image
+        return next(_stylize(inputs, following, store, _decode(inputs, following.frames))).image
 
     return EndKeyframe(inputs.source.frame_at(index), read_or_stylize, scan)
 
 
-def _closes_loop(inputs: JobInputs, shot: range) -> bool:
+def closes_loop(source: Source, settings: Settings, shot: range) -> bool:
     """Returns whether a shot ends a loop, and leads into the first frame without a cut."""
-    last = inputs.source.info.frames - 1
-    if not (inputs.job.settings.loop and last in shot):
+    last = source.info.frames - 1
+    if not (settings.loop and last in shot):
         return False
     # Reset `section`: the cuts of `--cuts` lie inside the video, not between its two ends.
-    ends = (replace(frame, section=0) for frame in map(inputs.source.frame_at, [last, 0]))
+    ends = (replace(frame, section=0) for frame in map(source.frame_at, [last, 0]))
     return 0 in shot or len([*split_shots(ends)]) == 1

@@ -39,8 +39,8 @@ class InputStamps:
             return
         if not stamp or hash_file(file) != self._digests.get(file):
             raise MediaError(
-                f"{file} has changed during the job; put the earlier file back and run the "
-                "same command to resume, or use --fresh to start over"
+                f"{file} has changed during the job; run the same command again, "
+                "which reuses the shots that have not changed"
             )
         self._stamps[file] = stamp
 

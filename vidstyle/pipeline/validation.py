@@ -10,6 +10,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from vidstyle.config.fields import Need
+from vidstyle.config.settings import Look
 from vidstyle.errors import UsageError, VidstyleError
 from vidstyle.media.encode import (
     check_no_overlap,
@@ -25,7 +26,6 @@ from vidstyle.media.sequences import (
     check_no_leftovers,
     existing_frames,
     frame_files,
-    is_sequence,
     name_output_frames,
     warn_about_gaps,
 )
@@ -79,9 +79,7 @@ def check_job(job: Job, overwrite: bool = False) -> None:
         names = name_output_frames(job.output, job.open_source().names, info)
         check_no_leftovers(job.output, names)
     if sys.platform == "win32":
-        names = [file.name for file in existing_frames(job.source)]
-        names += [job.output.name] * is_sequence(job.output)
-        Workspace(job.workspace_directory).check_windows_limit(names)
+        Workspace(job.workspace_directory).check_windows_limit()
     directory = job.settings.workspace
     try:
         if directory is not None:
@@ -132,7 +130,9 @@ def check_inputs(job: Job) -> MediaInfo:
             f"--flow: {job.settings.flow} has the flow of {flow_count} frames, but "
             f"{count} are stylized; compute the flow of just those, numbered from 1"
         )
-    job.settings.check_long_term_flows(count)
+    for look in job.list_looks():
+        look.settings.check_long_term_flows(count)
+    source.locate_looks(job.settings.shots)
     height, width = source.input_size
     for point in job.settings.selected_points:
         if point.x >= width or point.y >= height:
@@ -150,26 +150,39 @@ def check_styles(job: Job) -> None:
         UsageError: a style is not an image, or the style and mask settings do not fit together.
         MediaError: an image cannot be read.
     """
-    check_init_image(job.settings)
-    for path in job.styles:
-        if existing_frames(path):
-            raise UsageError(f"{path}: compare its styles with --preview, or pass one of them")
-        if input_kind(path) != "image":
-            is_swapped = are_swapped(job.source, job.styles)
-            advice = "" if is_swapped else f"; {advise_directory(path)}"
-            raise UsageError(
-                f"{path}: a style must be an image; pass the input first, then the styles" + advice
-            )
-        read_style_size(path)  # raises if the file is not an image, despite its suffix
-    if job.styles:
-        # Raises if the number of weights or masks does not match.
-        job.settings.blend_weights(len(job.styles), job.settings.mask_count)
+    own_look, *others = job.list_looks()
+    _check_look(own_look, job)
+    for number, look in enumerate(others, 1):
+        try:
+            _check_look(look, job)
+            if look.settings.style_weight and not (look.styles or look.settings.keyframes):
+                raise UsageError("no style image given; add one with style")
+        except UsageError as error:
+            raise UsageError(f"shots, entry {number}: {error}") from None
     if job.settings.mask_track and not job.settings.mask_count:
         raise UsageError(
             "--mask-track: no mask to track; pass one with --mask, or a point with --select"
         )
     if job.settings.tracks_objects:
         check_installed()
+
+
+def _check_look(look: Look, job: Job) -> None:
+    """Validates the images of one of a job's looks, and their number."""
+    check_init_image(look.settings)
+    for path in look.styles:
+        if existing_frames(path):
+            raise UsageError(f"{path}: compare its styles with --preview, or pass one of them")
+        if input_kind(path) != "image":
+            is_swapped = are_swapped(job.source, look.styles)
+            advice = "" if is_swapped else f"; {advise_directory(path)}"
+            raise UsageError(
+                f"{path}: a style must be an image; pass the input first, then the styles" + advice
+            )
+        read_style_size(path)  # raises if the file is not an image, despite its suffix
+    if look.styles:
+        # Raises if the number of weights or masks does not match.
+        look.settings.blend_weights(len(look.styles), look.settings.mask_count)
 
 
 def report_blend(job: Job, input_path: Path) -> None:

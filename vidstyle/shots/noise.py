@@ -77,18 +77,18 @@ class Noise(NamedTuple):
         """
         return _PEAK_TO_MEAN_RATIO * max(self.coarse - _CLEAN_NOISE_GREY_LEVELS, 0) / 255
 
-    def follow(self, index: int, images: Sequence[ImageUint8], working_size: Size) -> Noise:
+    def follow(self, position: int, images: Sequence[ImageUint8], working_size: Size) -> Noise:
         """Returns the noise estimate for the next frame, measured anew in every eighth frame.
 
         The estimate rises at once, and falls slowly.
 
         Args:
-            index: the `Frame.index` of the frame.
+            position: the number of frames of the shot before the frame.
             images: the frame and at least `NOISE_GAP_FRAMES` later frames, each (H, W, 3). With
                 fewer frames, the measured noise is 0.
             working_size: (height, width) of the working resolution.
         """
-        if index % _MEASUREMENT_INTERVAL_FRAMES:
+        if position % _MEASUREMENT_INTERVAL_FRAMES:
             return self
         measured = measure_noise(images, working_size)
         return Noise(*np.maximum(measured, self.amplify(_DECAY)).tolist())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from fractions import Fraction
 from typing import Any
 
 import cv2
@@ -32,8 +33,13 @@ a higher value, a lamp or a small drawing in a dim painting would keep the whole
 
 @dataclass(frozen=True, kw_only=True)
 class NormalizedFrame(Frame):
-    """A frame whose `image` is `original`'s `active_area`, divided by the illumination gain."""
+    """A frame whose `image` is `original`'s `active_area`, divided by the illumination gain.
 
+    `time` counts from the start of the shot, so that nothing depends on the shot's place in a film.
+    """
+
+    position: int
+    """Number of frames of the shot before this frame."""
     original: Frame
     """The decoded input frame, with its letterbox and its illumination gain."""
     display_gain: FloatArray
@@ -128,8 +134,9 @@ def normalize_frames(
         image = to_uint16(frame.image) if is_painted_dim else frame.image
         yield NormalizedFrame(
             frame.index,
-            frame.time,
+            frame.time - Fraction(*scan.start_time),
             _divide_by_gain(image[area], illumination[position]),
+            position=frame.index - scan.first,
             original=frame,
             active_area=area,
             display_gain=display_gains[position],

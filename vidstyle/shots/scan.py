@@ -59,6 +59,8 @@ class ShotScan(NamedTuple):
     opacity: FloatArray
     """Opacity of each stylized frame over its input, (T,) in [0, 1]. It is 0 if the frame stays
     black."""
+    start_time: tuple[int, int] = 0, 1
+    """Presentation time of the shot's first frame in seconds, as (numerator, denominator)."""
 
     @property
     def frames(self) -> range:
@@ -103,7 +105,13 @@ def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:
         )
     reference = start + _choose_reference(statistics["contrast"][start:], fps)
     area = areas[: reference + STABLE_LETTERBOX_FRAMES][-1]  # a fade-in hides the letterbox
-    return ShotScan(first.index, first.index + reference, area, illumination_gain, opacity)
+    time = first.time.as_integer_ratio()
+    return ShotScan(first.index, first.index + reference, area, illumination_gain, opacity, time)
+
+
+def list_scan_settings(settings: Settings) -> tuple[bool, ...]:
+    """Returns all of the settings that `scan_shot` depends on."""
+    return settings.keep_bars, settings.follow_light, settings.flow in FLOW_ESTIMATORS
 
 
 def cut_after_leader(frames: Iterable[Frame]) -> Iterator[Frame]:

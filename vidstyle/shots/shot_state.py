@@ -58,7 +58,7 @@ class ShotState(NamedTuple):
     image: FloatArray
     """The latest normalised frame at the working resolution, (h, w, 3) in [0, 1]."""
     time: float
-    """Presentation time of the latest frame, in seconds."""
+    """Time of the latest frame since the start of the shot, in seconds."""
     paintings: tuple[Painting, ...] = ()
     """The shot's latest paintings, oldest first. Only two are kept, which bounds memory."""
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any
@@ -14,7 +14,6 @@ from vidstyle.media.sequences import LiteralPath, frame_name
 from vidstyle.media.source import Source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.preview import preview_settings
-from vidstyle.pipeline.tracked_masks import MaskDirectory, tracked_masks_path
 from vidstyle.studio.selection import Selection
 from vidstyle.types import Frame
 
@@ -67,6 +66,8 @@ class Parameters:
     """Whether all people are selected. The page offers either this or clicking on objects."""
     device: str = "auto"
     """The device for stylization and tracking, as for `--device`."""
+    tracked_ranges: set[range] = field(default_factory=set, compare=False)
+    """The ranges of frames in which a job has tracked all people. Copies share the set."""
 
     @property
     def frames(self) -> range:
@@ -87,10 +88,7 @@ class Parameters:
     @property
     def has_untracked_people(self) -> bool:
         """Whether all people are selected, and have not been tracked through the chosen range."""
-        if not self.select_people:
-            return False
-        masks = MaskDirectory(tracked_masks_path(self.job) / "0")
-        return not masks.file(len(self.frames) - 1).exists()
+        return self.select_people and self.frames not in self.tracked_ranges
 
     @cached_property
     def preview_job(self) -> Job:
@@ -115,7 +113,7 @@ class Parameters:
         info = self.source.info
         extension = "png" if info.kind == "image" else "mp4"
         span = {"start": f"{self.frames.start}f", "end": f"{self.frames.stop}f"}
-        job = self._create_job(
+        return self._create_job(
             shorten_name(f"{info.path.stem}.{self.style_name}") + f".{extension}",
             self.selection.directory,
             strength=self.strength,
@@ -124,8 +122,6 @@ class Parameters:
             size=self.size or None,
             **span if len(self.frames) < info.frames else {},
         )
-        people = job.source.with_name(f"people-{self.frames.start}-{self.frames.stop}")
-        return replace(job, mask_cache=people)
 
     def _create_job(self, output: str, mask_path: Path, **keywords: Any) -> Job:
         """Creates a job from the preset and the controls.

@@ -105,6 +105,7 @@ class Studio:
                 source=source,
                 selection=Selection(source),
                 paintings={},
+                tracked_ranges=set(),
                 size=0,
                 first_frame=0,
                 last_frame=source.info.frames - 1,

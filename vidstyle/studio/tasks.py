@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 from concurrent.futures import CancelledError
 from dataclasses import replace
 from itertools import chain
@@ -12,13 +11,12 @@ from PIL import Image
 
 from vidstyle.console import ProgressMeter
 from vidstyle.errors import UsageError
-from vidstyle.media.masks import read_masks
-from vidstyle.media.sequences import LiteralPath
-from vidstyle.pipeline.fingerprint import compute_fingerprint
+from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.pipeline.job_inputs import JobInputs
-from vidstyle.pipeline.preparation import PreparedJob, prepare_job, prepare_preview
+from vidstyle.pipeline.layout import make_key
+from vidstyle.pipeline.preparation import PreparedJob, prepare_preview
 from vidstyle.pipeline.run import run_job
-from vidstyle.pipeline.tracked_masks import track_masks, tracked_masks_path
+from vidstyle.pipeline.tracked_masks import NothingSelectedError, list_presence
 from vidstyle.progress import Step
 from vidstyle.studio.parameters import PREVIEW_SIDE_PX, Parameters
 from vidstyle.studio.selection import make_directory
@@ -52,6 +50,10 @@ class Task(ProgressMeter):
         if self.is_cancelled:
             raise CancelledError
 
+    def report(self, text: str) -> None:
+        """Shows what the job reuses."""
+        self.stage(text)
+
     def show_frame(self, frame: Frame, stylized: ImageArray) -> None:
         """Composites a stylized image over its content frame, and stores the pair in `images`."""
         image = self._inputs.finish_preview(stylized, frame, self.parameters.job.settings)
@@ -59,7 +61,7 @@ class Task(ProgressMeter):
 
     def check_detector(self, job: PreparedJob) -> None:
         """Sets `warning` if a job needs DINOv2, and has to do without."""
-        if job.settings.changes_frames(bool(job.paintings)) and job.resolve_detector() == "hue":
+        if job.resolve_detector(job.settings) == "hue":
             self.warning = f"DINOv2 could not be downloaded: {WITHOUT_DINOV2}."
 
     def describe_empty_selection(self) -> str:
@@ -94,7 +96,7 @@ class FramePreview(Task):
             self.check_detector(job)
             self._inputs = JobInputs(job, self.step)
             # Searching first keeps the search out of the time from which the job is estimated.
-            masks = self._inputs.schedule.at(parameters.content).masks
+            masks = self._inputs.open_schedule(0, self._inputs.masks).at(parameters.content).masks
             if parameters.select_people and masks is not None and not masks[0].std():
                 self.warning = f"No person found in this frame. {self.describe_empty_selection()}"
             self.stage("rendering preview")  # a painting or a black frame reports no steps
@@ -130,37 +132,42 @@ class VideoJob(Task):
     """Path of the stylized file. None until the job is complete."""
 
     def run(self) -> None:
-        """Runs the job, resuming an earlier run that had the same inputs and frame settings."""
-        self.track()
-        job = self.parameters.job
-        prepared = prepare_job(job, fresh=True)  # the workspace is not known yet
-        self.check_detector(prepared)
-        if self.parameters.select_people:
-            self._track_people(prepared)
-        digest = hashlib.sha256(repr(compute_fingerprint(prepared)).encode()).hexdigest()
-        path = LiteralPath(job.source.parent, digest[:12], job.output)
-        self._inputs = JobInputs(prepare_preview(job, PREVIEW_SIDE_PX))
-        self._content_frames = self._inputs.source.frames()
-        output = run_job(replace(job, output=path), self, overwrite=True, keep_workspace=True)
-        # Each result needs its own URL, or the browser would keep showing the previous result.
-        self.output = output.replace(make_directory(self.parameters.source) / job.output)
-
-    def _track_people(self, job: PreparedJob) -> None:
-        """Tracks the people into the job's mask cache, and warns if there are none.
+        """Runs the job, and reuses the shots that earlier jobs on the same input have stylized.
 
         Raises:
             UsageError: only the people are to be stylized, and there are none.
         """
-        # With an inverted mask, a clip without people is no error in the words of the command.
-        track_masks(job.override(mask_invert=True), self)
-        directory = tracked_masks_path(job) / "0"
-        if not any(mask.any() for mask in read_masks(directory)):
-            if not job.settings.mask_invert:
-                raise UsageError(
-                    "No person found in these frames, so nothing would be stylized. "
-                    "Untick “Select all people”."
-                )
-            self.warning = f"No person found in these frames. {self.describe_empty_selection()}"
+        self.track()
+        job = self.parameters.job
+        preview_job = prepare_preview(job, PREVIEW_SIDE_PX)
+        self.check_detector(preview_job)
+        self._inputs = JobInputs(preview_job)
+        self._content_frames = self._inputs.source.frames()
+        path = job.source.parent / make_key(job.source.name) / f"stylized{job.output.suffix}"
+        self._workspace = replace(job, output=path).workspace_directory
+        try:
+            output = run_job(replace(job, output=path), self, overwrite=True, keep_workspace=True)
+        except NothingSelectedError:
+            raise UsageError(
+                "No person found in these frames, so nothing would be stylized. "
+                "Untick “Select all people”."
+            ) from None
+        self._open_store()
+        # Each result needs its own URL, or the browser would keep showing the previous result.
+        self.output = output.replace(make_directory(self.parameters.source) / job.output)
+
+    def start(self, source: Path, total: int, done: int) -> None:
+        """Begins to count the stylized frames, whose masks are tracked by now."""
+        self._open_store()
+        super().start(source, total, done)
+
+    def _open_store(self) -> None:
+        """Gives the shown frames the job's tracked masks, and warns if those are all empty."""
+        self._inputs.frames = store = FrameStore(self._workspace)
+        if self.parameters.select_people:
+            self.parameters.tracked_ranges.add(self.parameters.frames)
+            if not any(list_presence(store, 0)):
+                self.warning = f"No person found in these frames. {self.describe_empty_selection()}"
 
     def frame(self, index: int, image: ImageArray | None) -> None:
         """Reports a saved frame, and shows the frame on the page, composited at preview size."""

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import closing
 from dataclasses import replace
 from fractions import Fraction
-from functools import partial
+from functools import cache, partial
 from itertools import chain
 from numbers import Real
 from pathlib import Path
@@ -22,7 +22,7 @@ from vidstyle.config.loading import Presets
 from vidstyle.config.sections import FLAG_TABLE
 from vidstyle.config.settings import Settings
 from vidstyle.device import default_torch_state
-from vidstyle.engine import Engine
+from vidstyle.engine import Engine, LookEngines, find_palette
 from vidstyle.errors import UsageError, translate_memory_errors
 from vidstyle.finisher import FrameFinisher
 from vidstyle.media.arrays import (
@@ -49,7 +49,7 @@ from vidstyle.media.source import (
 )
 from vidstyle.media.timeline import exact_rate
 from vidstyle.ops.resize import resize, size_of
-from vidstyle.paths import PathLike, is_path
+from vidstyle.paths import PathLike, is_path, to_path
 from vidstyle.progress import StepCallback, ignore_progress
 from vidstyle.stylizer.caller_frames import (
     CallerFrame,
@@ -90,7 +90,8 @@ class Stylizer:
         preset: the name of a preset, or the path of a settings file, or a list of those,
             which apply in order.
         **keywords: overrides of single settings, named like the flags: `style_scale=2` for
-            `--style-scale 2`.
+            `--style-scale 2`. `shots` gives single shots another look, as in
+            `[{"at": "48f", "style": image}]`; its seconds count at the `fps` of `video`.
 
     Raises:
         UsageError: a style, keyword or value is invalid, or a setting applies only to files and
@@ -105,6 +106,24 @@ class Stylizer:
         preset: Presets = None,
         **keywords: Any,
     ) -> None:
+        images: dict[Path, Any] = {}
+
+        def name_styles(given: Any) -> list[Path]:
+            """Returns the path of each style, or a name under which `images` has the style."""
+            names = []
+            for image in given if isinstance(given, list | tuple) else [given]:
+                names.append(to_path(image) if is_path(image) else Path(f"style {len(images) + 1}"))
+                images[names[-1]] = image
+            return names
+
+        styles = name_styles(style)
+        if isinstance(keywords.get("shots"), list | tuple):
+            keywords["shots"] = [
+                {**entry, "style": name_styles(entry["style"])}
+                if isinstance(entry, Mapping) and "style" in entry
+                else entry
+                for entry in keywords["shots"]
+            ]
         settings = Settings.load(preset, **keywords)
         for info in FLAG_TABLE.values():
             if "files" in info.needs and getattr(settings, info.keyword) != info.default:
@@ -115,18 +134,19 @@ class Stylizer:
             raise UsageError("--cuts: frames in memory have no times; use '48f'")
         for path in settings.mask:
             image_path(path)
-        styles: Any = style if isinstance(style, list | tuple) else [style]
-        if styles:
-            settings.blend_weights(len(styles), settings.mask_count)  # raises if the counts differ
-        check_init_image(settings)
+        self._looks = settings.list_looks(styles)
+        for look_settings, paths in self._looks:
+            if paths:  # raises if the counts differ
+                look_settings.blend_weights(len(paths), settings.mask_count)
+            check_init_image(look_settings)
         self._settings = settings
         self._unchecked_keywords: set[str] | None = set(keywords)
-        self._style_names = [
-            Path(image).name if is_path(image) else f"style {number}"
-            for number, image in enumerate(styles, 1)
-        ]
+        load: Callable[[Path], ImageArray] = cache(lambda path: load_style(images.get(path, path)))
         with translate_memory_errors(), default_torch_state():
-            self._engine = Engine([load_style(image) for image in styles], settings)
+            self._engines = {
+                look: Engine([*map(load, look.styles)], look.settings)
+                for look in dict.fromkeys(self._looks)
+            }
 
     @overload
     def __call__(
@@ -177,7 +197,8 @@ class Stylizer:
         For an endless source, create the stylizer with `follow_light=False`. Frames are then read
         lazily, and do not wait on disk. At 15 frames per second or more, the first result comes
         after at most four seconds of input. Paintings or a longer interval delay it. With
-        paintings, a list, array or tensor is still read shot by shot.
+        paintings, a list, array or tensor is still read shot by shot. So is any source with
+        the setting `shots`.
 
         Args:
             frames: images of one size and bit depth, such as a tensor (T, C, H, W).
@@ -208,7 +229,8 @@ class Stylizer:
             )
         if not (isinstance(fps, Real) and 0 < fps < math.inf):
             raise UsageError(f"fps: expected a positive number of frames per second, got {fps!r}")
-        self._settings.check_long_term_flows(self._settings.count_flow_frames())
+        for look in self._looks:
+            look.settings.check_long_term_flows(self._settings.count_flow_frames())
         painted = keyframes or {}
         # The length of a progress bar or of a data loader can be missing, or an estimate.
         containers = Sequence, np.ndarray, torch.Tensor
@@ -219,6 +241,7 @@ class Stylizer:
             images = ((index, to_pixels(painted[index])[0]) for index in sorted(indices))
             paintings = Paintings(images, map(image_path, filter(is_path, painted.values())))
         is_finite = count < math.inf
+        self._locate_looks(fps, count)
         return _isolate(self._stylize(frames, mask, paintings, on_step, fps, is_finite))
 
     def _stylize(
@@ -237,15 +260,16 @@ class Stylizer:
             is_finite: whether `images` is known to end, so that paintings can be waited for.
         """
         settings = self._settings
-        engine = self._engine
-        if settings.style_weight and settings.content_weight and not (engine.styles or paintings):
-            raise UsageError("no style image given; pass at least one, or keyframes for a video")
+        for look in self._looks:
+            needs_style = look.settings.style_weight and look.settings.content_weight
+            if needs_style and not (look.styles or paintings):
+                raise UsageError(
+                    "no style image given; pass at least one, or keyframes for a video"
+                )
         converted = convert_images(images)
         first = next(converted, None)
         if first is None:
             return
-        if not (engine.styles or settings.content_weight):  # a texture like the input
-            engine = engine.with_styles([to_style(first[0])])
         render = choose_render_format(size_of(first[0]), settings, is_still, bool(paintings))
         render.report_enlargement()
         for index in paintings:
@@ -257,35 +281,76 @@ class Stylizer:
             masks = [read_matte]
 
         queue = ImageQueue(chain([first], converted), paintings.transparent, render.output_size)
-        reads_ahead = settings.follow_light or (is_finite and bool(paintings))
+        reads_ahead = settings.follow_light or bool(settings.shots or (is_finite and paintings))
         read_background = partial(queue.read_background, reads_ahead=reads_ahead)
         paintings = paintings.fit(render, read_background)
-        engine = engine.choose_styles(paintings, len(masks))
-        style_count = engine.count_styles(bool(paintings))
-        self._warn_about_ignored(style_count, len(masks), is_still)
-        schedule = StyleSchedule(settings, style_count, masks, output_size=render.output_size)
-        finisher = FrameFinisher(settings, render, schedule, bool(paintings))
+        engines = dict(self._engines)
+        finishers = []
+        for look in self._looks:
+            if not (
+                engines[look].styles or look.settings.content_weight
+            ):  # a texture like the input
+                engines[look] = engines[look].with_styles([to_style(first[0])])
+            engines[look] = engines[look].choose_styles(paintings, len(masks))
+            style_count = engines[look].count_styles(bool(paintings))
+            self._warn_about_ignored(style_count, len(masks), is_still)
+            schedule = StyleSchedule(
+                look.settings, style_count, masks, output_size=render.output_size
+            )
+            finishers.append(FrameFinisher(look.settings, render, schedule, bool(paintings)))
 
-        frames = self._to_frames(queue, is_still, fps, finisher)
+        frames = self._to_frames(queue, is_still, fps, finishers)
         seen: list[Frame] = []  # `tee` would hold dozens of frames, with their large originals
-        engine = engine.prepare_styles(self._style_names, paintings, record_frames(frames, seen))
+        palette = find_palette(record_frames(frames, seen), self._looks)
+        for look, engine in engines.items():
+            names = [path.name for path in look.styles]
+            engines[look] = engine.prepare_styles(names, paintings, palette)
         frames = chain(iter(seen), frames)
-        del seen  # so that the list is freed once it has been used
+        del seen, palette  # so that the frames are freed once they have been used
         if selects_by_name:
             frames = self._select_by_name(frames)
-        stylize_shot = partial(
-            engine.stylize_shot,
-            schedule=schedule,
-            paintings=paintings,
-            on_step=on_step or ignore_progress,
-        )
-        results = stylize_shots(frames, settings, stylize_shot, paintings, reads_ahead)
+        look_engines = LookEngines([engines[look] for look in self._looks])
+
+        def stylize_shot(look: int, *arguments: Any, **options: Any) -> Generator[Any]:
+            finisher = finishers[look]
+            results = look_engines.take(look).stylize_shot(
+                *arguments,
+                schedule=finisher.schedule,
+                paintings=paintings,
+                on_step=on_step or ignore_progress,
+                **options,
+            )
+            with closing(results):
+                for result in results:
+                    frame = cast(CallerFrame, result.frame)
+                    finished = finisher.finish(result.image, frame, frame.load_original())
+                    yield frame.restore(stack_alpha(finished))
+
+        indices = self._locate_looks(fps)
+        results = stylize_shots(frames, settings, indices, stylize_shot, paintings, reads_ahead)
+        count = 0
         with closing(results):
-            for result in results:
-                frame = cast(CallerFrame, result.frame)
-                finished = finisher.finish(result.image, frame, frame.load_original())
-                yield frame.restore(stack_alpha(finished))
-        _warn_about_unused({index for index in paintings if not 0 <= index <= frame.index})
+            for count, result in enumerate(results, 1):  # noqa: B007
+                yield result
+        _warn_about_unused({index for index in paintings if not 0 <= index < count})
+        self._locate_looks(fps, count)
+
+    def _locate_looks(self, fps: float | Fraction, count: float = math.inf) -> dict[int, int]:
+        """Returns the frame index that each entry of `shots` names, by the entry's look.
+
+        Raises:
+            UsageError: an entry lies beyond a video of `count` frames.
+        """
+        indices = {}
+        for look, entry in enumerate(self._settings.shots, 1):
+            at = entry.at
+            position = at.seconds * exact_rate(float(fps)) if at.frames is None else at.frames
+            if position >= count:
+                raise UsageError(
+                    f"shots, entry {look}: at: {at} is after the last frame, which is {count - 1}f"
+                )
+            indices[look] = math.ceil(min(position, count - 1))
+        return indices
 
     def _warn_about_ignored(self, style_count: int, mask_count: int, is_still: bool) -> None:
         """Warns about keywords that cannot act: once, not for each image of a data set."""
@@ -301,15 +366,18 @@ class Stylizer:
         images: Iterable[tuple[ImageArray, Restorer]],
         is_still: bool,
         fps: float | Fraction,
-        finisher: FrameFinisher,
+        finishers: Sequence[FrameFinisher],
     ) -> Iterator[Frame]:
         """Yields a `CallerFrame` for each result of `convert_images`."""
-        render = finisher.render_format
+        render = finishers[0].render_format
         for index, (pixels, restore) in enumerate(images):
             filled = fill_transparent_pixels(pixels)
             original = resize(filled, render.output_size)
             small = resize(filled, render.size)[..., :3] if render.is_enlarged else original
-            keeps_original = render.is_enlarged and finisher.needs_original(pixels.shape[2] == 4)
+            has_alpha = pixels.shape[2] == 4
+            keeps_original = render.is_enlarged and any(
+                finisher.needs_original(has_alpha) for finisher in finishers
+            )
             yield CallerFrame(
                 index,
                 index / exact_rate(float(fps)),
@@ -327,7 +395,7 @@ class Stylizer:
         Logs a warning at the end if no frame has such an object.
         """
         names, is_found = self._settings.selected_names, False
-        for frame, mask in track_selection(frames, names, self._engine.device):
+        for frame, mask in track_selection(frames, names, self._engines[self._looks[0]].device):
             is_found |= bool(mask.any())
             yield replace(cast(CallerFrame, frame), matte=matte(frame.rgb, mask))
         if not is_found:

@@ -2,49 +2,64 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from functools import partial
 from itertools import chain, islice
-from typing import Any
+from typing import Any, TypeVar
 
 from vidstyle.config.settings import Settings
+from vidstyle.config.shot_looks import choose_look
 from vidstyle.media.paintings import Paintings
 from vidstyle.media.spool import Spool
 from vidstyle.shots.cuts import split_shots
-from vidstyle.shots.scan import ShotScan, cut_after_leader, read_opening, scan_shot
+from vidstyle.shots.scan import (
+    ShotScan,
+    cut_after_leader,
+    list_scan_settings,
+    read_opening,
+    scan_shot,
+)
 from vidstyle.stylizer.caller_frames import CallerFrame
-from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.temporal.intervals import PAINTING_REACH_FRAMES
 from vidstyle.types import (
     Frame,
     Shot,
 )
 
+Result = TypeVar("Result")
+
 
 def stylize_shots(
     frames: Iterator[Frame],
     settings: Settings,
-    stylize_shot: Callable[..., Iterator[StylizedFrame]],
+    indices: Mapping[int, int],
+    stylize_shot: Callable[..., Iterator[Result]],
     paintings: Paintings,
     reads_ahead: bool,
-) -> Generator[StylizedFrame]:
-    """Splits a video into shots, and yields the results of `Engine.stylize_shot` for each shot.
+) -> Generator[Result]:
+    """Splits a video into shots, and yields the results of `stylize_shot` for each shot.
 
     Args:
+        indices: the look of an entry of `shots` → the index of the frame that the entry names.
+        stylize_shot: takes a look, followed by the arguments of `Engine.stylize_shot`.
         reads_ahead: whether to read each shot as a whole first, which an endless source forbids.
     """
-    if not settings.temporal_weight:  # the engine would ignore the scans, which delay the results
-        yield from stylize_shot(frames)
+    if not (settings.temporal_weight or settings.shots):
+        yield from stylize_shot(0, frames)  # the engine would ignore the scans, which take time
         return
+    looks = settings.list_looks()
     for shot in split_shots(frames if settings.follow_light else cut_after_leader(frames)):
-        if reads_ahead:
-            with _scan_ahead(shot.frames, settings) as (replay, scan):
-                yield from stylize_shot(replay, scan)
-        else:
-            replay, scan, is_painted = _scan_opening(shot, settings, paintings)
-            yield from stylize_shot(replay, scan, is_painted=is_painted)
+        if not reads_ahead:
+            opening, scan, is_painted = _scan_opening(shot, settings, paintings)
+            yield from stylize_shot(0, opening, scan, is_painted=is_painted)
+            continue
+        with _scan_ahead(shot.frames, settings) as (replay, scan):
+            look = choose_look(scan.frames, indices, settings)
+            if list_scan_settings(looks[look].settings) != list_scan_settings(settings):
+                scan = scan_shot(replay(), looks[look].settings)
+            yield from stylize_shot(look, replay(), scan)
 
 
 def _scan_opening(
@@ -68,8 +83,8 @@ def _scan_opening(
 @contextmanager
 def _scan_ahead(
     frames: Iterator[Frame], settings: Settings
-) -> Iterator[tuple[Iterator[Frame], ShotScan]]:
-    """Scans a shot whose frames can be read only once, and yields the frames and the scan.
+) -> Iterator[tuple[Callable[[], Iterator[Frame]], ShotScan]]:
+    """Scans a shot that can be read only once, and yields a reader of its frames, and the scan.
 
     Estimating the illumination gain needs the whole shot, which then waits in a temporary file.
     Only each frame's functions, which cannot be pickled, stay in memory.
@@ -87,4 +102,4 @@ def _scan_ahead(
     saved: list[tuple[Callable[[], CallerFrame], dict[str, Any]]] = []
     with closing(Spool(advice=", or pass follow_light=False")) as spool:
         scan = scan_shot(map(save, frames), settings)
-        yield (replace(read(), **functions) for read, functions in saved), scan
+        yield lambda: (replace(read(), **functions) for read, functions in saved), scan

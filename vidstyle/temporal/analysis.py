@@ -131,7 +131,7 @@ def create_describer(
     def describe(window: list[NormalizedFrame], blend: StyleBlend) -> Described:
         nonlocal shot, stylizer, previous
         frame, earlier = window[0], shot
-        noise = shot.noise.follow(frame.index, [later.filmed for later in window], size)
+        noise = shot.noise.follow(frame.position, [later.filmed for later in window], size)
         shot = shot.follow(frame, context.settings)._replace(noise=noise)
         if shot.reference.image is not earlier.reference.image:
             stylizer = context.create_stylizer(shot.reference.image)

@@ -92,6 +92,8 @@ class SegmentBounds(NamedTuple):
     the earlier frames are measured again, since the colour transfer depends on them."""
     end: EndKeyframe | None = None
     """The keyframe into which the last frames blend."""
+    start: ImageArray | None = None
+    """The stylized image of the first frame, (H, W, 3), to go on from without a checkpoint."""
 
 
 WHOLE_SHOT = SegmentBounds()
@@ -109,7 +111,7 @@ def stylize_shot(
     Raises:
         UsageError: a side of the frames is shorter than `MIN_SIDE_PX`.
     """
-    checkpoint = bounds.checkpoint
+    checkpoint, start = bounds.checkpoint, bounds.start
 
     # 1. Take off the letterbox and the illumination gain, and pass a black leader through.
     normalized = normalize_frames(frames, scan, context.paintings)
@@ -117,6 +119,7 @@ def stylize_shot(
         if checkpoint or not first.is_black:
             break
         yield StylizedFrame(first.original, first.original.image)
+        start = None
     else:
         return
     height, width = size_of(first.image)
@@ -137,7 +140,11 @@ def stylize_shot(
     # The first interval ends at the first clear frame: frame 0, except in a fade-in.
     first_length = 0 if checkpoint else max(scan.reference + 1 - first.index, 1)
     with closing(_analyze_frames(normalized, shot, checkpoint, context)) as analyses:
-        intervals = split_into_intervals(analyses, context, first_length, read_end)
+        started: Iterator[FrameAnalysis] = analyses
+        if start is not None:
+            given = next(analyses)._replace(given_keyframe=first.normalize_finished(start))
+            started, first_length = chain([given], analyses), 1
+        intervals = split_into_intervals(started, context, first_length, read_end)
 
         # 4. Stylize each interval: first its keyframe, then all frames.
         optimizer = FrameOptimizer(context, lru_cache(1)(Stylization.oversample))
@@ -161,7 +168,11 @@ def _replay_shot(
     normalized = dropwhile(lambda frame: frame.is_black, normalized)
     shot, normalized = analyze_shot(normalized, scan.reference, context.settings)
     for frame in takewhile(lambda frame: frame.index < stop, normalized):
-        shot = shot.follow(frame, context.settings)
+        if frame.index in context.paintings:
+            describe = create_describer(shot, None, context)
+            shot = describe([frame], context.schedule.at(frame.original))[0].shot
+        else:
+            shot = shot.follow(frame, context.settings)
     return shot
 
 

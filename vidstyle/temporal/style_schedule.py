@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from copy import copy
 from fractions import Fraction
 
 import cv2
@@ -28,6 +29,7 @@ class StyleSchedule:
         start: the presentation time of frame 0 in seconds, for positions in `style_schedule`.
         output_size: the size of the output, if not the frames' own. `mask_feather` counts in its
             pixels.
+        times: the presentation time of each frame in seconds, if `rate` does not give it.
 
     Attributes:
         shows_content: whether every style has a mask, so that pixels outside the masks stay
@@ -42,7 +44,10 @@ class StyleSchedule:
         rate: Fraction = Fraction(1),
         start: Fraction = Fraction(0),
         output_size: Size | None = None,
+        times: Sequence[Fraction] = (),
     ) -> None:
+        self._times = times
+        self._shown = [*range(num_styles)]
         self.output_size = output_size
         self._settings = settings
         self._readers = masks
@@ -52,6 +57,23 @@ class StyleSchedule:
         self._style_starts = [start for start, _ in schedule_entries(settings.style_schedule)]
         self._has_background_style = len(masks) < num_styles
         self.shows_content = bool(masks) and not self._has_background_style
+
+    def list_weights(self, indices: range) -> list[tuple[float, ...]]:
+        """Returns the weights of all styles in each frame with one of these indices."""
+        if not self._style_starts:
+            return [self._weights] * len(indices)
+        times = self._times or [self._start + index / self._rate for index in range(indices.stop)]
+        return [self._scheduled_weights(index, times[index]) for index in indices]
+
+    def select(self, indices: range) -> tuple[list[int], StyleSchedule]:
+        """Returns the positions of the styles that some frames show, and a schedule of only those.
+
+        A style that is not shown would still affect the frames, through the pruning of the network.
+        """
+        columns = zip(*self.list_weights(indices), strict=True)
+        selected = copy(self)
+        selected._shown = [style for style, weights in enumerate(columns) if any(weights)]
+        return selected._shown, selected
 
     def composite_masks(self, frame: Frame) -> torch.Tensor | None:
         """Returns the style masks for compositing, outside which a frame stays unstylized.
@@ -65,10 +87,13 @@ class StyleSchedule:
 
         The masks are (num_styles, 1, H, W) at the frame's size, and sum to at most 1 per pixel.
         """
-        if self._style_starts:
-            return StyleBlend(self._scheduled_weights(frame))
         if not self._readers:
-            return StyleBlend(self._weights)
+            weights = self._weights
+            if self._style_starts:
+                weights = self._scheduled_weights(frame.index, frame.time)
+            shown = tuple(weights[style] for style in self._shown)
+            # The first frame, into which a loop ends, can show other styles than the last shot.
+            return StyleBlend(shown if any(shown) else tuple(1 / len(shown) for _ in shown))
         masks = np.stack([read(frame) for read in self._readers])
         masks = masks.clip(0, 1)  # an enlarged mask overshoots, and no weight may be negative
         if self._settings.mask_invert:
@@ -83,21 +108,21 @@ class StyleSchedule:
             masks = np.concatenate([masks, background.clip(0)])
         return StyleBlend(self._weights, torch.from_numpy(masks)[:, None])
 
-    def _scheduled_weights(self, frame: Frame) -> tuple[float, ...]:
+    def _scheduled_weights(self, index: int, time: Fraction) -> tuple[float, ...]:
         """Returns a frame's style weights. Styles fade in linearly over `style_fade` seconds."""
         fade = self._settings.style_fade
         weights = [1.0]
         for start in self._style_starts[1:]:
-            alpha = float(np.interp(self._seconds_since(start, frame), (0, fade), (0, 1)))
+            alpha = float(np.interp(self._seconds_since(start, index, time), (0, fade), (0, 1)))
             weights = [weight * (1 - alpha) for weight in weights]
             weights.append(alpha)
         return tuple(weights)
 
-    def _seconds_since(self, start: Position, frame: Frame) -> float:
+    def _seconds_since(self, start: Position, index: int, time: Fraction) -> float:
         """Returns the seconds from a schedule position to a frame; negative before the position."""
         if start.frames is not None:
-            return float((frame.index - start.frames) / self._rate)
-        elapsed = frame.time - self._start - start.seconds
+            return float((index - start.frames) / self._rate)
+        elapsed = time - self._start - start.seconds
         return round(float(elapsed), 6)
 
 

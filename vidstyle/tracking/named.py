@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Collection, Iterable, Iterator
+from fractions import Fraction
 from itertools import groupby
 from typing import NamedTuple
 
@@ -66,6 +67,7 @@ def track_shot(
     select: ObjectSelector,
     resume: BoolMask | None = None,
     on_prompt: Callable[[Prompt], object] = ignore_progress,
+    start_time: Fraction | None = None,
 ) -> Iterator[_Tracked]:
     """Yields each frame of a shot, in order, with the mask of all selected objects.
 
@@ -78,6 +80,8 @@ def track_shot(
         select: a function that returns the mask of further objects in the first frame.
         resume: the `Prompt.mask` of an earlier call. `frames` must begin at the prompt's frame.
         on_prompt: a function that receives each prompt, once all earlier frames have been yielded.
+        start_time: the time of the shot's first frame, from which the searches are a whole number
+            of seconds away. Needed with `resume`.
     """
     first = next(frames)
     pending = [(first, select(first) if resume is None else resume)]
@@ -87,7 +91,8 @@ def track_shot(
         return
     if resume is None:
         _add_new_objects(pending, names, device)
-    for _, second in groupby(frames, key=lambda frame: math.ceil(frame.time)):
+    origin = first.time if start_time is None else start_time
+    for _, second in groupby(frames, key=lambda frame: math.ceil(frame.time - origin)):
         earlier_count = len(pending)
         searched, mask = pending[-1]
         prompt = Prompt(searched.index, mask.copy())  # the next search may extend the mask

@@ -1,0 +1,33 @@
+"""Reads consecutive ranges of frames with one decoder."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Generic, TypeVar
+
+Item = TypeVar("Item")
+
+
+class FrameCursor(Generic[Item]):
+    """Reads ranges of frames, and seeks only if a range does not continue the range before.
+
+    Seeking in an MPEG stream decodes from the start, which must not happen for every shot.
+
+    Args:
+        read_from: a function such as `Source.frames`, which yields the frames from an index on.
+    """
+
+    def __init__(self, read_from: Callable[[int], Iterator[Item]]) -> None:
+        self._read_from = read_from
+        self._frames: Iterator[Item] = iter(())
+        self._next_index = -1
+
+    def read(self, indices: range) -> Iterator[Item]:
+        """Lazily yields the frames with these indices."""
+        for index in indices:
+            if index != self._next_index:
+                self._frames = self._read_from(index)
+            self._next_index = -1  # in case of an error
+            frame = next(self._frames)
+            self._next_index = index + 1
+            yield frame

@@ -1,0 +1,71 @@
+"""`Layout`: which files of a workspace hold the frames of a job."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from typing import Annotated
+
+from pydantic import BaseModel, Field, field_serializer
+
+Key = Annotated[str, Field(pattern="^[0-9a-f]{16}$")]
+"""A result of `make_key`, which is safe as a part of a file name."""
+ChunkName = Annotated[str, Field(pattern="^[0-9]{7}-[0-9]{7}-[0-9a-f]{8}$")]
+"""The name of a chunk's files: the frames that the chunk first held, and a digest of its record."""
+
+
+def make_key(value: object) -> str:
+    """Returns a digest of 16 hexadecimal digits, for anything that JSON or `str` can describe."""
+    text = json.dumps(value, sort_keys=True, default=str)
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+
+class StoredShot(BaseModel):
+    """A shot of a job, and the names of the shot's files."""
+
+    first: int
+    """`Frame.index` of the shot's first frame."""
+    count: int
+    """Number of frames."""
+    look: int
+    """Position of the shot's look in `Settings.list_looks`."""
+    fingerprint: dict[str, str]
+    """All that decides the shot's stylized frames, by the name that a message gives it."""
+    key: Key
+    """Digest of the fingerprint. A shot that the job shows again has another key."""
+    mask_keys: list[Key]
+    """For each tracked mask, a digest of all that decides the mask in this shot."""
+    finishing: dict[str, str]
+    """The shot's settings of compositing that are not at their defaults, by flag."""
+
+    @property
+    def frames(self) -> range:
+        """The `Frame.index` of each frame of the shot."""
+        return range(self.first, self.first + self.count)
+
+
+class Layout(BaseModel):
+    """The shots and chunks of a job, as `job.json` records them."""
+
+    shots: list[StoredShot] = []
+    chunks: list[tuple[int, int, ChunkName]] = []
+    """The first frame index, the index after the last frame, and the name of each chunk."""
+    scan_keys: list[Key] = []
+    """The keys of the job's scans."""
+    encoding: dict[str, str] = {}
+    """The settings of encoding that all chunks share, by name."""
+    command: str = ""
+    """Digest of the settings of the job that may delete all saved frames once they are encoded."""
+    protected: frozenset[int] = frozenset()
+    """Indices of the frames and checkpoints that another job has saved, and may still need."""
+    versions: dict[str, str] = {}
+    """Key of a shot, also of an earlier job → the version of vidstyle that has begun the shot."""
+
+    @field_serializer("protected")
+    def _sort(self, indices: frozenset[int]) -> list[int]:
+        return sorted(indices)
+
+    def list_names(self) -> set[str]:
+        """Returns the keys and chunk names with which the names of the job's files start."""
+        keys = {key for shot in self.shots for key in (shot.key, *shot.mask_keys)}
+        return {*keys, *self.scan_keys, *(name for *_, name in self.chunks)}

@@ -1,0 +1,115 @@
+"""Finds and scans the shots of a job's input, and saves the scans for the next run."""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+from collections.abc import Iterable, Iterator
+from fractions import Fraction
+from pathlib import Path
+from typing import NamedTuple
+
+from vidstyle._version import __version__
+from vidstyle.config.sections import SourceSettings
+from vidstyle.config.settings import Settings
+from vidstyle.config.shot_looks import choose_look
+from vidstyle.media.source import Source
+from vidstyle.pipeline.checkpoints import from_arrays, to_arrays
+from vidstyle.pipeline.disk import read_arrays, write_arrays
+from vidstyle.pipeline.layout import make_key
+from vidstyle.pipeline.preparation import PreparedJob
+from vidstyle.progress import Progress
+from vidstyle.shots.cuts import split_shots
+from vidstyle.shots.scan import ShotScan, list_scan_settings, scan_shot
+from vidstyle.types import WHOLE_IMAGE, Frame
+
+logger = logging.getLogger(__name__)
+
+
+class ScannedShot(NamedTuple):
+    """The scan of a shot, and what identifies the shot's frames wherever the shot lies."""
+
+    scan: ShotScan
+    frames_key: str
+    """Digest of the decoded frames, and of their times since the start of the shot."""
+    letterbox_key: str
+    """Digest of each frame's letterbox, which can depend on the frames around the shot."""
+
+
+def scan_looks(
+    job: PreparedJob, source: Source, directory: Path | None, progress: Progress
+) -> list[tuple[ScannedShot, int]]:
+    """Returns each shot, scanned with its own settings, and the position of the shot's look.
+
+    Args:
+        directory: the locked workspace in which the scans are saved, if any.
+
+    Raises:
+        UsageError: two entries of `shots` name one shot.
+    """
+    looks, indices = job.list_looks(), source.locate_looks(job.settings.shots)
+    scans: dict[object, list[ScannedShot]] = {}
+
+    def scan_all(settings: Settings) -> list[ScannedShot]:
+        kind = list_scan_settings(settings)
+        if kind not in scans:
+            scans[kind] = [*scan_shots(job, source, settings, directory, progress)]
+        return scans[kind]
+
+    chosen = [
+        choose_look(shot.scan.frames, indices, job.settings) for shot in scan_all(job.settings)
+    ]
+    return [(scan_all(looks[look].settings)[number], look) for number, look in enumerate(chosen)]
+
+
+def make_scan_key(job: PreparedJob, source: Source, settings: Settings) -> str:
+    """Returns a digest of all that decides the scans of a job's input under a look's settings."""
+    files = [*map(job.stamps.find_digest, dict.fromkeys(source.input_files))]
+    selection = [getattr(settings, keyword) for keyword in SourceSettings.model_fields]
+    frame_format = source.info.kind, source.info.size, source.info.bytes_per_channel
+    return make_key([files, selection, frame_format, list_scan_settings(settings), __version__])
+
+
+def scan_shots(
+    job: PreparedJob, source: Source, settings: Settings, directory: Path | None, progress: Progress
+) -> Iterator[ScannedShot]:
+    """Lazily yields each shot: read from the workspace `directory`, or scanned and saved there."""
+    info = source.info
+    digests: dict[int, bytes] = {}
+
+    def read_frames() -> Iterator[Frame]:
+        for frame, digests[frame.index] in source.digested_frames():
+            progress.stage(f"scanning frame {info.number + frame.index}")
+            yield frame
+
+    def scan(frames: Iterable[Frame]) -> ScannedShot:
+        digest = hashlib.sha256()
+        areas: list[object] = []
+
+        def record(frame: Frame) -> Frame:
+            seconds: Fraction = frame.time - source.times[start]
+            digest.update(digests.pop(frame.index) + f"{seconds} {frame.is_still};".encode())
+            area = frame.active_area
+            areas.append(area != WHOLE_IMAGE and [(side.start, side.stop) for side in area])
+            return frame
+
+        result = scan_shot(map(record, frames), settings)
+        return ScannedShot(result, digest.hexdigest()[:16], make_key(areas) if any(areas) else "")
+
+    # Cuts depend on the frames before them, so a missing scan needs the video from its start.
+    shots = split_shots(read_frames())
+    key = make_scan_key(job, source, settings)
+    start = 0
+    while start < info.frames:
+        file = directory and directory / "scans" / f"{key}-{start:07}.npz"
+        scanned = file and from_arrays(ScannedShot, read_arrays(file, "scanning the shot again"))
+        if not (scanned and scanned.scan.first == start < scanned.scan.frames.stop <= info.frames):
+            shot = next(shot for shot in shots if shot.first == start)
+            number = info.number + start
+            logger.info("%s: shot %d starts at frame %d", info.path.name, shot.index + 1, number)
+            scanned = scan(shot.frames)
+            if file:
+                write_arrays(file, to_arrays(scanned))
+            progress.stage("analysing the shot")
+        yield scanned
+        start = scanned.scan.frames.stop
