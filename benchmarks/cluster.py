@@ -23,7 +23,7 @@ from tempfile import TemporaryDirectory
 from huggingface_hub import constants
 
 from vidstyle.networks.weights import download_dinov2, weights_file
-from vidstyle.pipeline.workspace import Workspace
+from vidstyle.pipeline.frame_store import FrameStore
 
 SAMPLES = Path(__file__).parents[1] / "sample_media"
 DEFAULT_JOB = [SAMPLES / "clip.mp4", SAMPLES / "style.jpg", "--preset", "draft", "--size", "160"]
@@ -115,9 +115,9 @@ def run_job(nodes: list[str], arguments: list[object], output: Path, victim: str
     """Runs vidstyle on the head node, kills the node `victim` meanwhile, returns the output."""
     start = time.monotonic()
     job = start_on(nodes[0], "vidstyle", *arguments, "-o", output, "--workers", len(nodes))
-    workspace = Workspace(output.with_name(f"{output.name}.vidstyle"))
+    workspace = output.with_name(f"{output.name}.vidstyle")
     while job.poll() is None:
-        frame_count = len(workspace.finished_frames())
+        frame_count = len(FrameStore(workspace).finished_frames())
         if victim and frame_count >= KILL_AFTER_FRAMES:
             print(f"killing node {nodes.index(victim) + 1} after {frame_count} frames", flush=True)
             kill_node(victim)

@@ -156,7 +156,7 @@ def measure_run(argv: list[str]) -> dict[str, float]:
         with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
             figures = process.submit(run_command, argv).result()
             seconds = time.time() - start
-        frames = [file.stat().st_mtime for file in Path(directory).glob("*/frames/[0-9]*.png")]
+        frames = [file.stat().st_mtime for file in Path(directory).glob("*/frames/[!.]*.png")]
     first = min(frames) - start
     later = (seconds - first) / max(len(frames) - 1, 1)
     return {

@@ -28,8 +28,10 @@ from vidstyle.media.source import Source, open_source
 from vidstyle.ops.resize import fit_size, resize, size_of
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.mask_directory import write_mask
+from vidstyle.pipeline.planning import plan_job
 from vidstyle.pipeline.preparation import prepare_job
-from vidstyle.pipeline.tracked_masks import track_masks, tracked_masks_path
+from vidstyle.pipeline.tracked_masks import track_masks
+from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Progress
 from vidstyle.tracking.model import load_model, preprocess
 from vidstyle.tracking.segment import iou
@@ -62,11 +64,11 @@ def make_reference(source: Source, settings: Settings, directory: Path) -> None:
         write_mask(directory / frame_name(frame.index), mask.astype(np.float32))
 
 
-def compare(source: Source, tracked: Path, reference: Path, sheet: Path) -> None:
+def compare(source: Source, tracked: list[Path], reference: Path, sheet: Path) -> None:
     ious = {}
     cells = []
     for frame in source.frames():
-        files = [directory / frame_name(frame.index) for directory in (tracked, reference)]
+        files = [tracked[frame.index], reference / frame_name(frame.index)]
         masks = [read_image(file)[..., 0] > 127 for file in files if file.exists()]
         if len(masks) == 2:
             ious[frame.index] = iou(*masks)
@@ -99,14 +101,17 @@ def main() -> None:
     if arguments.make_reference:
         make_reference(source, settings, arguments.reference)
     load_model(resolve_device(settings.device))
-    with tempfile.TemporaryDirectory() as directory:
-        job = Job(arguments.clip, (), Path(directory) / "out.mp4", settings)
+    with tempfile.TemporaryDirectory() as directory, Workspace(Path(directory)) as workspace:
+        job = prepare_job(Job(arguments.clip, (), Path(directory) / "out.mp4", settings))
+        store = plan_job(job, workspace, False, Progress()).chunks.frames
         wall, cpu = time.perf_counter(), time.process_time()
-        track_masks(prepare_job(job), Progress())
+        track_masks(job, store, Progress())
         wall, cpu = time.perf_counter() - wall, time.process_time() - cpu
         frames = source.info.frames
         print(f"{wall / frames:.2f} s per frame ({cpu / frames:.2f} CPU seconds), {frames} frames")
-        compare(source, tracked_masks_path(job) / "0", arguments.reference, arguments.output)
+        masks = [Path(directory, "masks", shot.mask_keys[0]) for shot in store.layout.shots]
+        tracked = [file for shot in masks for file in sorted(shot.glob("*.png"))]
+        compare(source, tracked, arguments.reference, arguments.output)
 
 
 if __name__ == "__main__":

@@ -51,7 +51,7 @@ def test_another_strength_reuses_the_stylized_frames(tmp_path, options, monkeypa
 
 
 def has_saved_frame(root):
-    return any(root.glob("*/*.vidstyle/frames/[0-9]*.png"))
+    return any(root.glob("*/*.vidstyle/frames/[!.]*.png"))
 
 
 @pytest.mark.slow

@@ -18,10 +18,16 @@ from tests.scenes import Scene, procedural_image
 from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Settings
 from vidstyle.media.source import open_source
+from vidstyle.pipeline.chunk_records import CHUNK_FRAMES, divide_into_chunks
 from vidstyle.pipeline.fingerprint import Fingerprinter
+from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.layout import Layout, StoredShot
+from vidstyle.pipeline.planning import Plan, plan_job
 from vidstyle.pipeline.preparation import prepare_job
 from vidstyle.pipeline.scans import scan_looks
+from vidstyle.pipeline.tracked_masks import track_masks
+from vidstyle.pipeline.workspace import Workspace
 from vidstyle.progress import Progress, Step
 from vidstyle.types import Frame, ImageArray
 
@@ -107,6 +113,42 @@ def read_fingerprint(job: Job) -> dict[str, str]:
     return shots[0].fingerprint
 
 
+def plan_only(job: Job, keep_frames: bool = False) -> Plan:
+    """Creates or reopens a job's workspace, and plans the job."""
+    with Workspace(job.workspace_directory) as workspace:
+        return plan_job(prepare_job(job), workspace, keep_frames, Progress())
+
+
+def track_only(job: Job, progress: Progress | None = None) -> list[Path]:
+    """Tracks the selection of a job into its workspace, and returns the files of the first mask."""
+    with Workspace(job.workspace_directory) as workspace:
+        store = plan_job(prepare_job(job), workspace, False, Progress()).chunks.frames
+        track_masks(prepare_job(job), store, progress or Progress())
+    return list_masks(job)
+
+
+def list_masks(job: Job) -> list[Path]:
+    """Returns the files of a job's first tracked mask, as far as they exist."""
+    shots = FrameStore(job.workspace_directory).layout.shots
+    directories = (job.workspace_directory / "masks" / shot.mask_keys[0] for shot in shots)
+    return [file for directory in directories for file in sorted(directory.glob("*.png"))]
+
+
+def read_masks(files: list[Path]) -> Any:
+    """Returns masks as (N, H, W) bool."""
+    return np.concatenate([*map(read_stack, files)])[..., 0] > 127
+
+
+def make_store(directory: Path, count: int = 4 * CHUNK_FRAMES) -> FrameStore:
+    """Returns the store of a job with one shot."""
+    shot = StoredShot(
+        first=0, count=count, look=0, fingerprint={}, key=16 * "a", mask_keys=[], finishing={}
+    )
+    layout = Layout(shots=[shot])
+    layout.chunks = divide_into_chunks(layout, directory / "chunks", is_single=False)
+    return FrameStore(directory, layout)
+
+
 def stylize_still(engine: Engine, image: ImageArray, **options: Any) -> ImageArray:
     """Stylizes one image, without resizing or compositing it."""
     return next(engine.stylize_shot([Frame(0, Fraction(0), image, is_still=True)], **options)).image
@@ -135,11 +177,15 @@ class Recorder(Progress):
         self.frames: list[int] = []
         self.steps: list[int] = []
         """The frame index of every optimiser step."""
+        self.reports: list[str] = []
         self.is_closed = False
         self._stop_after = stop_after
 
     def start(self, source: Path, total: int, done: int) -> None:
         self.started.append((total, done))
+
+    def report(self, text: str) -> None:
+        self.reports.append(text)
 
     def step(self, step: Step) -> None:
         self.steps.append(step.frame)

@@ -25,19 +25,19 @@ from tests.pipeline.helpers import (
     fast_settings,
     make_style,
     make_take,
+    plan_only,
     read_files,
     read_stack,
     write_png,
 )
 from vidstyle import stylize
-from vidstyle.errors import UsageError, WorkspaceError
+from vidstyle.errors import WorkspaceError
 from vidstyle.media.images import write_image
+from vidstyle.media.sequences import frame_files
 from vidstyle.pipeline import encoder
 from vidstyle.pipeline.chunk_records import CHUNK_FRAMES
-from vidstyle.pipeline.chunks import ChunkStore
+from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.preparation import prepare_job
-from vidstyle.pipeline.workspace import Workspace
 
 CHUNK = 8
 """Frames per chunk under the fixture `short_chunks`."""
@@ -50,7 +50,7 @@ NO_STYLE = fast_keywords(style_weight=0)
 
 @pytest.fixture
 def short_chunks(monkeypatch):
-    for module in ("workspace", "chunks", "segments"):
+    for module in ("chunk_records", "chunks", "segments"):
         monkeypatch.setattr(f"vidstyle.pipeline.{module}.CHUNK_FRAMES", CHUNK)
     monkeypatch.setattr(encoder, "MAX_BACKLOG_FRAMES", 2)
 
@@ -78,7 +78,7 @@ def interrupt(inputs, output, frame_count, settings=SETTINGS, **options):
         patch.setattr("vidstyle.pipeline.saving._MAX_PENDING_FRAMES", 0)
         with pytest.raises(Interrupted):
             stylize(*inputs, output, progress=Recorder(frame_count), **settings | options)
-    return Workspace(output.with_name(f"{output.name}.vidstyle"))
+    return FrameStore(output.with_name(f"{output.name}.vidstyle"))
 
 
 def snapshot(directory):
@@ -111,11 +111,11 @@ def test_lengths_around_a_chunk_keep_frames_times_and_audio(length, tmp_path):
 @pytest.mark.usefixtures("short_chunks")
 @pytest.mark.parametrize("name", ["out.mp4", "out"])
 def test_slow_encoder_bounds_the_saved_frames_and_checkpoints(name, inputs, tmp_path, monkeypatch):
-    workspace = Workspace(tmp_path / f"{name}.vidstyle")
     frame_counts, checkpoint_counts = [], []
 
     def write_slowly(*arguments, write=encoder.write_chunk):
         time.sleep(0.5)
+        workspace = FrameStore(tmp_path / f"{name}.vidstyle")
         frame_counts.append(len(workspace.saved_frames()))
         checkpoint_counts.append(len(workspace.find_checkpoints(range(LENGTH))))
         return write(*arguments)
@@ -132,8 +132,8 @@ def test_slow_encoder_bounds_the_saved_frames_and_checkpoints(name, inputs, tmp_
 @pytest.mark.usefixtures("short_chunks")
 def test_finished_chunks_can_be_played(inputs, tmp_path):
     workspace = interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK + 4)
-    chunks = sorted(workspace.chunk_directory.glob("*.mp4"))
-    assert [chunk.name for chunk in chunks] == ["0000000-0000007.mp4", "0000008-0000015.mp4"]
+    chunks = sorted(workspace.workspace.chunk_directory.glob("*.mp4"))
+    assert [chunk.name[:15] for chunk in chunks] == ["0000000-0000007", "0000008-0000015"]
     played = np.concatenate([read_stack(chunk) for chunk in chunks])
     output = stylize(*inputs, tmp_path / "out.mp4", **SETTINGS)
     np.testing.assert_array_equal(played, read_stack(output)[: 2 * CHUNK])
@@ -239,7 +239,7 @@ def test_read_error_stops_the_job_and_deletes_nothing(
 
 @pytest.mark.usefixtures("short_chunks")
 @pytest.mark.parametrize("output", ["out", "out.%02d.png"])
-def test_renumbered_frames_are_refused_once_chunks_have_the_old_names(output, tmp_path):
+def test_renumbered_frames_resume_under_their_new_names(output, tmp_path):
     source = tmp_path / "in" / "%02d.png"
     source.parent.mkdir()
     for number in range(2 * CHUNK + 4):
@@ -247,8 +247,11 @@ def test_renumbered_frames_are_refused_once_chunks_have_the_old_names(output, tm
     interrupt((source, []), tmp_path / output, 2 * CHUNK, NO_STYLE)
     for file in sorted(source.parent.iterdir(), reverse=True):
         file.rename(file.with_stem(f"{int(file.stem) + 1:02}"))
-    with pytest.raises(UsageError, match=r"input frames 00\.png to 19\.png.*now 01\.png to 20"):
-        stylize(source, [], tmp_path / output, **NO_STYLE)
+    progress = Recorder()
+    result = stylize(source, [], tmp_path / output, progress=progress, **NO_STYLE)
+    assert min(progress.frames) >= 2 * CHUNK
+    assert frame_files(result)[1 if "%" in output else 0].name.endswith("01.png")
+    np.testing.assert_array_equal(read_stack(result), read_stack(source))
 
 
 @pytest.mark.slow
@@ -278,22 +281,26 @@ def test_compositing_and_loops_do_not_depend_on_the_chunks(inputs, tmp_path, mon
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("change", "message"),
-    [
-        ({"strength": 0.5}, r"with --strength 1\.0 \(now 0\.5\), and then deleted; repeat"),
-        ({"codec": "libx265"}, r"with --codec unset \(now libx265\)"),
-    ],
-)
-def test_other_output_settings_are_refused_once_frames_are_deleted(
-    change, message, inputs, expected, tmp_path
-):
-    workspace = interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK)
+@pytest.mark.parametrize("change", [{"strength": 0.5}, {"codec": "libx265"}, {"seed": 1}])
+def test_interrupted_job_with_other_settings_deletes_nothing(change, inputs, expected, tmp_path):
+    workspace = interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK + 6)
     before = snapshot(workspace.directory)
-    with pytest.raises(UsageError, match=message):
-        stylize(*inputs, tmp_path / "out.mp4", **SETTINGS | change)
-    assert snapshot(workspace.directory) == before
-    assert stylize(*inputs, tmp_path / "out.mp4", **SETTINGS).read_bytes() == expected
+    del before[workspace.directory / "job.json"]
+    interrupt(inputs, tmp_path / "out.mp4", 3 * CHUNK + 6, **change)
+    assert before.items() <= snapshot(workspace.directory).items()
+    progress = Recorder()
+    output = stylize(*inputs, tmp_path / "out.mp4", progress=progress, **SETTINGS)
+    assert output.read_bytes() == expected
+    assert min(progress.steps) > 2 * CHUNK + 4
+
+
+@pytest.mark.slow
+def test_other_output_settings_stylize_the_deleted_frames_again(inputs, expected, tmp_path):
+    interrupt(inputs, tmp_path / "out.mp4", 2 * CHUNK + 6, strength=0.5)
+    progress = Recorder()
+    output = stylize(*inputs, tmp_path / "out.mp4", progress=progress, **SETTINGS)
+    assert output.read_bytes() == expected
+    assert progress.reports[0].endswith("changed in the rest: --strength.")
 
 
 @pytest.mark.slow
@@ -366,7 +373,7 @@ def test_interrupted_repair_resumes(inputs, expected, tmp_path):
 @pytest.mark.slow
 def test_missing_frame_of_a_kept_workspace_is_recomputed(inputs, expected, tmp_path):
     output = stylize(*inputs, tmp_path / "out.mp4", keep_workspace=True, strength=0.5, **SETTINGS)
-    Workspace(tmp_path / "out.mp4.vidstyle").frame_file(3 * CHUNK + 1).unlink()
+    FrameStore(tmp_path / "out.mp4.vidstyle").frame_file(3 * CHUNK + 1).unlink()
     progress = Recorder()
     stylize(*inputs, output, overwrite=True, progress=progress, **SETTINGS)
     assert output.read_bytes() == expected
@@ -378,7 +385,7 @@ def test_chunk_that_is_damaged_during_the_run_is_not_joined(inputs, expected, tm
     class Damage(Recorder):
         def frame(self, index, image):
             if index == LENGTH - 1:
-                flip_bit(tmp_path / "out.mp4.vidstyle" / "chunks" / "0000000-0000007.mp4")
+                flip_bit(*tmp_path.glob("out.mp4.vidstyle/chunks/0000000-0000007-*.mp4"))
 
     with pytest.raises(WorkspaceError, match="damaged files were deleted"):
         stylize(*inputs, tmp_path / "out.mp4", progress=Damage(), **SETTINGS)
@@ -390,7 +397,7 @@ def test_frame_that_is_damaged_during_the_run_is_recomputed_by_the_next(tmp_path
     class Damage(Recorder):
         def frame(self, index, image):
             if index == 1:
-                flip_bit(tmp_path / "out.mp4.vidstyle" / "frames" / "0000001.png")
+                flip_bit(FrameStore(tmp_path / "out.mp4.vidstyle").frame_file(1))
 
     arguments = make_clip(tmp_path / "in.mp4", 3), [], tmp_path / "out.mp4"
     with pytest.raises(WorkspaceError, match="damaged files were deleted; run the same command"):
@@ -409,7 +416,7 @@ def test_frames_are_kept_if_their_chunk_cannot_be_flushed(tmp_path, monkeypatch)
     monkeypatch.setattr("vidstyle.pipeline.chunks.flush_to_disk", fail)
     with pytest.raises(WorkspaceError, match="No space left on device; saved frames are kept"):
         stylize(make_clip(tmp_path / "in.mp4", LENGTH), [], tmp_path / "out.mp4", **NO_STYLE)
-    workspace = Workspace(tmp_path / "out.mp4.vidstyle")
+    workspace = FrameStore(tmp_path / "out.mp4.vidstyle")
     assert workspace.saved_frames() >= set(range(CHUNK))
     assert not workspace.encoded_chunks()
 
@@ -446,8 +453,8 @@ def test_insufficient_disk_space_is_reported_in_readable_sizes(
 ):
     write_image(tmp_path / "in.png", np.full((20, 50, 3), 100, dtype))
     job = Job.create(tmp_path / "in.png", [], tmp_path / name, fast_settings(**NO_STYLE))
-    source = job.open_source()
-    source.info = replace(source.info, frames=10**6)
+    chunks = plan_only(job, keep_frames).chunks
+    chunks._info = replace(chunks._info, frames=10**6)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=20_000))
-    ChunkStore(prepare_job(job), source, keep_frames).check_disk_space()
+    chunks.check_disk_space()
     assert f"needs about {required} of temporary disk space, but only 20.0kB" in caplog.text

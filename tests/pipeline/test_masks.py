@@ -14,18 +14,18 @@ from tests.clips import make_clip
 from tests.pipeline.helpers import (
     fast_keywords,
     fast_settings,
+    list_masks,
     make_style,
+    read_masks,
     read_stack,
+    track_only,
     write_png,
 )
 from tests.scenes import Scene, procedural_image
 from vidstyle import stylize
 from vidstyle.errors import UsageError
 from vidstyle.media.sequences import format_frames
-from vidstyle.pipeline.fingerprint import find_workspace
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.preparation import prepare_job
-from vidstyle.pipeline.tracked_masks import track_masks, tracked_masks_path
 from vidstyle.progress import Progress, Step
 from vidstyle.tracking.segment import iou
 
@@ -52,8 +52,8 @@ def track(video: Path, **keywords: object) -> np.ndarray:
     """Returns the tracked boolean masks of all frames, (frames, H, W)."""
     settings = fast_settings(**keywords)
     job = Job(video, (), video.with_name("out.mp4"), settings)
-    track_masks(prepare_job(job), Progress())
-    return read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
+    track_only(job)
+    return read_masks(list_masks(job))
 
 
 @pytest.mark.slow
@@ -141,14 +141,13 @@ def test_interrupted_tracking_keeps_its_masks(tmp_path: Path) -> None:
     video = make_video(tmp_path, (SCENE, range(0, 15, 3)))
     settings = fast_settings(select=["38,54"])
     job = Job(video, (), tmp_path / "out.mp4", settings)
-    with pytest.raises(KeyboardInterrupt), find_workspace(prepare_job(job)):
-        track_masks(prepare_job(job), Interrupt())
-    saved = {file: file.stat().st_mtime_ns for file in tracked_masks_path(job).glob("0/*")}
+    with pytest.raises(KeyboardInterrupt):
+        track_only(job, Interrupt())
+    saved = {file: file.stat().st_mtime_ns for file in job.workspace_directory.glob("masks/*/*")}
     assert len(saved) == 3
-    with find_workspace(prepare_job(job)):
-        track_masks(prepare_job(job), Progress())
+    track_only(job)
     assert all(file.stat().st_mtime_ns == time for file, time in saved.items())
-    masks = read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
+    masks = read_masks(list_masks(job))
     assert all(iou(masks[index], SCENE.on_disc(3 * index)) > 0.85 for index in (3, 4))
 
 

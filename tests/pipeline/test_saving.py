@@ -8,8 +8,9 @@ from typing import NamedTuple
 import numpy as np
 import pytest
 
+from tests.pipeline.helpers import make_store
 from vidstyle.errors import WorkspaceError
-from vidstyle.pipeline import saving, workspace
+from vidstyle.pipeline import frame_store, saving
 from vidstyle.pipeline.saving import save_frames
 from vidstyle.temporal.driver import StylizedFrame
 from vidstyle.types import Frame, ImageArray
@@ -24,7 +25,7 @@ class Checkpoint(NamedTuple):
 @pytest.fixture
 def store(tmp_path, monkeypatch):
     monkeypatch.setattr(saving, "thread_count", lambda: 3)
-    return workspace.Workspace(tmp_path)
+    return make_store(tmp_path)
 
 
 def stylized(index):
@@ -35,13 +36,13 @@ def stylized(index):
 
 
 def call_before_writing(monkeypatch, hook):
-    write = workspace._write_png
+    write = frame_store._write_png
 
     def hook_and_write(path, image):
         hook(int(path.stem))
         write(path, image)
 
-    monkeypatch.setattr(workspace, "_write_png", hook_and_write)
+    monkeypatch.setattr(frame_store, "_write_png", hook_and_write)
 
 
 def test_saving_overlaps_stylization_and_is_bounded_and_reported_in_order(store, monkeypatch):

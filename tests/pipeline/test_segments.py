@@ -15,6 +15,7 @@ from tests.pipeline.helpers import (
     make_style,
     make_take,
     make_video,
+    plan_only,
     read_files,
     read_stack,
     write_png,
@@ -24,7 +25,7 @@ from vidstyle import stylize
 from vidstyle.config.settings import Settings
 from vidstyle.pipeline.chunks import ChunkStore
 from vidstyle.pipeline.encoder import ChunkEncoder
-from vidstyle.pipeline.fingerprint import find_workspace
+from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.pipeline.preparation import prepare_job
@@ -68,17 +69,18 @@ def split_output(take, style, tmp_path_factory):
 
 
 def plan(job, workers):
-    job = prepare_job(job)
-    source = JobInputs(job).source
-    with find_workspace(job) as workspace:
-        return [*plan_segments(job, workspace, source.info.frames / workers, Recorder())]
+    scans, chunks, _ = plan_only(job)
+    frames_per_worker = scans[-1].frames.stop / workers
+    return [*plan_segments(prepare_job(job), chunks.frames, scans, frames_per_worker)]
 
 
 def run_segments(job, segments, stop_after=None):
     """Does what workers do."""
     for segment in segments:
         inputs = JobInputs(prepare_job(job))
-        with ChunkEncoder(inputs, ChunkStore(inputs.job, inputs.source, False)) as encoder:
+        with ChunkEncoder(
+            inputs, ChunkStore(inputs.job, FrameStore(job.workspace_directory), False)
+        ) as encoder:
             stylize_segment(inputs, segment, encoder, Recorder(stop_after))
             encoder.finish()
 

@@ -6,7 +6,6 @@ import subprocess
 import sys
 import time
 from contextlib import closing
-from pathlib import Path
 
 import psutil
 import pytest
@@ -16,7 +15,6 @@ from tests.pipeline.worker_cases import *  # noqa: F403
 from vidstyle import runtime
 from vidstyle.pipeline import local_workers
 from vidstyle.pipeline.local_workers import LocalWorkers
-from vidstyle.pipeline.workspace import Workspace
 
 
 @pytest.fixture(autouse=True)
@@ -120,7 +118,7 @@ def test_job_opens_no_port_and_leaves_no_process(ending, tmp_path):
     job = psutil.Popen(
         [*command, "--workers", "2", *fast_flags()], stderr=subprocess.PIPE, process_group=0
     )
-    while job.poll() is None and not Workspace(Path(tmp_path, "out.mp4.vidstyle")).saved_frames():
+    while job.poll() is None and not any(tmp_path.glob("*.vidstyle/frames/*.png")):
         time.sleep(0.05)
     workers = job.children(recursive=True)
     assert workers

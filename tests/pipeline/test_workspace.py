@@ -3,22 +3,30 @@
 from __future__ import annotations
 
 import os
-import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import numpy as np
 import pytest
 
+from tests.pipeline.helpers import make_store
 from vidstyle.errors import MediaError, UsageError, WorkspaceError
 from vidstyle.pipeline.chunk_records import CHUNK_FRAMES
+from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.pipeline.workspace import Workspace
-
-FINGERPRINT = {"input": "a", "setting": "b"}
 
 
 @pytest.fixture
 def directory(tmp_path: Path) -> Path:
     return tmp_path / "out.mp4.vidstyle"
+
+
+@contextmanager
+def open_store(directory: Path) -> Iterator[FrameStore]:
+    store = make_store(directory)
+    with store.workspace:
+        yield store
 
 
 def random_image(index: int, dtype: type = np.uint8) -> np.ndarray:
@@ -27,40 +35,40 @@ def random_image(index: int, dtype: type = np.uint8) -> np.ndarray:
 
 @pytest.mark.parametrize("dtype", [np.uint8, np.uint16])
 def test_frames_and_checkpoints_round_trip(dtype: type, directory: Path) -> None:
-    with Workspace(directory, FINGERPRINT) as workspace:
+    with open_store(directory) as store:
         for index in range(3):
-            workspace.save_frame(index, random_image(index, dtype))
-            workspace.save_checkpoint(index, {"stylized": np.full(3, index, np.float32)}, 0)
-    with Workspace(directory, FINGERPRINT) as workspace:
-        next_index, loaded = workspace.load_checkpoint(range(9))
+            store.save_frame(index, random_image(index, dtype))
+            store.save_checkpoint(index, {"stylized": np.full(3, index, np.float32)}, 0)
+    with open_store(directory) as store:
+        next_index, loaded = store.load_checkpoint(range(9))
         assert next_index == 3
         np.testing.assert_array_equal(loaded["stylized"], [2, 2, 2])
-        assert workspace.finished_frames() == {0, 1, 2}
+        assert store.finished_frames() == {0, 1, 2}
         for index in range(3):
-            saved = workspace.read_frame(index)
+            saved = store.read_frame(index)
             assert saved.dtype == dtype
             np.testing.assert_array_equal(saved, random_image(index, dtype))
 
 
 def test_each_segment_keeps_its_last_checkpoint_of_each_chunk(directory: Path) -> None:
-    with Workspace(directory, FINGERPRINT) as workspace:
+    with open_store(directory) as store:
         for index, segment_start in (0, 0), (9, 0), (10, 10), (20, 10), (CHUNK_FRAMES, 10):
-            workspace.save_checkpoint(index, {}, segment_start)
-        assert workspace.find_checkpoints(range(999)) == [9, 20, CHUNK_FRAMES]
+            store.save_checkpoint(index, {}, segment_start)
+        assert store.find_checkpoints(range(999)) == [9, 20, CHUNK_FRAMES]
 
 
-def test_frames_with_different_fingerprint_are_rejected_and_kept(directory: Path) -> None:
-    with Workspace(directory, FINGERPRINT) as workspace:
-        workspace.save_frame(0, random_image(0))
-    other = Workspace(directory, {**FINGERPRINT, "setting": "c"})
-    with pytest.raises(UsageError, match="stylized with a different setting"), other:
+def test_later_format_is_refused_and_kept(directory: Path) -> None:
+    with open_store(directory) as store:
+        store.save_frame(0, random_image(0))
+    (directory / "job.json").write_text('{"format": 3, "version of vidstyle": "9.0"}')
+    with pytest.raises(UsageError, match=r"format of vidstyle 9\.0; upgrade"), Workspace(directory):
         pass
-    assert other.finished_frames() == {0}
+    assert store.finished_frames() == {0}
 
 
 def test_workspace_is_locked_while_in_use(directory: Path) -> None:
-    with Workspace(directory, FINGERPRINT):
-        other = Workspace(directory, FINGERPRINT)
+    with Workspace(directory):
+        other = Workspace(directory)
         with (
             pytest.raises(WorkspaceError, match=f"in use by another vidstyle .*{os.getpid()} on"),
             other,
@@ -69,7 +77,7 @@ def test_workspace_is_locked_while_in_use(directory: Path) -> None:
 
 
 def test_failure_before_first_frame_removes_workspace(directory: Path) -> None:
-    with pytest.raises(KeyError), Workspace(directory, FINGERPRINT):
+    with pytest.raises(KeyError), Workspace(directory):
         raise KeyError
     assert not directory.exists()
 
@@ -77,37 +85,37 @@ def test_failure_before_first_frame_removes_workspace(directory: Path) -> None:
 def test_frames_left_by_interrupted_deletion_are_discarded(
     directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with Workspace(directory, FINGERPRINT) as workspace:
-        workspace.save_frame(0, random_image(0))
+    with open_store(directory) as store:
+        store.save_frame(0, random_image(0))
         with monkeypatch.context() as patch:
-            patch.setattr(shutil, "rmtree", lambda path, **_: None)
-            workspace.remove()
-    with Workspace(directory, FINGERPRINT) as workspace:
-        assert not workspace.finished_frames()
+            patch.setattr("vidstyle.pipeline.workspace.delete_own_paths", lambda *_: None)
+            store.workspace.remove()
+    with open_store(directory) as store:
+        assert not store.finished_frames()
 
 
 @pytest.mark.parametrize("damage", ["empty", "nonsense", "flipped bit"])
 def test_damaged_frame_cannot_be_read(damage: str, directory: Path) -> None:
-    with Workspace(directory, FINGERPRINT) as workspace:
-        workspace.save_frame(0, np.zeros((300, 300, 3), np.uint8))
-        data = bytearray(workspace.frame_file(0).read_bytes())
+    with open_store(directory) as store:
+        store.save_frame(0, np.zeros((300, 300, 3), np.uint8))
+        data = bytearray(store.frame_file(0).read_bytes())
         data[1000] ^= 1
         versions = {"empty": b"", "nonsense": b"\x89PNG nonsense", "flipped bit": data}
-        workspace.frame_file(0).write_bytes(versions[damage])
+        store.frame_file(0).write_bytes(versions[damage])
         with pytest.raises(MediaError, match=r"0000000\.png"):
-            workspace.read_frame(0)
+            store.read_frame(0)
 
 
 def test_damaged_checkpoint_is_named_and_an_earlier_one_is_used(
     directory: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    with Workspace(directory, FINGERPRINT) as workspace:
+    with open_store(directory) as store:
         for index in (5, CHUNK_FRAMES):
-            workspace.save_checkpoint(index, {"stylized": np.ones(1000)}, 0)
+            store.save_checkpoint(index, {"stylized": np.ones(1000)}, 0)
         for index, next_index in (CHUNK_FRAMES, 6), (5, 0):
-            path = workspace.checkpoint_file(index)
+            path = store.checkpoint_file(index)
             path.write_bytes(path.read_bytes()[:500])
-            assert workspace.load_checkpoint(range(999))[0] == next_index
+            assert store.load_checkpoint(range(999))[0] == next_index
             assert f"{path} is damaged" in caplog.text
 
 
@@ -117,7 +125,7 @@ def test_full_disk_error_explains_how_to_resume(
     def write(path: Path, image: np.ndarray) -> None:
         raise OSError(28, "No space left on device")
 
-    with Workspace(directory, FINGERPRINT) as workspace:
-        monkeypatch.setattr("vidstyle.pipeline.workspace._write_png", write)
+    with open_store(directory) as store:
+        monkeypatch.setattr("vidstyle.pipeline.frame_store._write_png", write)
         with pytest.raises(WorkspaceError, match=r"No space left on device.* resume.*--workspace"):
-            workspace.save_frame(0, random_image(0))
+            store.save_frame(0, random_image(0))

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +31,7 @@ from tests.scenes import procedural_image
 from vidstyle import stylize, stylize_batch
 from vidstyle.errors import BatchError, WorkspaceError
 from vidstyle.pipeline.chunk_records import CHUNK_FRAMES
+from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.workspace import Workspace
 
@@ -79,7 +81,7 @@ def test_workers_share_one_long_take(tmp_path: Path, caplog: pytest.LogCaptureFi
     settings = fast_keywords(keyframe_interval=8)
     progress = Recorder()
     stylize(*job, **settings, progress=progress, workers=2, keep_workspace=True)
-    assert Workspace(Job.create(*job, fast_settings(**settings)).workspace_directory).load_split(
+    assert FrameStore(Job.create(*job, fast_settings(**settings)).workspace_directory).load_split(
         0
     ) == [24]
     assert sorted(progress.frames) == list(range(48))
@@ -114,7 +116,7 @@ def test_workers_encode_all_chunks(
         for crf in (20, 30):
             assert stylize(*job, **settings, crf=crf, **options).read_bytes() == expected[crf]
     assert not caplog.messages
-    Workspace(Job.create(*job, fast_settings(**settings)).workspace_directory).frame_file(
+    FrameStore(Job.create(*job, fast_settings(**settings)).workspace_directory).frame_file(
         300
     ).write_bytes(b"damaged")
     assert stylize(*job, **settings, crf=20, **options).read_bytes() == expected[20]
@@ -128,17 +130,17 @@ def test_only_frames_of_an_earlier_run_count_as_resumed(is_resumed: bool, tmp_pa
     (tmp_path / "in").mkdir()
     _, second = (make_take(tmp_path / "in" / name, 8) for name in ("a.mkv", "b.mkv"))
     output = tmp_path / "out"
-    workspace = Workspace(output / "b.mkv.vidstyle")
+    open_store = partial(FrameStore, output / "b.mkv.vidstyle")
     if is_resumed:
         with pytest.raises(Interrupted):
             stylize(second, [], output / "b.mkv", style_weight=0, progress=Recorder(stop_after=1))
-    earlier_count = len(workspace.finished_frames())
+    earlier_count = len(open_store().finished_frames())
     assert bool(earlier_count) == is_resumed
 
     class SlowRecorder(Recorder):
         def frame(self, index: int, image: Any) -> None:
             super().frame(index, image)
-            while len(self.started) == 1 and len(workspace.finished_frames()) < 8:
+            while len(self.started) == 1 and len(open_store().finished_frames()) < 8:
                 time.sleep(0.1)
 
     progress = SlowRecorder()

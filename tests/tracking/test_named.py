@@ -20,21 +20,21 @@ from tests.clips import read_frames
 from tests.pipeline.helpers import (
     FAST_KEYWORDS,
     fast_settings,
+    list_masks,
     make_style,
-    read_files,
+    read_masks,
     read_stack,
+    track_only,
     write_png,
 )
 from tests.tracking.helpers import COLORS, draw, find, replace_models, write_video
 from vidstyle import Stylizer, UsageError, WeightsError, cli, stylize, stylize_batch
 from vidstyle.config.object_names import CLASS_NAMES
 from vidstyle.config.settings import Settings
-from vidstyle.pipeline.fingerprint import find_workspace
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.pipeline.mask_directory import MaskDirectory
 from vidstyle.pipeline.preparation import prepare_job
-from vidstyle.pipeline.tracked_masks import track_masks, tracked_masks_path
 from vidstyle.progress import Progress
 from vidstyle.tracking import detect, named, segment
 from vidstyle.tracking.segment import fill_speckles, iou
@@ -129,8 +129,8 @@ def test_pixel_and_name_select_together(searches, tmp_path, monkeypatch):
     images = edit_film(4)
     settings = fast_settings(select=["person", "66,26"])
     job = Job(write_video(tmp_path / "in.mkv", images), (), tmp_path / "out.mp4", settings)
-    track_masks(prepare_job(job), Progress())
-    masks = read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
+    track_only(job)
+    masks = read_masks(list_masks(job))
     np.testing.assert_array_equal(masks[:18], [find(image, *COLORS) for image in images[:18]])
     np.testing.assert_array_equal(masks[18:], [find(image, "bob") for image in images[18:]])
 
@@ -159,16 +159,15 @@ def test_killed_job_resumes_with_the_same_masks(
     video = write_video(tmp_path / "in.mkv", edit_film(4))
     settings = fast_settings(select=[select])
     whole, killed = (Job(video, (), tmp_path / name, settings) for name in ("a.mp4", "b.mp4"))
-    track_masks(prepare_job(whole), Progress())
+    track_only(whole)
     search_count = len(searches)
     with (
         patch.object(MaskDirectory, "write", write_and_kill),
         pytest.raises(KeyboardInterrupt),
-        find_workspace(prepare_job(killed)),
     ):
-        track_masks(prepare_job(killed), Progress())
-    track_masks(prepare_job(killed), Progress())
-    expected, resumed = (read_files(tracked_masks_path(job) / "0") for job in (whole, killed))
+        track_only(killed)
+    track_only(killed)
+    expected, resumed = ([file.read_bytes() for file in list_masks(job)] for job in (whole, killed))
     assert resumed == expected
     assert len(searches) <= 2 * search_count + 2
 
@@ -209,18 +208,17 @@ def test_killed_job_keeps_its_masks(searches, tmp_path, caplog):
     images = edit_film(4)
     settings = fast_settings(select=["people"])
     job = Job(write_video(tmp_path / "in.mkv", images), (), tmp_path / "out.mp4", settings)
-    with pytest.raises(KeyboardInterrupt), find_workspace(prepare_job(job)):
-        track_masks(prepare_job(job), Interrupt())
-    saved = {file: file.stat().st_mtime_ns for file in tracked_masks_path(job).glob("0/*")}
-    with find_workspace(prepare_job(job)):
-        track_masks(prepare_job(job), Progress())
+    with pytest.raises(KeyboardInterrupt):
+        track_only(job, Interrupt())
+    saved = {file: file.stat().st_mtime_ns for file in job.workspace_directory.glob("masks/*/*")}
+    track_only(job)
     assert len(saved) > 8
     assert all(file.stat().st_mtime_ns == time for file, time in saved.items())
-    masks = read_stack(tracked_masks_path(job) / "0")[..., 0] > 127
+    masks = read_masks(list_masks(job))
     np.testing.assert_array_equal(masks, [find(image, "ann", "bob") for image in images])
     assert not caplog.messages
     searches.clear()
-    track_masks(prepare_job(job), Progress())
+    track_only(job)
     assert not searches
 
 

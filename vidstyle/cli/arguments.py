@@ -61,14 +61,13 @@ _EXPORT_FLAGS = [
 """The flags that apply to `--export-keyframes`. INPUT and STYLE count as flags here."""
 _FLAGS_WITHOUT_PREVIEW = [
     "--batch",
+    "--preview-shots",
     "--workers",
     "--fresh",
     "--keep-workspace",
     *(info.flag for info in FLAG_TABLE.values() if "full run" in info.needs),
 ]
 """The flags that do not apply to `--preview`."""
-_FLAGS_WITHOUT_SHOT_PREVIEW = {"--preview", *_FLAGS_WITHOUT_PREVIEW} - {"--batch", "--cuts"}
-"""The flags that do not apply to `--preview-shots`."""
 
 
 class Parser(argparse.ArgumentParser):
@@ -202,14 +201,12 @@ def _check_files_not_taken(arguments: argparse.Namespace) -> None:
 
 
 def _check_flags_apply(flags: list[str]) -> None:
-    """Raises UsageError if `--export-keyframes` or a preview would ignore one of the flags."""
+    """Raises UsageError if `--export-keyframes` or `--preview` would ignore one of the flags."""
     for flag in flags:
         if "--export-keyframes" in flags and flag not in _EXPORT_FLAGS:
             raise UsageError(f"--export-keyframes stylizes nothing; run it without {flag}")
         if "--preview" in flags and flag in _FLAGS_WITHOUT_PREVIEW:
             raise UsageError(f"--preview stylizes a single small frame; run it without {flag}")
-        if "--preview-shots" in flags and flag in _FLAGS_WITHOUT_SHOT_PREVIEW:
-            raise UsageError(f"--preview-shots stylizes a frame per shot; run it without {flag}")
 
 
 def _sort_words(flag: str) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import closing
 from dataclasses import replace
 from fractions import Fraction
@@ -141,7 +141,11 @@ class Stylizer:
             check_init_image(look_settings)
         self._settings = settings
         self._unchecked_keywords: set[str] | None = set(keywords)
-        load: Callable[[Path], ImageArray] = cache(lambda path: load_style(images.get(path, path)))
+
+        @cache
+        def load(path: Path) -> ImageArray:
+            return load_style(images.get(path, path))
+
         with translate_memory_errors(), default_torch_state():
             self._engines = {
                 look: Engine([*map(load, look.styles)], look.settings)

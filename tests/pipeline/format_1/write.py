@@ -1,0 +1,52 @@
+"""Writes the workspaces of format 1 that `test_migration.py` opens.
+
+Run this in the repository, with a checkout of commit 3ff18b91:
+
+    PYTHONPATH=CHECKOUT python -P tests/pipeline/format_1/write.py
+"""
+
+import shutil
+from contextlib import suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import vidstyle
+
+DIRECTORY = Path(__file__).parent
+CLIP, STYLE = Path("sample_media/clip.mp4"), Path("sample_media/style.jpg")
+SETTINGS = {"preset": "draft", "size": 48, "start": "2f", "end": "14f", "cuts": ["6f"]}
+CASES = {
+    "kept": {"keep_workspace": True},
+    "interrupted": {},
+    "encoded": {"strength": 0.8},
+    "painted": {
+        "keep_workspace": True,
+        "mask": str(DIRECTORY / "mask.png"),
+        "keyframes": str(DIRECTORY / "frame_000008.png"),
+    },
+}
+"""Name of a workspace → its further arguments."""
+
+
+class Interrupter(vidstyle.Progress):
+    def __init__(self, case):
+        self.case = case
+
+    def frame(self, index, image):
+        if self.case == "interrupted" and index == 7:
+            raise KeyboardInterrupt
+
+    def stage(self, name, done=0, total=0):
+        if self.case == "encoded" and name == "joining the chunks":
+            raise KeyboardInterrupt
+
+
+if __name__ == "__main__":
+    assert vidstyle.__version__ == "1.7.0"
+    for case, arguments in CASES.items():
+        with TemporaryDirectory() as directory:
+            output, progress = Path(directory, "out.mp4"), Interrupter(case)
+            with suppress(KeyboardInterrupt):
+                vidstyle.stylize(CLIP, STYLE, output, progress=progress, **SETTINGS, **arguments)
+            Path(directory, "out.mp4.vidstyle/owner").write_text("1 on localhost")
+            shutil.make_archive(str(DIRECTORY / case), "zip", directory, "out.mp4.vidstyle")

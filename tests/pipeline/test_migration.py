@@ -1,0 +1,91 @@
+"""Workspaces that earlier versions wrote open with their finished frames.
+
+The workspaces show `sample_media/clip.mp4`, and share its licence.
+"""
+
+import json
+import shutil
+from collections import Counter
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from tests.pipeline.format_1.write import CASES, CLIP, DIRECTORY, SETTINGS, STYLE
+from tests.pipeline.helpers import Interrupted, Recorder, make_style, read_stack, write_png
+from vidstyle import UsageError, stylize
+from vidstyle.media.images import read_image
+
+ROOT = Path(__file__).parents[2]
+FRAME_COUNT = 12
+
+pytestmark = pytest.mark.usefixtures("real_hub")  # a workspace has a digest of the weights' file
+
+
+def unpack(case, directory):
+    shutil.unpack_archive(DIRECTORY / f"{case}.zip", directory)
+    return directory / "out.mp4.vidstyle"
+
+
+def read_frames(workspace):
+    """Counts the saved frames by their pixels."""
+    return Counter(read_image(file).tobytes() for file in workspace.glob("frames/*.png"))
+
+
+def run(case, directory, style=ROOT / STYLE, progress=None, **changes):
+    """Runs the job of a workspace, and returns its recorder."""
+    progress, arguments = progress or Recorder(), SETTINGS | CASES[case] | changes
+    output = directory / "out.mp4"
+    stylize(ROOT / CLIP, style, output, progress=progress, overwrite=True, **arguments)
+    return progress
+
+
+@pytest.mark.parametrize("case", ["kept", "painted"])
+def test_kept_workspace_needs_no_stylization(case, tmp_path):
+    workspace = unpack(case, tmp_path)
+    frames = read_frames(workspace)
+    recorder = run(case, tmp_path, strength=0.9)
+    assert recorder.reports == ["Reusing 2 of 2 shots (12 of 12 frames)."]
+    assert not recorder.steps
+    assert read_frames(workspace) == frames
+    assert frames.total() == len(read_stack(tmp_path / "out.mp4")) == FRAME_COUNT
+
+
+def test_encoded_chunk_whose_frames_are_deleted_is_reused(tmp_path):
+    (chunk,) = unpack("encoded", tmp_path).glob("chunks/*.mp4")
+    expected = read_stack(chunk)
+    assert not run("encoded", tmp_path).frames
+    np.testing.assert_array_equal(read_stack(tmp_path / "out.mp4"), expected)
+
+
+def test_interrupted_shot_goes_on_from_its_last_frame(tmp_path):
+    workspace = unpack("interrupted", tmp_path)
+    for file in workspace.glob("frames/*.png"):  # as if that version had had another look
+        write_png(file, 255 - read_image(file))
+    frames, last = read_frames(workspace), read_image(workspace / "frames/0000008.png")
+    recorder = run("interrupted", tmp_path, keep_workspace=True)
+    assert recorder.started == [(FRAME_COUNT, 9)]
+    assert frames < read_frames(workspace)
+    following = read_image(next(workspace.glob("frames/*-0000005.png"))).astype(int)
+    assert np.abs(following - last).mean() < np.abs(following - (255 - last)).mean() / 3
+
+
+def test_first_job_may_already_be_a_revision(tmp_path):
+    unpack("kept", tmp_path)
+    assert run("kept", tmp_path, shots=[{"at": "8f", "style_weight": 2}]).frames == [*range(4, 12)]
+
+
+def test_interrupted_job_with_another_style_leaves_the_old_frames(tmp_path):
+    unpack("kept", tmp_path)
+    with pytest.raises(Interrupted):
+        run("kept", tmp_path, make_style(tmp_path / "other.png"), Recorder(stop_after=2))
+    assert not run("kept", tmp_path).frames
+
+
+def test_later_format_is_refused_and_kept(tmp_path):
+    workspace = unpack("kept", tmp_path)
+    frames = read_frames(workspace)
+    (workspace / "job.json").write_text(json.dumps({"format": 99, "version of vidstyle": "9.0"}))
+    with pytest.raises(UsageError, match=r"format of vidstyle 9\.0; upgrade"):
+        run("kept", tmp_path)
+    assert read_frames(workspace) == frames
