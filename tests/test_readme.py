@@ -108,14 +108,15 @@ def write_rgb(path, image):
 def name_output(arguments):
     """Returns the path that a parsed command writes."""
     named = arguments.export_keyframes or arguments.output
-    return Path(named or f"{Path(arguments.source).stem}.preview.png")
+    kind = "shots" if arguments.preview_shots else "preview"
+    return Path(named or f"{Path(arguments.source).stem}.{kind}.png")
 
 
 def check_outputs(argv):
     """Checks that a command has written the frames that it selects, and has stylized them."""
     arguments = parse(argv)
     source = Path(arguments.source)
-    if arguments.preview:
+    if arguments.preview or arguments.preview_shots:
         (sheet,) = read_stack(name_output(arguments))
         assert sheet.std() > MIN_CHANGE_GREY_LEVELS, argv
         return

@@ -2,7 +2,6 @@
 an addition needs a minor release, and any other change a major release."""
 
 import inspect
-import json
 import pickle
 import re
 from dataclasses import fields
@@ -12,7 +11,7 @@ import pytest
 
 import vidstyle
 from tests.clips import make_clip
-from tests.pipeline.helpers import Interrupted, Recorder, make_style
+from tests.pipeline.helpers import make_style
 from vidstyle.cli.arguments import build_parser, parse, settings_of
 from vidstyle.config.loading import presets
 from vidstyle.config.sections import FLAG_TABLE
@@ -21,14 +20,14 @@ from vidstyle.config.settings import Settings
 ROOT = Path(__file__).parent.parent
 COMMAND_FLAGS = """
 -h --help --help-all --version -o --output -y --overwrite -q --quiet -v --verbose --preview
---export-keyframes --batch --preset --config --fresh --keep-workspace --workers
+--preview-shots --export-keyframes --batch --preset --config --fresh --keep-workspace --workers
 """
 SETTINGS = """
 style_weight style_scale style_blend style_schedule style_fade keyframes recolor_style
 content_weight color_transfer keep_bars follow_light mask select mask_invert mask_feather mask_blend
 mask_track temporal_weight keyframe_interval loop flow init preserve_color strength codec
 codec_profile crf pix_fmt size start end cuts fps model device seed workspace preserve_brightness
-preserve_skin render_size motifs crop_style
+preserve_skin render_size motifs crop_style shots
 """
 PRESETS = """
 balanced bold broad-strokes draft film fine gatys own-colors reconstruction ruder small-strokes
@@ -45,6 +44,7 @@ PARAMETERS = {
     "Progress.step": "self step",
     "Progress.frame": "self index image",
     "Progress.stage": "self name done total",
+    "Progress.report": "self text",
     "Progress.close": "self",
     "ProgressBar": "",
 }
@@ -86,7 +86,7 @@ def test_top_level_names_and_exit_codes():
     ]
     assert list_public(vidstyle.Stylizer) == {"video"}
     for progress in vidstyle.Progress(), vidstyle.ProgressBar():
-        assert list_public(progress) == {"start", "step", "frame", "stage", "close"}
+        assert list_public(progress) == {"start", "step", "frame", "stage", "report", "close"}
 
 
 @pytest.mark.parametrize("name", PARAMETERS)
@@ -143,16 +143,6 @@ def test_settings_file_with_sections_is_refused(files):
 def test_flag_that_a_mode_would_ignore_is_refused(mode, flag):
     with pytest.raises(vidstyle.UsageError, match=f"run it without {flag.partition('=')[0]}$"):
         parse(["clip.mp4", "style.png", mode, flag])
-
-
-def test_resuming_after_an_upgrade_names_the_earlier_version(files):
-    job = {"source": "clips/a.mp4", "style": [], "output": "out.mp4", "style_weight": 0}
-    with pytest.raises(Interrupted):
-        vidstyle.stylize(**job, progress=Recorder(stop_after=1))
-    manifest = {"version of vidstyle": "0.11.0b1", "--first-iterations": "10"}
-    Path("out.mp4.vidstyle/job.json").write_text(json.dumps(manifest))
-    with pytest.raises(vidstyle.UsageError, match=r"was begun with vidstyle 0\.11\.0b1; finish"):
-        vidstyle.stylize(**job)
 
 
 def test_batch_error_has_the_outputs_and_the_failures(files, capsys):

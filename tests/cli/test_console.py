@@ -190,16 +190,15 @@ def test_bar_starts_anew_for_the_next_job(clock):
     assert meter.fraction == 0
 
 
-def test_remaining_time_of_a_resumed_job_ignores_earlier_frames(terminal, capsys, clock):
+def test_bar_and_remaining_time_ignore_reused_frames(terminal, capsys, clock):
     bar = console.ProgressBar()
     bar.start(Path("clip.mp4"), 100, 60)
     output = capsys.readouterr().err
-    assert "Resuming: 60 of 100 frames are already stylized." in output
-    assert " 72% " in output
+    assert " 0% " in output
     for index in range(60, 70):
         clock.now += 2
         bar.frame(index, None)
-    assert "70 of 100 frames, about 60 s left" in capsys.readouterr().err
+    assert "10 of 40 frames, about 60 s left" in capsys.readouterr().err
 
 
 def test_single_image_shows_progress_and_remaining_time(clock):
@@ -216,10 +215,10 @@ def test_single_image_shows_progress_and_remaining_time(clock):
 @pytest.mark.parametrize("name", ["holiday " * 12, "映" * 40])
 def test_long_name_leaves_room_for_the_total_and_the_time(name, clock):
     meter = Recording(clock)
-    meter.start(Path(f"{name}.mp4"), 20000, 10000)
+    meter.start(Path(f"{name}.mp4"), 10000, 0)
     for index in range(10):
         meter.after(4, meter.frame, index, None)
-    assert meter.text.endswith("…: 10010 of 20000 frames, about 11 h 6 min left")
+    assert meter.text.endswith("…: 10 of 10000 frames, about 11 h 6 min left")
     assert disp_len(f"100% # {meter.text}") < 80
 
 

@@ -117,7 +117,7 @@ def test_second_interrupt_does_not_break_the_cleanup():
 def test_full_disk_during_tracking_names_the_workspace_flag(monkeypatch, capsys):
     pytest.importorskip("transformers")
     full = Mock(side_effect=OSError(errno.ENOSPC, "No space left on device"))
-    monkeypatch.setattr("vidstyle.pipeline.tracked_masks.matte", full)
+    monkeypatch.setattr("vidstyle.pipeline.mask_directory.matte", full)
     monkeypatch.setattr(
         "vidstyle.pipeline.tracked_masks.object_selectors", lambda *_: [select_nothing]
     )

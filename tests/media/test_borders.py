@@ -77,7 +77,8 @@ def measure_style_width(styles, preset=None, **keywords):
     """Returns the width of the style image that a job's engine gets."""
     job = Job.create("photo.png", styles, "out.png", Settings.load(preset, **keywords))
     inputs = JobInputs(prepare_job(job))
-    return inputs._engine._borrow_style(range(1), inputs._paintings).styles[0].shape[1]
+    engine = inputs._engines.take(0)._select_styles([0], range(1), inputs._paintings)
+    return engine.styles[0].shape[1]
 
 
 def measure_stylizer_width(stylizer, **options):

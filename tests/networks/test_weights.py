@@ -27,7 +27,7 @@ from tests.pipeline.helpers import (
 )
 from vidstyle import Stylizer, cli, stylize
 from vidstyle.config.settings import Settings
-from vidstyle.errors import OutOfMemoryError, UsageError, WeightsError
+from vidstyle.errors import OutOfMemoryError, WeightsError
 from vidstyle.networks import weights
 from vidstyle.networks.weights import load_vgg, weights_file
 from vidstyle.pipeline.job import Job
@@ -195,8 +195,7 @@ def test_job_on_the_fallback_is_not_resumed_with_vgg19(vgg19_file, tmp_path, mon
         return saved_frames > 0
 
     assert not run_until_next_frame("vgg16")
-    with pytest.raises(UsageError, match="stylized with a different --model"):
-        run_until_next_frame("vgg19")
+    assert not run_until_next_frame("vgg19")
     assert run_until_next_frame("vgg19", model="vgg16")
 
 

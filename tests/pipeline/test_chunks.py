@@ -124,7 +124,8 @@ def test_slow_encoder_bounds_the_saved_frames_and_checkpoints(name, inputs, tmp_
     monkeypatch.setattr("vidstyle.pipeline.saving._MAX_PENDING_FRAMES", 1)
     stylize(*inputs, tmp_path / name, **SETTINGS)
     assert len(frame_counts) == LENGTH // CHUNK
-    assert max(frame_counts) <= CHUNK + 4  # the backlog of 2, the frame that waits, and 1 pending
+    # The frame before the chunk, the backlog of 2, the frame that waits, and 1 pending frame.
+    assert max(frame_counts) <= CHUNK + 5
     assert max(checkpoint_counts) <= 3
 
 
@@ -169,7 +170,9 @@ def test_job_resumes_identically_from_the_disk_as_it_is_before_any_renaming_or_d
     kills = list((tmp_path / "kills").iterdir())
     assert len(kills) > 2 * CHUNK
     for kill in kills:
-        stylize(clip, [], kill / name, overwrite=(kill / name).is_file(), **NO_STYLE)
+        is_ending = not (kill / f"{name}.vidstyle/job.json").exists()
+        is_complete = (kill / name).is_file() or ((kill / name).is_dir() and is_ending)
+        stylize(clip, [], kill / name, overwrite=is_complete, **NO_STYLE)
         assert {file.relative_to(kill): data for file, data in snapshot(kill).items()} == finished
 
 
@@ -342,7 +345,7 @@ def test_damaged_chunk_is_named_and_recomputed(damage, inputs, expected, tmp_pat
     elif damage == "deleted":
         file.unlink()
     elif damage == "edited record":
-        file.write_text(file.read_text().replace("--strength", "--strengti"))
+        file.write_text(file.read_text().replace("finishing", "finishinh"))
     else:
         file.write_bytes(b"")
     progress = Recorder()

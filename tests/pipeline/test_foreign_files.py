@@ -17,6 +17,7 @@ from tests.clips import make_clip
 from tests.pipeline.helpers import Recorder, make_style, make_symlink, read_files, read_stack
 from vidstyle import BatchError, Progress, UsageError, WorkspaceError, cli, stylize, stylize_batch
 from vidstyle.pipeline.chunks import ChunkRecord
+from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.pipeline.workspace import Workspace
 
 WORKSPACE = Path("out.mp4.vidstyle")
@@ -223,6 +224,7 @@ def test_record_cannot_move_a_file_of_its_choice_beside_the_output():
     (workspace / "chunks" / "notes").write_bytes(b"forged")
     add_to_record(workspace, "notes", b"forged")
     run("other/shot%d.png", overwrite=True, workspace="scratch")
+    assert Path("other/notes").read_bytes() == b"precious"
     for number in 0, 1:
         Path(f"other/shot{number}.png").unlink()
 
@@ -241,17 +243,19 @@ def test_marker_does_not_stand_in_for_overwrite(file):
 @pytest.mark.parametrize(
     ("name", "text"),
     [
-        ("chunks/0000005-0000001.json", "{}"),
+        ("chunks/0000005-0000001-00000000.json", "{}"),
         ("chunks/0-1-2.json", "{}"),
-        ("chunks/0000000-0000001.json", ChunkRecord(1, 2).to_json()),
-        ("splits/0000000.json", "[-5, 99999]"),
+        ("chunks/{chunk}.json", ChunkRecord(1, 2).to_json()),
+        ("splits/{shot}.json", "[-5, 99999]"),
     ],
     ids=range(4),
 )
 def test_nonsense_in_a_workspace_does_not_change_the_output(name, text):
     expected = read_files(run("out", keep_workspace=True))
     shutil.rmtree("out")
-    Path("out.vidstyle/frames/0000001.png").unlink()
+    store = FrameStore(Path("out.vidstyle"))
+    store.frame_file(1).unlink()
+    name = name.format(chunk=store.chunks[range(2)], shot=store.shot_of(0).key)
     Path("out.vidstyle/splits").mkdir()
     Path("out.vidstyle", name).write_text(text)
     assert read_files(run("out")) == expected
@@ -284,7 +288,7 @@ def test_link_that_appears_in_the_workspace_does_not_fail_a_finished_job(caplog)
     assert "shortcut" in warning
 
 
-def test_copies_of_paintings_are_not_deleted_through_a_link(caplog):
+def test_outdated_files_are_not_deleted_through_a_link(caplog):
     class Linker(Progress):
         def stage(self, name, done=0, total=0):
             if name == "joining the chunks":

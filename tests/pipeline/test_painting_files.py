@@ -1,7 +1,5 @@
 """Tests of the files of the user's paintings."""
 
-import json
-import pickle
 import shutil
 from pathlib import Path
 from unittest.mock import patch
@@ -21,7 +19,6 @@ from tests.pipeline.helpers import (
     fast_keywords,
     fast_settings,
     make_style,
-    make_symlink,
     make_take,
     make_video,
     read_fingerprint,
@@ -34,12 +31,11 @@ from vidstyle.config.sections import SourceSettings
 from vidstyle.config.settings import Settings
 from vidstyle.errors import UsageError
 from vidstyle.media import images
-from vidstyle.media.paintings import Paintings
 from vidstyle.media.source import Source, open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.pipeline.painting_files import export_frames, find_paintings
-from vidstyle.pipeline.preparation import prepare_job, prepare_preview
+from vidstyle.pipeline.preparation import prepare_preview
 
 OTHER_PAINTING = procedural_image(32, 48, seed=9)
 
@@ -291,9 +287,9 @@ def test_dark_shot_is_exported_unless_it_stays_black(divisor, count, photo, tmp_
 def test_painting_is_decoded_once_to_check_it_and_once_to_use_it(video, tmp_path):
     file = write_png(tmp_path / "frame_000000.png", 255 - read_frames(video)[0])
     styles = [make_style(tmp_path / f"style{seed}.png", seed) for seed in range(2)]
-    with patch.object(images, "to_srgb_array", wraps=images.to_srgb_array) as decode:
+    with patch.object(images, "_apply_orientation", wraps=images._apply_orientation) as decode:
         stylize(video, styles, tmp_path / "out", **fast_keywords(keyframes=file))
-    assert [Path(call.args[0].filename) for call in decode.call_args_list].count(file) == 2
+    assert [Path(call.args[1].filename) for call in decode.call_args_list].count(file) == 2
 
 
 @pytest.mark.slow
@@ -309,15 +305,6 @@ def test_job_keeps_the_paintings_with_which_it_began(action, video, tmp_path):
     )
     result = read_stack(stylize(video, [], tmp_path / "out", progress=progress, **keywords))
     np.testing.assert_array_equal(result, expected)
-
-
-def test_worker_gets_the_paintings_with_which_the_job_began(video, tmp_path):
-    painting = 255 - read_frames(video)[0]
-    file = write_png(tmp_path / "frame_000000.png", painting)
-    job = Job.create(video, [], tmp_path / "out", fast_settings(keyframes=[str(file)]))
-    message = pickle.dumps(prepare_job(job, has_workers=True))
-    file.unlink()
-    np.testing.assert_array_equal(JobInputs(pickle.loads(message)).stylize_frame(0).image, painting)
 
 
 @pytest.mark.slow
@@ -365,68 +352,14 @@ def interrupted(video, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("action", ["none", "save", "add", "delete"])
-def test_job_resumes_with_the_paintings_with_which_it_began(action, interrupted, video, caplog):
+@pytest.mark.parametrize("action", ["none", "save", "add"])
+def test_interrupted_job_takes_the_latest_paintings(action, interrupted, caplog):
     run, file = interrupted
-    expected = run("whole")
-    if action == "delete":
-        file.unlink()
-        write_png(file.with_stem("frame_000001"), read_frames(video)[1])  # exported, not edited
-    elif action != "none":
+    if action != "none":
         write_png(file if action == "save" else file.with_stem("frame_000002"), OTHER_PAINTING)
     caplog.clear()
-    np.testing.assert_array_equal(run(), expected)
-    assert ["--fresh" in message for message in caplog.messages] == [True] * (action != "none")
-
-
-@pytest.mark.slow
-def test_fresh_job_takes_the_saved_painting(interrupted, caplog):
-    run, file = interrupted
-    write_png(file, OTHER_PAINTING)
-    np.testing.assert_array_equal(run(fresh=True)[0], OTHER_PAINTING)
+    np.testing.assert_array_equal(run(), run("whole"))
     assert not caplog.messages
-
-
-@pytest.mark.slow
-def test_copies_replace_neither_other_paths_nor_the_paintings_of_a_later_job(interrupted, tmp_path):
-    run, file = interrupted
-    with pytest.raises(UsageError, match="different --keyframes"):
-        run(keyframes=write_png(tmp_path / file.name, OTHER_PAINTING))
-    run(keep_workspace=True)
-    write_png(file, OTHER_PAINTING)
-    with pytest.raises(UsageError, match="different --keyframes"):
-        run(overwrite=True)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("fault", ["missing", "damaged", "exchanged", "stretched", "late", "link"])
-def test_faulty_copy_of_a_painting_is_not_used(fault, interrupted, tmp_path):
-    """A stranger can forge the digest too."""
-    run, file = interrupted
-    write_png(file, OTHER_PAINTING)
-    copy, manifest = (tmp_path / "out.vidstyle" / x for x in ("paintings/0000000.png", "job.json"))
-    copy.unlink()
-    if fault == "damaged":
-        copy.write_bytes(b"\x89PNG")
-    elif fault == "exchanged":
-        write_png(copy, 255 - OTHER_PAINTING)
-    elif fault == "link":
-        make_symlink(copy, file)
-    elif fault != "missing":
-        index, image = (3, OTHER_PAINTING) if fault == "late" else (0, OTHER_PAINTING[:4])
-        write_png(copy.with_stem(f"{index:07}"), image)
-        forged = {"--keyframes": Paintings([(index, image)], []).digest}
-        manifest.write_text(json.dumps(json.loads(manifest.read_text()) | forged))
-    with pytest.raises(UsageError, match=r"different --keyframes|is a link"):
-        run()
-
-
-@pytest.mark.parametrize("dtype", [np.uint8, np.uint16])
-@pytest.mark.parametrize("channels", [3, 4])
-def test_copy_of_a_painting_is_an_exact_image_file(dtype, channels, tmp_path):
-    image = np.random.default_rng(0).integers(0, np.iinfo(dtype).max, (8, 12, channels), dtype)
-    (tmp_path / "copy.png").write_bytes(Paintings([(0, image)], []).read_png(0))
-    np.testing.assert_array_equal(images.read_image(tmp_path / "copy.png"), image)
 
 
 @pytest.mark.slow

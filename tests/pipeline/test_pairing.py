@@ -58,7 +58,7 @@ def test_mask_stays_on_its_object(timing, kind, run, tmp_path, caplog):
             write_png(masks / f"{index}.png", draw_bar(number))
     inputs = JobInputs(prepare_job(create_job(record(tmp_path, timing), mask=[str(masks)], **run)))
     for frame in inputs.source.frames():
-        mask = inputs.schedule.at(frame).masks[0, 0].numpy()
+        mask = inputs.open_schedule(0, inputs.masks).at(frame).masks[0, 0].numpy()
         np.testing.assert_array_equal(mask > 0.5, frame.rgb[..., 1] > 127)
     assert not caplog.messages
 
@@ -76,7 +76,7 @@ def assert_paired(source, masks, **run):
     check_inputs(job)
     inputs = JobInputs(prepare_job(job))
     for frame in inputs.source.frames():
-        mask = inputs.schedule.at(frame).masks[0, 0].numpy()
+        mask = inputs.open_schedule(0, inputs.masks).at(frame).masks[0, 0].numpy()
         np.testing.assert_array_equal(mask > 0.5, frame.rgb[..., 1] > 127)
 
 
@@ -292,9 +292,9 @@ def test_masks_that_fit_no_rule_are_refused(count, tmp_path):
 
 def test_renaming_a_mask_for_another_frame_changes_the_fingerprint(tmp_path):
     source = write_bars(tmp_path / "in", {number: number for number in range(4)})
-    masks = write_bars(tmp_path / "masks", {0: 0, 1: 1})
+    masks = write_bars(tmp_path / "masks", {number: number for number in range(4)})
     before = read_fingerprint(create_job(source, mask=[str(masks)]))
-    (masks / "0.png").rename(masks / "2.png")
+    (masks / "0.png").rename(masks / "4.png")
     assert read_fingerprint(create_job(source, mask=[str(masks)])) != before
 
 

@@ -149,26 +149,24 @@ def test_job_that_stylizes_nothing_does_not_ask_for_dinov2(run, restart, caplog)
 
 
 @pytest.mark.slow
-def test_job_that_began_without_dinov2_is_finished_without(run, restart, caplog):
+def test_job_that_began_without_dinov2_starts_again_with_it(run, restart):
     restart(has_models=False)
-    expected = read_files(run("whole"))
+    by_hue = read_files(run("hue"))
     with pytest.raises(Interrupted):
         run("resumed", progress=Recorder(stop_after=2))
     restart(has_models=True)
-    caplog.clear()
-    assert read_files(run("resumed", keep_workspace=True)) == expected
-    (warning,) = caplog.messages
-    assert "--fresh" in warning
-    assert read_files(run("resumed", fresh=True, overwrite=True)) != expected
+    progress = Recorder()
+    assert read_files(run("resumed", progress=progress)) == read_files(run("whole")) != by_hue
+    assert "detector of people" in progress.reports[0]
 
 
 @pytest.mark.slow
-def test_job_that_began_with_dinov2_waits_for_the_model(run, restart):
+def test_job_that_began_with_dinov2_keeps_its_frames_for_the_model(run, restart):
     with pytest.raises(Interrupted):
         run("resumed", progress=Recorder(stop_after=2))
     restart(has_models=False)
-    with pytest.raises(WeightsError, match=r"cannot download DINOv2.*--fresh"):
-        run("resumed")
+    with pytest.raises(Interrupted):
+        run("resumed", progress=Recorder(stop_after=2))
     restart(has_models=True)
     progress = Recorder()
     assert read_files(run("resumed", progress=progress)) == read_files(run("whole"))

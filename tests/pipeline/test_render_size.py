@@ -17,19 +17,19 @@ from tests.pipeline.helpers import (
     fast_keywords,
     fast_settings,
     make_style,
+    plan_only,
     read_files,
     read_stack,
     write_png,
 )
 from tests.scenes import procedural_image
-from vidstyle import Progress, Stylizer, UsageError, stylize
+from vidstyle import Progress, Stylizer, stylize
 from vidstyle.config.loading import preset_file
 from vidstyle.config.settings import Settings
 from vidstyle.media.source import choose_render_format
 from vidstyle.ops.resize import enlarge
-from vidstyle.pipeline.chunks import ChunkStore
+from vidstyle.pipeline.frame_store import FrameStore
 from vidstyle.pipeline.job import Job
-from vidstyle.pipeline.preparation import prepare_job
 
 GRAIN = np.random.default_rng(0).integers(0, 40, (64, 128, 1), np.uint8)
 SCENE = procedural_image(64, 128, seed=1) // 2 + GRAIN + 60
@@ -59,7 +59,8 @@ def run(output="out", source="in", **keywords):
 
 
 def read_saved_frame(output="out"):
-    return cv2.imread(f"{output}.vidstyle/frames/0000000.png", cv2.IMREAD_UNCHANGED)
+    file = FrameStore(Path(f"{output}.vidstyle")).frame_file(0)
+    return cv2.imread(str(file), cv2.IMREAD_UNCHANGED)
 
 
 @pytest.mark.parametrize(
@@ -282,8 +283,9 @@ def test_resuming_is_exact_and_needs_the_same_render_size():
     keywords = {"mask": "left.png", "keyframe_interval": 2}
     with pytest.raises(Interrupted):
         run(progress=Recorder(stop_after=1), **keywords)
-    with pytest.raises(UsageError, match="a different --render-size;"):
-        run(render_size=64, **keywords)
+    with pytest.raises(Interrupted):
+        run(render_size=64, progress=(recorder := Recorder(stop_after=1)), **keywords)
+    assert "changed in the rest: render size" in recorder.reports[0]
     assert read_files(run(**keywords)) == read_files(run("whole", **keywords))
 
 
@@ -291,10 +293,10 @@ def test_resuming_is_exact_and_needs_the_same_render_size():
 def test_disk_space_follows_the_render_size(output, required, monkeypatch, caplog):
     """A saved frame takes 4,608 bytes, an image four times as much, and H.264 twice 307 bytes."""
     job = Job.create("in", "style.png", output, fast_settings(render_size=48))
-    source = job.open_source()
-    source.info = replace(source.info, frames=10**6)
+    chunks = plan_only(job, keep_frames=True).chunks
+    chunks._info = replace(chunks._info, frames=10**6)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=0))
-    ChunkStore(prepare_job(job), source, keep_frames=True).check_disk_space()
+    chunks.check_disk_space()
     assert f"needs about {required}" in caplog.text
 
 
@@ -337,32 +339,17 @@ def test_frames_have_the_bit_depth_of_the_output(output, keywords, dtype):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("frames", "first", "second", "warns"),
+    ("frames", "first", "second", "is_reused"),
     [
-        (DEEP_FRAMES, "out.mp4", "out.mov", True),
+        (DEEP_FRAMES, "out.mp4", "out.mov", False),
         (DEEP_FRAMES, "out.mov", "out.mp4", False),
-        (FRAMES, "out.mp4", "out.mov", False),
+        (FRAMES, "out.mp4", "out.mov", True),
     ],
 )
-def test_kept_frames_are_encoded_in_another_depth(frames, first, second, warns, caplog):
+def test_kept_frames_are_reused_only_in_their_own_depth(frames, first, second, is_reused):
     write_frames(frames)
-    expected = read_stack(run(first, strength=0.7))
+    run(first, strength=0.7)
     Path(f"{first}.vidstyle").rename(f"{second}.vidstyle")
     result = read_stack(run(second, strength=0.7, progress=(recorder := Recorder())))
-    assert not recorder.steps
-    assert np.abs(result - expected).mean() < 8  # both are lossy
-    assert ("stylized in 8 bits" in caplog.text) == warns
-
-
-@pytest.mark.slow
-def test_resumed_job_keeps_its_depth_until_it_starts_over():
-    write_frames(DEEP_FRAMES)
-    with pytest.raises(Interrupted):
-        run("out.mp4", mask="left.png", progress=Recorder(stop_after=1))
-    Path("out.mp4.vidstyle").rename("out.vidstyle")
-    last = cv2.imread(str(run(mask="left.png") / "3.png"), cv2.IMREAD_UNCHANGED)[..., ::-1]
-    np.testing.assert_array_equal(last[~LEFT], DEEP_FRAMES[3][~LEFT])
-    run("whole.mp4", mask="left.png")
-    assert read_files(Path("out.vidstyle/frames")) == read_files(Path("whole.mp4.vidstyle/frames"))
-    run(fresh=True, overwrite=True)
-    assert read_saved_frame().dtype == np.uint16
+    assert bool(recorder.steps) != is_reused
+    np.testing.assert_array_equal(result, read_stack(run(f"fresh-{second}", strength=0.7)))

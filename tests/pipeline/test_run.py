@@ -29,7 +29,6 @@ from tests.pipeline.helpers import (
 )
 from tests.scenes import procedural_image
 from vidstyle import Stylizer, stylize
-from vidstyle.errors import UsageError
 
 
 @pytest.fixture(scope="module")
@@ -59,17 +58,17 @@ KILL_WHILE_SAVING = """
 import os, sys
 from tests.pipeline.helpers import fast_keywords
 from vidstyle import stylize
-from vidstyle.pipeline import workspace
+from vidstyle.pipeline import frame_store
 
-write = workspace._write_png
+write = frame_store._write_png
 
 def write_or_exit(path, image):
-    if int(path.stem) == 6:
+    if path.stem.endswith("-0000006"):
         path.with_suffix(".part").write_bytes(b"truncated")
         os._exit(9)  # skips all cleanup
     write(path, image)
 
-workspace._write_png = write_or_exit
+frame_store._write_png = write_or_exit
 os.environ["OMP_NUM_THREADS"] = "1"  # saves the frames in order
 stylize(*sys.argv[1:], **fast_keywords(keyframe_interval=4))
 """
@@ -98,7 +97,7 @@ def test_killed_job_resumes_from_checkpoint_with_identical_frames(
 
 
 @pytest.mark.slow
-def test_job_with_another_end_or_style_scale_is_refused_and_loses_nothing(
+def test_job_with_another_end_or_style_scale_loses_nothing(
     video: Path, style: Path, expected: list[bytes], tmp_path: Path
 ) -> None:
     output = tmp_path / "out"
@@ -106,11 +105,9 @@ def test_job_with_another_end_or_style_scale_is_refused_and_loses_nothing(
     with pytest.raises(Interrupted):
         stylize(video, style, output, progress=stopped, **FAST_KEYWORDS)
     assert stopped.is_closed  # otherwise a notebook keeps a stale progress bar
-    with pytest.raises(UsageError, match=r"stylized with a different --style-scale.* output$"):
-        stylize(video, style, output, **fast_keywords(style_scale=2.0))
-    for end in ("2f", "5f"):
-        with pytest.raises(UsageError, match=r"stylized with a different --end.*Splitting a shot"):
-            stylize(video, style, output, **fast_keywords(end=end))
+    for typo in {"style_scale": 2.0}, {"end": "2f"}, {"end": "5f"}:
+        with pytest.raises(Interrupted):
+            stylize(video, style, output, progress=Recorder(stop_after=1), **fast_keywords(**typo))
     progress = Recorder()
     stylize(video, style, output, progress=progress, **fast_keywords(device="cpu"))
     assert read_files(output) == expected

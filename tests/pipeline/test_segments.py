@@ -165,14 +165,13 @@ def test_scans_are_saved_and_a_damaged_scan_is_repeated(style, tmp_path, caplog)
     whole = stylize(job.source, style, tmp_path / "whole", **make_keywords())
     with pytest.raises(Interrupted):
         run(job, stop_after=1)
-    scans = job.workspace_directory / "scans"
-    assert [file.name for file in scans.iterdir()] == ["0000000.npz"]  # shot by shot
-    with patch("vidstyle.pipeline.segments.scan_shot", wraps=scan_shot) as scan:
+    _, second = sorted(job.workspace_directory.glob("scans/*"))
+    with patch("vidstyle.pipeline.scans.scan_shot", wraps=scan_shot) as scan:
         assert extents(plan(job, workers=1)) == extents(plan(job, workers=1))
-        assert scan.call_count == 1
-        (scans / "0000003.npz").write_bytes(b"damaged")
+        assert scan.call_count == 0
+        second.write_bytes(b"damaged")
         run(job)
-        assert scan.call_count == 2
+        assert scan.call_count == 1
     assert "0000003.npz is damaged; scanning the shot again" in caplog.text
     assert read_files(job.output) == read_files(whole)
 

@@ -116,11 +116,10 @@ def test_workers_encode_all_chunks(
         for crf in (20, 30):
             assert stylize(*job, **settings, crf=crf, **options).read_bytes() == expected[crf]
     assert not caplog.messages
-    FrameStore(Job.create(*job, fast_settings(**settings)).workspace_directory).frame_file(
-        300
-    ).write_bytes(b"damaged")
+    file = FrameStore(tmp_path / "out.mp4.vidstyle").frame_file(300)
+    file.write_bytes(b"damaged")
     assert stylize(*job, **settings, crf=20, **options).read_bytes() == expected[20]
-    assert "0000300.png is damaged" in caplog.text
+    assert f"{file.name} is damaged" in caplog.text
 
 
 @pytest.mark.parametrize("is_resumed", [False, True])

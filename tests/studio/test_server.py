@@ -17,7 +17,7 @@ from tests.clips import make_clip, moving, read_frames
 from vidstyle import cli
 from vidstyle.cli.signals import interrupt_on_signals
 from vidstyle.media.images import write_image
-from vidstyle.pipeline.workspace import Workspace
+from vidstyle.pipeline.frame_store import FrameStore
 
 COMMAND = ["clip.mp4", "style.png", "--style-weight", "0", "--quiet"]
 
@@ -38,7 +38,7 @@ def test_opencv_needs_no_display_libraries():
 def test_sigterm_stops_a_job_that_then_resumes(monkeypatch, capsys):
     signals = iter([signal.SIGTERM])
 
-    def terminate(self, index, read_frame=Workspace.read_frame):
+    def terminate(self, index, read_frame=FrameStore.read_frame):
         for number in signals:  # only once, since a second signal would end this process
             signal.raise_signal(number)
         return read_frame(self, index)  # another thread may finish before the signal arrives
@@ -46,14 +46,14 @@ def test_sigterm_stops_a_job_that_then_resumes(monkeypatch, capsys):
     previous = signal.signal(signal.SIGTERM, signal.SIG_IGN)  # as for process 1
     try:
         with monkeypatch.context() as patch:
-            patch.setattr(Workspace, "read_frame", terminate)
+            patch.setattr(FrameStore, "read_frame", terminate)
             assert cli.main([*COMMAND, "-o", "a.mp4"]) == 143
         assert signal.getsignal(signal.SIGTERM) == signal.SIG_IGN
     finally:
         signal.signal(signal.SIGTERM, previous)
     assert "To resume, run the same command" in capsys.readouterr().err
     assert sorted(os.listdir()) == ["a.mp4.vidstyle", "clip.mp4", "style.png"]
-    monkeypatch.delattr(Workspace, "save_frame")
+    monkeypatch.delattr(FrameStore, "save_frame")
     assert cli.main([*COMMAND, "-o", "a.mp4"]) == 0
 
 
@@ -108,7 +108,7 @@ def test_workspace_flag_moves_frames_and_masks_and_cleans_up(monkeypatch, sam):
     assert os.listdir("a") == ["out.mp4"]
     assert len([*Path("disk").glob("*out.mp4.vidstyle/frames/*.png")]) == 6
     assert len([*Path("disk").glob("*out.mp4.vidstyle/masks")]) == 2
-    monkeypatch.delattr(Workspace, "save_frame")  # the frames must be reused
+    monkeypatch.delattr(FrameStore, "save_frame")  # the frames must be reused
     for output, seed in outputs.items():
         assert cli.main([*command, "-o", output, "--seed", seed, "-y"]) == 0
         assert len(read_frames(Path(output))) == 3
@@ -149,7 +149,7 @@ def test_help_and_summary_in_an_ascii_locale():
     )
     environment = {**os.environ, "PYTHONIOENCODING": "ascii"}
     output = subprocess.check_output([sys.executable, "-c", program], env=environment)
-    assert rb"--keyframes caf\xe9" in output
+    assert rb"--keyframes 'caf\xe9'" in output
 
 
 @pytest.mark.parametrize("has_signal", [True, False])

@@ -118,7 +118,7 @@ def preview_arrays(studio):
 
 
 def completed_frames(studio):
-    return sorted(studio.parameters.source.info.path.parent.glob("*/*.vidstyle/*/0*.png"))
+    return sorted(studio.parameters.source.info.path.parent.glob("*/*.vidstyle/frames/*.png"))
 
 
 def draw_square(frame, path, color=RED, size=40):

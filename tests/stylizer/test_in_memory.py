@@ -250,6 +250,7 @@ APPLIED = {
     "model": "vgg19",
     "seed": 1,
     "cuts": "1f",
+    "shots": [{"at": "0f", "style_scale": 2}],
 }
 REFUSED = {
     "style_schedule": "0s: style.png",
@@ -325,7 +326,7 @@ def test_every_setting_acts_alike_in_memory_in_a_job_and_in_a_preview(
     name, loaded_models, monkeypatch
 ):
     monkeypatch.setattr("vidstyle.nst.style_bank.has_native_bfloat16", lambda _: name == "bfloat16")
-    monkeypatch.setattr(weights, "weights_file", lambda _: Path("style.png"))  # for the fingerprint
+    monkeypatch.setattr("vidstyle.pipeline.fingerprint.hash_weights", str)
     frames, styles = write_inputs(FLAG_TABLE[name])
 
     def run(frames, keywords):

@@ -49,7 +49,7 @@ def make_blank_clip(size: tuple[int, int]) -> Path:
 
 def open_schedule(settings: Settings, styles: int, source: Source) -> StyleSchedule:
     info = source.info
-    masks = open_masks(prepare_preview(Job(info.path, (), Path("out"), settings), 64), source)
+    masks = open_masks(prepare_preview(Job(info.path, (), Path("out"), settings), 64), source, None)
     return StyleSchedule(settings, styles, masks, info.rate, info.start)
 
 

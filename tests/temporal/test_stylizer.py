@@ -238,6 +238,9 @@ def test_abrupt_content_change_is_stylized_again() -> None:
 @pytest.mark.slow
 def test_static_video_follows_style_schedule() -> None:
     class StepSchedule:
+        def select(self, indices):
+            return [0, 1], self
+
         def at(self, frame: Frame) -> StyleBlend:
             return StyleBlend((1.0, 0.0) if frame.index < 1 else (0.0, 1.0))
 

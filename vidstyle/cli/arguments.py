@@ -99,9 +99,7 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     add("-o", "--output", metavar="FILE", help="output path: .mp4, .png, …")
     add_boolean("-y", "--overwrite", help="replace the output if it exists")
     add_boolean("--preview", help="compare presets or styles on one frame")
-    add_boolean(
-        "--preview-shots", help="show one frame of every shot, in the look that it will get"
-    )
+    add_boolean("--preview-shots", help="show one frame of every shot, in its look")
     add(
         "--export-keyframes",
         metavar="DIR",
@@ -112,14 +110,14 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     add_list(
         "--preset",
         metavar="NAME",
-        help=f"named settings, repeatable: {', '.join(presets())}",
+        help=f"one or more of: {', '.join(presets())}",
     )
     add_list("--config", metavar="FILE", help="TOML settings file, in the format of a preset")
     add_setting_flags(parser, None if full_help else _SHORT_HELP_FLAGS)
     add_boolean("--fresh", help="discard the frames of an earlier run instead of reusing them")
     add_boolean(
         "--keep-workspace",
-        help="keep the stylized frames, so that a revision costs only the shots that it changes",
+        help="keep the frames, to revise single shots later",
     )
     add(
         "--workers",
