@@ -75,10 +75,11 @@ def test_first_job_may_already_be_a_revision(tmp_path):
     assert run("kept", tmp_path, shots=[{"at": "8f", "style_weight": 2}]).frames == [*range(4, 12)]
 
 
-def test_interrupted_job_with_another_style_leaves_the_old_frames(tmp_path):
+def test_interrupted_job_with_another_style_leaves_the_old_frames(tmp_path, caplog):
     unpack("kept", tmp_path)
     with pytest.raises(Interrupted):
         run("kept", tmp_path, make_style(tmp_path / "other.png"), Recorder(stop_after=2))
+    assert "run their command once" in caplog.text
     assert not run("kept", tmp_path).frames
 
 

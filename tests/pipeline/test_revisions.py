@@ -151,3 +151,10 @@ def test_noisy_shot_does_not_depend_on_its_place(film, monkeypatch):
     film.run(cuts=["none"])
     film.edit("an")
     assert film.revise(cuts=["none", "3f"]).frames == [0, 1, 2]
+
+
+def test_output_size_counts_for_a_shot_that_borrows_a_painting(film):
+    painting = write_png(film.directory / "frame_000004.png", procedural_image(32, 48, 1))
+    film.style = []
+    film.run(keyframes=[painting], render_size=24, size=36)
+    assert film.revise(keyframes=[painting], render_size=24).frames == [*range(6)]

@@ -58,13 +58,14 @@ KILL_WHILE_SAVING = """
 import os, sys
 from tests.pipeline.helpers import fast_keywords
 from vidstyle import stylize
+from vidstyle.media.images import name_temporary_file
 from vidstyle.pipeline import frame_store
 
 write = frame_store._write_png
 
 def write_or_exit(path, image):
     if path.stem.endswith("-0000006"):
-        path.with_suffix(".part").write_bytes(b"truncated")
+        name_temporary_file(path).write_bytes(b"truncated")
         os._exit(9)  # skips all cleanup
     write(path, image)
 

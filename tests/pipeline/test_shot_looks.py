@@ -2,6 +2,7 @@
 
 import re
 import shutil
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -17,6 +18,7 @@ from tests.pipeline.helpers import (
 from vidstyle import Stylizer, UsageError, stylize
 from vidstyle.cli.command import main
 from vidstyle.config.settings import Settings
+from vidstyle.media.source import open_source
 from vidstyle.pipeline import preview
 
 
@@ -30,7 +32,8 @@ def inputs(tmp_path, monkeypatch):
 
 def run(style="style.png", workers=None, **keywords):
     keywords = fast_keywords(cuts=["3f"], **keywords)
-    return read_stack(stylize("in.mkv", style, "out/", overwrite=True, workers=workers, **keywords))
+    shutil.rmtree("out", ignore_errors=True)
+    return read_stack(stylize("in.mkv", style, "out/", workers=workers, **keywords))
 
 
 @pytest.mark.parametrize("workers", [None, pytest.param(2, marks=pytest.mark.slow)])
@@ -112,3 +115,12 @@ def test_sheet_of_a_batch_covers_all_clips(sheets, tmp_path):
     assert main(["clips", "style.png", *flags]) == 0
     names = [caption.split()[-1] for _, caption in sheets[0]]
     assert names == ["first.mkv", "first.mkv", "second.mkv", "second.mkv"]
+
+
+@pytest.mark.parametrize(("start", "at", "changed"), [(0, 3, 1), (1, 2, 0)])
+def test_frame_that_fps_drops_still_names_its_shot(start, at, changed):
+    """The cut lies before frame 3, and every other frame from `start` on is shown."""
+    keywords = {"start": f"{start}f", "fps": open_source(Path("in.mkv")).info.rate / 2}
+    entry = {"at": f"{at}f", "style": "other.png"}
+    is_changed = (run(shots=[entry], **keywords) != run(**keywords)).any(axis=(1, 2, 3))
+    assert is_changed[[0, -1]].tolist() == [changed == 0, changed == 1]

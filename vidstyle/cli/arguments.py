@@ -110,7 +110,7 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
     add_list(
         "--preset",
         metavar="NAME",
-        help=f"one or more of: {', '.join(presets())}",
+        help=f"repeatable: {', '.join(presets())}",
     )
     add_list("--config", metavar="FILE", help="TOML settings file, in the format of a preset")
     add_setting_flags(parser, None if full_help else _SHORT_HELP_FLAGS)

@@ -262,12 +262,32 @@ class Source:
 
         The first entry has the look 1. Raises UsageError if an entry lies beyond the input.
         """
-        numbers = locate_shot_entries(self.input_times, entries)
+        try:
+            numbers = locate_shot_entries(self.input_times, entries)
+        except UsageError as error:  # the entries of a batch apply to several inputs
+            raise UsageError(f"{self.info.path}: {error}") from None
         return {
-            look: min(bisect_left(self.numbers, number), len(self.numbers) - 1)
+            look: self._find_stand_in(number)
             for look, number in enumerate(numbers, 1)
             if self.numbers[0] <= number < self.input_stop
         }
+
+    def _find_stand_in(self, number: int) -> int:
+        """Returns the index of the frame with a number, or of a neighbour if `fps` drops it.
+
+        A cut can lie on either side of a dropped frame, so the more similar neighbour counts.
+        """
+        after = min(bisect_left(self.numbers, number), len(self.numbers) - 1)
+        if self.numbers[after] <= number:
+            return after
+        numbers = [self.numbers[after - 1], number, self.numbers[after]]
+        images = [*self.read(numbers)]
+        sections = [bisect_right(self._cuts, other) for other in numbers]
+        earlier, later = (
+            (sections[side] != sections[1], cv2.norm(images[side][..., :3], images[1][..., :3]))
+            for side in (0, 2)
+        )
+        return after - 1 if earlier < later else after
 
     def to_frame(self, index: int, image: AnyArray) -> Frame:
         """Wraps an image, (H, W, 3 or 4), with the time and the name of a selected frame."""

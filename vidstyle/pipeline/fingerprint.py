@@ -11,15 +11,16 @@ import hashlib
 import re
 from collections import Counter
 from collections.abc import Sequence
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from pathlib import Path
 
 from vidstyle.config.sections import FLAG_TABLE
 from vidstyle.config.settings import Look, Settings
 from vidstyle.engine import find_palette
+from vidstyle.media.borders import crop_border
 from vidstyle.media.images import read_style
 from vidstyle.media.masks import MaskSequence
-from vidstyle.media.paintings import are_all_styles, find_lender
+from vidstyle.media.paintings import Paintings, are_all_styles, find_lender
 from vidstyle.media.source import Source
 from vidstyle.networks.weights import weights_file
 from vidstyle.pipeline.layout import StoredShot, make_key
@@ -58,6 +59,12 @@ def list_look_values(settings: Settings, affects_frames: bool) -> dict[str, str]
     }
 
 
+def _keeps_border(paintings: Paintings, path: Path) -> bool:
+    """Returns whether a style has a plain border, which stays since the style is a painting."""
+    style = read_style(path)
+    return crop_border(style) is not style and paintings.is_painting(style)
+
+
 class Fingerprinter:
     """Describes the shots of a job. Creating it downloads the models, which may fail.
 
@@ -69,16 +76,17 @@ class Fingerprinter:
         self._job = job
         self._source = source
         self._looks = job.list_looks()
-        self._is_painting = cache(lambda path: job.paintings.is_painting(read_style(path)))
+        self._keeps_border = cache(partial(_keeps_border, job.paintings))
         self._look_values = [self._describe_look(look.settings) for look in self._looks]
 
     def describe_shots(self, scanned: Sequence[tuple[ScannedShot, int]]) -> list[StoredShot]:
         """Returns the fingerprints and keys of all shots, given the result of `scan_looks`."""
         masks, mask_keys = self._describe_masks([shot for shot, _ in scanned])
+        render = self._job.render_format
         shots: list[StoredShot] = []
         repetitions: Counter[str] = Counter()
         for number, (shot, look) in enumerate(scanned):
-            frames, settings = shot.scan.frames, self._looks[look].settings
+            frames, (settings, styles) = shot.scan.frames, self._looks[look]
             values = {
                 FRAMES_NAME: shot.frames_key,
                 "letterbox": shot.letterbox_key if settings.keep_bars else "",
@@ -88,8 +96,11 @@ class Fingerprinter:
                 **self._look_values[look],
                 **self._describe_styles(self._looks[look], frames),
             }
-            if values["--keyframes"] or (settings.mask_count and settings.mask_feather):
-                values["--size"] = str(self._job.render_format.output_size)
+            # Paintings and a mask's feather are scaled to the output first.
+            has_painting = values["--keyframes"] or (self._job.paintings and not styles)
+            is_scaled = has_painting or (settings.mask_count and settings.mask_feather)
+            if is_scaled and render.is_enlarged:
+                values["--size"] = str(render.output_size)
             if settings.temporal_weight and closes_loop(self._source, settings, frames):
                 values["--loop"] = shots[0].key if shots else "True"
             fingerprint = {name: value for name, value in values.items() if value}
@@ -162,8 +173,8 @@ class Fingerprinter:
 
     def _describe_style(self, path: Path, settings: Settings) -> str:
         """Returns a digest of a style's file. A style that is a painting keeps its border."""
-        is_painting = settings.crop_style and settings.keyframes and self._is_painting(path)
-        return self._job.style_stamps.find_digest(path) + (" uncropped" if is_painting else "")
+        is_uncropped = settings.crop_style and settings.keyframes and self._keeps_border(path)
+        return self._job.style_stamps.find_digest(path) + (" uncropped" if is_uncropped else "")
 
     def _describe_lender(self, index: int) -> str:
         """Returns a digest of a painting as a style, with the frame that shows through it."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 import ast
 import hashlib
 import json
+import logging
 import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
@@ -38,10 +39,22 @@ from vidstyle.pipeline.layout import Layout
 from vidstyle.pipeline.preparation import PreparedJob
 from vidstyle.pipeline.workspace import FORMAT_1_MANIFEST, Workspace, read_manifest
 
+logger = logging.getLogger(__name__)
+
 _CHUNK_NAME = "[0-9]{7}-[0-9]{7}"
 """Pattern of the name of a chunk in format 1: the indices of its first and its last frame."""
 _FILE_KEYWORDS = "mask", "init", "flow", "model", "style_schedule", "keyframes"
 """The settings that can name files, of which format 1 has stored only digests."""
+_MANIFEST_ERRORS = (
+    UsageError,
+    KeyError,
+    ValueError,
+    TypeError,
+    SyntaxError,
+    ArithmeticError,
+    RecursionError,
+)
+"""The errors that invalid values in a manifest cause. A stranger can have written the manifest."""
 
 
 def migrate(
@@ -50,7 +63,7 @@ def migrate(
     """Converts the files of format 1 in a locked workspace, if there are any.
 
     The old job's input, styles and masks must be among the files of `job`. Otherwise, the old files
-    stay as they are, for a later job. An interrupted conversion can be repeated.
+    stay as they are until a job succeeds. An interrupted conversion can be repeated.
 
     Args:
         lay_out: returns the layout of a job, without chunks.
@@ -62,21 +75,17 @@ def migrate(
     saved = next((record.settings for record in records.values()), {}) | read_manifest(
         manifest_file
     )
-    try:
+    layout = None
+    with suppress(*_MANIFEST_ERRORS):
         old_job = _rebuild_job(job, saved, workspace.directory)
-        if old_job is None:
-            return
-        layout = lay_out(old_job)
-    except (
-        UsageError,
-        KeyError,
-        ValueError,
-        TypeError,
-        SyntaxError,
-        ArithmeticError,
-        RecursionError,
-    ):
-        return  # a stranger can have written the manifest
+        layout = lay_out(old_job) if old_job else None
+    if layout is None or old_job is None:
+        logger.warning(
+            "%s: the frames of vidstyle 1.7.0 belong to another input, style, mask or painting, "
+            "and this job will replace them; to keep them, stop, and run their command once",
+            workspace.directory,
+        )
+        return
     layout.versions = workspace.read_layout().versions | {
         shot.key: "format 1" for shot in layout.shots
     }
