@@ -107,7 +107,7 @@ def test_help_is_short_and_help_all_has_every_setting(capsys, monkeypatch):
     assert "--select" in text
     cli.main(["--help-all"])
     text = capsys.readouterr().out
-    assert all(info.flag in text for info in FLAG_TABLE.values())
+    assert all(info.flag in text for info in FLAG_TABLE.values() if info.has_flag)
 
 
 def test_help_marks_what_is_not_stable():

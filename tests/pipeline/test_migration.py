@@ -70,6 +70,14 @@ def test_interrupted_shot_goes_on_from_its_last_frame(tmp_path):
     assert np.abs(following - last).mean() < np.abs(following - (255 - last)).mean() / 3
 
 
+def test_settings_that_format_1_has_not_stored_do_not_count_as_changed(tmp_path):
+    workspace = unpack("interrupted", tmp_path)
+    for file in sorted(workspace.glob("frames/*.png"))[4:]:
+        file.unlink()
+    (report,) = run("interrupted", tmp_path, crf=30).reports
+    assert report == "Reusing 1 of 2 shots (4 of 12 frames); resuming the rest."
+
+
 def test_first_job_may_already_be_a_revision(tmp_path):
     unpack("kept", tmp_path)
     assert run("kept", tmp_path, shots=[{"at": "8f", "style_weight": 2}]).frames == [*range(4, 12)]

@@ -1,4 +1,4 @@
-"""What the command can do: stylize, preview, export keyframes, or serve the studio."""
+"""The command's actions: stylizing, previews, exporting keyframes, and serving the studio."""
 
 from __future__ import annotations
 

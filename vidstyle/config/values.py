@@ -113,7 +113,7 @@ class ShotEntry:
     at: Position
     """Any position in the shot."""
     styles: tuple[Path, ...] | None
-    """The shot's style images, or None for those of the job."""
+    """The shot's style images, or None for the job's styles."""
     values: tuple[tuple[str, Any], ...]
     """The keyword and the parsed value of each setting that differs, including a preset's."""
     files: tuple[Path, ...] = dataclasses.field(default=(), compare=False, repr=False)

@@ -25,7 +25,7 @@ _PROBE_LEVELS = np.arange(0, 256, 15, dtype=np.uint8)
 
 
 class ImageColors(NamedTuple):
-    """What an image file says about the meaning of its pixel values."""
+    """The colour encoding that an image file declares for its pixel values."""
 
     profile: bytes | None
     """The embedded ICC profile."""

@@ -178,7 +178,7 @@ def check_sequence_output(path: Path, overwrite: bool) -> None:
 
 
 def check_no_leftovers(output: Path, names: Sequence[str]) -> None:
-    """Raises UsageError if an output would mix a job's frames with those of an earlier job.
+    """Raises UsageError if an output would mix a job's frames with an earlier job's frames.
 
     Args:
         names: the result of `name_output_frames`. Files whose names differ from these only in

@@ -24,7 +24,7 @@ _COLUMNS = 4
 
 
 def _measure_sheet(cell_count: int, tile_size: Size) -> tuple[int, Size, Size]:
-    """Returns the number of columns, the (height, width) of a cell, and that of the sheet."""
+    """Returns the number of columns, and the (height, width) of a cell and of the sheet."""
     columns = min(cell_count, max(_COLUMNS, math.isqrt(cell_count)))
     height = tile_size[0] + _CAPTION_HEIGHT_PX + _MARGIN_PX
     width = max(tile_size[1], _MIN_CAPTION_WIDTH_PX) + _MARGIN_PX

@@ -34,7 +34,7 @@ class StoredShot(BaseModel):
     key: Key
     """Digest of the fingerprint. A shot that the job shows again has another key."""
     mask_keys: list[Key]
-    """For each tracked mask, a digest of all that decides the mask in this shot."""
+    """One digest per tracked mask, of all that decides the mask in this shot."""
     finishing: dict[str, str]
     """The shot's settings of compositing that are not at their defaults, by flag."""
 

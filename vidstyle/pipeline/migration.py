@@ -111,7 +111,7 @@ def _rebuild_job(job: PreparedJob, saved: dict[str, Any], directory: Path) -> Pr
         return digest.hexdigest()
 
     def find_file_setting(keyword: str, describe: Callable[[Settings], str]) -> Any:
-        """Returns the value of a setting, among those of the job's looks, with the old digest."""
+        """Returns the value of a setting, from any of the job's looks, with the old digest."""
         candidates = (look.settings for look in [Look(Settings(), ()), *job.list_looks()])
         stored = saved[FLAG_TABLE[keyword].flag]
         return {describe(other): getattr(other, keyword) for other in candidates}[stored]
@@ -130,7 +130,9 @@ def _rebuild_job(job: PreparedJob, saved: dict[str, Any], directory: Path) -> Pr
     model = next((model for model in models if hash_weights(model) == saved["--model"]), None)
     if styles is None or model is None or hash_files([job.source]) != saved["input"]:
         return None
-    values = {
+    # Only the record of a chunk has the settings of finishing and encoding.
+    unknown = (keyword for keyword, info in FLAG_TABLE.items() if not info.affects_frames)
+    values = {keyword: getattr(job.settings, keyword) for keyword in unknown} | {
         keyword: _parse_value(keyword, saved[info.flag])
         for keyword, info in FLAG_TABLE.items()
         if info.flag in saved and keyword not in _FILE_KEYWORDS

@@ -92,7 +92,7 @@ class Provenance:
             )
 
     def list_changes(self, job: Job) -> list[str]:
-        """Returns the names of the inputs and settings that differ from those of a job's output.
+        """Returns the names of the inputs and settings that have changed since a job's output.
 
         Without a record, as for a retouched output, only the files' times reveal a change.
         """
