@@ -1,6 +1,6 @@
 """Measures what a new style for one shot costs, as a share of the first run.
 
-    python -m benchmarks.revisions INPUT STYLE OTHER_STYLE AT [AT ...] [--preset NAME]
+    python -m benchmarks.revisions INPUT STYLE OTHER_STYLE AT [AT ...]
 
 Each AT is a position in a shot. Every revision gives one more shot the other style, and is a
 process of its own. The share of a shot is that of its frames. Linux only.
@@ -21,7 +21,6 @@ def main() -> None:
     parser.add_argument("style")
     parser.add_argument("other_style", type=Path)
     parser.add_argument("positions", metavar="AT", nargs="+")
-    parser.add_argument("--preset", default="balanced")
     arguments = parser.parse_args()
     with TemporaryDirectory() as directory:
         output, looks = Path(directory, "out.mp4"), Path(directory, "looks.toml")
@@ -31,7 +30,7 @@ def main() -> None:
             style = json.dumps(str(arguments.other_style.resolve()))
             entries = (f'[[shots]]\nat = "{at}"\nstyle = {style}\n' for at in positions)
             looks.write_text("".join(entries))
-            job = [arguments.input, arguments.style, "--preset", f"{arguments.preset},{looks}"]
+            job = [arguments.input, arguments.style, "--config", str(looks)]
             flags = ["-o", str(output), "--overwrite", "--keep-workspace", "--quiet"]
             return measure_python(["-m", "vidstyle", *job, *flags])
 

@@ -11,7 +11,9 @@ from tests.pipeline.helpers import (
     FRAMES,
     fast_flags,
     fast_keywords,
+    fast_settings,
     make_style,
+    make_take,
     make_video,
     read_stack,
 )
@@ -20,6 +22,9 @@ from vidstyle.cli.command import main
 from vidstyle.config.settings import Settings
 from vidstyle.media.source import open_source
 from vidstyle.pipeline import preview
+from vidstyle.pipeline.job import Job
+from vidstyle.pipeline.job_inputs import JobInputs
+from vidstyle.pipeline.preparation import prepare_preview
 
 
 @pytest.fixture(autouse=True)
@@ -124,3 +129,14 @@ def test_frame_that_fps_drops_still_names_its_shot(start, at, changed):
     entry = {"at": f"{at}f", "style": "other.png"}
     is_changed = (run(shots=[entry], **keywords) != run(**keywords)).any(axis=(1, 2, 3))
     assert is_changed[[0, -1]].tolist() == [changed == 0, changed == 1]
+
+
+def test_preview_finds_the_cuts_of_a_changed_input():
+    def find_look():
+        settings = fast_settings(shots=[{"at": "5f", "style": "other.png"}])
+        job = Job.create("in.mkv", "style.png", "sheet.png", settings)
+        return JobInputs(prepare_preview(job, 48)).find_look(0)
+
+    assert find_look() == 0
+    make_take(Path("in.mkv"), 2 * FRAMES)
+    assert find_look() == 1

@@ -356,3 +356,14 @@ def test_preview_shows_the_selection(sam, detector, tmp_path, monkeypatch):
 def test_failed_download_of_the_detector_is_reported_in_one_line():
     with pytest.raises(WeightsError, match=r"^cannot download DETR .* offline mode is enabled"):
         detect._load_detector.__wrapped__(CPU)
+
+
+def test_tracked_masks_are_reused_in_a_new_edit(searches, tmp_path):
+    images = edit_film(4)
+    video = write_video(tmp_path / "in.mkv", images)
+    job = Job(video, (), tmp_path / "out.mp4", fast_settings(select=["person"]))
+    masks = read_masks(track_only(job))
+    write_video(video, images[18:] + images[:18])
+    searches.clear()
+    np.testing.assert_array_equal(read_masks(track_only(job)), np.roll(masks, -18, axis=0))
+    assert not searches
