@@ -39,7 +39,7 @@ def call_before_writing(monkeypatch, hook):
     write = frame_store._write_png
 
     def hook_and_write(path, image):
-        hook(int(path.stem))
+        hook(int(path.stem[-7:]))
         write(path, image)
 
     monkeypatch.setattr(frame_store, "_write_png", hook_and_write)
