@@ -110,8 +110,8 @@ def _summarize(store: FrameStore, earlier: Layout) -> str:
     count, total = len(layout.shots), layout.shots[-1].frames.stop
     text = f"Reusing {count - len(others)} of {count} shot{'s' * (count > 1)}"
     text += f" ({len(finished)} of {total} frames)"
-    not_begun = (shot for shot in others if finished.isdisjoint(shot.frames))
-    changes = {name for shot in not_begun for name in _list_changes(shot, layout, earlier)}
+    restarted = (shot for shot in others if shot.first not in finished)
+    changes = {name for shot in restarted for name in _list_changes(shot, layout, earlier)}
     if changes:
         return f"{text}; changed in the rest: {', '.join(sorted(changes))}."
     return f"{text}; resuming the rest." if others else f"{text}."
