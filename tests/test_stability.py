@@ -27,7 +27,7 @@ style_weight style_scale style_blend style_schedule style_fade keyframes recolor
 content_weight color_transfer keep_bars follow_light mask select mask_invert mask_feather mask_blend
 mask_track temporal_weight keyframe_interval loop flow init preserve_color strength codec
 codec_profile crf pix_fmt size start end cuts fps model device seed workspace preserve_brightness
-preserve_skin render_size motifs crop_style shots
+preserve_skin render_size motifs crop_style shots preserve_faces
 """
 PRESETS = """
 balanced bold broad-strokes draft film fine gatys own-colors reconstruction ruder small-strokes

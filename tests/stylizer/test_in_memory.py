@@ -243,6 +243,7 @@ APPLIED = {
     "preserve_color": 1,
     "preserve_brightness": 1,
     "preserve_skin": 0,
+    "preserve_faces": 0,
     "strength": 0.5,
     "size": 32,
     "working_size": 40,
@@ -295,7 +296,7 @@ def write_inputs(info):
         frames = [FRAMES[0], FRAMES[3], FRAMES[0]]
     if name == "keep_bars":
         frames = [np.pad(FRAMES[0], ((8, 8), (0, 0), (0, 0)))]
-    if name == "preserve_skin":
+    if name in ("preserve_skin", "preserve_faces"):
         frames = [resize(OTHER_PORTRAIT, (64, 64))]
     if name == "follow_light":
         frames = [0 * FRAMES[0]]

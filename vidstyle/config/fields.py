@@ -20,6 +20,7 @@ Need = Literal[
     "visible input",
     "style schedule",
     "colour transfer",
+    "saliency",
     "patch replacement",
     "published method",
     "temporal loss",

@@ -126,6 +126,13 @@ class ContentSettings(Section):
         1.0,
         "likeness to the input, typically 0 to 2: below 1, faces dissolve",
     )
+    preserve_faces: Amount = setting(
+        1.0,
+        "how much faces and skin are spared the style's strokes, from 0 to 1: 0.6 adds visible "
+        "strokes, and with 0 a small face can lose its features",
+        needs=("saliency",),
+        has_bare_flag=True,
+    )
     content_layers: Layers = setting(
         ("relu2_1", "relu3_1", "relu4_2"),
         "VGG layers of the content loss; the papers' names, such as conv4_2, work too",
