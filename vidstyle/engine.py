@@ -62,6 +62,10 @@ def find_palette(frames: Iterable[Frame], looks: Iterable[Look]) -> Frame | None
     return next((frame for frame in frames if frame.rgb.std() > _MAX_BLANK_STD), None)
 
 
+def _pass_through(frames: Iterable[Frame]) -> Iterable[StylizedFrame]:
+    return (StylizedFrame(frame, frame.image) for frame in frames)
+
+
 class LookEngines:
     """The engine of each look of a job. Only two keep their features, which bounds the memory.
 
@@ -134,8 +138,9 @@ class Engine:
     ) -> Generator[StylizedFrame]:
         """Lazily stylizes the frames of one shot, and yields a result per frame, in order.
 
-        Black frames at the start of the shot are passed through. With a temporal weight of 0, each
-        frame is stylized alone, and `scan` and `bounds` are ignored.
+        Black frames at the start of the shot are passed through, and so is a shot that the schedule
+        shows as filmed. With a temporal weight of 0, each frame is stylized alone, and `scan` and
+        `bounds` are ignored.
 
         Args:
             frames: consecutive frames without a cut, all of the same size.
@@ -150,7 +155,7 @@ class Engine:
         """
         settings = self.settings
         if not settings.changes_frames(bool(paintings)):
-            yield from (StylizedFrame(frame, frame.image) for frame in frames)
+            yield from _pass_through(frames)
             return
         self.load_networks()
         paintings = paintings or {}
@@ -162,6 +167,9 @@ class Engine:
             for shot in shots:
                 frames = shot if scan else [*shot]
                 shot_scan = scan or scan_uncut(bounds.shot_frames or frames, settings)
+                if not any(schedule.list_paint(shot_scan.frames)):
+                    yield from _pass_through(frames)
+                    continue
                 shown, shot_schedule = schedule.select(shot_scan.frames)
                 engine = self._select_styles(shown, shot_scan.frames, paintings)
                 # A painter decides which lines a shot has.

@@ -19,6 +19,7 @@ from vidstyle.media.source import RenderFormat
 from vidstyle.ops.blending import add_difference, blend_poisson, mix_integers, transfer_brightness
 from vidstyle.ops.convert import to_array, to_tensor
 from vidstyle.ops.resize import enlarge, resize, size_of
+from vidstyle.ops.reveal import reveal_mask
 from vidstyle.temporal.style_schedule import StyleSchedule
 from vidstyle.types import Frame, ImageArray
 
@@ -31,7 +32,9 @@ class _Input(NamedTuple):
     original: Frame
     """The input frame in the output's format, (H, W), if `needs_original`. Otherwise `frame`."""
     masks: torch.Tensor | None
-    """The style masks, (num_styles, 1, H, W) in [0, 1]. None if the styles cover the frame."""
+    """The style masks, (N, 1, H, W) in [0, 1]. None if the styles cover the frame."""
+    paint: float
+    """The frame's `StyleSchedule.measure_paint`."""
 
 
 @dataclass(frozen=True)
@@ -68,7 +71,7 @@ class FrameFinisher:
 
     def needs_original(self, has_alpha: bool) -> bool:
         """Returns whether finishing needs the input at the output size."""
-        return has_alpha or self._reveals_input
+        return has_alpha or self._reveals_input or self.schedule.has_filmed_entries
 
     def finish(self, image: ImageArray, frame: Frame, original: Frame) -> Frame:
         """Returns the output frame, (H, W), for a stylized image, (h, w, 3).
@@ -94,13 +97,14 @@ class FrameFinisher:
             has_alpha: whether any frame of the input has alpha.
         """
         inputs: Iterable[_Input | None] = repeat(None)
-        if has_alpha or self._composites:
+        if self._composites or self.needs_original(has_alpha):
             inputs = map(self._read_masks, read_inputs(self.needs_original(has_alpha)))
         return parallel_map(lambda pair: self._finish(*pair), zip(stylized, inputs, strict=False))
 
     def _read_masks(self, frames: tuple[Frame, Frame]) -> _Input:
         """Adds the masks to an input frame at the render size and at the output size."""
-        return _Input(*frames, self.schedule.composite_masks(frames[1]))
+        paint = self.schedule.measure_paint(frames[0])
+        return _Input(*frames, self.schedule.composite_masks(frames[1]) if paint else None, paint)
 
     def _finish(self, stylized: Frame, footage: _Input | None) -> Frame:
         """Returns the output frame for a stylized frame, whose image must not be modified.
@@ -109,7 +113,9 @@ class FrameFinisher:
             footage: the frame's input, or None if `finish_all` has not decoded the input.
         """
         image = stylized.image
-        if footage and self._composites:
+        if footage and not footage.paint:
+            image = footage.original.image
+        elif footage and (self._composites or footage.paint < 1):
             image = self._composite(image, footage)
         image = enlarge(image, self.render_format.output_size)
         return replace(stylized, image=image, alpha=footage.original.alpha if footage else None)
@@ -117,7 +123,8 @@ class FrameFinisher:
     def _composite(self, stylized: ImageArray, footage: _Input) -> ImageArray:
         """Composites a stylized image, (h, w, 3), over the input, in the format of `original`.
 
-        The opacity of the stylized image is `strength` times the sum of the style masks.
+        The opacity of the stylized image is `strength` times the sum of the style masks, and in a
+        fade from or to the footage, times the `reveal_mask`.
         `preserve_color` blends linearly towards stylizing only the luminance (Gatys et al. 2016,
         "Preserving Color in Neural Artistic Style Transfer"). For `preserve_brightness`, see
         `transfer_brightness`. Colours are adjusted at the render size.
@@ -126,11 +133,14 @@ class FrameFinisher:
         by the same shrinking and enlarging. Towards a weight of 0, the result is thus the input.
         """
         settings = self.settings
-        frame, original, masks = footage
+        frame, original, masks, paint = footage
         image = to_tensor(stylized)
         content = to_tensor(frame.image)
         coverage = torch.ones(()) if masks is None else masks.sum(dim=0, keepdim=True).clamp(0, 1)
         opacity = settings.strength * coverage
+        if paint < 1:
+            revealed = reveal_mask(stylized, frame.image, paint, size_of(original.image))
+            opacity = opacity * to_tensor(revealed)
         if masks is not None:
             coverage = resize(coverage, size_of(stylized), "bilinear")
         if settings.preserve_brightness:

@@ -16,7 +16,7 @@ from pydantic import (
 from vidstyle.config.fields import FlagInfo, to_flag
 from vidstyle.config.loading import describe_error, is_built_in, preset_file, preset_values, presets
 from vidstyle.config.sections import FLAG_TABLE, Schema
-from vidstyle.config.values import Position, ShotEntry
+from vidstyle.config.values import NO_STYLE, Position, ShotEntry
 from vidstyle.errors import UsageError
 from vidstyle.paths import expand_path, is_path
 
@@ -109,13 +109,18 @@ def _parse_shot(table: dict[str, Any], directory: Path | None) -> ShotEntry:
     except ValueError as error:
         raise UsageError(f"at: {error}") from None
     styles = None
+    values: dict[str, Any] = {}
     if "style" in table:
-        styles = tuple(Path(directory or "", name) for name in pop_paths("style"))
+        names = pop_paths("style")
+        if names == [NO_STYLE]:
+            names, values["style_schedule"] = [], f"0: {NO_STYLE}"
+        elif NO_STYLE in names:
+            raise UsageError(f"style: {NO_STYLE} cannot be blended; lower strength instead")
+        styles = tuple(Path(directory or "", name) for name in names)
     files = [
         preset_file(name if name in presets() else os.path.join(directory or "", name))
         for name in pop_paths("preset")
     ]
-    values: dict[str, Any] = {}
     for file in files:
         values |= read_settings_file(file, is_for_shot=True)
     _check_look(table)

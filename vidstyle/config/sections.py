@@ -18,11 +18,12 @@ from pydantic import (
     PlainValidator,
 )
 
-from vidstyle.config.fields import FlagInfo, Need, Section, setting, to_flag
+from vidstyle.config.fields import FlagInfo, Section, setting, to_flag
 from vidstyle.config.values import (
     FLOW_ESTIMATORS,
     INITS,
     MODELS,
+    NO_STYLE,
     Amount,
     Cut,
     Layers,
@@ -87,14 +88,14 @@ class StyleSettings(Section):
     )
     style_schedule: Annotated[str, AfterValidator(check_schedule)] | None = setting(
         None,
-        "styles that change over time, instead of STYLE: '0s: a.jpg, 3s: b.jpg' (times refer to "
-        "the output)",
+        "styles that change over time, instead of STYLE: '0s: none, 2s: a.jpg, 5s: b.jpg', where "
+        "none is the footage as filmed, and times refer to the output",
         needs=("files",),
         is_look=False,
     )
     style_fade: float = setting(
         1.0,
-        "duration of the cross-fade between the styles of --style-schedule, in seconds",
+        "duration of the fade that begins at each time of --style-schedule, in seconds",
         ge=0,
         needs=("video input", "style schedule", "files"),
         is_look=False,
@@ -116,7 +117,12 @@ class StyleSettings(Section):
     @property
     def scheduled_paths(self) -> list[Path]:
         """The style images that `style_schedule` names."""
-        return [Path(name) for _, name in schedule_entries(self.style_schedule)]
+        return [Path(name) for _, name in schedule_entries(self.style_schedule) if name != NO_STYLE]
+
+    @property
+    def is_filmed(self) -> bool:
+        """Whether all frames stay as filmed, since `style_schedule` has nothing but `none`."""
+        return self.style_schedule is not None and not self.scheduled_paths
 
 
 class ContentSettings(Section):
@@ -245,13 +251,6 @@ class MaskSettings(Section):
     def mask_count(self) -> int:
         """The number of masks. All values of `select` together count as one mask."""
         return len(self.mask) + bool(self.select)
-
-    def find_unmet_mask_needs(self, num_styles: int, num_masks: int) -> set[Need]:
-        """Returns what the mask settings need in order to act, and a job lacks."""
-        if not num_masks:
-            return {"mask"}
-        has_background_style = num_masks < num_styles
-        return {"visible input"} if has_background_style and self.mask_blend == "poisson" else set()
 
     @property
     def selected_points(self) -> list[Pixel]:
@@ -568,8 +567,8 @@ class ShotSettings(Section):
     shots: tuple[InstanceOf[ShotEntry], ...] = setting(
         (),
         "in a settings file or in Python only: a table for each shot that gets another look, with "
-        "the keys at (any position in the shot, as for --cuts), style, preset, and any setting of "
-        "the look",
+        "the keys at (any position in the shot, as for --cuts), style (none keeps the shot as "
+        "filmed), preset, and any setting of the look",
         is_look=False,
         has_flag=False,
     )

@@ -50,7 +50,14 @@ MODELS = ("vgg16", "vgg19", "prefer-vgg19")
 """Names of the networks that are downloaded. Any other `--model` is a file."""
 INITS = ("content", "noise", "style")
 """Names of the starting points of the optimisation. Any other `--init` is an image file."""
-_PATH_ALTERNATIVES = {"flow": FLOW_ESTIMATORS, "model": MODELS, "init": INITS}
+NO_STYLE = "none"
+"""The word that shows the footage as filmed, in place of a style in a schedule or a shot."""
+_PATH_ALTERNATIVES = {
+    "flow": FLOW_ESTIMATORS,
+    "model": MODELS,
+    "init": INITS,
+    "style_schedule": (NO_STYLE,),
+}
 """Keyword → the words that the setting takes in place of a path."""
 
 

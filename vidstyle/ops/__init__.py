@@ -7,6 +7,7 @@ or (H, W, C), tensors are (N, C, H, W), and sizes are (height, width).
 - `resize`: resizing, and blurs that work by resizing.
 - `filters`: Gaussian, high-pass and guided filters, dilation and blending.
 - `blending`: mixing of a stylized image with the input.
+- `reveal`: a fade in which the strokes appear one after another.
 - `warp`: backward warping, and the composition, inversion and derivatives of optical flow.
 - `contours`: the local orientation of an image, and smoothing along contours.
 - `outlines`: the lines around objects.

@@ -14,6 +14,8 @@ from collections.abc import Sequence
 from functools import cache, cached_property, partial
 from pathlib import Path
 
+import numpy as np
+
 from vidstyle.config.sections import FLAG_TABLE
 from vidstyle.config.settings import Look, Settings
 from vidstyle.engine import find_palette
@@ -31,6 +33,8 @@ from vidstyle.temporal.style_schedule import StyleSchedule
 
 FRAMES_NAME = "frames"
 """Name under which a fingerprint holds the digest of the shot's input frames."""
+_FILMED_NAMES = FRAMES_NAME, "--style-schedule", "render size", "bit depth"
+"""The parts of a fingerprint that matter in a shot that stays as filmed."""
 _HASHED_WEIGHTS_BYTES = 2**20
 """Number of bytes at the start of the weights file that are hashed. Hashing the whole file would
 take a second."""
@@ -87,12 +91,16 @@ class Fingerprinter:
         repetitions: Counter[str] = Counter()
         for number, (shot, look) in enumerate(scanned):
             frames, (settings, styles) = shot.scan.frames, self._looks[look]
+            paint = [1.0]
+            if settings.style_schedule:
+                paint = self._open_schedule(settings, len(styles)).list_paint(frames)
             values = {
                 FRAMES_NAME: shot.frames_key,
                 "letterbox": shot.letterbox_key if settings.keep_bars else "",
                 "--select" if settings.select else "--mask": masks[number],
                 "--keyframes": self._describe_paintings(frames),
                 "--flow": self._describe_flow(frames),
+                "--style-schedule": make_key(np.round(paint, 9).tolist()) if min(paint) < 1 else "",
                 **self._look_values[look],
                 **self._describe_styles(self._looks[look], frames),
             }
@@ -103,6 +111,8 @@ class Fingerprinter:
                 values["--size"] = str(render.output_size)
             if settings.temporal_weight and closes_loop(self._source, settings, frames):
                 values["--loop"] = shots[0].key if shots else "True"
+            if not any(paint):
+                values = {name: values[name] for name in _FILMED_NAMES}
             fingerprint = {name: value for name, value in values.items() if value}
             key = make_key(fingerprint)
             shots.append(
@@ -114,6 +124,7 @@ class Fingerprinter:
                     key=make_key([key, repetitions[key]]) if repetitions[key] else key,
                     mask_keys=mask_keys[number],
                     finishing=list_look_values(settings, affects_frames=False),
+                    breaks=(frames.start + 1 + np.flatnonzero(np.diff(np.sign(paint)))).tolist(),
                 )
             )
             repetitions[key] += 1
@@ -158,10 +169,7 @@ class Fingerprinter:
             lenders = [find_lender(part, paintings) for part in parts]
             digests = {index: self._describe_lender(index) for index in set(lenders)}
             return {"style": make_key([digests[index] for index in lenders])}
-        info = self._source.info
-        schedule = StyleSchedule(
-            settings, len(styles), rate=info.rate, start=info.start, times=self._source.times
-        )
+        schedule = self._open_schedule(settings, len(styles))
         shown, _ = schedule.select(frames)
         weights = [
             [round(row[style], 9) for style in shown] for row in schedule.list_weights(frames)
@@ -170,6 +178,10 @@ class Fingerprinter:
             "style": make_key([styles[style] for style in shown]),
             "weights of the styles": make_key(weights) if len(shown) > 1 else "",
         }
+
+    def _open_schedule(self, settings: Settings, style_count: int) -> StyleSchedule:
+        info, times = self._source.info, self._source.times
+        return StyleSchedule(settings, style_count, rate=info.rate, start=info.start, times=times)
 
     def _describe_style(self, path: Path, settings: Settings) -> str:
         """Returns a digest of a style's file. A style that is a painting keeps its border."""

@@ -65,9 +65,9 @@ class Job:
                     f"remove either {styles[0]} or the schedule"
                 )
             styles = settings.scheduled_paths
-        if not styles and not settings.content_weight:
+        if not (styles or settings.content_weight or settings.is_filmed):
             styles = [source]
-        if settings.style_weight and not (styles or settings.keyframes):
+        if settings.needs_style and not (styles or settings.keyframes):
             raise UsageError("no style image given; pass one after the input video or image")
         return cls(source, tuple(styles), output, settings)
 

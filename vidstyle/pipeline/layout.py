@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+from itertools import pairwise
 from typing import Annotated
 
 from pydantic import BaseModel, Field, field_serializer
@@ -37,11 +38,18 @@ class StoredShot(BaseModel):
     """One digest per tracked mask, of all that decides the mask in this shot."""
     finishing: dict[str, str]
     """The shot's settings of compositing that are not at their defaults, by flag."""
+    breaks: list[int] = []
+    """The frame indices at which the style schedule begins or ceases to show the shot as filmed."""
 
     @property
     def frames(self) -> range:
         """The `Frame.index` of each frame of the shot."""
         return range(self.first, self.first + self.count)
+
+    @property
+    def stretches(self) -> list[range]:
+        """The frame indices of each part of the shot that is either all filmed or all stylized."""
+        return [range(*pair) for pair in pairwise([self.first, *self.breaks, self.frames.stop])]
 
 
 class Layout(BaseModel):

@@ -17,7 +17,7 @@ from pathlib import Path
 from vidstyle.config.fields import to_flag
 from vidstyle.config.sections import EncodeSettings, RunSettings
 from vidstyle.config.settings import Settings
-from vidstyle.config.values import schedule_entries
+from vidstyle.config.values import NO_STYLE, schedule_entries
 from vidstyle.media.encode import output_kind
 from vidstyle.media.sequences import frame_files
 from vidstyle.paths import find_cache_directory, hash_file, stamp_file
@@ -61,7 +61,8 @@ class Provenance:
         """Returns digests of the styles, and of the files that settings name, by name."""
         values = {"style": self._hash_files(styles)}
         if settings.style_schedule:
-            times = [time for time, _ in schedule_entries(settings.style_schedule)]
+            entries = schedule_entries(settings.style_schedule)
+            times = [(time, name) if name == NO_STYLE else time for time, name in entries]
             values["--style-schedule"] = str(times)
         files = {
             "--mask": [*map(Path, settings.mask)],

@@ -251,14 +251,17 @@ def plan_segments(
     """
     finished, looks = store.finished_frames(), job.list_looks()
     for shot in scans:
-        frames, settings = shot.frames, looks[store.shot_of(shot.first).look].settings
+        stored = store.shot_of(shot.first)
         # A painting determines the rest of its shot, which other segments would not see.
-        is_painted = any(index in frames for index in job.paintings)
+        is_painted = any(index in shot.frames for index in job.paintings)
         if not (store.load_split(shot.first) or is_painted):
-            last_finished = max(finished.intersection(frames), default=frames.start - 1)
-            count = round(len(frames) / frames_per_worker)
-            unfinished = range(last_finished + 1, frames.stop)
-            if starts := split_evenly(unfinished, count, settings):
+            starts = []
+            for frames in stored.stretches:
+                last_finished = max(finished.intersection(frames), default=frames.start - 1)
+                count = round(len(frames) / frames_per_worker)
+                unfinished = range(last_finished + 1, frames.stop)
+                starts += split_evenly(unfinished, count, looks[stored.look].settings)
+            if starts:
                 store.save_split(shot.first, starts)
         yield from reversed(load_segments(store, shot))
 

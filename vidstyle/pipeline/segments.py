@@ -2,7 +2,8 @@
 
 A segment is a run of consecutive frames of one shot. A segment is stylized like a shot, but with
 the colour transfer of the whole shot. The segment's last keyframe interval blends into the first
-frame of the next segment. A frame is *unfinished* if it is neither saved nor encoded.
+frame of the next segment. Where the style schedule shows a part of a shot as filmed, each stretch
+counts as a shot of its own. A frame is *unfinished* if it is neither saved nor encoded.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ class Segment(NamedTuple):
     """A run of consecutive frames that one worker stylizes: a whole shot, or a part of a shot."""
 
     scan: ShotScan
-    """The scan of the whole shot."""
+    """The scan of the whole shot, or of the stretch of the shot that holds the segment."""
     frames: range
     """Frame indices of the segment."""
 
@@ -136,9 +137,13 @@ def split_evenly(frames: range, count: int, settings: Settings) -> list[int]:
 
 def load_segments(store: FrameStore, scan: ShotScan) -> list[Segment]:
     """Returns a shot's segments as the workspace records them. An unsplit shot is one segment."""
-    starts = {index for index in store.load_split(scan.first) if index in scan.frames}
-    bounds = pairwise(sorted({scan.first, *starts, scan.frames.stop}))
-    return [Segment(scan, range(start, stop)) for start, stop in bounds]
+    shot = store.shot_of(scan.first)
+    split = store.load_split(shot.first)
+    segments = []
+    for frames in (stretch for stretch in shot.stretches if stretch.start in scan.frames):
+        bounds = sorted({frames.start, *filter(frames.__contains__, split), frames.stop})
+        segments += [Segment(scan.crop(frames), range(*pair)) for pair in pairwise(bounds)]
+    return segments
 
 
 def _stylize(
@@ -178,12 +183,13 @@ def _end_keyframe(inputs: JobInputs, segment: Segment, store: FrameStore) -> End
     That frame is the first of the next segment, or the first of the video if the segment closes a
     loop. Its stylized image is read from the workspace, or computed if it is not saved yet.
     """
+    shot = store.shot_of(segment.frames.start).frames
     if segment.frames.stop in segment.scan.frames:
         scan, index = segment.scan, segment.frames.stop
-    elif closes_loop(inputs.source, inputs.job.settings, segment.scan.frames):
+    elif segment.frames.stop == shot.stop and closes_loop(inputs.source, inputs.job.settings, shot):
         settings = inputs.looks[store.shot_of(0).look].settings
         shots = scan_shots(inputs.job, inputs.source, settings, store.directory, Progress())
-        scan, index = next(shots).scan, 0
+        scan, index = load_segments(store, next(shots).scan)[0].scan, 0
     else:
         return None
 

@@ -155,7 +155,7 @@ def check_styles(job: Job) -> None:
     for number, look in enumerate(others, 1):
         try:
             _check_look(look, job)
-            if look.settings.style_weight and not (look.styles or look.settings.keyframes):
+            if look.settings.needs_style and not (look.styles or look.settings.keyframes):
                 raise UsageError("no style image given; add one with style")
         except UsageError as error:
             raise UsageError(f"shots, entry {number}: {error}") from None

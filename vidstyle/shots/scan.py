@@ -67,6 +67,16 @@ class ShotScan(NamedTuple):
         """The `Frame.index` of each frame of the shot."""
         return range(self.first, self.first + len(self.illumination_gain))
 
+    def crop(self, frames: range) -> ShotScan:
+        """Returns the scan of some of the shot's frames, as if they were a shot of their own."""
+        part = slice(frames.start - self.first, frames.stop - self.first)
+        return self._replace(
+            first=frames.start,
+            reference=min(max(self.reference, frames.start), frames[-1]),
+            illumination_gain=self.illumination_gain[part],
+            opacity=self.opacity[part],
+        )
+
 
 @timed("scanning")
 def scan_shot(frames: Iterable[Frame], settings: Settings) -> ShotScan:

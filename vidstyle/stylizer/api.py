@@ -265,7 +265,7 @@ class Stylizer:
         """
         settings = self._settings
         for look in self._looks:
-            needs_style = look.settings.style_weight and look.settings.content_weight
+            needs_style = look.settings.needs_style and look.settings.content_weight
             if needs_style and not (look.styles or paintings):
                 raise UsageError(
                     "no style image given; pass at least one, or keyframes for a video"
@@ -291,9 +291,8 @@ class Stylizer:
         engines = dict(self._engines)
         finishers = []
         for look in self._looks:
-            if not (
-                engines[look].styles or look.settings.content_weight
-            ):  # a texture like the input
+            is_texture = not (engines[look].styles or look.settings.content_weight)
+            if is_texture:  # like the input
                 engines[look] = engines[look].with_styles([to_style(first[0])])
             engines[look] = engines[look].choose_styles(paintings, len(masks))
             style_count = engines[look].count_styles(bool(paintings))

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from copy import copy
 from fractions import Fraction
+from itertools import compress
 
 import cv2
 import numpy as np
 import torch
 
 from vidstyle.config.settings import Settings
-from vidstyle.config.values import Position, schedule_entries
+from vidstyle.config.values import NO_STYLE, Position, schedule_entries
 from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.types import FloatArray, Frame, MaskReader, Size
 
@@ -24,7 +25,8 @@ class StyleSchedule:
 
     Args:
         masks: a mask reader per style. With one reader fewer, the last style fills the rest of the
-            frame. With no readers, the styles cover the whole frame.
+            frame. With no readers, the styles cover the whole frame. The styles of
+            `style_schedule` share one reader.
         rate: the frame rate in frames per second, for positions in `style_schedule`.
         start: the presentation time of frame 0 in seconds, for positions in `style_schedule`.
         output_size: the size of the output, if not the frames' own. `mask_feather` counts in its
@@ -34,6 +36,7 @@ class StyleSchedule:
     Attributes:
         shows_content: whether every style has a mask, so that pixels outside the masks stay
             unstylized.
+        has_filmed_entries: whether `style_schedule` shows the footage as filmed at some time.
     """
 
     def __init__(
@@ -54,16 +57,24 @@ class StyleSchedule:
         self._rate = rate
         self._start = start
         self._weights = settings.blend_weights(num_styles, len(masks))
-        self._style_starts = [start for start, _ in schedule_entries(settings.style_schedule)]
-        self._has_background_style = len(masks) < num_styles
+        entries = schedule_entries(settings.style_schedule)
+        self._style_starts = [start for start, _ in entries]
+        self._is_style = [name != NO_STYLE for _, name in entries]
+        self.has_filmed_entries = not all(self._is_style)
+        self._has_background_style = settings.has_background_style(num_styles, len(masks))
         self.shows_content = bool(masks) and not self._has_background_style
 
     def list_weights(self, indices: range) -> list[tuple[float, ...]]:
         """Returns the weights of all styles in each frame with one of these indices."""
-        if not self._style_starts:
-            return [self._weights] * len(indices)
-        times = self._times or [self._start + index / self._rate for index in range(indices.stop)]
-        return [self._scheduled_weights(index, times[index]) for index in indices]
+        return [self._weigh(index, self._find_time(index))[0] for index in indices]
+
+    def list_paint(self, indices: range) -> list[float]:
+        """Returns the `measure_paint` of each frame with one of these indices."""
+        return [self._weigh(index, self._find_time(index))[1] for index in indices]
+
+    def measure_paint(self, frame: Frame) -> float:
+        """Returns how far a frame has faded from the footage as filmed, 0, to its styles, 1."""
+        return self._weigh(frame.index, frame.time)[1]
 
     def select(self, indices: range) -> tuple[list[int], StyleSchedule]:
         """Returns the positions of the styles that some frames show, and a schedule of only those.
@@ -78,22 +89,28 @@ class StyleSchedule:
     def composite_masks(self, frame: Frame) -> torch.Tensor | None:
         """Returns the style masks for compositing, outside which a frame stays unstylized.
 
-        The masks are (num_styles, 1, H, W) in [0, 1]. Returns None if the styles cover the frame.
+        The masks are (N, 1, H, W) in [0, 1]. Returns None if the styles cover the frame.
         """
-        return self.at(frame).masks if self.shows_content else None
+        return self._read_masks(frame) if self.shows_content else None
 
     def at(self, frame: Frame) -> StyleBlend:
         """Returns the style weights of a frame, and the frame's style masks if there are any.
 
         The masks are (num_styles, 1, H, W) at the frame's size, and sum to at most 1 per pixel.
         """
+        weights, _ = self._weigh(frame.index, frame.time)
+        shown = tuple(weights[style] for style in self._shown)
+        if not any(shown):  # the first frame, into which a loop ends, can show other styles
+            shown = tuple(1 / len(shown) for _ in shown)
         if not self._readers:
-            weights = self._weights
-            if self._style_starts:
-                weights = self._scheduled_weights(frame.index, frame.time)
-            shown = tuple(weights[style] for style in self._shown)
-            # The first frame, into which a loop ends, can show other styles than the last shot.
-            return StyleBlend(shown if any(shown) else tuple(1 / len(shown) for _ in shown))
+            return StyleBlend(shown)
+        masks = self._read_masks(frame)
+        if self._style_starts:
+            masks = masks * masks.new_tensor(shown).view(-1, 1, 1, 1)
+        return StyleBlend(shown, masks)
+
+    def _read_masks(self, frame: Frame) -> torch.Tensor:
+        """Returns a frame's masks, (N, 1, H, W), with that of a background style."""
         masks = np.stack([read(frame) for read in self._readers])
         masks = masks.clip(0, 1)  # an enlarged mask overshoots, and no weight may be negative
         if self._settings.mask_invert:
@@ -106,17 +123,27 @@ class StyleSchedule:
         if self._has_background_style:
             background = 1 - masks.sum(axis=0, keepdims=True)
             masks = np.concatenate([masks, background.clip(0)])
-        return StyleBlend(self._weights, torch.from_numpy(masks)[:, None])
+        return torch.from_numpy(masks)[:, None]
 
-    def _scheduled_weights(self, index: int, time: Fraction) -> tuple[float, ...]:
-        """Returns a frame's style weights. Styles fade in linearly over `style_fade` seconds."""
+    def _find_time(self, index: int) -> Fraction:
+        return self._times[index] if self._times else self._start + index / self._rate
+
+    def _weigh(self, index: int, time: Fraction) -> tuple[tuple[float, ...], float]:
+        """Returns a frame's style weights, which are all 0 if it is filmed, and `measure_paint`.
+
+        Each entry of the schedule fades in linearly over `style_fade` seconds.
+        """
+        if not self._style_starts:
+            return self._weights, 1.0
         fade = self._settings.style_fade
         weights = [1.0]
         for start in self._style_starts[1:]:
             alpha = float(np.interp(self._seconds_since(start, index, time), (0, fade), (0, 1)))
             weights = [weight * (1 - alpha) for weight in weights]
             weights.append(alpha)
-        return tuple(weights)
+        painted = [*compress(weights, self._is_style)]
+        paint = sum(painted) / sum(weights)
+        return tuple(weight and weight / paint for weight in painted), paint
 
     def _seconds_since(self, start: Position, index: int, time: Fraction) -> float:
         """Returns the seconds from a schedule position to a frame; negative before the position."""
