@@ -48,6 +48,8 @@ _LARGE_FACE_PAINT = 0.6
 """Fraction by which a large face is spared less than a small face; see `Saliency.spared`."""
 _SPARED_HAIR_FRACTION = 0.25
 """`Saliency.spared` of hair. With less, hair glitters in a draft and with a high style weight."""
+_PAINTED_FACE_WEIGHT = 0.2
+"""Saliency of faces and skin with a `preserve_faces` of 0, as a fraction of their usual saliency."""
 _SKIN_WEIGHT = 0.6
 """Saliency of skin, as a fraction of a face's saliency."""
 
@@ -66,7 +68,7 @@ class Saliency(NamedTuple):
     spared: Tensor
     """Mask of the pixels that keep the content's features instead of getting the style's fine
     patches. The mask is 1 on a small face and its neck, and lower on a large face and on hair. A
-    `content_weight` below 1 lowers the mask."""
+    `content_weight` below 1 lowers the mask, and so does `preserve_faces` except on hair."""
     people: People[Tensor]
 
     def transform(self, function: Callable[[Tensor], Tensor]) -> Saliency:
@@ -116,15 +118,18 @@ class SaliencyEstimator:
         head_px = math.ceil(_HEAD_FRACTION * max(self._size))
         reach = blur(dilate(faces, head_px), head_px / 2)
         faces = torch.maximum(dilate(faces, PEOPLE_MARGIN_PX), skin * reach.clamp(0, 1))
-        skin_weight = _MAX_SALIENCY * _SKIN_WEIGHT * dilate(skin, PEOPLE_MARGIN_PX)
+        preserved = self._settings.preserve_faces
+        face_weight = _MAX_SALIENCY * _PAINTED_FACE_WEIGHT ** (1 - preserved)
+        skin_weight = face_weight * _SKIN_WEIGHT * dilate(skin, PEOPLE_MARGIN_PX)
         # A style weight above 1 outweighs objects and skin, but not faces and hair.
         abstraction = self._settings.balance.abstraction
         subjects = torch.maximum(objects.clamp(max=_MAX_OBJECT_SALIENCY), skin_weight) / abstraction
-        heads = torch.maximum(_MAX_SALIENCY * faces, _MAX_OBJECT_SALIENCY * people.hair)
+        heads = torch.maximum(face_weight * faces, _MAX_OBJECT_SALIENCY * people.hair)
         weight = content_weight * torch.maximum(subjects, heads)
         protection = 1 - 1 / (1 + (weight / _MAX_OBJECT_SALIENCY) ** 2)
         painted = _LARGE_FACE_PAINT * _find_large_faces(people.faces)
-        spared = torch.maximum(faces * (1 - painted), _SPARED_HAIR_FRACTION * people.hair)
+        spared = preserved * faces * (1 - painted)
+        spared = torch.maximum(spared, _SPARED_HAIR_FRACTION * people.hair)
         spared = self._settings.balance.faces * spared
         protection = protection * (1 + spared) / 2
         return Saliency(abstraction * weight, protection, spared, people)
