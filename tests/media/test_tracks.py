@@ -137,7 +137,8 @@ TIMECODE = {"timecode": "01:02:03:04"}
             None,
             "audio tracks, chapters",
         ),
-        ("in.mov", {"extras": Extras(metadata=TIMECODE)}, "a.mov", "1f", "the timecode"),
+        ("in.mov", {"extras": Extras(metadata=TIMECODE)}, "a.mov", "1f", ""),
+        ("in.mov", {"extras": Extras(metadata=TIMECODE)}, "a.gif", None, "the timecode"),
         (
             "in.mkv",
             {"extras": Extras(metadata={"location": "+52+013/"})},
@@ -195,13 +196,12 @@ def test_attached_fonts_are_copied(tmp_path: Path) -> None:
 
 
 def test_camera_tags_and_timecode_are_copied(tmp_path: Path) -> None:
-    """The timecode is only true of an output that starts with the first frame."""
     tags = {"com.apple.quicktime.model": "Phone", **TIMECODE}
     options = {"movflags": "use_metadata_tags"}
     original = make_clip(
         tmp_path / "in.mov", extras=Extras(metadata=tags, container_options=options)
     )
-    for start, timecode in ((None, "01:02:03:04"), ("2f", None)):
+    for start, timecode in ((None, "01:02:03:04"), ("2f", "01:02:03:06")):
         with av.open(str(convert(original, tmp_path / f"{start}.mp4", start=start))) as output:
             assert output.metadata["com.apple.quicktime.model"] == "Phone"
             assert output.streams.video[0].metadata.get("timecode") == timecode

@@ -22,6 +22,7 @@ Output:
 - `video`: encoding of video chunks, and joining of the chunks without re-encoding.
 - `animation`: writing of animated GIF, WebP and PNG files.
 - `tracks`, `subtitles`, `tags`, `packets`: copying of audio, subtitles and metadata from a video.
+- `timecode`: the timecode of a later frame.
 - `privacy`: which tags, EXIF and subtitles may be copied.
 
 Used for both:

@@ -1,4 +1,4 @@
-"""Copying of tags, chapters and the timecode from a source video to the output."""
+"""Copying of tags, chapters, the timecode and the reel's name from a source video to the output."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from av.stream import Stream
 
 from vidstyle.media.decode import index_video, start_time
 from vidstyle.media.privacy import filter_tags, has_location
+from vidstyle.media.timecode import shift_timecode
 from vidstyle.types import MediaInfo
 
 _STANDARD_MP4_TAGS = {
@@ -25,15 +26,23 @@ _STANDARD_MP4_TAGS = {
     "description",
 }
 """Names of the tags for which both MP4 and MOV have a standard field."""
+_MP4_FORMATS = "mp4", "mov"
+"""FFmpeg's names of the container formats that store a timecode in a track of its own."""
+_MAX_TIMECODE_TRACK_FPS = 255
+"""Highest frame rate that the timecode track of MP4 and MOV can store, in frames per second."""
 
 
-def lost_metadata(source: InputContainer, is_video: bool, info: MediaInfo) -> Iterator[str]:
-    """Yields, for a warning, the names of the metadata that a video or an image output loses."""
-    if not is_video and _chapters(source, info):
+def lost_metadata(source: InputContainer, container: str | None, info: MediaInfo) -> Iterator[str]:
+    """Yields, for a warning, the names of the metadata that a video or an image output loses.
+
+    Args:
+        container: FFmpeg's name of the output format, or None for images.
+    """
+    if not container and _chapters(source, info):
         yield "chapters"
-    if _timecode(source) and not (is_video and _has_same_clock(info)):
+    if _find_tags(source, "timecode") and not (container and _timecode(source, container, info)):
         yield "the timecode"
-    if is_video and any(has_location(part.metadata) for part in (source, *source.streams)):
+    if container and any(has_location(part.metadata) for part in (source, *source.streams)):
         yield "the location (for privacy)"
 
 
@@ -42,19 +51,24 @@ def copy_metadata(
 ) -> None:
     """Copies the chapters, and the tags of the container and of the video stream."""
     chapters = _chapters(source, info)
-    is_mp4 = output.format.name in ("mp4", "mov")
+    is_mp4 = output.format.name in _MP4_FORMATS
     if chapters and is_mp4:
         chapters = _close_gaps(chapters, round(1000 * info.file_duration))
     output.set_chapters(chapters)
     output.metadata.update(filter_tags(source.metadata))
+    tags = output.streams.video[0].metadata
+    tags.update(filter_tags(video.metadata))
+    if timecode := _timecode(source, output.format.name, info):
+        tags["timecode"] = timecode
+    for name in _find_tags(source, "reel_name")[:1]:
+        # FFmpeg moves the stream's tag into the timecode track of a MOV, where editors look for it.
+        # Without such a track, MOV and MP4 can store the name only as a tag of the container.
+        is_in_stream = not is_mp4 or (timecode and output.format.name == "mov")
+        (tags if is_in_stream else output.metadata).update(filter_tags({"reel_name": name}))
     if is_mp4 and not {name.lower() for name in output.metadata} <= _STANDARD_MP4_TAGS:
         # Stores any tag, such as the camera model, but in a form that fewer players show.
         options = output.container_options
         options["movflags"] = options.get("movflags", "") + "+use_metadata_tags"
-    tags = output.streams.video[0].metadata
-    tags.update(filter_tags(video.metadata))
-    if (timecode := _timecode(source)) and _has_same_clock(info):
-        tags["timecode"] = timecode
 
 
 def _chapters(source: InputContainer, info: MediaInfo) -> list[Any]:
@@ -80,15 +94,26 @@ def _close_gaps(chapters: list[Any], duration_ms: int) -> list[Any]:
     return [{**chapter, "end": end} for chapter, end in zip(chapters, ends, strict=True)]
 
 
-def _timecode(source: InputContainer) -> str | None:
-    """Returns the SMPTE timecode of the source's first frame, or None if there is no timecode."""
-    for tags in (source.metadata, *(stream.metadata for stream in source.streams)):
-        if timecode := tags.get("timecode") or tags.get("TIMECODE"):
-            return timecode
-    return None
+def _find_tags(source: InputContainer, name: str) -> list[str]:
+    """Returns the values of the tag with a lower-case name, in the container and in all streams."""
+    return [
+        value
+        for part in (source, *source.streams)
+        for key, value in part.metadata.items()
+        if key.lower() == name and value
+    ]
 
 
-def _has_same_clock(info: MediaInfo) -> bool:
-    """Returns whether the output has the first frame and the frame rate of the source."""
+def _timecode(source: InputContainer, container: str, info: MediaInfo) -> str | None:
+    """Returns the SMPTE timecode of the first selected frame, for an output in a container format.
+
+    Returns None if the source has no valid timecode, or if the output's frame rate is another or
+    is too high for the format.
+    """
     index = index_video(info.path)
-    return info.start == index.times[0] and info.rate == index.rate
+    is_too_fast = container in _MP4_FORMATS and round(info.rate) > _MAX_TIMECODE_TRACK_FPS
+    if info.rate != index.rate or is_too_fast:
+        return None
+    seconds = info.start - index.times[0]
+    shifted = (shift_timecode(text, seconds, info.rate) for text in _find_tags(source, "timecode"))
+    return next(filter(None, shifted), None)

@@ -82,7 +82,7 @@ def lost_tracks(
         yield "audio channels"
     if index.has_late_streams:
         yield "tracks that begin mid-file"
-    yield from lost_metadata(source, bool(container), info)
+    yield from lost_metadata(source, container, info)
     if container and read_cues(source, _list_subtitles(source, container), info)[1]:
         yield "subtitles with a position (for privacy)"
 
