@@ -21,6 +21,7 @@ ROOT = Path(__file__).parent.parent
 COMMAND_FLAGS = """
 -h --help --help-all --version -o --output -y --overwrite -q --quiet -v --verbose --preview
 --preview-shots --export-keyframes --batch --preset --config --fresh --keep-workspace --workers
+--format
 """
 SETTINGS = """
 style_weight style_scale style_blend style_schedule style_fade keyframes recolor_style
@@ -33,10 +34,10 @@ PRESETS = """
 balanced bold broad-strokes draft film fine gatys own-colors reconstruction ruder small-strokes
 texture motifs
 """
-JOB_OPTIONS = "* preset overwrite fresh keep_workspace progress workers keywords"
+JOB_OPTIONS = "preset overwrite fresh keep_workspace progress workers keywords"
 PARAMETERS = {
-    "stylize": f"source style output {JOB_OPTIONS}",
-    "stylize_batch": f"directory style output_directory {JOB_OPTIONS}",
+    "stylize": f"source style output * {JOB_OPTIONS}",
+    "stylize_batch": f"directory style output_directory * format {JOB_OPTIONS}",
     "Stylizer": "style * preset keywords",
     "Stylizer.__call__": "self image * mask on_step",
     "Stylizer.video": "self frames * fps mask keyframes on_step",

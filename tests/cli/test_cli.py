@@ -199,6 +199,9 @@ USAGE_ERRORS = {
         "clips/one.mp4 already exists; pass --overwrite to replace it"
     ),
     "clips style.jpg -o clips --batch": "clips: the output of a batch must be a separate",
+    "clip.mp4 style.jpg -o a.mp4 --format mov": "--format needs --batch",
+    "clips style.jpg -o stylized --batch --format avi": "--format: cannot write videos as 'avi'",
+    "clips style.jpg --preview-shots --batch --format avi": "--format: cannot write videos",
     "clips gone.jpg -o stylized --batch --fresh": "gone.jpg: no such file or directory",
 }
 

@@ -7,6 +7,7 @@ import shutil
 from functools import partial
 from pathlib import Path
 
+import av
 import numpy as np
 import pytest
 from PIL import Image
@@ -220,3 +221,79 @@ def test_alpha_stays(tmp_path):
     outputs = stylize_batch(tmp_path / "in", [], tmp_path / "out", style_weight=0)
     results = {output.name: open_source(output).info.has_alpha for output in outputs}
     assert results == {"a.mov": True, "b.mkv.mov": True, "c.mov.mp4": False}
+
+
+@pytest.fixture
+def mixed(inputs: Path) -> Path:
+    """A batch with two videos of one stem, an animation, a photo and a directory of frames."""
+    for name in "a.mp4", "a.MOV":
+        make_clip(inputs / name, 2)
+    first, second = (Image.fromarray(moving(number)) for number in range(2))
+    first.save(inputs / "b.gif", save_all=True, append_images=[second])
+    first.save(inputs / "c.jpg")
+    return inputs
+
+
+@pytest.mark.slow
+def test_format_applies_to_all_but_photos(mixed, tmp_path):
+    batch = partial(stylize_batch, mixed, [], tmp_path / "out", style_weight=0)
+    outputs = batch(format="mov")
+    names = ["a.MOV", "a.mp4.mov", "b.gif.mov", "c.jpg", "shot_1.mov"]
+    assert sorted(output.name for output in outputs) == names
+    for output in set(outputs) - {tmp_path / "out" / "c.jpg"}:
+        with av.open(str(output)) as video:
+            assert (video.streams.video[0].codec.name, video.streams[0].frames) == ("prores", 2)
+    assert batch(format=".MOV") == []
+    names = ["a.MOV.gif", "a.mp4.gif", "b.gif", "shot_1.gif"]
+    assert sorted(output.name for output in batch(format="gif")) == names
+
+
+@pytest.mark.parametrize(
+    ("format", "codec", "message"),
+    [
+        ("mxf", None, "cannot write videos as 'mxf'; choose mp4, mkv, webm, mov, gif"),
+        ("png", None, "cannot write videos as 'png'"),
+        ("", None, "cannot write videos as ''"),
+        ("mp4", "prores_ks", "mp4 cannot hold the codec prores_ks; choose mkv, mov$"),
+        ("mov", "libvpx-vp9", "mov cannot hold the codec libvpx-vp9; choose mp4, mkv, webm$"),
+    ],
+)
+def test_unusable_format_is_refused_before_any_work(format, codec, message, mixed, tmp_path):
+    with pytest.raises(UsageError, match=f"^--format: {message}"):
+        stylize_batch(mixed, [], tmp_path / "out", format=format, codec=codec, style_weight=0)
+    assert not (tmp_path / "out").exists()
+
+
+def test_format_for_photos_gets_a_warning(tmp_path, caplog):
+    write_png(tmp_path / "a.png", moving(0))
+    (output,) = stylize_batch(tmp_path, [], tmp_path / "out", format="mov", style_weight=0)
+    assert output.name == "a.png"
+    assert "ignoring --format" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("codec", "names"),
+    [
+        ("prores_ks", "a.mov b.mp4.mov c.webm.mov d.mov"),
+        ("libx264", "a.mov.mp4 b.mp4 c.webm.mp4 d.mov.mp4"),
+        ("libvpx", "a.mov.mkv b.mp4.mkv c.webm d.mov.mkv"),
+        ("ffv1", "a.mov.mp4 b.mp4 c.webm.mp4 d.mov.mkv"),
+    ],
+)
+def test_codec_selects_a_container_that_holds_it(codec, names, tmp_path):
+    make_clip(tmp_path / "a.mov", 1)
+    make_clip(tmp_path / "b.mp4", 1)
+    make_clip(tmp_path / "c.webm", 1, codec="libvpx-vp9")
+    make_clip(tmp_path / "d.mov", 1, codec="qtrle", pix_fmt="argb")
+    outputs = stylize_batch(tmp_path, [], tmp_path / "out", codec=codec, style_weight=0)
+    assert [output.name for output in outputs] == names.split()
+
+
+def test_others_are_called_completed_only_if_there_are_some(tmp_path):
+    batch = partial(stylize_batch, tmp_path, [], tmp_path / "out", style_weight=0)
+    (tmp_path / "broken.mp4").write_bytes(b"not a video")
+    with pytest.raises(BatchError, match="1 of 1 failed; fix"):
+        batch()
+    write_png(tmp_path / "a.png", moving(0))
+    with pytest.raises(BatchError, match="1 of 2 failed, the others were completed; fix"):
+        batch()

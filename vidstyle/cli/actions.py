@@ -7,6 +7,7 @@ import os
 import signal
 import time
 from collections.abc import Sequence
+from functools import partial
 from importlib.util import find_spec
 from itertools import product
 from pathlib import Path
@@ -101,7 +102,7 @@ def _run_stylization(arguments: argparse.Namespace, progress: Progress) -> str:
 
     _check_no_wildcard(arguments)
     start_time = time.monotonic()
-    run = stylize_batch if arguments.batch else stylize
+    run = partial(stylize_batch, format=arguments.format) if arguments.batch else stylize
     result = run(
         arguments.source,
         arguments.styles,
@@ -172,7 +173,7 @@ def _run_shot_preview(arguments: argparse.Namespace, progress: Progress) -> str:
     sheet, overwrite = _name_sheet(arguments, f"{source.absolute().stem}.shots.png")
     sources = {source.name: source}
     if arguments.batch:
-        paths = list_inputs(source, source / ".unused", settings).values()
+        paths = list_inputs(source, source / ".unused", settings, arguments.format).values()
         others = (path for path in paths if identify_file(path) != identify_file(sheet))
         sources = {str(path.relative_to(source)): path for path in others}
     jobs = {name: Job.from_paths(path, styles, sheet, settings) for name, path in sources.items()}

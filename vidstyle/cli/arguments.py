@@ -61,6 +61,7 @@ _EXPORT_FLAGS = [
 """The flags that apply to `--export-keyframes`. INPUT and STYLE count as flags here."""
 _FLAGS_WITHOUT_PREVIEW = [
     "--batch",
+    "--format",
     "--preview-shots",
     "--workers",
     "--fresh",
@@ -105,7 +106,11 @@ def build_parser(full_help: bool = False) -> argparse.ArgumentParser:
         metavar="DIR",
         help="export frames to paint over by hand and pass to --keyframes",
     )
-    add_boolean("--batch", help="stylize every video and image in the directory INPUT")
+    add_boolean(
+        "--batch", help="stylize all files in the directory INPUT, as in --batch --format mov"
+    )
+    format_help = "format of the videos of a batch: mp4, mov, mkv, webm, gif, webp or apng"
+    add("--format", metavar="EXT", help=format_help if full_help else argparse.SUPPRESS)
     add_list = partial(add, action="append", default=[])
     add_list(
         "--preset",
@@ -199,12 +204,14 @@ def _check_files_not_taken(arguments: argparse.Namespace) -> None:
 
 
 def _check_flags_apply(flags: list[str]) -> None:
-    """Raises UsageError if `--export-keyframes` or `--preview` would ignore one of the flags."""
+    """Raises UsageError if the action that the flags select would ignore one of them."""
     for flag in flags:
         if "--export-keyframes" in flags and flag not in _EXPORT_FLAGS:
             raise UsageError(f"--export-keyframes stylizes nothing; run it without {flag}")
         if "--preview" in flags and flag in _FLAGS_WITHOUT_PREVIEW:
             raise UsageError(f"--preview stylizes a single small frame; run it without {flag}")
+    if "--format" in flags and "--batch" not in flags:
+        raise UsageError("--format needs --batch; for one input, name the output, as in -o out.mov")
 
 
 def _sort_words(flag: str) -> str:

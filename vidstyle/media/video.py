@@ -7,6 +7,7 @@ so a chunk starts with an intra-coded frame and refers to no other chunk.
 from __future__ import annotations
 
 import ctypes
+import io
 import logging
 import os
 import sys
@@ -87,6 +88,8 @@ alpha. Other encoders get yuv420p, or else the first format that the encoder lis
 _BYTES_PER_PIXEL = 2.5, 0.6, 0.05
 """Rough size of a stylized frame, in bytes per pixel: in a lossless codec such as FFV1, in an
 intra-frame codec such as ProRes, and in an inter-frame codec such as H.264."""
+_TRIAL_VIDEO = MediaInfo(Path(), "video", 256, 128, Fraction(25), 25, Fraction(1))
+"""Properties of a small video that all common encoders accept."""
 _MIN_CLOCK_HZ = 90_000
 """Lowest resolution of the output's timestamps, in ticks per second."""
 
@@ -191,6 +194,24 @@ def keeps_alpha(output: Path, settings: EncodeSettings) -> bool:
         is_dropped = codec.startswith("libvpx") and container_format(output) in ("mp4", "mov")
         return has_alpha(av.VideoFormat(pix_fmt)) and not is_dropped
     return False
+
+
+def list_containers(settings: EncodeSettings) -> list[str]:
+    """Returns the suffixes of the containers that can hold the codec that `settings` names.
+
+    If the encoder fails in every container, then all are returned: the container is not at fault.
+    """
+    if settings.codec is None:
+        return [*CONTAINERS]
+    suffixes = []
+    settings = settings.model_copy(update={"crf": None})  # only a job warns about an ignored CRF
+    # FFmpeg's own list is too generous: MOV refuses VP9 and AV1 only when it writes the header.
+    for suffix, (name, _) in CONTAINERS.items():
+        with suppress(av.FFmpegError, ValueError), av.open(io.BytesIO(), "w", name) as container:
+            _add_encoder(container, Path(f"output{suffix}"), settings, _TRIAL_VIDEO)
+            container.start_encoding()
+            suffixes.append(suffix)
+    return suffixes or [*CONTAINERS]
 
 
 def allows_reordering(info: MediaInfo) -> bool:

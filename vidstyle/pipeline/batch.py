@@ -40,6 +40,7 @@ def stylize_batch(
     style: PathLike | Sequence[PathLike],
     output_directory: PathLike,
     *,
+    format: str | None = None,
     preset: Presets = None,
     overwrite: bool = False,
     fresh: bool = False,
@@ -55,25 +56,34 @@ def stylize_batch(
     The shots of all videos share the `workers`. The other arguments apply to each job, and are
     described in `stylize`.
 
+    Args:
+        format: the format of every video, animation and directory of frames: "mp4", "mkv", "webm",
+            "mov", "gif", "webp" or "apng". Photos stay photos. By default, each input gets a format
+            that suits it and can hold the codec.
+
     Returns:
         The paths of the outputs that were written.
 
     Raises:
-        UsageError: there are no inputs, two inputs have the same output, or a setting is invalid.
-        BatchError: some jobs failed. The other jobs were completed. The error has the `outputs`
+        UsageError: there are no inputs, two inputs have the same output, or a setting or the
+            format is invalid.
+        BatchError: some jobs failed. Any other jobs were completed. The error has the `outputs`
             and the `failures`, which were logged too.
     """
     settings = Settings.load(preset, **keywords)
     directory, styles = to_path(directory), to_paths(style)
     output_directory = output_path(output_directory)
     progress = to_progress(progress)
-    sources = list_inputs(directory, output_directory, settings)
+    sources = list_inputs(directory, output_directory, settings, format)
     jobs = [Job.from_paths(source, styles, output, settings) for output, source in sources.items()]
     check_styles(jobs[0])
     inputs = {path for job in jobs for path in job.inputs}
     check_no_overlap({path for job in jobs for path in job.outputs}, inputs)
     check_workers(workers)
-    settings.warn_about_ignored(keywords, set.intersection(*map(find_unmet_needs, jobs)))
+    unmet_needs = set.intersection(*map(find_unmet_needs, jobs))
+    settings.warn_about_ignored(keywords, unmet_needs)
+    if format and "video input" in unmet_needs:
+        logger.warning("ignoring --format, since %s has only photos", directory)
     report_blend(jobs[0], directory)
     provenance = Provenance()
     pending, outputs, failures = [], [], {}
@@ -131,8 +141,9 @@ def stylize_batch(
                 outputs.append(output)
                 provenance.record(job.output, origin)
     if failures:
+        others = ", the others were completed" if outputs else ""
         raise BatchError(
-            f"{len(failures)} of {job_count} failed, the others were completed; "
+            f"{len(failures)} of {job_count} failed{others}; "
             "fix the errors above, then run the same command again",
             outputs,
             failures,

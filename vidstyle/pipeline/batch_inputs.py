@@ -21,6 +21,7 @@ from vidstyle.media.decode import probe_video
 from vidstyle.media.encode import output_kind
 from vidstyle.media.image_headers import READABLE_SUFFIXES
 from vidstyle.media.images import (
+    ANIMATED_SUFFIXES,
     OPAQUE_SUFFIXES,
     WRITABLE_SUFFIXES,
     has_alpha_channel,
@@ -35,7 +36,7 @@ from vidstyle.media.sequences import (
     check_not_stream,
     list_images,
 )
-from vidstyle.media.video import CONTAINERS, keeps_alpha
+from vidstyle.media.video import CONTAINERS, keeps_alpha, list_containers
 from vidstyle.ops.resize import resize
 from vidstyle.paths import identify_file
 from vidstyle.types import FloatArray
@@ -56,13 +57,17 @@ _MAX_STEP_JITTER = 0.25
 
 
 def list_inputs(
-    directory: Path, output_directory: Path, settings: EncodeSettings
+    directory: Path, output_directory: Path, settings: EncodeSettings, format: str | None = None
 ) -> dict[Path, Path]:
     """Maps each output path to its input: a video, image or directory of frames below `directory`.
 
+    Args:
+        format: the format of all outputs but photos, such as "mov". By default, each input gets a
+            format that suits it.
+
     Raises:
         UsageError: there are no inputs, two inputs share an output, the directories are nested too
-            deeply, or `output_directory` is not a separate directory.
+            deeply, `output_directory` is not a separate directory, or `format` is unusable.
     """
     check_not_stream(directory)
     if not directory.is_dir():
@@ -76,10 +81,12 @@ def list_inputs(
             f"{output_directory}: the output of a batch must be a separate directory, "
             "such as stylized/"
         )
+    containers = list_containers(settings)
+    chosen = None if format is None else _parse_format(format, containers, settings)
     inputs: dict[Path, Path] = {}
     skipped = []
     for source in sorted(_walk(directory, output_directory)):
-        name = source.name.replace(".", "_") if source.is_dir() else _name_output(source, settings)
+        name = _name_output(source, chosen, containers, settings)
         if name is None:
             skipped.append(source)
             continue
@@ -101,6 +108,26 @@ def list_inputs(
             f" and {len(skipped) - 3} more" if len(skipped) > 3 else "",
         )
     return inputs
+
+
+def _parse_format(format: str, containers: list[str], settings: EncodeSettings) -> str:
+    """Returns the suffix for the name of a format, such as ".mov" for "mov" or ".MOV".
+
+    Args:
+        containers: the suffixes of the containers that can hold the codec.
+
+    Raises:
+        UsageError: videos cannot be written in the format, or not with the codec.
+    """
+    suffix = "." + str(format).lower().removeprefix(".")
+    usable = [*containers, *ANIMATED_SUFFIXES]
+    if suffix in usable:
+        return suffix
+    if suffix in CONTAINERS:
+        problem, usable = f"{suffix[1:]} cannot hold the codec {settings.codec}", containers
+    else:
+        problem = f"cannot write videos as {format!r}"
+    raise UsageError(f"--format: {problem}; choose {', '.join(other[1:] for other in usable)}")
 
 
 def _walk(root: Path, output_directory: Path) -> Iterator[Path]:
@@ -178,39 +205,65 @@ def _read_thumbnail(file: Path) -> FloatArray:
     return resize(read_style(file, 128**2), _THUMBNAIL_SIZE_PX, "area").astype(np.float32)
 
 
-def _name_output(file: Path, settings: EncodeSettings) -> str | None:
-    """Returns the name of a file's output, or None if the file is neither a video nor an image.
+def _name_output(
+    source: Path, chosen: str | None, containers: list[str], settings: EncodeSettings
+) -> str | None:
+    """Returns the name of an input's output, or None for a file that is no video and no image.
 
-    The name is the input's own, if that format is suitable.
+    The name is the input's own, if that format is suitable. Otherwise a suffix is appended, so that
+    `a.mp4` and `a.mov` get different outputs.
+
+    Args:
+        chosen: the suffix that the user has chosen for all outputs but photos.
+        containers: the suffixes of the containers that can hold the codec.
     """
-    suffix = file.suffix.lower()
+    if source.is_dir():
+        return source.name + chosen if chosen else source.name.replace(".", "_")
+    suffix = source.suffix.lower()
     if suffix in READABLE_SUFFIXES:
-        return _name_image_output(file)
+        return _name_image_output(source, chosen, containers)
+    has_alpha = False
     try:
-        header = probe_video(file)
+        header = probe_video(source)
     except MediaError as error:  # the job reports the error when it runs
         if suffix not in VIDEO_SUFFIXES and not isinstance(error, TooLargeError):
             return None
     else:
         if header.is_cover and suffix not in VIDEO_SUFFIXES:
             return None
-        for other in (suffix, ".mov", ".webm") if header.has_alpha else ():
-            if other in CONTAINERS and keeps_alpha(Path(f"output{other}"), settings):
-                return file.name if other == suffix else file.name + other
-    # .mov selects ProRes, ten times the size of a phone's video.
-    return file.name if suffix in CONTAINERS and suffix != ".mov" else f"{file.name}.mp4"
+        has_alpha = header.has_alpha
+    return _add_suffix(source, chosen or _choose_container(suffix, has_alpha, containers, settings))
 
 
-def _name_image_output(file: Path) -> str:
-    """Returns the name of the output of a photo or an animation."""
+def _choose_container(
+    suffix: str, has_alpha: bool, containers: list[str], settings: EncodeSettings
+) -> str:
+    """Returns the one of the suffixes in `containers` that best suits a video with this suffix."""
+    for other in (suffix, ".mov", ".webm", ".mkv") if has_alpha else ():
+        if other in containers and keeps_alpha(Path(f"output{other}"), settings):
+            return other
+    # By default, .mov selects ProRes, ten times the size of a phone's video.
+    preferred = (".mp4", suffix) if suffix == ".mov" else (suffix, ".mp4")
+    return next(other for other in (*preferred, ".mov", *containers) if other in containers)
+
+
+def _name_image_output(file: Path, chosen: str | None, containers: list[str]) -> str:
+    """Returns the name of the output of a photo or an animation. See `_name_output`."""
     suffix = file.suffix.lower()
     is_video = has_alpha = False
     with suppress(MediaError, UsageError):  # the job reports the error when it runs
         is_video, has_alpha = is_animated(file), has_alpha_channel(file)
+    if is_video and chosen:
+        return _add_suffix(file, chosen)
     if is_video and suffix == ".png":
         return f"{file.stem}.apng"
     if suffix in WRITABLE_SUFFIXES and not (has_alpha and suffix in OPAQUE_SUFFIXES):
         return file.name
     if is_video:
-        return f"{file.name}.{'webp' if has_alpha else 'mp4'}"
+        return file.name + (".webp" if has_alpha else containers[0])
     return f"{file.name}.png"
+
+
+def _add_suffix(file: Path, suffix: str) -> str:
+    """Returns a file's name, with a lower-case suffix appended unless the file has it already."""
+    return file.name if file.suffix.lower() == suffix else file.name + suffix
