@@ -93,11 +93,12 @@ def test_names_and_frame_rate_reach_the_stylizer(options, monkeypatch):
     monkeypatch.setattr("vidstyle.Stylizer", stylizer)
     inputs = {"select": "people, dog", "invert": True, "fps": 60}
     inputs |= {"preserve_brightness": 0.7, "preserve_skin": 0.2, "motifs": True}
+    inputs |= {"preserve_faces": 0.4}
     stylize_images(torch.zeros(1, 4, 4, 3), ignore_progress, **inputs, **options)
     settings = Settings.load(stylizer.call_args.kwargs.pop("preset"), **stylizer.call_args.kwargs)
     assert (settings.selected_names, settings.mask_invert) == (["person", "dog"], True)
     assert (settings.preserve_brightness, settings.preserve_skin) == (0.7, 0.2)
-    assert settings.motifs
+    assert (settings.motifs, settings.preserve_faces) == (True, 0.4)
     assert stylizer.return_value.video.call_args.kwargs["fps"] == 60
 
 

@@ -166,6 +166,16 @@ def later_inputs() -> list[Any]:
             tooltip="Reproduce the style's own tiles, facets or dots instead of brush strokes. "
             "Slower, and clearest at a style weight of 5.",
         ),
+        io.Float.Input(
+            "preserve_faces",
+            INPUT_LABELS["--preserve-faces"],
+            optional=True,
+            default=1,
+            min=0,
+            max=1,
+            step=0.05,
+            tooltip="How much faces and skin are spared the style's strokes. 0 paints them fully.",
+        ),
     ]
 
 

@@ -39,6 +39,7 @@ INPUT_LABELS = {
     "--preserve-color": "preserve colours",
     "--preserve-brightness": "preserve brightness",
     "--preserve-skin": "preserve skin tones",
+    "--preserve-faces": "preserve faces",
     "--motifs": "motifs",
     "--strength": "strength",
     "--mask": "mask",
@@ -214,6 +215,7 @@ def _parse_inputs(
     invert: bool = False,
     render_size: int = 0,
     motifs: bool = False,
+    preserve_faces: float = 1,
 ) -> tuple[list[torch.Tensor], list[torch.Tensor], dict[str, Any]]:
     """Returns the styles, (H, W, 3), the MASK of each style that has one, and the keywords.
 
@@ -250,6 +252,7 @@ def _parse_inputs(
         "preserve_color": preserve_color,
         "preserve_brightness": preserve_brightness,
         "preserve_skin": preserve_skin,
+        "preserve_faces": preserve_faces,
         "select": [*filter(str.strip, select.split(","))],
         "mask_invert": invert,
         "size": size or None,

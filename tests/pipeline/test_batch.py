@@ -238,7 +238,7 @@ def mixed(inputs: Path) -> Path:
 def test_format_applies_to_all_but_photos(mixed, tmp_path):
     batch = partial(stylize_batch, mixed, [], tmp_path / "out", style_weight=0)
     outputs = batch(format="mov")
-    names = ["a.MOV", "a.mp4.mov", "b.gif.mov", "c.jpg", "shot_1.mov"]
+    names = ["a.MOV", "a.mp4.mov", "b.mov", "c.jpg", "shot_1.mov"]
     assert sorted(output.name for output in outputs) == names
     for output in set(outputs) - {tmp_path / "out" / "c.jpg"}:
         with av.open(str(output)) as video:

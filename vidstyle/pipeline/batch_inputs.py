@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import cache
@@ -85,8 +85,9 @@ def list_inputs(
     chosen = None if format is None else _parse_format(format, containers, settings)
     inputs: dict[Path, Path] = {}
     skipped = []
-    for source in sorted(_walk(directory, output_directory)):
-        name = _name_output(source, chosen, containers, settings)
+    sources = sorted(_walk(directory, output_directory))
+    names = {source: _name_output(source, chosen, containers, settings) for source in sources}
+    for source, name in (_replace_suffixes(names, chosen) if chosen else names).items():
         if name is None:
             skipped.append(source)
             continue
@@ -108,6 +109,22 @@ def list_inputs(
             f" and {len(skipped) - 3} more" if len(skipped) > 3 else "",
         )
     return inputs
+
+
+def _replace_suffixes(names: dict[Path, str | None], suffix: str) -> dict[Path, str | None]:
+    """Shortens each input's output name, such as `a.mp4.mov`, to `a.mov` unless that is taken.
+
+    An editor relinks clips by their stems.
+    """
+    short = {
+        source: source.stem + suffix
+        for source, name in names.items()
+        if name == source.name + suffix and source.is_file()
+    }
+    uses = Counter((path.parent, str(name).casefold()) for path, name in (names | short).items())
+    return names | {
+        source: name for source, name in short.items() if uses[source.parent, name.casefold()] == 1
+    }
 
 
 def _parse_format(format: str, containers: list[str], settings: EncodeSettings) -> str:

@@ -49,7 +49,7 @@ _LARGE_FACE_PAINT = 0.6
 _SPARED_HAIR_FRACTION = 0.25
 """`Saliency.spared` of hair. With less, hair glitters in a draft and with a high style weight."""
 _PAINTED_FACE_WEIGHT = 0.2
-"""Saliency of faces and skin with a `preserve_faces` of 0, as a fraction of their usual saliency."""
+"""Saliency of faces and skin with a `preserve_faces` of 0, relative to their usual saliency."""
 _SKIN_WEIGHT = 0.6
 """Saliency of skin, as a fraction of a face's saliency."""
 
