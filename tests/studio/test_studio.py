@@ -1103,3 +1103,23 @@ def test_segmentation_shares_the_thread_of_the_previews(studio, monkeypatch):
     assert threads == {studio._executor.submit(threading.current_thread).result()}
     wait_for_preview(studio)
     assert studio.preview.result
+
+
+def test_slider_for_faces_reaches_the_preview_and_the_command(studio):
+    slider = properties_of(studio, "preserve-faces")
+    assert slider["value"] == Settings().preserve_faces
+    slider["on_input"](0.6)
+    assert studio.preview.parameters.preview_job.settings.preserve_faces == 0.6
+    assert properties_of(studio, "command")["value"].endswith(" --preserve-faces 0.6")
+
+
+def test_preset_moves_the_slider_for_faces_only_if_it_sets_it(monkeypatch):
+    monkeypatch.setattr(
+        "vidstyle.config.parsing.preset_values",
+        lambda file: {"preserve_faces": 0.4} if file.stem == "film" else {},
+    )
+    studio = Studio(bundled_styles())
+    studio.update(preserve_faces=0.7)
+    for preset, expected in ("draft", 0.7), ("film", 0.4), ("balanced", 1):
+        studio.update(preset=preset)
+        assert properties_of(studio, "preserve-faces")["value"] == expected

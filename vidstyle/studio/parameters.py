@@ -48,6 +48,8 @@ class Parameters:
     """Fraction of the input's brightness to keep, in [0, 1]."""
     preserve_skin: float = 1.0
     """Fraction of their own colours that skin and hair keep, in [0, 1]."""
+    preserve_faces: float = 1.0
+    """How much faces and skin are spared the style's strokes, in [0, 1]."""
     size: int = 0
     """Longest side of the output in pixels. 0 keeps the size of the input."""
     preset: str = "balanced"
@@ -137,6 +139,7 @@ class Parameters:
             style_scale=self.scale,
             motifs=self.motifs,
             preserve_skin=self.preserve_skin,
+            preserve_faces=self.preserve_faces,
             keyframes=paintings,
         )
         if self.selection.objects or self.select_people:

@@ -278,7 +278,7 @@ class Studio:
 def _find_preset_changes(old_preset: str, new_preset: str) -> dict[str, float]:
     """Returns the new preset's value for each slider that the two presets set differently."""
     old, new = dict(Settings.load(old_preset)), dict(Settings.load(new_preset))
-    sliders = "preserve_brightness", "preserve_skin"
+    sliders = "preserve_brightness", "preserve_skin", "preserve_faces"
     return {name: new[name] for name in sliders if new[name] != old[name]}
 
 

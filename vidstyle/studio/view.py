@@ -234,6 +234,11 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
             label="Preserve skin tones",
             info="At 0, skin and hair take the style's colours.",
         )
+        amount_slider(
+            "preserve-faces",
+            label="Preserve faces",
+            info="At 0, faces and skin get the style's full strokes.",
+        )
         with declare(gr.Row, "output"):
             sizes = [(f"{input_side} (original)", 0), *smaller_sides]
             control(
