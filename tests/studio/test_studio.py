@@ -35,7 +35,7 @@ from vidstyle.errors import VidstyleError
 from vidstyle.pipeline.job_inputs import JobInputs
 from vidstyle.studio import bundled_styles, delete_expired_uploads, launch, main
 from vidstyle.studio.estimate import relative_cost
-from vidstyle.studio.page import build_page
+from vidstyle.studio.page import LAUNCH_OPTIONS, build_page
 from vidstyle.studio.session import Studio
 from vidstyle.studio.tasks import FramePreview, VideoJob
 from vidstyle.studio.view import draw_selection, render
@@ -1123,3 +1123,47 @@ def test_preset_moves_the_slider_for_faces_only_if_it_sets_it(monkeypatch):
     for preset, expected in ("draft", 0.7), ("film", 0.4), ("balanced", 1):
         studio.update(preset=preset)
         assert properties_of(studio, "preserve-faces")["value"] == expected
+
+
+def choose_file(tab, zone, path):
+    """Clicks on a drop zone and chooses a file, which fails if anything covers the zone."""
+    with tab.expect_file_chooser() as chooser:
+        tab.click(f"{zone} button")
+    chooser.value.set_files(path)
+
+
+def close_toast(tab):
+    """Waits for a message, closes it, and returns its text."""
+    text = tab.inner_text(".toast-message-text")
+    tab.click(".toast-close")
+    tab.wait_for_selector(".toast-body", state="detached")
+    return text
+
+
+@pytest.fixture
+def upload_limit(monkeypatch):
+    """Lowers the size limit of an upload, and returns the limit in bytes."""
+    monkeypatch.setitem(LAUNCH_OPTIONS, "max_file_size", 100_000)
+    return 100_000
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_every_drop_zone_takes_a_good_file_after_wrong_ones(upload_limit, browser_tab, tmp_path):
+    tab, _ = browser_tab
+    (tmp_path / "notes.txt").write_text("no media")
+    (tmp_path / "huge.png").write_bytes(bytes(upload_limit + 1))
+    image = tmp_path / "frame_000001.png"
+    cv2.imwrite(str(image), 255 - moving(1))
+    for zone, path, words in (
+        ("#open", make_clip(tmp_path / "clip.mkv", 2).rename(tmp_path / "a.mxf"), "vidstyle a.mxf"),
+        ("#add-styles", image, f"a.mxf {image.name}"),
+        ("#add-keyframes", image, f"--keyframes {image.name}"),
+    ):
+        choose_file(tab, zone, tmp_path / "notes.txt")
+        (line,) = close_toast(tab).splitlines()
+        assert "notes.txt" in line
+        assert str(tmp_path) not in line
+        choose_file(tab, zone, tmp_path / "huge.png")
+        assert "size" in close_toast(tab)
+        choose_file(tab, zone, path)
+        wait_for_command(tab, words)

@@ -37,8 +37,9 @@ _BRUSH_SCRIPT = Path(__file__).with_name("brush.js").read_text("utf-8")
 """JavaScript that captures the clicks and drags with which the user selects objects."""
 
 _Dropzone = partial(gr.File, show_label=False, elem_classes="dropzone")
-"""Creates an unlabelled area onto which a file can be dropped."""
-_ImagesDropzone = partial(_Dropzone, file_types=["image"], file_count="multiple")
+"""Creates an unlabelled area onto which a file can be dropped. The area takes any file, since only
+reading a file tells whether it is a video or an image."""
+_ImagesDropzone = partial(_Dropzone, file_count="multiple")
 """Creates an unlabelled area onto which several images can be dropped."""
 _Slider = partial(gr.Slider, buttons=[])
 """Creates a slider without a reset button."""
@@ -76,7 +77,7 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
     result = studio.result
     video = result if result and result.suffix == ".mp4" else None
     is_video_current = video and studio.video_job.output
-    declare(_Dropzone, "open", on_upload=studio.open, value=None, file_types=["video", "image"])
+    declare(_Dropzone, "open", on_upload=studio.open, value=None)
     declare(
         gr.ImageSlider,
         "preview",
