@@ -1167,3 +1167,17 @@ def test_every_drop_zone_takes_a_good_file_after_wrong_ones(upload_limit, browse
         assert "size" in close_toast(tab)
         choose_file(tab, zone, path)
         wait_for_command(tab, words)
+
+
+@pytest.mark.parametrize("is_blend_first", [True, False])
+def test_blend_with_all_people_is_refused_and_nothing_is_dropped(is_blend_first):
+    studio = Studio(bundled_styles())
+    changes = [{"select_people": True}, {"styles": studio.available_styles[:2]}]
+    first, second = reversed(changes) if is_blend_first else changes
+    studio.update(blend_styles=True, **first)
+    before = studio.parameters
+    with pytest.raises(VidstyleError, match="cannot be combined with a blend"):
+        studio.update(**second)
+    assert studio.parameters is before
+    studio.update(blend_styles=False, **second)  # as the message advises
+    assert studio.parameters.select_people

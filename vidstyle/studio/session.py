@@ -119,6 +119,9 @@ class Studio:
 
         The previewed frame is kept inside the range to stylize, except to show a painting.
         A change of the preset moves the sliders in which the two presets differ.
+
+        Raises:
+            UsageError: all people would be selected together with a blend of styles.
         """
         if "preset" in fields:
             fields = _find_preset_changes(self.parameters.preset, fields["preset"]) | fields
@@ -130,8 +133,13 @@ class Studio:
         if fields.get("frame") in parameters.paintings:
             frame = parameters.frame
         styles = parameters.styles
-        if parameters.select_people or not parameters.blend_styles:  # names make only one mask
+        if not parameters.blend_styles:
             styles = styles[-1:]  # Gradio lists the styles in the order of selection
+        if parameters.select_people and len(styles) > 1:  # a blend needs one mask per style
+            raise UsageError(
+                "“Select all people” cannot be combined with a blend. Untick “Blend several "
+                "styles”, or use “Select an object” and click on the people instead."
+            )
         if not styles and not parameters.paintings:
             styles = self.parameters.styles or self.available_styles[:1]
         parameters = replace(parameters, styles=styles, frame=frame)
