@@ -1181,3 +1181,21 @@ def test_blend_with_all_people_is_refused_and_nothing_is_dropped(is_blend_first)
     assert studio.parameters is before
     studio.update(blend_styles=False, **second)  # as the message advises
     assert studio.parameters.select_people
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+def test_number_that_a_slider_shows_is_the_one_used(browser_tab, tmp_path):
+    sync_api = pytest.importorskip("playwright.sync_api")
+    tab, studio = browser_tab
+    open_video(tab, make_clip(tmp_path / "clip.mp4", 8))
+    sliders = tab.locator("#controls .block:has([type=range])").all()
+    for slider in sliders:
+        slider.locator("[type=number]").fill("0.73")
+    tab.fill("#first-frame [type=number]", "1.8")
+    wait_for_command(tab, "--start 2f")
+    sync_api.expect(tab.locator("#first-frame [type=number]")).to_have_value("2")
+    assert tab.input_value("#command textarea").count(" 0.73") == len(sliders) == 7
+    field = tab.locator("#strength [type=number]")
+    field.clear()
+    field.blur()
+    wait_until(lambda: studio.parameters.strength == float(field.input_value()))

@@ -48,13 +48,22 @@ _Slider = partial(gr.Slider, buttons=[])
 def render(studio: Studio, declare: Declare) -> None:
     """Declares every component of the page, with the properties for the studio's current state."""
 
-    def control(component_type: Any, name: str, **properties: Any) -> None:
-        """Declares a component that shows and sets the `Parameters` field of the same name."""
+    def control(
+        component_type: Any,
+        name: str,
+        convert: Callable[[Any], Any] = lambda value: value,
+        **properties: Any,
+    ) -> None:
+        """Declares a component that shows and sets the `Parameters` field of the same name.
+
+        Args:
+            convert: a function that turns the user's input into the field's value.
+        """
         field = name.replace("-", "_")
         declare(
             component_type,
             name,
-            on_input=lambda value: studio.update(**{field: value}),
+            on_input=lambda value: studio.update(**{field: convert(value)}),
             value=getattr(studio.parameters, field),
             **properties,
         )
@@ -96,7 +105,7 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
         js_on_load=_BRUSH_SCRIPT,
     )
     declare(gr.HTML, "hint", value=_selection_hint(selection), visible=is_selecting)
-    frame_slider = partial(control, _Slider, maximum=max(last_index, 1), step=1)
+    frame_slider = partial(control, _Slider, convert=round, maximum=max(last_index, 1), step=1)
     with declare(gr.Row, "frames", visible=last_index > 0):
         # With these limits, the page holds back a half-typed number that is outside the range.
         first = min(parameters.frames[0], parameters.frame)
