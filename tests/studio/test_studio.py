@@ -789,6 +789,12 @@ def browser_tab(open_tab, server):
     return open_tab(), studio
 
 
+@pytest.fixture
+def no_previews(monkeypatch):
+    """Saves the time of previews in a test that looks only at the controls."""
+    monkeypatch.setattr(FramePreview, "run", lambda _: None)
+
+
 def wait_for_command(tab, text):
     """Waits until the displayed command contains a text."""
     tab.wait_for_function(f"document.querySelector('#command textarea')?.value.includes('{text}')")
@@ -1135,7 +1141,7 @@ def choose_file(tab, zone, path):
 def close_toast(tab):
     """Waits for a message, closes it, and returns its text."""
     text = tab.inner_text(".toast-message-text")
-    tab.click(".toast-close")
+    tab.dispatch_event(".toast-close", "click")  # a real click would wait for the animation
     tab.wait_for_selector(".toast-body", state="detached")
     return text
 
@@ -1148,6 +1154,7 @@ def upload_limit(monkeypatch):
 
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
+@pytest.mark.usefixtures("no_previews")
 def test_every_drop_zone_takes_a_good_file_after_wrong_ones(upload_limit, browser_tab, tmp_path):
     tab, _ = browser_tab
     (tmp_path / "notes.txt").write_text("no media")
@@ -1184,6 +1191,7 @@ def test_blend_with_all_people_is_refused_and_nothing_is_dropped(is_blend_first)
 
 
 @pytest.mark.filterwarnings("ignore")  # from Gradio
+@pytest.mark.usefixtures("no_previews")
 def test_number_that_a_slider_shows_is_the_one_used(browser_tab, tmp_path):
     sync_api = pytest.importorskip("playwright.sync_api")
     tab, studio = browser_tab
@@ -1199,3 +1207,45 @@ def test_number_that_a_slider_shows_is_the_one_used(browser_tab, tmp_path):
     field.clear()
     field.blur()
     wait_until(lambda: studio.parameters.strength == float(field.input_value()))
+
+
+def test_no_change_cancels_a_job(studio):
+    clip, style = str(studio.parameters.source.info.path), str(bundled_styles()[0])
+    with pause_worker(VideoJob, "frame"):
+        studio.start()
+        before = studio.parameters, [*studio.available_styles]
+        for change in (
+            lambda: studio.open(clip),
+            lambda: studio.update(weight=2),
+            lambda: studio.add_styles([style]),
+            lambda: studio.add_stroke([[0.5, 0.3]]),
+        ):
+            with pytest.raises(VidstyleError, match="A job is running"):
+                change()
+            assert studio.is_running
+            assert (studio.parameters, studio.available_styles) == before
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+@pytest.mark.usefixtures("no_previews")
+def test_job_disables_the_controls_and_outlasts_a_double_click(browser_tab, tmp_path, monkeypatch):
+    monkeypatch.setattr(VideoJob, "run", lambda job: wait_until(lambda: job.is_cancelled))
+    tab, studio = browser_tab
+    open_video(tab, make_clip(tmp_path / "clip.mp4", 4))
+    tab.evaluate(
+        "document.body.addEventListener('click', ({target}) => window.clicked = target.id)"
+    )
+    tab.click("#start")
+    tab.hover("#stop")
+    tab.mouse.down(click_count=2)
+    tab.mouse.up(click_count=2)
+    assert tab.evaluate("clicked") == "start"
+    enabled = tab.locator("#studio :is(input, button):enabled:visible:not(.icon-button)")
+    assert enabled.evaluate_all("all => all.map(one => one.id || one.outerHTML)") == ["stop"]
+    assert studio.is_running
+    tab.click("#stop")
+    tab.wait_for_selector("#start")
+    tab.press("#weight [type=range]", "ArrowRight")
+    wait_for_command(tab, "--style-weight 1.1")
+    choose_file(tab, "#open", make_clip(tmp_path / "next.mp4", 2))
+    wait_for_command(tab, "next.mp4")

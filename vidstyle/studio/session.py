@@ -70,7 +70,7 @@ class Studio:
 
     @property
     def is_running(self) -> bool:
-        """Whether `video_job` is running. Parameter updates are ignored meanwhile."""
+        """Whether `video_job` is running. All changes are refused meanwhile."""
         return self.task is self.video_job and not self.future.done()
 
     def estimate_seconds(self) -> float | None:
@@ -96,6 +96,7 @@ class Studio:
 
     def open(self, path: str) -> None:
         """Opens a video or image, and resets the parameters that belong to the previous input."""
+        self._refuse_during_job()
         source = open_source(Path(path))
         self.previews, self.result = {}, None
         self._requested_frame = source.info.frames // 2
@@ -121,8 +122,9 @@ class Studio:
         A change of the preset moves the sliders in which the two presets differ.
 
         Raises:
-            UsageError: all people would be selected together with a blend of styles.
+            UsageError: the job is running, or all people would be selected with a blend of styles.
         """
+        self._refuse_during_job()
         if "preset" in fields:
             fields = _find_preset_changes(self.parameters.preset, fields["preset"]) | fields
         parameters = replace(self.parameters, **fields)
@@ -145,12 +147,13 @@ class Studio:
         parameters = replace(parameters, styles=styles, frame=frame)
         if not self.previews:
             self.parameters = parameters
-        elif not self.is_running:
+        else:
             self._requested_frame = requested_frame
             self._show_preview(parameters)
 
     def add_styles(self, paths: Sequence[str]) -> None:
         """Offers and selects new style images. With `blend_styles`, the current styles stay too."""
+        self._refuse_during_job()
         for path in paths:
             read_style(Path(path))
         self.available_styles = [*dict.fromkeys([*self.available_styles, *paths])]
@@ -168,8 +171,7 @@ class Studio:
         Args:
             points: the pointer's path as points (x, y), both as fractions of the frame width.
         """
-        if self.is_running:
-            return
+        self._refuse_during_job()
         selection, device = self.parameters.selection, self.parameters.device
         # Only the worker thread may use the device, since two threads abort the process on MPS.
         self.task.is_cancelled = True
@@ -237,6 +239,14 @@ class Studio:
         self._show_preview(self.parameters)
         self.video_job.error = "Stopped. Completed frames are kept."
         self.video_job.can_resume = True
+
+    def _refuse_during_job(self) -> None:
+        """Raises UsageError while the job is running, since a change would cancel the job.
+
+        The page disables its controls, but an upload can end later, and another tab can lag.
+        """
+        if self.is_running:
+            raise UsageError("A job is running. Wait until it ends, or stop it first.")
 
     def _show_preview(self, parameters: Parameters) -> None:
         """Displays a preview of the parameters, reusing a cached preview that has an equal job."""

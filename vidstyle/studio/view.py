@@ -65,6 +65,7 @@ def render(studio: Studio, declare: Declare) -> None:
             name,
             on_input=lambda value: studio.update(**{field: convert(value)}),
             value=getattr(studio.parameters, field),
+            interactive=not studio.is_running,
             **properties,
         )
 
@@ -86,7 +87,8 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
     result = studio.result
     video = result if result and result.suffix == ".mp4" else None
     is_video_current = video and studio.video_job.output
-    declare(_Dropzone, "open", on_upload=studio.open, value=None)
+    tool = partial(declare, interactive=not studio.is_running)
+    tool(_Dropzone, "open", on_upload=studio.open, value=None)
     declare(
         gr.ImageSlider,
         "preview",
@@ -125,7 +127,7 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
         label="Selected object: keep the original, stylize only it, or give it its own style",
     )
     with declare(gr.Row, "selection"):
-        declare(
+        tool(
             gr.Button,
             "select",
             on_click=studio.begin_selection,
@@ -138,14 +140,14 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
             label="Select all people",
             visible=not (is_selecting or has_selection),
         )
-        declare(
+        tool(
             gr.Button,
             "add-object",
             on_click=studio.add_object,
             value="Add another object",
             visible=is_selecting and has_selection and not selection.starts_object,
         )
-        declare(
+        tool(
             gr.Button,
             "undo",
             on_click=studio.undo_selection,
@@ -153,20 +155,20 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
             visible=is_selecting or has_selection,
         )
     with declare(gr.Row, "keyframe-tools", visible=last_index > 0 and not is_selecting):
-        declare(
+        tool(
             gr.Button,
             "export-frame",  # `page` attaches the handler, which starts a download
             value="Export this frame to edit as a keyframe",
             visible=parameters.frame not in paintings,
         )
-        declare(
+        tool(
             gr.Button,
             "remove-keyframe",
             on_click=studio.remove_painting,
             value="Remove this keyframe",
             visible=parameters.frame in paintings,
         )
-        declare(_ImagesDropzone, "add-keyframes", on_upload=studio.add_paintings, value=None)
+        tool(_ImagesDropzone, "add-keyframes", on_upload=studio.add_paintings, value=None)
     thumbnails = [(path, str(index)) for index, path in paintings.items()]
     declare(
         gr.Gallery,
@@ -206,7 +208,13 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
             info="Select none to use your keyframes as the style." if parameters.paintings else "",
         )
         declare(gr.HTML, "thumbnails", value=_thumbnail_css(*studio.available_styles))
-        declare(_ImagesDropzone, "add-styles", on_upload=studio.add_styles, value=None)
+        declare(
+            _ImagesDropzone,
+            "add-styles",
+            on_upload=studio.add_styles,
+            value=None,
+            interactive=not studio.is_running,
+        )
         control(gr.Checkbox, "blend-styles", label="Blend several styles")
         control(
             _Slider,
