@@ -459,8 +459,6 @@ def test_clip_without_people_is_named_in_the_words_of_the_page(studio, searches)
     assert properties_of(studio, "start")["value"] == "Stylize video"
     assert run_job(studio, mask_mode="exclude") == warning.format("these frames")
     assert properties_of(studio, "download")["visible"]
-    studio.open(str(studio.parameters.source.info.path))
-    assert not properties_of(studio, "download")["visible"]
 
 
 def test_status_says_that_people_are_being_searched(studio, searches):
@@ -1249,3 +1247,18 @@ def test_job_disables_the_controls_and_outlasts_a_double_click(browser_tab, tmp_
     wait_for_command(tab, "--style-weight 1.1")
     choose_file(tab, "#open", make_clip(tmp_path / "next.mp4", 2))
     wait_for_command(tab, "next.mp4")
+
+
+def test_result_stays_when_another_file_is_opened(studio, tmp_path):
+    run_job(studio, last_frame=1)
+    result = studio.result
+    studio.open(str(make_clip(tmp_path / "next.mp4", 2)))
+    wait_for_preview(studio)
+    for component in "result", "download":
+        properties = properties_of(studio, component)
+        assert (properties["visible"], properties["value"]) == (True, result)
+        assert properties["label"].endswith("A style (clip.mp4)")
+    assert properties_of(studio, "preview")["visible"]
+    run_job(studio)
+    assert studio.result.name == "next.a style.mp4"
+    assert properties_of(studio, "download")["label"] == "Download result: A style"

@@ -48,8 +48,8 @@ class Studio:
         parameters: the current values of the controls.
         task: the task that was submitted last.
         future: the future of `task`, which is done when no task is running or queued.
-        result: the output of the last job that was completed for the open input.
-        result_style: the `Parameters.style_name` of `result`.
+        result: the output of the last job that was completed, even if another input is open.
+        result_parameters: the parameters of the job that has written `result`.
     """
 
     def __init__(self, styles: Sequence[Path], device: str = "auto") -> None:
@@ -65,7 +65,7 @@ class Studio:
         self._executor = ThreadPoolExecutor(1)
         self.future = self._executor.submit(lambda: None)
         self.result: Path | None = None
-        self.result_style = ""
+        self.result_parameters = self.parameters
         self._requested_frame = 0
 
     @property
@@ -98,7 +98,7 @@ class Studio:
         """Opens a video or image, and resets the parameters that belong to the previous input."""
         self._refuse_during_job()
         source = open_source(Path(path))
-        self.previews, self.result = {}, None
+        self.previews = {}
         self._requested_frame = source.info.frames // 2
         self._show_preview(
             replace(
@@ -283,7 +283,7 @@ class Studio:
             with translate_memory_errors():
                 task.run()
             if (job := self.video_job).output:
-                self.result, self.result_style = job.output, job.parameters.style_name
+                self.result, self.result_parameters = job.output, job.parameters
         except CancelledError:
             pass  # the task may have been submitted again, which resets `is_cancelled`
         except Exception as error:

@@ -185,7 +185,7 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
         "result",
         value=video,
         visible=bool(video),
-        label=f"Result: {_format_style(studio.result_style)}",
+        label=f"Result: {_describe_result(studio)}",
         autoplay=True,
     )
 
@@ -285,7 +285,7 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
         declare(
             gr.DownloadButton,
             "download",
-            label=f"Download result: {_format_style(studio.result_style)}",
+            label=f"Download result: {_describe_result(studio)}",
             value=studio.result,
             visible=bool(studio.result),
             variant="primary",
@@ -325,6 +325,13 @@ def _style_choices(studio: Studio) -> list[tuple[str, str]]:
 
 def _format_style(name: str) -> str:
     return name.replace("-", " ").capitalize()
+
+
+def _describe_result(studio: Studio) -> str:
+    """Returns the result's style, and the name of the result's input if another input is open."""
+    style = _format_style(studio.result_parameters.style_name)
+    source = studio.result_parameters.source.info.path
+    return style if source == studio.parameters.source.info.path else f"{style} ({source.name})"
 
 
 def _select_label(selection: Selection) -> str:
