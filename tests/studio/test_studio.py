@@ -1262,3 +1262,43 @@ def test_result_stays_when_another_file_is_opened(studio, tmp_path):
     run_job(studio)
     assert studio.result.name == "next.a style.mp4"
     assert properties_of(studio, "download")["label"] == "Download result: A style"
+
+
+def parse_command(command):
+    """Returns the input, the styles and the keyframes of a command for a POSIX shell."""
+    arguments = parse(shlex.split(command)[1:])
+    groups = [arguments.source], arguments.styles, arguments.keyframes or []
+    return [[*map(Path, paths)] for paths in groups]
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows allows no quotes in names")
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+@pytest.mark.usefixtures("no_previews")
+def test_command_names_the_users_own_files(browser_tab, tmp_path):
+    tab, _ = browser_tab
+    names = """-Bob's "$1" clip!.mp4""", """-"it's".png""", """frame_000001 "it's".png"""
+    clip, style, painting = (tmp_path / name for name in names)
+    tab.set_input_files("#open input", make_clip(tmp_path / "a.mp4", 2).rename(clip))
+    wait_for_command(tab, "clip")
+    cv2.imwrite(str(style), moving(7))
+    tab.set_input_files("#add-styles input", style)
+    wait_for_command(tab, ".png")
+    cv2.imwrite(str(painting), 255 - moving(1))
+    tab.set_input_files("#add-keyframes input", painting)
+    wait_for_command(tab, "--keyframes")
+    assert parse_command(tab.input_value("#command textarea")) == [[Path(name)] for name in names]
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="quotes for a POSIX shell")
+def test_command_tells_files_of_one_name_apart(studio, tmp_path, monkeypatch):
+    monkeypatch.setenv("GRADIO_TEMP_DIR", str(tmp_path))
+    photo, style = (tmp_path / (digit * 64) / "a.png" for digit in "01")
+    for index, path in enumerate([photo, style]):
+        path.parent.mkdir()
+        cv2.imwrite(str(path), moving(index))
+    studio.upload_names = {photo: "a.png", style: "a.png"}
+    studio.open(str(photo))
+    for upload, expected in (style, style), (photo, Path("a.png")):
+        studio.add_styles([str(upload)])
+        command = properties_of(studio, "command")["value"]
+        assert parse_command(command) == [[Path("a.png")], [expected], []]

@@ -11,6 +11,7 @@ Read `session` first. This module starts the server.
 - `selection`: the objects that the user has selected, and their tracked masks.
 - `tasks`: the background tasks, which preview one frame or stylize the whole input.
 - `estimate`: the run time of the whole input, estimated from the preview.
+- `command`: the command line that is equivalent to the job.
 - `access`: the middleware that refuses requests from other websites.
 """
 
@@ -61,7 +62,9 @@ def main(source: Path | None, styles: Sequence[Path], device: str, host: str | N
     # A browser that is loading the page would slow the preview down, and so inflate the estimate.
     with studio.postpone_tasks(_MAX_PAGE_LOAD_SECONDS) as start_tasks:
         if source is not None:
-            studio.open(save_file_to_cache(source, str(cache)))
+            upload = save_file_to_cache(source, str(cache))
+            studio.upload_names[Path(upload)] = source.name
+            studio.open(upload)
         with build_page(studio) as page:
             page.load(start_tasks, api_visibility="private")
         launch(page, host)

@@ -91,6 +91,13 @@ def build_page(studio: Studio) -> gr.Blocks:
                 updates[components[name]] = gr.update(**changed)
         return updates
 
+    def receive(upload: Any) -> Any:
+        """Records the names of one uploaded file or a list of them, and returns the paths."""
+        if isinstance(upload, list):
+            return [*map(receive, upload)]
+        studio.upload_names[Path(upload["path"])] = Path(upload["orig_name"] or upload["path"]).name
+        return upload["path"]
+
     def dispatch(previous: Snapshot, data: gr.EventData, *values: Any) -> dict[Any, Any]:
         """Calls the handler of the event's component, and returns the resulting updates."""
         name = data.target.elem_id
@@ -99,6 +106,8 @@ def build_page(studio: Studio) -> gr.Blocks:
             previous = previous | {name: previous[name] | {"value": values[0]}}
         if event == "select":
             values = (data.index,)
+        elif event == "upload":
+            values = (receive(values[0]),)
         try:
             with translate_memory_errors():
                 handler(*values)
@@ -119,10 +128,10 @@ def build_page(studio: Studio) -> gr.Blocks:
             mode = "always_last" if event == "input" else "multiple"
             add_listener = getattr(component, event)
             # The frame's limits can change while an event is queued. Gradio would then reject the
-            # value, whereas the studio clamps the value.
-            is_validated = name != "frame"
+            # value, whereas the studio clamps the value. Of an upload, Gradio would drop the name.
+            is_raw = name == "frame" or event == "upload"
             listener = add_listener(
-                dispatch, inputs, outputs, trigger_mode=mode, preprocess=is_validated, **options
+                dispatch, inputs, outputs, trigger_mode=mode, preprocess=not is_raw, **options
             )
             if name == "brush":
                 listener.then(None, js="() => window.endStroke()")

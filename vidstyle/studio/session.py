@@ -40,6 +40,8 @@ class Studio:
         device: the device to stylize on, as for `--device`.
 
     Attributes:
+        upload_names: the path of each uploaded copy → the name of the user's own file. The copy's
+            name lacks characters such as `"`, `!` and `$`.
         preview: the displayed preview. A hidden placeholder until an input is opened.
         previews: a cache of the displayed preview and all completed previews, keyed by their jobs.
             The cache is empty until an input is opened.
@@ -54,6 +56,7 @@ class Studio:
 
     def __init__(self, styles: Sequence[Path], device: str = "auto") -> None:
         self.available_styles = [*map(str, styles)]
+        self.upload_names: dict[Path, str] = {}
         placeholder = open_source(styles[-1])  # styles[0] may be a huge scan
         selection = Selection(placeholder)
         selected = self.available_styles[:1]

@@ -12,14 +12,14 @@ import gradio as gr
 from gradio.image_utils import encode_image_to_base64
 from PIL import Image, ImageFilter
 
-from vidstyle.config.flags import format_command
 from vidstyle.console import format_duration
 from vidstyle.media.images import read_style
 from vidstyle.media.sequences import format_frames
+from vidstyle.studio.command import format_equivalent_command
 from vidstyle.studio.estimate import find_job_sizes
 from vidstyle.studio.parameters import Parameters
 from vidstyle.studio.selection import Selection
-from vidstyle.studio.session import Studio, shorten_uploads
+from vidstyle.studio.session import Studio
 from vidstyle.types import Frame
 
 Declare = Callable[..., Any]
@@ -194,8 +194,6 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
     """Declares the style controls, the status line and the job's buttons."""
     parameters = studio.parameters
     video_job = studio.video_job
-    job = parameters.job
-    command = format_command(job.source, job.styles, job.output, job.settings, parameters.preset)
     info = parameters.source.info
     input_side = max(info.size)
     smaller_sides = [side for side in _OUTPUT_SIDES_PX if side < input_side]
@@ -294,7 +292,7 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
     declare(
         gr.Textbox,
         "command",
-        value=shorten_uploads(command),
+        value=format_equivalent_command(parameters, studio.upload_names),
         visible=bool(studio.previews),
         label="Equivalent command",
         buttons=["copy"],
