@@ -1,6 +1,7 @@
 """Tests of `vidstyle studio`, without a browser and in Chromium."""
 
 import gc
+import logging
 import os
 import shlex
 import shutil
@@ -29,6 +30,7 @@ from tests.pipeline.helpers import fast_keywords
 from tests.scenes import Scene
 from tests.tracking.helpers import draw, replace_models, write_video
 from vidstyle.cli.arguments import parse, settings_of
+from vidstyle.concurrency import parallel_map
 from vidstyle.config.loading import preset_values
 from vidstyle.config.settings import Settings
 from vidstyle.errors import VidstyleError
@@ -1302,3 +1304,58 @@ def test_command_tells_files_of_one_name_apart(studio, tmp_path, monkeypatch):
         studio.add_styles([str(upload)])
         command = properties_of(studio, "command")["value"]
         assert parse_command(command) == [[Path("a.png")], [expected], []]
+
+
+def write_truncated_clip(path):
+    data = make_clip(path, 100).read_bytes()
+    path.write_bytes(data[: len(data) // 2])
+    return path
+
+
+def test_warning_about_an_input_stays_until_another_is_opened(studio, tmp_path):
+    other = Studio(bundled_styles())
+    studio.open(str(write_truncated_clip(tmp_path / "a&b.mkv")))
+    assert run_job(studio, last_frame=1).count("a&amp;b.mkv is truncated") == 1
+    assert properties_of(other, "status")["value"] == ""
+    assert properties_of(studio, "retention")["visible"]
+    (tmp_path / "notes.txt").write_text("no media")
+    with pytest.raises(VidstyleError):
+        studio.open(str(tmp_path / "notes.txt"))
+    assert "truncated" in properties_of(studio, "status")["value"]
+    studio.open(str(make_clip(tmp_path / "whole.mkv", 2)))
+    assert "truncated" not in properties_of(studio, "status")["value"]
+
+
+def test_job_shows_its_own_warnings_once_and_as_text(studio, monkeypatch):
+    def warn(seconds):
+        logging.getLogger("vidstyle.media").warning("%s is damaged at %d s", "<b>", seconds)
+
+    monkeypatch.setattr(VideoJob, "run", lambda _: [*parallel_map(warn, [1, 2], threads=1)])
+    with pause_worker(VideoJob, "run") as wait_for_warnings:
+        studio.start()
+        wait_for_warnings()
+        logging.getLogger("vidstyle").warning("caused by something else")
+    wait_for_job(studio)
+    status = properties_of(studio, "status")["value"]
+    assert status.endswith('<p role="alert">&lt;b&gt; is damaged at 1 s</p>')
+    assert status.count("alert") == 1
+    studio.update(weight=2)
+    assert "alert" not in properties_of(studio, "status")["value"]
+
+
+def test_skipped_keyframe_is_reported(studio, tmp_path):
+    unedited = shutil.copy(studio.export_frame(), tmp_path)
+    edited = tmp_path / "frame_000001.png"
+    draw_square(unedited, edited)
+    studio.add_paintings([unedited, str(edited)])
+    assert "skipping 1 file that is not edited" in properties_of(studio, "status")["value"]
+
+
+def test_result_of_an_old_upload_is_kept_for_a_week(studio, tmp_path):
+    wait_for_preview(studio)
+    run_job(studio, last_frame=1)
+    os.utime(tmp_path / "upload", (0, 0))
+    run_job(studio, strength=0.5)
+    delete_expired_uploads(tmp_path)
+    assert studio.result.exists()
+    assert "kept for a week" in properties_of(studio, "retention")["value"]

@@ -11,7 +11,8 @@ from typing import Any
 import gradio as gr
 
 from vidstyle.errors import VidstyleError, translate_memory_errors
-from vidstyle.studio.session import Studio, format_error
+from vidstyle.studio.messages import format_error
+from vidstyle.studio.session import Studio
 from vidstyle.studio.view import render
 
 LAUNCH_OPTIONS = {

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import CancelledError, ThreadPoolExecutor
@@ -13,7 +12,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from gradio.utils import get_upload_folder
 from PIL import Image
 
 from vidstyle.concurrency import stop_conditions
@@ -25,6 +23,7 @@ from vidstyle.media.source import open_source
 from vidstyle.pipeline.job import Job
 from vidstyle.pipeline.painting_files import find_paintings
 from vidstyle.studio.estimate import relative_cost
+from vidstyle.studio.messages import Warnings, collect_warnings, format_error
 from vidstyle.studio.parameters import Parameters
 from vidstyle.studio.selection import Selection
 from vidstyle.studio.tasks import FramePreview, VideoJob
@@ -42,6 +41,7 @@ class Studio:
     Attributes:
         upload_names: the path of each uploaded copy → the name of the user's own file. The copy's
             name lacks characters such as `"`, `!` and `$`.
+        warnings: the warnings about the open input, and about the files that were added since.
         preview: the displayed preview. A hidden placeholder until an input is opened.
         previews: a cache of the displayed preview and all completed previews, keyed by their jobs.
             The cache is empty until an input is opened.
@@ -57,6 +57,7 @@ class Studio:
     def __init__(self, styles: Sequence[Path], device: str = "auto") -> None:
         self.available_styles = [*map(str, styles)]
         self.upload_names: dict[Path, str] = {}
+        self.warnings: Warnings = {}
         placeholder = open_source(styles[-1])  # styles[0] may be a huge scan
         selection = Selection(placeholder)
         selected = self.available_styles[:1]
@@ -100,7 +101,10 @@ class Studio:
     def open(self, path: str) -> None:
         """Opens a video or image, and resets the parameters that belong to the previous input."""
         self._refuse_during_job()
-        source = open_source(Path(path))
+        warnings: Warnings = {}
+        with collect_warnings(warnings):
+            source = open_source(Path(path))
+        self.warnings = warnings
         self.previews = {}
         self._requested_frame = source.info.frames // 2
         self._show_preview(
@@ -157,8 +161,9 @@ class Studio:
     def add_styles(self, paths: Sequence[str]) -> None:
         """Offers and selects new style images. With `blend_styles`, the current styles stay too."""
         self._refuse_during_job()
-        for path in paths:
-            read_style(Path(path))
+        with collect_warnings(self.warnings):
+            for path in paths:
+                read_style(Path(path))
         self.available_styles = [*dict.fromkeys([*self.available_styles, *paths])]
         self.update(styles=[*dict.fromkeys([*self.parameters.styles, *paths])])
 
@@ -211,7 +216,8 @@ class Studio:
             VidstyleError: a file cannot be read or matches no frame, or no file has been edited.
         """
         source = self.parameters.source
-        found = find_paintings(paths, source)
+        with collect_warnings(self.warnings):
+            found = find_paintings(paths, source)
         added = {index: str(file) for index, file in found.items()}
         if not added:
             raise UsageError(f"{paths[0]} is identical to the exported frame; edit it first")
@@ -283,7 +289,7 @@ class Studio:
         try:
             task.close()
             task.stage("starting")
-            with translate_memory_errors():
+            with translate_memory_errors(), collect_warnings(task.warnings):
                 task.run()
             if (job := self.video_job).output:
                 self.result, self.result_parameters = job.output, job.parameters
@@ -301,18 +307,3 @@ def _find_preset_changes(old_preset: str, new_preset: str) -> dict[str, float]:
     old, new = dict(Settings.load(old_preset)), dict(Settings.load(new_preset))
     sliders = "preserve_brightness", "preserve_skin", "preserve_faces"
     return {name: new[name] for name in sliders if new[name] != old[name]}
-
-
-def format_error(error: Exception) -> str:
-    """Returns an error's message for the page, with upload paths and `--size` reworded."""
-    message = str(error).replace("--size", "output size")
-    return shorten_uploads(message or repr(error))
-
-
-def shorten_uploads(text: str) -> str:
-    """Replaces the cache paths of uploaded files in a text by the files' names.
-
-    The paths of masks are kept, since masks exist only in the cache.
-    """
-    directory = re.escape(get_upload_folder()) + r"[/\\][0-9a-f]{64}[/\\](?!studio-)"
-    return re.sub(directory, "", text)

@@ -18,6 +18,7 @@ from vidstyle.pipeline.preparation import PreparedJob, prepare_preview
 from vidstyle.pipeline.run import run_job
 from vidstyle.pipeline.tracked_masks import NothingSelectedError, list_presence
 from vidstyle.progress import Step
+from vidstyle.studio.messages import Warnings
 from vidstyle.studio.parameters import PREVIEW_SIDE_PX, Parameters
 from vidstyle.studio.selection import make_directory
 from vidstyle.subjects.people import WITHOUT_DINOV2
@@ -34,8 +35,8 @@ class Task(ProgressMeter):
     """The line that describes the task's progress."""
     images: tuple[Image.Image, Image.Image] | None = None
     """The content frame and its latest stylized version, for the before/after slider."""
-    warning = ""
-    """Message about a result that may not be what the user expects. Empty otherwise."""
+    warnings: Warnings
+    """Messages about a result that may not be what the user expects."""
     is_cancelled = False
     """Whether the task is to stop at its next progress event."""
     _inputs: JobInputs
@@ -43,6 +44,7 @@ class Task(ProgressMeter):
     def __init__(self, parameters: Parameters) -> None:
         super().__init__()
         self.parameters = parameters
+        self.warnings = {}
 
     def _show(self, fraction: float, text: str) -> None:
         """Records the progress for the page to poll. Raises CancelledError if cancelled."""
@@ -60,15 +62,14 @@ class Task(ProgressMeter):
         self.images = Image.fromarray(frame.rgb), Image.fromarray(to_uint8(image))
 
     def check_detector(self, job: PreparedJob) -> None:
-        """Sets `warning` if a job needs DINOv2, and has to do without."""
+        """Adds a warning if a job needs DINOv2, and has to do without."""
         if job.resolve_detector(job.settings) == "hue":
-            self.warning = f"DINOv2 could not be downloaded: {WITHOUT_DINOV2}."
+            self.warnings["detector"] = f"DINOv2 could not be downloaded: {WITHOUT_DINOV2}."
 
-    def describe_empty_selection(self) -> str:
-        """Says what becomes of frames in which nothing is selected."""
-        if self.parameters.mask_mode == "only":
-            return "Such frames stay as filmed."
-        return "Such frames are stylized whole."
+    def warn_about_no_person(self, frames: str) -> None:
+        """Warns that no person is in `frames`, such as "this frame", and says what follows."""
+        outcome = "stay as filmed" if self.parameters.mask_mode == "only" else "are stylized whole"
+        self.warnings["people"] = f"No person found in {frames}. Such frames {outcome}."
 
     def track(self, until: int | None = None) -> None:
         """Tracks the selected objects up to frame `until`, or through all frames by default."""
@@ -98,7 +99,7 @@ class FramePreview(Task):
             # Searching first keeps the search out of the time from which the job is estimated.
             masks = self._inputs.open_schedule(0, self._inputs.masks).at(parameters.content).masks
             if parameters.select_people and masks is not None and not masks[0].std():
-                self.warning = f"No person found in this frame. {self.describe_empty_selection()}"
+                self.warn_about_no_person("this frame")
             self.stage("rendering preview")  # a painting or a black frame reports no steps
             self.result = self._inputs.stylize_frame(parameters.frame)
         self.composite()  # an earlier run may have overwritten `images` with older parameters
@@ -167,7 +168,7 @@ class VideoJob(Task):
         if self.parameters.select_people:
             self.parameters.tracked_ranges.add(self.parameters.frames)
             if not any(list_presence(store, 0)):
-                self.warning = f"No person found in these frames. {self.describe_empty_selection()}"
+                self.warn_about_no_person("these frames")
 
     def frame(self, index: int, image: ImageArray | None) -> None:
         """Reports a saved frame, and shows the frame on the page, composited at preview size."""

@@ -288,6 +288,12 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
             visible=bool(studio.result),
             variant="primary",
         )
+        declare(
+            gr.HTML,
+            "retention",
+            value="Results are kept for a week. Download those that you want to keep.",
+            visible=bool(studio.result),
+        )
     declare(gr.DownloadButton, "download-frame", visible="hidden")
     declare(
         gr.Textbox,
@@ -368,7 +374,7 @@ def _brush_html(selection: Selection, frame: Frame) -> str:
 
 
 def _status_html(studio: Studio) -> str:
-    """Returns a progress bar, the estimated duration of the job, and any error or warning."""
+    """Returns a progress bar, the estimated duration of the job, any error, and all warnings."""
     video_job, task = studio.video_job, studio.task
     has_ended = video_job.error or video_job.output
     status = ""
@@ -382,8 +388,8 @@ def _status_html(studio: Studio) -> str:
             status += (
                 "Tracking the people comes on top, once per clip and range, and can take longer."
             )
-    if warning := video_job.error or task.warning:
-        status += f'<p role="alert">{html.escape(warning)}</p>'
+    for message in filter(None, [video_job.error, *(studio.warnings | task.warnings).values()]):
+        status += f'<p role="alert">{html.escape(message)}</p>'
     return status
 
 

@@ -1,0 +1,62 @@
+"""Collects logged warnings for the page, and words warnings and errors for it."""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+
+from gradio.utils import get_upload_folder
+
+from vidstyle.pipeline import tracked_masks
+from vidstyle.progress import PEOPLE_LOGGER
+
+Warnings = dict[str, str]
+"""The text of each warning, keyed by its topic, so that a repeated warning is shown once."""
+
+_REWORDED_LOGGERS = (PEOPLE_LOGGER, tracked_masks.logger.name)
+"""Names of the loggers whose warnings the studio's tasks give in the words of the page."""
+
+_destination: ContextVar[Warnings | None] = ContextVar("warnings", default=None)
+"""Receives the warnings that the current work logs, also from the threads of a `TaskQueue`."""
+
+
+class _PageHandler(logging.Handler):
+    """Adds log records to the warnings of the work that has caused them."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        warnings = _destination.get()
+        if warnings is not None and record.name not in _REWORDED_LOGGERS:
+            subject = next(iter(record.args or ()), "")  # usually a file
+            warnings.setdefault(f"{record.msg} {subject}", _shorten_uploads(record.getMessage()))
+
+
+_HANDLER = _PageHandler(logging.WARNING)
+
+
+@contextmanager
+def collect_warnings(warnings: Warnings) -> Iterator[None]:
+    """Adds the warnings that the code in a `with` block logs to `warnings`."""
+    logging.getLogger("vidstyle").addHandler(_HANDLER)  # has no effect the second time
+    token = _destination.set(warnings)
+    try:
+        yield
+    finally:
+        _destination.reset(token)
+
+
+def format_error(error: Exception) -> str:
+    """Returns an error's message for the page, with upload paths and `--size` reworded."""
+    message = str(error).replace("--size", "output size")
+    return _shorten_uploads(message or repr(error))
+
+
+def _shorten_uploads(text: str) -> str:
+    """Replaces the cache paths of uploaded files in a text by the files' names.
+
+    The paths of masks are kept, since masks exist only in the cache.
+    """
+    directory = re.escape(get_upload_folder()) + r"[/\\][0-9a-f]{64}[/\\](?!studio-)"
+    return re.sub(directory, "", text)
