@@ -1134,7 +1134,7 @@ def test_preset_moves_the_slider_for_faces_only_if_it_sets_it(monkeypatch):
 def choose_file(tab, zone, path):
     """Clicks on a drop zone and chooses a file, which fails if anything covers the zone."""
     with tab.expect_file_chooser() as chooser:
-        tab.click(f"{zone} button")
+        tab.click(zone)
     chooser.value.set_files(path)
 
 
@@ -1359,3 +1359,37 @@ def test_result_of_an_old_upload_is_kept_for_a_week(studio, tmp_path):
     delete_expired_uploads(tmp_path)
     assert studio.result.exists()
     assert "kept for a week" in properties_of(studio, "retention")["value"]
+
+
+def measure_contrast(tab, selector):
+    """Returns the WCAG contrast ratio between an element's text and the page's background."""
+    colors = tab.locator(selector).first.evaluate(
+        """element => [
+            getComputedStyle(element, "::after").color,
+            getComputedStyle(document.querySelector("#actions")).backgroundColor,
+        ].map(color => color.match(/\\d+/g).slice(0, 3).map(Number))"""
+    )
+    rgb = np.array(colors) / 255
+    linear = np.where(rgb <= 0.04045, rgb / 12.92, ((rgb + 0.055) / 1.055) ** 2.4)
+    luminances = linear @ (0.2126, 0.7152, 0.0722) + 0.05
+    return luminances.max() / luminances.min()
+
+
+@pytest.mark.filterwarnings("ignore")  # from Gradio
+@pytest.mark.usefixtures("no_previews")
+def test_hints_focus_and_controls_on_a_phone_can_be_seen(browser_tab, tmp_path, subtests):
+    tab, _ = browser_tab
+    open_video(tab, make_clip(tmp_path / "upright.mp4", 2, size=(72, 128)))
+    with subtests.test("contrast"):
+        for _ in "light", "dark":
+            for hint in "#weight .info-text", "#weight .min_value", "#add-styles button .wrap":
+                assert measure_contrast(tab, hint) >= 4.5
+            tab.evaluate("document.body.classList.toggle('dark')")
+    with subtests.test("focus"):
+        tab.press("#weight [type=number]", "Tab")
+        slider = tab.locator("#weight [type=range]:focus")
+        assert slider.evaluate("slider => getComputedStyle(slider).outlineStyle") == "solid"
+    with subtests.test("phone"):
+        tab.set_viewport_size({"width": 390, "height": 664})
+        tab.wait_for_function("document.querySelector('#preview img')?.naturalHeight")
+        assert 200 < tab.locator("#preview").bounding_box()["height"] < 0.4 * 664

@@ -33,7 +33,7 @@ LAUNCH_OPTIONS = {
         neutral_hue="stone",
         font=["system-ui", "sans-serif"],
         font_mono=["ui-monospace", "monospace"],
-    ),
+    ).set(body_text_color_subdued="*neutral_500"),  # hints need a contrast of 4.5 : 1
 }
 """Arguments of `Blocks.launch`. They keep the server local, whatever Gradio's environment variables
 say."""
