@@ -1166,12 +1166,12 @@ def test_every_drop_zone_takes_a_good_file_after_wrong_ones(upload_limit, browse
         ("#add-styles", image, f"a.mxf {image.name}"),
         ("#add-keyframes", image, f"--keyframes {image.name}"),
     ):
+        choose_file(tab, zone, tmp_path / "huge.png")  # only a zone's first failure would cover it
+        assert "size" in close_toast(tab)
         choose_file(tab, zone, tmp_path / "notes.txt")
         (line,) = close_toast(tab).splitlines()
         assert "notes.txt" in line
         assert str(tmp_path) not in line
-        choose_file(tab, zone, tmp_path / "huge.png")
-        assert "size" in close_toast(tab)
         choose_file(tab, zone, path)
         wait_for_command(tab, words)
 
@@ -1393,3 +1393,6 @@ def test_hints_focus_and_controls_on_a_phone_can_be_seen(browser_tab, tmp_path, 
         tab.set_viewport_size({"width": 390, "height": 664})
         tab.wait_for_function("document.querySelector('#preview img')?.naturalHeight")
         assert 200 < tab.locator("#preview").bounding_box()["height"] < 0.4 * 664
+        tab.eval_on_selector("#scale", "slider => slider.scrollIntoView()")
+        tab.focus("#scale [type=number]")
+        assert tab.locator("#scale [type=number]").bounding_box()["y"] > 0.38 * 664

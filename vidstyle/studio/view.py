@@ -87,8 +87,8 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
     result = studio.result
     video = result if result and result.suffix == ".mp4" else None
     is_video_current = video and studio.video_job.output
-    tool = partial(declare, interactive=not studio.is_running)
-    tool(_Dropzone, "open", on_upload=studio.open, value=None)
+    editing_tool = partial(declare, interactive=not studio.is_running)
+    editing_tool(_Dropzone, "open", on_upload=studio.open, value=None)
     declare(
         gr.ImageSlider,
         "preview",
@@ -127,7 +127,7 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
         label="Selected object: keep the original, stylize only it, or give it its own style",
     )
     with declare(gr.Row, "selection"):
-        tool(
+        editing_tool(
             gr.Button,
             "select",
             on_click=studio.begin_selection,
@@ -140,14 +140,14 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
             label="Select all people",
             visible=not (is_selecting or has_selection),
         )
-        tool(
+        editing_tool(
             gr.Button,
             "add-object",
             on_click=studio.add_object,
             value="Add another object",
             visible=is_selecting and has_selection and not selection.starts_object,
         )
-        tool(
+        editing_tool(
             gr.Button,
             "undo",
             on_click=studio.undo_selection,
@@ -155,20 +155,20 @@ def _render_viewport(studio: Studio, declare: Declare, control: Declare) -> None
             visible=is_selecting or has_selection,
         )
     with declare(gr.Row, "keyframe-tools", visible=last_index > 0 and not is_selecting):
-        tool(
+        editing_tool(
             gr.Button,
             "export-frame",  # `page` attaches the handler, which starts a download
             value="Export this frame to edit as a keyframe",
             visible=parameters.frame not in paintings,
         )
-        tool(
+        editing_tool(
             gr.Button,
             "remove-keyframe",
             on_click=studio.remove_painting,
             value="Remove this keyframe",
             visible=parameters.frame in paintings,
         )
-        tool(_ImagesDropzone, "add-keyframes", on_upload=studio.add_paintings, value=None)
+        editing_tool(_ImagesDropzone, "add-keyframes", on_upload=studio.add_paintings, value=None)
     thumbnails = [(path, str(index)) for index, path in paintings.items()]
     declare(
         gr.Gallery,
@@ -291,7 +291,7 @@ def _render_sidebar(studio: Studio, declare: Declare, control: Declare) -> None:
         declare(
             gr.HTML,
             "retention",
-            value="Results are kept for a week. Download those that you want to keep.",
+            value="Results are kept for a week, so download yours.",
             visible=bool(studio.result),
         )
     declare(gr.DownloadButton, "download-frame", visible="hidden")
