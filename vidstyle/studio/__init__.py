@@ -11,7 +11,7 @@ Read `session` first. This module starts the server.
 - `selection`: the objects that the user has selected, and their tracked masks.
 - `tasks`: the background tasks, which preview one frame or stylize the whole input.
 - `estimate`: the run time of the whole input, estimated from the preview.
-- `command`: the command line that is equivalent to the job.
+- `equivalent_command`: the command line that is equivalent to the job.
 - `messages`: the warnings and errors that the page shows.
 - `access`: the middleware that refuses requests from other websites.
 """

@@ -15,7 +15,7 @@ from PIL import Image, ImageFilter
 from vidstyle.console import format_duration
 from vidstyle.media.images import read_style
 from vidstyle.media.sequences import format_frames
-from vidstyle.studio.command import format_equivalent_command
+from vidstyle.studio.equivalent_command import format_equivalent_command
 from vidstyle.studio.estimate import find_job_sizes
 from vidstyle.studio.parameters import Parameters
 from vidstyle.studio.selection import Selection
