@@ -22,6 +22,7 @@ from benchmarks import report
 from tests.helpers import make_engine, random_blocks, stack_images, to_frames
 from tests.pipeline.helpers import stylize_still
 from tests.scenes import Scene, procedural_image
+from tests.subjects.test_captions import find_captions
 from vidstyle.blocks import gram, non_occlusion_mask, warp
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
@@ -30,7 +31,6 @@ from vidstyle.nst import optimizers
 from vidstyle.ops.filters import box_blur
 from vidstyle.ops.resize import _MAX_SHRINK_FACTORS, resize
 from vidstyle.ops.sinkhorn import SinkhornTransport
-from vidstyle.subjects.captions import find_captions
 from vidstyle.subjects.people import find_people
 from vidstyle.types import Frame, to_float
 

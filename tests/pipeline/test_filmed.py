@@ -130,3 +130,14 @@ def test_one_shot_of_filmed_footage_gets_a_style_from_a_settings_file():
 def test_none_cannot_be_blended():
     with pytest.raises(UsageError, match="none cannot be blended"):
         Stylizer("style.png", shots=[{"at": "0f", "style": ["none", "other.png"]}])
+
+
+def test_entries_act_in_the_order_of_their_times():
+    np.testing.assert_array_equal(
+        run("0f: none, 0.4s: none, 4f: style.png"), run("0f: none, 4f: style.png, 10f: none")
+    )
+
+
+def test_entry_after_the_end_gets_a_warning(caplog):
+    assert not measure_change(run("0s: none, 5s: style.png")).any()
+    assert caplog.messages == ["--style-schedule: take.mkv ends before style.png at 5"]

@@ -220,11 +220,13 @@ def test_path_in_a_record_is_not_used(name, content, strength):
 
 def test_record_cannot_move_a_file_of_its_choice_beside_the_output():
     run("other/shot%d.png", keep_workspace=True, workspace="scratch")
+    names = sorted(file.name for file in Path("other").iterdir())
     (workspace,) = Path("scratch").iterdir()
     (workspace / "chunks" / "notes").write_bytes(b"forged")
     add_to_record(workspace, "notes", b"forged")
     run("other/shot%d.png", overwrite=True, workspace="scratch")
     assert Path("other/notes").read_bytes() == b"precious"
+    assert sorted(file.name for file in Path("other").iterdir()) == names
     for number in 0, 1:
         Path(f"other/shot{number}.png").unlink()
 

@@ -1,4 +1,6 @@
-"""Tests that bold captions are found and stay legible, and that texture is no caption."""
+"""Tests that lines of text are kept whole and legible, and that nothing else is copied."""
+
+from pathlib import Path
 
 import cv2
 import numpy as np
@@ -10,11 +12,19 @@ from tests.pipeline.helpers import FAST_KEYWORDS
 from vidstyle import Stylizer
 from vidstyle.media.images import read_style
 from vidstyle.ops.resize import resize
-from vidstyle.subjects.captions import find_caption_rows, find_captions
+from vidstyle.subjects import captions
 
 PHOTO = read_style(SAMPLES / "photo.jpg")
 """A pagoda behind foliage."""
 COLORS = {"white": (255, 255, 255), "yellow": (255, 230, 0), "black": (15, 15, 15)}
+
+
+def find_captions(image, *others):
+    """Returns the mask of an image's captions, given other frames of its shot."""
+    history = captions.CaptionHistory()
+    for frame in others or [image]:
+        history = history.follow(0, frame)
+    return captions.find_captions(image, history.lines, image.shape[:2])
 
 
 def make_ground(size):
@@ -48,9 +58,9 @@ def test_finds_the_letters_and_nothing_else(name, size):
 
 @pytest.mark.parametrize(
     ("text", "is_found"),
-    [("2 5 8", False), ("2 5 8 0", True), ("I I 8 0", True), ("I I I I I", False)],
+    [("2 5", False), ("2 5 8 0", True), ("I I 8 0", True), ("I I I I I", False)],
 )
-def test_line_needs_four_letters_of_which_two_are_no_bars(text, is_found):
+def test_line_needs_several_letters_that_are_not_all_bars(text, is_found):
     image, _ = add_caption(make_ground((360, 640)), COLORS["white"], text)
     assert find_captions(image).any() == is_found
 
@@ -119,10 +129,64 @@ def test_long_line_of_tiny_letters_is_a_caption():
 
 def test_search_in_the_rows_of_another_frame_finds_the_same_caption():
     ground = make_ground((360, 640))
-    first, second = (add_caption(ground, COLORS["white"], text)[0] for text in ("12:58", "12:59"))
-    rows = find_caption_rows([ground, first])
-    assert 0 < rows.mean() < 0.2
-    np.testing.assert_array_equal(find_captions(second, rows), find_captions(second))
+    texts = "Tue 12:58:07", "Tue 12:59:46"
+    first, second = (add_caption(ground, COLORS["white"], text)[0] for text in texts)
+    assert find_captions(second).any()
+    np.testing.assert_array_equal(find_captions(second, ground, first), find_captions(second))
+
+
+@pytest.mark.parametrize("degrees", [0, -8])
+@pytest.mark.parametrize("name", COLORS)
+def test_line_is_whole_in_any_script_and_weight(name, degrees):
+    """The rows are Arabic, Chinese, Hindi and Thai, in Noto Sans, first bold and then regular."""
+    layers = np.split(np.asarray(Image.open(Path(__file__).with_name("scripts.png"))), 8)
+    for row, layer in enumerate(layers):
+        turn = cv2.getRotationMatrix2D((320, 30), degrees, 1)
+        turn[1, 2] += 60
+        opacity = cv2.warpAffine(layer, turn, (640, 180))[..., None] / 255
+        ground = make_ground((180, 640)) - 20 * (name != "black")
+        image = np.uint8(ground + opacity * (np.array(COLORS[name]) - ground))
+        kept = find_captions(image)[opacity[..., 0] > 0.5]
+        may_be_painted = degrees and row >= 4  # turning blurs thin strokes
+        assert kept.min() > 0.9 or (may_be_painted and not kept.any())
+
+
+def test_highlighted_word_belongs_to_its_line():
+    image, letters = add_caption(make_ground((360, 640)), COLORS["white"], "Boil the water now")
+    word = image[:, 385:]
+    word[..., 1:] = np.minimum(word[..., 1:], 110)
+    assert find_captions(image)[letters].mean() > 0.97
+
+
+@pytest.mark.parametrize("marker", [cv2.MARKER_STAR, cv2.MARKER_SQUARE, cv2.MARKER_TRIANGLE_UP])
+def test_row_of_equal_shapes_is_no_caption(marker):
+    image = make_ground((360, 640))
+    for left in range(100, 500, 35):
+        cv2.drawMarker(image, (left, 200), COLORS["white"], marker, 22, 3)
+    assert not find_captions(image).any()
+
+
+def test_white_dress_that_touches_a_subtitle_is_not_copied():
+    ground = make_ground((360, 640))
+    dress = cv2.fillPoly(
+        np.zeros((360, 640), np.uint8), [np.int32([(300, 262), (280, 300), (330, 300)])], 1
+    )
+    ground[dress > 0] = 255
+    image, letters = add_caption(ground, COLORS["white"], "Boil the water for a while")
+    mask, is_near = find_captions(image), cv2.dilate(np.uint8(letters), np.ones((11, 11))) > 0
+    assert mask[letters & (cv2.dilate(dress, np.ones((21, 21))) == 0)].mean() > 0.97
+    assert mask[~is_near].sum() < 0.1 * dress.sum()
+
+
+@pytest.mark.parametrize("position", [0, pytest.param(9, marks=pytest.mark.slow)])
+def test_short_word_is_copied_like_the_words_around_it(position):
+    ground = make_ground((108, 384))
+    words = ["Remembering"] * 10
+    words[position] = "it"
+    frames, masks = zip(*(add_caption(ground, COLORS["white"], x, 0.2) for x in words), strict=True)
+    stylizer = Stylizer(SAMPLES / "style.jpg", working_size=64, frame_iterations=0, **FAST_KEYWORDS)
+    for frame, letters, result in zip(frames, masks, stylizer.video(frames), strict=True):
+        assert np.abs(result[letters] - frame[letters].astype(int)).mean() < 12
 
 
 @pytest.mark.slow

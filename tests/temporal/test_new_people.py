@@ -19,9 +19,9 @@ def detect(monkeypatch):
 
 def follow(hues, warped_skin):
     """Returns the skin in each frame of an interval, all of whose pixels are new."""
-    finder, warped = NewPeopleFinder("dinov2"), make_people(skin=warped_skin)
+    finder, warped = NewPeopleFinder("dinov2", make_people()), make_people(skin=warped_skin)
     contents = (Mock(descriptor=np.dstack([SKIN_CONTRAST * hue] * 4)) for hue in hues)
-    return [finder.find(content, warped, 1 - draw()).skin for content in contents]
+    return [finder.find(content, warped, 1 - draw())[0].skin for content in contents]
 
 
 def test_thin_arm_beside_a_person_needs_no_detection(detect):
@@ -37,12 +37,13 @@ def test_blurred_hand_is_fully_skin_and_a_faint_hue_is_none(detect, hue, skin):
     assert (result[hand] == skin).all()
 
 
-def test_hair_that_outruns_the_flow_is_found_by_its_colour_without_a_detection(detect):
+def test_brown_hair_that_outruns_the_flow_is_found_by_its_colour_without_a_detection(detect):
     strand, wall = np.s_[15:35, 60:68], np.s_[45:65, 60:68]
     image = np.where(draw(LEFT, strand)[..., None], (0.2, 0.15, 0.1), (0.6, 0.7, 0.8))
-    content = Mock(image=np.float32(image), descriptor=np.dstack([draw()] * 4))
+    hue = SKIN_CONTRAST * draw(LEFT, strand)
+    content = Mock(image=np.float32(image), descriptor=np.dstack([hue] * 4))
     warped = make_people(hair=draw(LEFT))
-    hair = NewPeopleFinder("dinov2").find(content, warped, draw(strand, wall)).hair
+    (_, _, hair), _ = NewPeopleFinder("dinov2", warped).find(content, warped, draw(strand, wall))
     assert hair[strand].min() > 0.9
     assert hair[wall][:, 1:].max() < 0.1
     detect.assert_not_called()
@@ -85,3 +86,27 @@ def test_person_before_a_wooden_wall_is_searched_once(detect):
     detect.return_value = make_people(skin=draw(LEFT))
     follow([1 - draw()] * 3, draw(LEFT))
     assert detect.call_count == 1
+
+
+def test_search_for_an_expected_head_goes_on_and_renews_all_its_hair(detect):
+    head = make_people(hair=draw(LEFT))
+    finder, new = NewPeopleFinder("dinov2", head), draw(np.s_[:, 50:60])
+    content = Mock(descriptor=np.dstack([SKIN_CONTRAST * draw(LEFT)] * 4))
+    detect.side_effect = make_people(), head
+    finder.find(content, make_people(), new)
+    people, missed = finder.find(content, make_people(), new)
+    np.testing.assert_array_equal(people.hair, head.hair)
+    assert missed[LEFT].mean() > 0.95
+
+
+def test_coat_that_the_warp_drags_hair_over_is_no_hair(detect):
+    head, coat = np.s_[:30, 20:60], np.s_[42:, 20:60]
+    warped, detect.return_value = (
+        make_people(hair=draw(np.s_[:, 20:60])),
+        make_people(hair=draw(head)),
+    )
+    image = np.float32(np.dstack([0.7 - 0.65 * warped.hair] * 3))
+    content = Mock(image=image, descriptor=np.dstack([draw()] * 4))
+    (_, _, hair), _ = NewPeopleFinder("dinov2", warped).find(content, warped, draw(np.s_[30:]))
+    assert hair[head].min() > 0.9
+    assert hair[coat].max() < 0.1

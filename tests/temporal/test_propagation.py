@@ -11,6 +11,7 @@ from tests.helpers import (
     PANORAMA,
     changing_square,
     make_engine,
+    panning,
     random_blocks,
     stack_images,
     to_frames,
@@ -19,6 +20,7 @@ from tests.scenes import Scene
 from vidstyle import Stylizer
 from vidstyle.flow.occlusion import select_flow
 from vidstyle.ops.contours import smooth_along_contours
+from vidstyle.temporal import propagation
 
 
 @pytest.mark.slow
@@ -183,3 +185,21 @@ def test_contour_smoothing_removes_crust_and_keeps_the_edge() -> None:
     edge = smooth_along_contours(content + crust, content)[:, 15:17]
     assert np.diff(edge, axis=0).std() < 0.5 * np.diff(crust, axis=0).std()
     assert np.diff(edge, axis=1).mean() > 0.38
+
+
+def test_previous_frame_is_part_of_the_warm_start(monkeypatch):
+    """A mark that only one frame gets must show, fainter, at its warped place in the next frame."""
+    frames, stylize_frame = panning(4), propagation.stylize_frame
+
+    def add_mark(frame, *arguments):
+        result = stylize_frame(frame, *arguments)
+        if frame.source.index == 1:
+            result.image[24:40, 40:56] = 255
+        return result
+
+    plain = stack_images(make_engine(frame_iterations=0).stylize_shot(frames))
+    monkeypatch.setattr(propagation, "stylize_frame", add_mark)
+    marked = stack_images(make_engine(frame_iterations=0).stylize_shot(frames))
+    first, second = ((marked - plain)[t, 26:38, 44 - 2 * t : 56 - 2 * t].mean() for t in (1, 2))
+    assert 0.25 * first < second < 0.6 * first
+    assert np.abs(marked - plain)[2, :, 60:].max() == 0

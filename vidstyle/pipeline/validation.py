@@ -11,6 +11,7 @@ from pathlib import Path
 
 from vidstyle.config.fields import Need
 from vidstyle.config.settings import Look
+from vidstyle.config.values import schedule_entries
 from vidstyle.errors import UsageError, VidstyleError
 from vidstyle.media.encode import (
     check_no_overlap,
@@ -133,6 +134,9 @@ def check_inputs(job: Job) -> MediaInfo:
     for look in job.list_looks():
         look.settings.check_long_term_flows(count)
     source.locate_looks(job.settings.shots)
+    for time, name in schedule_entries(job.settings.style_schedule)[1:]:
+        if (time.frames or 0) >= count or time.seconds > source.times[-1] - source.info.start:
+            logger.warning("--style-schedule: %s ends before %s at %s", job.source.name, name, time)
     height, width = source.input_size
     for point in job.settings.selected_points:
         if point.x >= width or point.y >= height:

@@ -16,6 +16,7 @@ from vidstyle.shots.color_reference import ColorReference
 from vidstyle.shots.noise import Noise, measure_noise
 from vidstyle.shots.normalization import NormalizedFrame
 from vidstyle.shots.scan import MAX_HELD_FRAMES
+from vidstyle.subjects.captions import CaptionHistory
 from vidstyle.types import AnyArray, FloatArray, ImageArray, to_float
 
 _NOISE_FRAMES = 27
@@ -61,6 +62,8 @@ class ShotState(NamedTuple):
     """Time of the latest frame since the start of the shot, in seconds."""
     paintings: tuple[Painting, ...] = ()
     """The shot's latest paintings, oldest first. Only two are kept, which bounds memory."""
+    captions: CaptionHistory = CaptionHistory()
+    """The lines of text near the latest frame."""
 
     def follow(self, frame: NormalizedFrame, settings: Settings) -> ShotState:
         """Returns the state with the colour reference updated for the next frame.

@@ -119,7 +119,8 @@ def find_people(
     is_person = _to_mask(grow_mask(near_human, radius), _PERSON_PROBABILITIES, size)
 
     is_dark = small.max(axis=2) < _MAX_FILLED_LEVEL
-    hair = np.maximum(hair, is_dark * spread_hair(hair, small))
+    # At most doubled, since a black coat has the colour of the hair, but no trace of its texture.
+    hair = np.clip(is_dark * spread_hair(hair, small), hair, 2 * hair)
     weighted = skin * _HUE_ODDS ** match_skin_hue(small)
     # One mask is split into skin and hair, so that the hairline gets no gap.
     either = np.maximum.reduce([faces, weighted / (weighted + 1 - skin), skin + hair])

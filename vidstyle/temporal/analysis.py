@@ -20,14 +20,17 @@ from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.ops.tiling import crop
 from vidstyle.ops.warp import invert_flow, sample
 from vidstyle.progress import timed
-from vidstyle.shots.noise import Noise
+from vidstyle.shots.noise import NOISE_GAP_FRAMES, Noise
 from vidstyle.shots.normalization import NormalizedFrame
 from vidstyle.shots.shot_state import Painting, ShotState
+from vidstyle.subjects.captions import SEARCH_INTERVAL_FRAMES
 from vidstyle.subjects.skin_hue import match_skin_hue
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
-from vidstyle.types import BoolMask, FloatArray, Flow, Frame, ImageUint8, Size
+from vidstyle.types import FloatArray, Flow, Frame, ImageUint8, Size
 
+LOOK_AHEAD_FRAMES = 2 * SEARCH_INTERVAL_FRAMES
+"""Number of following frames that the analysis of a frame reads, for noise and captions."""
 _FLASH_THRESHOLD = 0.02
 """Mean absolute illumination change between two frames, in [0, 1], above which the flow is
 estimated again on high-pass filtered frames. Ordinary footage stays below 0.01."""
@@ -90,8 +93,6 @@ class FrameAnalysis(NamedTuple):
     """Whether the camera stands still throughout the frame's keyframe interval."""
     painting_weight: float = 1.0
     """Weight of the last of `shot.paintings`, which rises to 1 while that painting lies ahead."""
-    caption_rows: BoolMask | None = None
-    """The rows, (H,), in which the frame's keyframe interval has captions, if there are any."""
 
     @property
     def forward_flow(self) -> Flow:
@@ -117,7 +118,7 @@ def create_describer(
 ) -> Callable[[list[NormalizedFrame], StyleBlend], Described]:
     """Returns a function that analyses a shot's frames in order, except for the optical flow.
 
-    The function takes a list of a frame and the next `NOISE_GAP_FRAMES` frames, and the frame's
+    The function takes a list of a frame and the next `LOOK_AHEAD_FRAMES` frames, and the frame's
     style weights and masks.
 
     Args:
@@ -131,8 +132,12 @@ def create_describer(
     def describe(window: list[NormalizedFrame], blend: StyleBlend) -> Described:
         nonlocal shot, stylizer, previous
         frame, earlier = window[0], shot
-        noise = shot.noise.follow(frame.position, [later.filmed for later in window], size)
-        shot = shot.follow(frame, context.settings)._replace(noise=noise)
+        filmed = [later.filmed for later in window[: NOISE_GAP_FRAMES + 1]]
+        noise, captions = shot.noise.follow(frame.position, filmed, size), shot.captions
+        for later in window if stylizer.settings.keeps_subjects else ():
+            if later.position >= captions.next_position:
+                captions = captions.follow(later.position, later.rgb)
+        shot = shot.follow(frame, context.settings)._replace(noise=noise, captions=captions)
         if shot.reference.image is not earlier.reference.image:
             stylizer = context.create_stylizer(shot.reference.image)
         painted = None

@@ -21,12 +21,17 @@ from vidstyle.nst.schedule import MIN_SIDE_PX
 from vidstyle.ops.resize import size_of
 from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.progress import Step
-from vidstyle.shots.noise import NOISE_GAP_FRAMES
 from vidstyle.shots.normalization import NormalizedFrame, normalize_frames
 from vidstyle.shots.scan import ShotScan
 from vidstyle.shots.shot_state import ShotState, analyze_shot
 from vidstyle.temporal import propagation, ruder
-from vidstyle.temporal.analysis import FrameAnalysis, FrameContent, add_flow, create_describer
+from vidstyle.temporal.analysis import (
+    LOOK_AHEAD_FRAMES,
+    FrameAnalysis,
+    FrameContent,
+    add_flow,
+    create_describer,
+)
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval, split_into_intervals
@@ -223,8 +228,8 @@ def _analyze_frames(
 
 
 def _look_ahead(frames: Iterator[NormalizedFrame]) -> Iterator[list[NormalizedFrame]]:
-    """Yields a list for each frame: the frame, and up to `NOISE_GAP_FRAMES` following frames."""
-    window = [*islice(frames, NOISE_GAP_FRAMES + 1)]
+    """Yields a list for each frame: the frame, and up to `LOOK_AHEAD_FRAMES` following frames."""
+    window = [*islice(frames, LOOK_AHEAD_FRAMES + 1)]
     while window:
         yield window
         window = [*window[1:], *islice(frames, 1)]

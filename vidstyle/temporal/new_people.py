@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from vidstyle.flow.occlusion import extract_skin_hue
+from vidstyle.flow.occlusion import clean_mask, extract_skin_hue
 from vidstyle.ops.filters import close_mask, grow_mask, ramp, shrink_mask
 from vidstyle.ops.resize import resize, shrink, size_of
 from vidstyle.progress import timed
@@ -44,19 +44,30 @@ working-resolution pixels."""
 
 
 class NewPeopleFinder:
-    """Finds people in the consecutive frames of one keyframe interval."""
+    """Finds people in the consecutive frames of one keyframe interval.
 
-    def __init__(self, detector: PeopleDetector) -> None:
+    Args:
+        expected: the people of the keyframe that ends the interval.
+    """
+
+    def __init__(self, detector: PeopleDetector, expected: People[Mask]) -> None:
         self._detector = detector
+        self._expects_hair = bool(clean_mask(expected.hair).any())
         self._max_doubt = _MAX_DOUBTFUL_FRACTION
 
     @timed("optimisation")
-    def find(self, content: FrameContent, warped: People[Mask], new: Mask) -> People[Mask]:
-        """Returns the masks of a frame's people, (h, w), which are valid in the new pixels.
+    def find(
+        self, content: FrameContent, warped: People[Mask], new: Mask
+    ) -> tuple[People[Mask], Mask]:
+        """Finds the people in a frame's new pixels.
 
         Args:
             warped: the `Stylization.people` of the frame's warm start.
             new: the pixels that get new strokes, (h, w) in [0, 1].
+
+        Returns:
+            The masks of the people, and the `find_missed_hair` that needs new strokes too. The
+            masks are valid only in the pixels that get new strokes.
         """
         hair = _follow_hair(content, warped.hair, 1 - new)
         hue = extract_skin_hue(content.descriptor)
@@ -71,20 +82,38 @@ class NewPeopleFinder:
         agreed = interior * (_fill_highlights(hue) > 0.5)
         missing = interior - agreed
         doubt = float(np.mean(new * np.maximum(unexpected, missing)))
-        if doubt <= self._max_doubt:
+        # Far from the warped hair, what only its dark colour makes hair may be a coat.
+        guessed = new * hair * (1 - hue)
+        far_guessed = guessed * (1 - grow_mask(warped.hair * (1 - new), limb_px))
+        if doubt <= self._max_doubt and far_guessed.mean() <= _MAX_DOUBTFUL_FRACTION:
             skin = np.minimum(estimate, 1 - hair)
-            return People(np.minimum(warped.faces, skin), skin, hair)
+            return People(np.minimum(warped.faces, skin), skin, hair), np.zeros_like(new)
 
         detected = find_people(content.image, self._detector, is_coarse=True)
         # A coarse mask spills over limbs, and so needs the support of one of the other estimates.
         confirmed = detected.skin * np.maximum(hue, interior)
         skin = np.maximum.reduce([detected.faces, confirmed, limbs, agreed])
-        correction = np.mean(new * np.abs(skin - estimate))
+        # A coarse search that finds no hair at all has missed a small head.
+        refuted = guessed * (1 - detected.hair) * detected.hair.max()
+        hair = np.maximum(hair - refuted, detected.hair) * (1 - detected.faces)
+        missed = find_missed_hair(detected.hair, warped)
+        new_head = missed * (1 - grow_mask(warped.hair, reach_px))
+        correction = np.mean(new * np.abs(skin - estimate) + refuted + new_head)
+        # The first strands of a head that enters are too few for the detector.
+        is_awaited = self._expects_hair and not clean_mask(hair).any()
         is_false_alarm = correction < _MAX_DOUBTFUL_FRACTION / _FALSE_ALARM_FACTOR
-        self._max_doubt = _FALSE_ALARM_FACTOR * doubt if is_false_alarm else _MAX_DOUBTFUL_FRACTION
-        hair = np.maximum(hair, _follow_hair(content, detected.hair)) * (1 - detected.faces)
+        backs_off = is_false_alarm and not is_awaited
+        self._max_doubt = _FALSE_ALARM_FACTOR * doubt if backs_off else _MAX_DOUBTFUL_FRACTION
         skin = np.minimum(skin, 1 - hair)
-        return People(detected.faces, skin, hair)
+        return People(detected.faces, skin, hair), missed
+
+
+def find_missed_hair(hair: Mask, warped: People[Mask]) -> Mask:
+    """Returns the hair, (h, w) in [0, 1], whose warped strokes were made as if it were scenery.
+
+    Such hair would stay in the style's colours.
+    """
+    return clean_mask(hair - warped.skin_and_hair)
 
 
 def _fill_highlights(hue: Mask) -> Mask:

@@ -49,13 +49,12 @@ from vidstyle.flow.occlusion import clean_mask
 from vidstyle.nst.inputs import TemporalTarget, WarmStart
 from vidstyle.nst.schedule import plan_keyframe
 from vidstyle.ops.filters import blend_images, max_channel
-from vidstyle.subjects.captions import find_caption_rows
 from vidstyle.temporal.analysis import FrameAnalysis
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval
 from vidstyle.temporal.keyframes import advance_keyframe, find_untracked_pixels, warp_keyframes
 from vidstyle.temporal.new_paint import copy_paint
-from vidstyle.temporal.new_people import NewPeopleFinder
+from vidstyle.temporal.new_people import NewPeopleFinder, find_missed_hair
 from vidstyle.temporal.restart import choose_restart, find_traces, surround_mask
 from vidstyle.temporal.state import Keyframe, PropagationState, Stylization
 from vidstyle.temporal.warm_start import (
@@ -103,7 +102,7 @@ def stylize_interval(
         state: the state after the previous interval. None at the start of a shot.
     """
     settings = optimizer.context.settings
-    frames = _mark_captions(interval.changed) if settings.keeps_subjects else interval.changed
+    frames = interval.changed
     start, previous = (state.keyframe, state.previous) if state else (None, None)
     is_independent = state is None or interval.has_given_keyframe
     if is_independent:
@@ -115,7 +114,7 @@ def stylize_interval(
     else:
         scope, weight = "moving pixels", _KEYFRAME_WEIGHT
 
-    people_finder = NewPeopleFinder(optimizer.context.people_detector)
+    people_finder = NewPeopleFinder(optimizer.context.people_detector, end.stylization.people)
     references = warp_keyframes(frames, start, end, weight, optimizer.oversample_keyframe)
     with closing(references):
         for frame, keyframes in islice(references, len(frames) - is_independent):
@@ -143,9 +142,9 @@ def stylize_frame(
         scope: the pixels to optimise. In a shot with paintings, only new pixels are optimised.
     """
     # 1. Warp the previous frame, and blend it with the keyframes by warp confidence.
-    references = [*keyframes]
+    references, settings = [*keyframes], optimizer.context.settings
     if previous is not None:
-        references.append(_warp_previous(frame, previous, optimizer.context.settings))
+        references.append(_warp_previous(frame, previous, settings))
     warped, confidence = blend_references(references)
 
     # 2. Initialise what no reference shows: disocclusions, and changed detail such as text.
@@ -154,8 +153,10 @@ def stylize_frame(
     warped, new = copy_paint(frame, warped, np.minimum(new, region), optimizer.context, confidence)
     initial, content = warped, None
     if new.any():
+        people, missed = people_finder.find(frame.content, warped.people, new)
+        if settings.keeps_subjects and not frame.shot.paintings:
+            new, region = np.maximum(new, missed), np.maximum(region, missed)
         start = WarmStart(warped.image, update=new, reinitialize=np.ceil(region))
-        people = people_finder.find(frame.content, warped.people, new)
         kept = warped.people.transform(lambda mask: (1 - new) * mask)
         content = optimizer.build_content(frame, People(*map(np.maximum, people, kept)))
         initial = warped.blend(optimizer.initialize_new_pixels(frame, start, people, content), new)
@@ -167,14 +168,6 @@ def stylize_frame(
     target = TemporalTarget(warped.image, weights=confidence * (1 - new))
     start = WarmStart(initial.image, update, reinitialize=new, targets=[target])
     return optimizer.optimize_frame(frame, initial, start, content)
-
-
-def _mark_captions(frames: list[FrameAnalysis]) -> list[FrameAnalysis]:
-    """Sets the `caption_rows` of an interval's frames, since a full search of each is too slow."""
-    if len(frames) < 2:
-        return frames
-    rows = find_caption_rows(frames[index].source.rgb for index in (0, -1))
-    return [frame._replace(caption_rows=rows) for frame in frames] if rows.any() else frames
 
 
 def _warp_previous(frame: FrameAnalysis, previous: Stylization, settings: Settings) -> Reference:
@@ -228,8 +221,7 @@ def stylize_keyframe(interval: Interval, start: Keyframe, optimizer: FrameOptimi
         surround = np.zeros_like(new)  # people keep their strokes, like the scenery
         renewed = People(surround, surround, surround)
     surround = np.maximum(surround, traces)
-    # Hair that an earlier search has missed would stay in the style's colours.
-    new = np.maximum(new, clean_mask(renewed.hair - warped.people.skin_and_hair))
+    new = np.maximum(new, find_missed_hair(renewed.hair, warped.people))
     untracked = find_untracked_pixels(interval.frames)
     interval_fraction = len(interval.frames) / optimizer.context.settings.video_mode.interval_frames
     restart = choose_restart(new, flow, untracked, renewed, surround, interval_fraction)

@@ -131,16 +131,17 @@ class StyleSchedule:
     def _weigh(self, index: int, time: Fraction) -> tuple[tuple[float, ...], float]:
         """Returns a frame's style weights, which are all 0 if it is filmed, and `measure_paint`.
 
-        Each entry of the schedule fades in linearly over `style_fade` seconds.
+        In the order of their times, the entries fade in linearly over `style_fade` seconds.
         """
         if not self._style_starts:
             return self._weights, 1.0
         fade = self._settings.style_fade
-        weights = [1.0]
-        for start in self._style_starts[1:]:
-            alpha = float(np.interp(self._seconds_since(start, index, time), (0, fade), (0, 1)))
+        elapsed = [self._seconds_since(start, index, time) for start in self._style_starts]
+        weights = [1.0] + [0.0] * (len(elapsed) - 1)
+        for entry in sorted(range(1, len(elapsed)), key=lambda entry: -elapsed[entry]):
+            alpha = float(np.interp(elapsed[entry], (0, fade), (0, 1)))
             weights = [weight * (1 - alpha) for weight in weights]
-            weights.append(alpha)
+            weights[entry] = alpha
         painted = [*compress(weights, self._is_style)]
         paint = sum(painted) / sum(weights)
         return tuple(weight and weight / paint for weight in painted), paint

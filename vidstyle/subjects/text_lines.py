@@ -1,0 +1,320 @@
+"""Finds lines of light or dark text in any script, also if they are tilted.
+
+Thin, sharp shapes are chained into lines by their heights and stroke widths, as in Epshtein, Ofek &
+Wexler 2010, "Detecting Text in Natural Scenes with Stroke Width Transform". Each chain is judged as
+a whole, since a single shape of Arabic or Chinese need not look like a letter.
+
+An `image` is one channel, (H, W), in which the letters are light: dark text is inverted first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from vidstyle.ops.filters import grow_mask, shrink_mask
+from vidstyle.types import AnyArray, BoolMask, ImageUint8
+
+_HEIGHT_FRACTIONS = 0.006, 0.08
+"""Range of a line's height, relative to the frame's longer side. A taller line is a title, which is
+legible among strokes."""
+_MIN_GREY_LEVELS = 170, 200
+"""Lowest 8-bit brightness of the edge and of the middle of a light letter's stroke."""
+_MIN_STEP_GREY_LEVELS = 80
+"""Contrast within two pixels, in 8-bit grey levels, from which a letter's outline is sharp. In a
+line that other letters have revealed, half as much is enough."""
+_MIN_SHARP_FRACTION = 0.9
+"""Smallest fraction of a letter's outline that is sharp. Most shadows have a soft side."""
+_MAX_SIZE_RATIO = 2
+"""Largest ratio of two sizes that count as similar, such as the heights of neighbouring letters."""
+_MAX_GAP_HEIGHTS = 2
+"""Largest gap between two neighbouring letters or words, in letter heights."""
+_MIN_OVERLAP_FRACTION = 0.6
+"""Fraction of a pixel that a stroke must cover, and of a letter that must lie in the line."""
+_MIN_INK_PX = 125
+"""Smallest total length of a line's strokes, in pixels. Gaps in foliage line up by chance in fewer
+or smaller shapes."""
+_MAX_SOLIDITY = 0.85
+"""Largest fraction of their convex hulls that a line's letters cover. Lit windows cover more."""
+_MIN_PATTERN_CORRELATION = 0.75
+"""Correlation of a row with its own continuation from which the row is a pattern, such as window
+frames or stars."""
+_MAX_SPREAD_GREY_LEVELS = 1.5, 0.1
+"""Two limits on the difference between the median and the upper quartile of a line's strokes, in
+8-bit grey levels: per height of the line's length, and per pixel of ink beyond `_MIN_INK_PX`.
+Letters have one flat colour, unlike foliage or windows, and a short line must show that clearly."""
+
+
+class TextLine(NamedTuple):
+    """The place and the lettering of a line of text. Lengths are in pixels."""
+
+    is_dark: bool
+    left: int
+    right: int
+    row: float
+    """The row in which the middle of the line, if extended, meets the first column."""
+    slope: float
+    """Number of rows by which the line descends per column."""
+    height: float
+    """Distance from the highest ascender to the lowest descender."""
+    stroke_width: float
+    level: float
+    """The 8-bit grey level of the strokes, inverted if they are dark."""
+
+    def list_rows(self, columns: AnyArray, row_count: int) -> AnyArray:
+        """Returns the row of each pixel, (n, len(columns)), of a band twice as tall as the line."""
+        offsets = np.arange(-round(self.height), round(self.height) + 1)
+        middles = np.rint(self.row + self.slope * columns).astype(int)
+        return np.asarray((middles + offsets[:, None]).clip(0, row_count - 1))
+
+    def is_within(self, other: TextLine) -> bool:
+        """Returns whether this line continues another line, or lies on it."""
+        column = (self.left + self.right) / 2
+        offset = self.row - other.row + (self.slope - other.slope) * column
+        gap = max(self.left - other.right, other.left - self.right)
+        return abs(offset) < other.height / 2 and gap < _MAX_GAP_HEIGHTS * other.height
+
+
+class _Shape(NamedTuple):
+    """A connected set of pixels that may be a letter, a part of a letter, or a joined word."""
+
+    left: int
+    top: int
+    pixels: ImageUint8
+    """1 on the shape and 0 elsewhere, within the shape's bounding box."""
+    area: int
+    edges: tuple[int, int]
+    """Length of the horizontal and of the vertical parts of the outline, in pixels."""
+
+    @property
+    def ink(self) -> float:
+        """The length of the shape's strokes, in pixels: half of the outline, without its steps."""
+        return np.pi / 8 * sum(self.edges)
+
+
+def find_lines(brightness: ImageUint8, known: Sequence[TextLine] | None = None) -> list[TextLine]:
+    """Returns the lines of text in a frame's brightness, (H, W), except for titles.
+
+    Args:
+        known: the lines of nearby frames, to whose rows the search is limited. A word that is too
+            short to be told from other shapes counts if it has the place and lettering of one.
+    """
+    lines = []
+    for is_dark in False, True:
+        hints = [line for line in known or () if line.is_dark == is_dark]
+        bands = (
+            [slice(0, len(brightness))] if known is None else _merge_bands(hints, len(brightness))
+        )
+        image = ~brightness if is_dark and bands else brightness
+        for chain in _chain_shapes([x for rows in bands for x in _find_shapes(image, rows)]):
+            line = _fit_line(chain, image, is_dark)
+            if _is_text(line, chain, image):
+                lines.append(line)
+            elif hint := next((hint for hint in hints if _is_word_of(line, hint)), None):
+                lines.append(hint._replace(left=line.left, right=line.right))
+
+    def hides(line: TextLine, other: TextLine) -> bool:
+        """Tells whether `other` is part of a title, or the outline, shadow or gaps of `line`."""
+        if line.height > _HEIGHT_FRACTIONS[1] * max(brightness.shape):
+            return other.is_within(line)
+        dark, light = (line, other) if line.is_dark else (other, line)
+        is_dark_longer = dark.right - dark.left > _MAX_SIZE_RATIO * (light.right - light.left)
+        return line.is_dark == is_dark_longer != other.is_dark and other.is_within(line)
+
+    return [other for other in lines if not any(hides(line, other) for line in lines)]
+
+
+def trace_strokes(channel: ImageUint8, line: TextLine) -> tuple[AnyArray, AnyArray]:
+    """Returns the rows and columns of all strokes of a line, in one channel of a frame, (H, W).
+
+    The line goes on as far as shapes of its lettering follow. Dots, accents and letters on a ground
+    of little contrast belong to it. Wider or softer things, and things that cross it, do not.
+    """
+    columns = np.arange(channel.shape[1])
+    rows = line.list_rows(columns, len(channel))
+    band = ~channel[rows, columns] if line.is_dark else channel[rows, columns]
+    mask = _find_strokes(band, line).view(np.uint8)
+    labels, stats, sharpness = _label_shapes(mask, grow_mask(band, 1), band, step_fraction=0.5)
+    lefts, tops, widths, heights, areas = stats.T
+    rights, quarter = lefts + widths, len(band) // 4
+    core_areas = np.bincount(labels[quarter:-quarter].ravel(), minlength=len(stats))
+    is_central = core_areas > _MIN_OVERLAP_FRACTION * areas
+    is_opaque = np.isin(range(len(stats)), labels[band > line.level - _MIN_STEP_GREY_LEVELS / 3])
+    is_sharp = is_opaque & (sharpness > _MIN_SHARP_FRACTION)
+    is_letter = is_sharp & is_central & (np.maximum(heights, widths) > quarter / 2)
+
+    left, right, gap = line.left, line.right, _MAX_GAP_HEIGHTS * line.height
+    while True:
+        is_near = is_letter & (lefts < right + gap) & (rights > left - gap)
+        ends = lefts[is_near].min(initial=left), rights[is_near].max(initial=right)
+        if ends == (left, right):
+            break
+        left, right = ends
+    # Within the line, a letter may touch something of its own colour.
+    is_member = is_opaque & is_central & (sharpness > _MIN_OVERLAP_FRACTION)
+    is_member &= (lefts < right + quarter) & (rights > left - quarter)
+    is_beside = cv2.dilate(is_member[labels].view(np.uint8), np.ones((quarter | 1, 3))) > 0
+    is_accent = is_sharp & np.isin(range(len(stats)), labels[is_beside])
+    is_accent &= (tops > 0) & (tops + heights < len(band))
+    is_kept = (is_member | is_accent)[labels]
+    return rows[is_kept], np.nonzero(is_kept)[1]
+
+
+def _merge_bands(lines: Sequence[TextLine], row_count: int) -> list[slice]:
+    """Returns separate ranges of rows that hold the bands of some lines."""
+    is_held = np.zeros(row_count, bool)
+    for line in lines:
+        rows = line.list_rows(np.array([line.left, line.right]), row_count)
+        is_held[rows.min() : rows.max() + 1] = True
+    ends = np.flatnonzero(np.diff(is_held, prepend=False, append=False))
+    return [slice(*pair) for pair in ends.reshape(-1, 2).tolist()]
+
+
+def _remove_strokes(image: ImageUint8, radius: float) -> AnyArray:
+    """Returns an image without the light structures that are thinner than twice `radius` pixels."""
+    return grow_mask(shrink_mask(image, round(radius)), round(radius))
+
+
+def _find_strokes(image: ImageUint8, line: TextLine) -> BoolMask:
+    """Returns the pixels of an image that have the grey level and the width of a line's strokes."""
+    ground = _remove_strokes(image, line.stroke_width + 1).astype(np.float32)
+    contrast = np.maximum(line.level - ground, _MIN_STEP_GREY_LEVELS / 2)
+    is_covered = image - ground > _MIN_OVERLAP_FRACTION * contrast
+    return np.asarray(is_covered & (image > line.level - _MIN_STEP_GREY_LEVELS))
+
+
+def _label_shapes(
+    mask: ImageUint8, peaks: ImageUint8, image: ImageUint8, step_fraction: float = 1
+) -> tuple[AnyArray, AnyArray, AnyArray]:
+    """Labels the connected parts of a mask, (H, W) of 0 and 1, and measures how sharp they are.
+
+    Args:
+        peaks: the grey levels, (H, W), from which `image` has to drop beside an outline.
+        step_fraction: the size of a sharp drop, as a fraction of `_MIN_STEP_GREY_LEVELS`.
+
+    Returns:
+        The labels, OpenCV's statistics of each label, and the sharp fraction of each outline.
+    """
+    count, components, stats, _ = cv2.connectedComponentsWithStats(mask)
+    labels = np.asarray(components, np.int32)
+    outline = np.flatnonzero(mask > shrink_mask(mask, 1))
+    steps = peaks.flat[outline] - shrink_mask(image, 2).flat[outline]
+    is_sharp = steps >= step_fraction * _MIN_STEP_GREY_LEVELS
+    sharp_px, outline_px = (np.bincount(labels.flat[outline], x, count) for x in (is_sharp, None))
+    return labels, stats, sharp_px / outline_px.clip(1)
+
+
+def _find_shapes(image: ImageUint8, rows: slice) -> Iterator[_Shape]:
+    """Yields the light, thin and sharp shapes of a letter's size in some rows of an image."""
+    lowest_px, highest_px = np.multiply(_HEIGHT_FRACTIONS, max(image.shape))
+    image = image[rows]
+    ground = _remove_strokes(image, highest_px / 6)  # a bold stroke has a third of the height
+    is_thin = cv2.subtract(image, ground) >= _MIN_STEP_GREY_LEVELS
+    mask = (is_thin & (image >= _MIN_GREY_LEVELS[0])).view(np.uint8)
+    labels, stats, sharpness = _label_shapes(mask, image, image)
+    _, tops, _, heights, _ = stats.T
+    is_whole = (tops > 0) & (tops + heights < len(image))
+    has_size = (lowest_px <= heights) & (heights <= _MAX_SIZE_RATIO * highest_px)  # titles too
+    for label in np.flatnonzero(is_whole & has_size & (sharpness > _MIN_SHARP_FRACTION)):
+        left, top, width, height, area = stats[label].tolist()
+        pixels = (labels[top : top + height, left : left + width] == label).view(np.uint8)
+        across, along = (2 * (area - np.count_nonzero(x[1:] & x[:-1])) for x in (pixels, pixels.T))
+        yield _Shape(left, top + rows.start, pixels, area, (int(across), int(along)))
+
+
+def _chain_shapes(shapes: Sequence[_Shape]) -> Iterator[list[_Shape]]:
+    """Yields the groups of similar shapes that stand side by side, each from left to right."""
+    values = [(x.left, x.top, *x.pixels.shape, x.area / x.ink) for x in shapes]
+    lefts, tops, heights, widths, stroke_widths = np.reshape(values, (-1, 5)).T
+    rights, bottoms, log_sizes = lefts + widths, tops + heights, np.log([heights, stroke_widths])
+    is_free = np.ones(len(shapes), bool)
+    while is_free.any():
+        chain = [int(is_free.argmax())]
+        is_free[chain] = False
+        for index in chain:
+            gaps = np.maximum(lefts - rights[index], lefts[index] - rights)
+            overlaps = np.minimum(bottoms, bottoms[index]) - np.maximum(tops, tops[index])
+            ratios = np.exp(abs(log_sizes - log_sizes[:, [index]]).max(axis=0))
+            is_linked = is_free & (ratios < _MAX_SIZE_RATIO)
+            is_linked &= gaps < _MAX_GAP_HEIGHTS * np.maximum(heights, heights[index])
+            is_linked &= overlaps > _MIN_OVERLAP_FRACTION * np.minimum(heights, heights[index])
+            is_free &= ~is_linked
+            chain += np.flatnonzero(is_linked).tolist()
+        yield sorted((shapes[index] for index in chain), key=lambda shape: shape.left)
+
+
+def _list_pixels(chain: Sequence[_Shape]) -> tuple[AnyArray, AnyArray]:
+    """Returns the rows and the columns of all pixels of some shapes."""
+    points = [np.add(np.argwhere(shape.pixels), (shape.top, shape.left)) for shape in chain]
+    rows, columns = np.concatenate(points).T
+    return rows, columns
+
+
+def _fit_line(chain: Sequence[_Shape], image: ImageUint8, is_dark: bool) -> TextLine:
+    """Returns the narrowest straight line that holds a chain of shapes."""
+    rows, columns = _list_pixels(chain)
+    centred = columns - columns.mean()
+    slope = centred @ rows / (centred @ centred + 1)
+    if np.ptp(rows - slope * columns) >= np.ptp(rows) - 1:
+        slope = 0  # ascenders and descenders alone suggest a tilt
+    offsets = rows - slope * columns
+    return TextLine(
+        is_dark,
+        left=int(columns.min()),
+        right=int(columns.max()) + 1,
+        row=float(offsets.min() + offsets.max()) / 2,
+        slope=float(slope),
+        height=float(np.ptp(offsets)) + 1,
+        stroke_width=len(rows) / sum(shape.ink for shape in chain),
+        level=float(np.quantile(image[rows, columns], 0.75)),
+    )
+
+
+def _is_text(line: TextLine, chain: Sequence[_Shape], image: ImageUint8) -> bool:
+    """Returns whether a chain is long, flat in colour, straight, intricate, and no pattern."""
+    length = (line.right - line.left) / line.height
+    if len(chain) < 2 or length < _MAX_SIZE_RATIO or line.level < _MIN_GREY_LEVELS[1]:
+        return False
+    evidence = length, sum(shape.ink for shape in chain) - _MIN_INK_PX
+    spread = line.level - np.median(image[_list_pixels(chain)])
+    if spread > np.multiply(_MAX_SPREAD_GREY_LEVELS, evidence).min():
+        return False
+    areas = [shape.area for shape in chain]
+    height = np.average([len(shape.pixels) for shape in chain], weights=areas)
+    horizontal, vertical = np.sum([shape.edges for shape in chain], axis=0)
+    # A chain can wander through foliage, or run along the stripes of a railing.
+    if line.height > _MAX_SIZE_RATIO * height or horizontal > _MAX_SIZE_RATIO * vertical:
+        return False
+    if sum(areas) > _MAX_SOLIDITY * sum(map(_measure_hull, chain)):
+        return False
+    return _measure_repetition(line, image) < _MIN_PATTERN_CORRELATION
+
+
+def _measure_repetition(line: TextLine, image: ImageUint8) -> float:
+    """Returns how well a typical square of a line correlates with the best square after it."""
+    columns, side = np.arange(line.left, line.right), round(line.height)
+    band = image[line.list_rows(columns, len(image))[side // 2 :][:side], columns]
+    correlations = []
+    for left in range(0, len(columns) - side - side // 2, side):
+        following = band[:, left + side // 2 : left + (_MAX_GAP_HEIGHTS + 2) * side]
+        square = band[:, left : left + side]
+        correlations.append(cv2.matchTemplate(following, square, cv2.TM_CCOEFF_NORMED).max())
+    return float(np.median(correlations))
+
+
+def _measure_hull(shape: _Shape) -> int:
+    """Returns the area of a shape's convex hull, in pixels."""
+    hull = cv2.convexHull(cv2.findNonZero(shape.pixels))
+    return cv2.countNonZero(cv2.fillConvexPoly(shape.pixels.copy(), hull, 1))
+
+
+def _is_word_of(word: TextLine, line: TextLine) -> bool:
+    """Returns whether a chain of shapes has the place and the lettering of another frame's line."""
+    # A word without ascenders and descenders is half as tall as a line with both.
+    is_tall = 1 / _MAX_SIZE_RATIO**2 < word.height / line.height < _MAX_SIZE_RATIO
+    is_as_bold = 1 / _MAX_SIZE_RATIO < word.stroke_width / line.stroke_width < _MAX_SIZE_RATIO
+    is_as_light = word.level > line.level - _MIN_STEP_GREY_LEVELS / 4
+    return is_tall and is_as_bold and is_as_light and word.is_within(line)
