@@ -22,7 +22,6 @@ from benchmarks import report
 from tests.helpers import make_engine, random_blocks, stack_images, to_frames
 from tests.pipeline.helpers import stylize_still
 from tests.scenes import Scene, procedural_image
-from tests.subjects.test_captions import find_captions
 from vidstyle.blocks import gram, non_occlusion_mask, warp
 from vidstyle.config.settings import Settings
 from vidstyle.engine import Engine
@@ -31,6 +30,7 @@ from vidstyle.nst import optimizers
 from vidstyle.ops.filters import box_blur
 from vidstyle.ops.resize import _MAX_SHRINK_FACTORS, resize
 from vidstyle.ops.sinkhorn import SinkhornTransport
+from vidstyle.subjects.captions import CaptionHistory
 from vidstyle.subjects.people import find_people
 from vidstyle.types import Frame, to_float
 
@@ -251,7 +251,7 @@ def stylize_captioned_portrait(device):
     portrait[140:] = 90
     cv2.putText(portrait, "HELLO HOME", (20, 155), cv2.FONT_HERSHEY_PLAIN, 0.9, (255, 255, 255), 2)
     assert all(mask.max() > 0.9 for mask in find_people(to_float(portrait)))
-    assert find_captions(portrait).max() == 1
+    assert CaptionHistory().follow(0, portrait).lines
     return stylize_still(make_engine(device=device, working_size=80), portrait).astype(int)
 
 

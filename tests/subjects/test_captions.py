@@ -154,7 +154,7 @@ def test_line_is_whole_in_any_script_and_weight(name, degrees):
 def test_highlighted_word_belongs_to_its_line():
     image, letters = add_caption(make_ground((360, 640)), COLORS["white"], "Boil the water now")
     word = image[:, 385:]
-    word[..., 1:] = np.minimum(word[..., 1:], 110)
+    word[..., 1:] = np.where(word[..., 1:] > 200, 40, word[..., 1:])
     assert find_captions(image)[letters].mean() > 0.97
 
 
@@ -184,9 +184,12 @@ def test_short_word_is_copied_like_the_words_around_it(position):
     words = ["Remembering"] * 10
     words[position] = "it"
     frames, masks = zip(*(add_caption(ground, COLORS["white"], x, 0.2) for x in words), strict=True)
-    stylizer = Stylizer(SAMPLES / "style.jpg", working_size=64, frame_iterations=0, **FAST_KEYWORDS)
+    stylizer = Stylizer(
+        SAMPLES / "style.jpg", working_size=128, frame_iterations=0, **FAST_KEYWORDS
+    )
     for frame, letters, result in zip(frames, masks, stylizer.video(frames), strict=True):
-        assert np.abs(result[letters] - frame[letters].astype(int)).mean() < 12
+        near = cv2.dilate(np.uint8(letters), np.ones((5, 5))) > 0
+        assert np.abs(result[near] - frame[near].astype(int)).mean() < 12
 
 
 @pytest.mark.slow

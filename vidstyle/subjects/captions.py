@@ -53,12 +53,13 @@ def find_captions(frame: ImageUint8, known: Sequence[TextLine], size: Size) -> M
         size: (height, width) of the mask.
     """
     small = shrink(frame, _MAX_SIDE_PX, min_side=1)
-    brightness, peaks = _measure_brightness(small), max_channel(small)
+    brightness = _measure_brightness(small)
+    chroma = max_channel(small) - ~max_channel(~small)
     mask = np.zeros_like(brightness)
     for line in find_lines(brightness, known):
         mask[trace_strokes(brightness, line)] = 255
-        if not line.is_dark:  # a highlighted word in red or green is as bright in one channel
-            mask[trace_strokes(peaks, line._replace(level=255))] = 255
+        # A highlighted word, in red or green, is about as saturated as the others are bright.
+        mask[trace_strokes(chroma, line._replace(is_dark=False, level=0.8 * line.level))] = 255
     return to_float(resize(cv2.blur(grow_mask(mask, _RIM_PX), (3, 3)), size, "bilinear"))
 
 

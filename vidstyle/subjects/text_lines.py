@@ -39,7 +39,7 @@ _MIN_INK_PX = 125
 or smaller shapes."""
 _MAX_SOLIDITY = 0.85
 """Largest fraction of their convex hulls that a line's letters cover. Lit windows cover more."""
-_MIN_PATTERN_CORRELATION = 0.75
+_MIN_PATTERN_CORRELATION = 0.7
 """Correlation of a row with its own continuation from which the row is a pattern, such as window
 frames or stars."""
 _MAX_SPREAD_GREY_LEVELS = 1.5, 0.1
@@ -133,6 +133,16 @@ def trace_strokes(channel: ImageUint8, line: TextLine) -> tuple[AnyArray, AnyArr
     The line goes on as far as shapes of its lettering follow. Dots, accents and letters on a ground
     of little contrast belong to it. Wider or softer things, and things that cross it, do not.
     """
+    rows, columns = _trace_band(channel, line)
+    if len(rows) and np.ptp(columns) > line.right - line.left + line.height:
+        # The few letters that have revealed the line may not show its direction.
+        left, right, row, slope, _ = _fit_band(rows, columns)
+        return _trace_band(channel, line._replace(left=left, right=right, row=row, slope=slope))
+    return rows, columns
+
+
+def _trace_band(channel: ImageUint8, line: TextLine) -> tuple[AnyArray, AnyArray]:
+    """Returns the result of `trace_strokes` within the straight band of a line."""
     columns = np.arange(channel.shape[1])
     rows = line.list_rows(columns, len(channel))
     band = ~channel[rows, columns] if line.is_dark else channel[rows, columns]
@@ -142,7 +152,9 @@ def trace_strokes(channel: ImageUint8, line: TextLine) -> tuple[AnyArray, AnyArr
     rights, quarter = lefts + widths, len(band) // 4
     core_areas = np.bincount(labels[quarter:-quarter].ravel(), minlength=len(stats))
     is_central = core_areas > _MIN_OVERLAP_FRACTION * areas
-    is_opaque = np.isin(range(len(stats)), labels[band > line.level - _MIN_STEP_GREY_LEVELS / 3])
+    # A thin stroke is nearly all edge, and has the line's own level in only a few pixels.
+    is_full = band > line.level - _MIN_STEP_GREY_LEVELS / 6
+    is_opaque = np.bincount(labels[is_full], minlength=len(stats)) > areas / 7
     is_sharp = is_opaque & (sharpness > _MIN_SHARP_FRACTION)
     is_letter = is_sharp & is_central & (np.maximum(heights, widths) > quarter / 2)
 
@@ -154,7 +166,7 @@ def trace_strokes(channel: ImageUint8, line: TextLine) -> tuple[AnyArray, AnyArr
             break
         left, right = ends
     # Within the line, a letter may touch something of its own colour.
-    is_member = is_opaque & is_central & (sharpness > _MIN_OVERLAP_FRACTION)
+    is_member = is_opaque & is_central & (sharpness > _MIN_SHARP_FRACTION**2)
     is_member &= (lefts < right + quarter) & (rights > left - quarter)
     is_beside = cv2.dilate(is_member[labels].view(np.uint8), np.ones((quarter | 1, 3))) > 0
     is_accent = is_sharp & np.isin(range(len(stats)), labels[is_beside])
@@ -256,27 +268,28 @@ def _list_pixels(chain: Sequence[_Shape]) -> tuple[AnyArray, AnyArray]:
 def _fit_line(chain: Sequence[_Shape], image: ImageUint8, is_dark: bool) -> TextLine:
     """Returns the narrowest straight line that holds a chain of shapes."""
     rows, columns = _list_pixels(chain)
-    centred = columns - columns.mean()
-    slope = centred @ rows / (centred @ centred + 1)
-    if np.ptp(rows - slope * columns) >= np.ptp(rows) - 1:
-        slope = 0  # ascenders and descenders alone suggest a tilt
-    offsets = rows - slope * columns
-    return TextLine(
-        is_dark,
-        left=int(columns.min()),
-        right=int(columns.max()) + 1,
-        row=float(offsets.min() + offsets.max()) / 2,
-        slope=float(slope),
-        height=float(np.ptp(offsets)) + 1,
-        stroke_width=len(rows) / sum(shape.ink for shape in chain),
-        level=float(np.quantile(image[rows, columns], 0.75)),
-    )
+    stroke_width = len(rows) / sum(shape.ink for shape in chain)
+    level = float(np.quantile(image[rows, columns], 0.75))
+    return TextLine(is_dark, *_fit_band(rows, columns), stroke_width, level)
+
+
+def _fit_band(rows: AnyArray, columns: AnyArray) -> tuple[int, int, float, float, float]:
+    """Returns the fields from `TextLine.left` to `height` of a narrow band around some pixels."""
+    corners = cv2.convexHull(np.stack([columns, rows], axis=1).astype(np.int32))[:, 0]
+    slopes = np.arange(-100, 101) / 200
+    offsets = corners[:, 1] - slopes[:, None] * corners[:, 0]
+    heights = np.ptp(offsets, axis=1) + 1
+    # Ascenders and descenders alone suggest a slight tilt, which must not win.
+    best = np.argmin(np.where(slopes == 0, 0.8 * heights, heights))
+    row = offsets[best].min() + (heights[best] - 1) / 2
+    left, right = int(columns.min()), int(columns.max()) + 1
+    return left, right, float(row), float(slopes[best]), float(heights[best])
 
 
 def _is_text(line: TextLine, chain: Sequence[_Shape], image: ImageUint8) -> bool:
     """Returns whether a chain is long, flat in colour, straight, intricate, and no pattern."""
     length = (line.right - line.left) / line.height
-    if len(chain) < 2 or length < _MAX_SIZE_RATIO or line.level < _MIN_GREY_LEVELS[1]:
+    if length < _MAX_SIZE_RATIO or line.level < _MIN_GREY_LEVELS[1]:
         return False
     evidence = length, sum(shape.ink for shape in chain) - _MIN_INK_PX
     spread = line.level - np.median(image[_list_pixels(chain)])
@@ -297,6 +310,7 @@ def _measure_repetition(line: TextLine, image: ImageUint8) -> float:
     """Returns how well a typical square of a line correlates with the best square after it."""
     columns, side = np.arange(line.left, line.right), round(line.height)
     band = image[line.list_rows(columns, len(image))[side // 2 :][:side], columns]
+    band = (band - band.mean(axis=1, keepdims=True)).astype(np.float32)  # text repeats its rows
     correlations = []
     for left in range(0, len(columns) - side - side // 2, side):
         following = band[:, left + side // 2 : left + (_MAX_GAP_HEIGHTS + 2) * side]

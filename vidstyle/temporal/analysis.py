@@ -23,14 +23,11 @@ from vidstyle.progress import timed
 from vidstyle.shots.noise import NOISE_GAP_FRAMES, Noise
 from vidstyle.shots.normalization import NormalizedFrame
 from vidstyle.shots.shot_state import Painting, ShotState
-from vidstyle.subjects.captions import SEARCH_INTERVAL_FRAMES
 from vidstyle.subjects.skin_hue import match_skin_hue
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.detail import Detail, detail_change_mask, extract_detail
 from vidstyle.types import FloatArray, Flow, Frame, ImageUint8, Size
 
-LOOK_AHEAD_FRAMES = 2 * SEARCH_INTERVAL_FRAMES
-"""Number of following frames that the analysis of a frame reads, for noise and captions."""
 _FLASH_THRESHOLD = 0.02
 """Mean absolute illumination change between two frames, in [0, 1], above which the flow is
 estimated again on high-pass filtered frames. Ordinary footage stays below 0.01."""
@@ -118,8 +115,8 @@ def create_describer(
 ) -> Callable[[list[NormalizedFrame], StyleBlend], Described]:
     """Returns a function that analyses a shot's frames in order, except for the optical flow.
 
-    The function takes a list of a frame and the next `LOOK_AHEAD_FRAMES` frames, and the frame's
-    style weights and masks.
+    The function takes a list of a frame and the frames that follow, in which noise and captions
+    are measured, and the frame's style weights and masks.
 
     Args:
         shot: the measurements of the shot before the first frame to analyse.

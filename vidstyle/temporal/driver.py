@@ -24,9 +24,9 @@ from vidstyle.progress import Step
 from vidstyle.shots.normalization import NormalizedFrame, normalize_frames
 from vidstyle.shots.scan import ShotScan
 from vidstyle.shots.shot_state import ShotState, analyze_shot
+from vidstyle.subjects.captions import SEARCH_INTERVAL_FRAMES
 from vidstyle.temporal import propagation, ruder
 from vidstyle.temporal.analysis import (
-    LOOK_AHEAD_FRAMES,
     FrameAnalysis,
     FrameContent,
     add_flow,
@@ -228,8 +228,8 @@ def _analyze_frames(
 
 
 def _look_ahead(frames: Iterator[NormalizedFrame]) -> Iterator[list[NormalizedFrame]]:
-    """Yields a list for each frame: the frame, and up to `LOOK_AHEAD_FRAMES` following frames."""
-    window = [*islice(frames, LOOK_AHEAD_FRAMES + 1)]
+    """Yields for each frame a list of it and the following frames for two caption searches."""
+    window = [*islice(frames, 2 * SEARCH_INTERVAL_FRAMES + 1)]
     while window:
         yield window
         window = [*window[1:], *islice(frames, 1)]
