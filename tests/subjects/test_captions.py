@@ -151,6 +151,17 @@ def test_line_is_whole_in_any_script_and_weight(name, degrees):
         assert kept.min() > 0.9 or (may_be_painted and not kept.any())
 
 
+def test_short_line_is_kept_with_the_line_above_and_for_as_long_as_it_stays():
+    ground = make_ground((80, 640))
+    long, _ = add_caption(ground, COLORS["white"], "Where have you been", 0.35)
+    short, letters = add_caption(ground, COLORS["white"], "No", 0.35)
+    both, alone = (np.vstack([x[20:], short[48:], ground]) for x in (long, ground))
+    is_letter = np.pad(letters[48:], ((60, 80), (0, 0)))
+    assert not find_captions(alone).any()
+    assert find_captions(both)[is_letter].min() > 0.9
+    assert find_captions(alone, both, *[alone] * 10)[is_letter].min() > 0.9
+
+
 def test_highlighted_word_belongs_to_its_line():
     image, letters = add_caption(make_ground((360, 640)), COLORS["white"], "Boil the water now")
     word = image[:, 385:]

@@ -40,7 +40,8 @@ class CaptionHistory(NamedTuple):
 
     def follow(self, position: int, frame: ImageUint8) -> CaptionHistory:
         """Returns the history with a search of the frame, (H, W, 3), at a position in the shot."""
-        lines = tuple(find_lines(_measure_brightness(shrink(frame, _MAX_SIDE_PX, min_side=1))))
+        brightness = _measure_brightness(shrink(frame, _MAX_SIDE_PX, min_side=1))
+        lines = tuple(find_lines(brightness, self.lines, searches_all_rows=True))
         return CaptionHistory((*self.searches[-5:], lines), position + SEARCH_INTERVAL_FRAMES)
 
 
@@ -56,7 +57,7 @@ def find_captions(frame: ImageUint8, known: Sequence[TextLine], size: Size) -> M
     brightness = _measure_brightness(small)
     chroma = max_channel(small) - ~max_channel(~small)
     mask = np.zeros_like(brightness)
-    for line in find_lines(brightness, known):
+    for line in find_lines(brightness, known, searches_all_rows=False):
         mask[trace_strokes(brightness, line)] = 255
         # A highlighted word, in red or green, is about as saturated as the others are bright.
         mask[trace_strokes(chroma, line._replace(is_dark=False, level=0.8 * line.level))] = 255

@@ -70,12 +70,37 @@ class TextLine(NamedTuple):
         middles = np.rint(self.row + self.slope * columns).astype(int)
         return np.asarray((middles + offsets[:, None]).clip(0, row_count - 1))
 
+    @property
+    def length(self) -> int:
+        """The number of columns that the line spans."""
+        return self.right - self.left
+
     def is_within(self, other: TextLine) -> bool:
         """Returns whether this line continues another line, or lies on it."""
-        column = (self.left + self.right) / 2
-        offset = self.row - other.row + (self.slope - other.slope) * column
         gap = max(self.left - other.right, other.left - self.right)
-        return abs(offset) < other.height / 2 and gap < _MAX_GAP_HEIGHTS * other.height
+        return self._measure_offset(other) < 0.5 and gap < _MAX_GAP_HEIGHTS * other.height
+
+    def adjoins(self, other: TextLine) -> bool:
+        """Returns whether this line lies right above or below another line, as in one subtitle."""
+        overlaps = other.left < self.right and self.left < other.right
+        return (
+            overlaps
+            and self.slope == other.slope
+            and 0.5 < self._measure_offset(other) < _MAX_GAP_HEIGHTS
+        )
+
+    def is_alike(self, other: TextLine) -> bool:
+        """Returns whether this line has about the size, weight and grey level of another line."""
+        # A word without ascenders and descenders is half as tall as a line with both.
+        is_tall = _MAX_SIZE_RATIO**-2 < self.height / other.height < _MAX_SIZE_RATIO
+        is_bold = 1 / _MAX_SIZE_RATIO < self.stroke_width / other.stroke_width < _MAX_SIZE_RATIO
+        is_light = self.level > other.level - _MIN_STEP_GREY_LEVELS / 4
+        return is_tall and is_bold and is_light and self.is_dark == other.is_dark
+
+    def _measure_offset(self, other: TextLine) -> float:
+        """Returns the vertical distance of this line's middle from another line, in its heights."""
+        column = (self.left + self.right) / 2
+        return abs(self.row - other.row + (self.slope - other.slope) * column) / other.height
 
 
 class _Shape(NamedTuple):
@@ -95,36 +120,45 @@ class _Shape(NamedTuple):
         return np.pi / 8 * sum(self.edges)
 
 
-def find_lines(brightness: ImageUint8, known: Sequence[TextLine] | None = None) -> list[TextLine]:
+def find_lines(
+    brightness: ImageUint8, known: Sequence[TextLine], searches_all_rows: bool
+) -> list[TextLine]:
     """Returns the lines of text in a frame's brightness, (H, W), except for titles.
 
+    Words that are too short to be told from other shapes count if they have the lettering of
+    another line, and stand in that line's place or right above or below it.
+
     Args:
-        known: the lines of nearby frames, to whose rows the search is limited. A word that is too
-            short to be told from other shapes counts if it has the place and lettering of one.
+        known: the lines of nearby frames.
+        searches_all_rows: whether to search beyond the rows of `known`.
     """
-    lines = []
+    lines: list[TextLine] = []
+    rejected: list[TextLine] = []
     for is_dark in False, True:
-        hints = [line for line in known or () if line.is_dark == is_dark]
-        bands = (
-            [slice(0, len(brightness))] if known is None else _merge_bands(hints, len(brightness))
-        )
+        hints = [line for line in known if line.is_dark == is_dark]
+        row_count = len(brightness)
+        bands = [slice(0, row_count)] if searches_all_rows else _merge_bands(hints, row_count)
         image = ~brightness if is_dark and bands else brightness
         for chain in _chain_shapes([x for rows in bands for x in _find_shapes(image, rows)]):
             line = _fit_line(chain, image, is_dark)
             if _is_text(line, chain, image):
                 lines.append(line)
-            elif hint := next((hint for hint in hints if _is_word_of(line, hint)), None):
+            elif hint := next((x for x in hints if line.is_alike(x) and line.is_within(x)), None):
                 lines.append(hint._replace(left=line.left, right=line.right))
+            elif len(chain) > 1:
+                rejected.append(line)
+    lines += [x for x in rejected if any(x.is_alike(line) and x.adjoins(line) for line in lines)]
 
-    def hides(line: TextLine, other: TextLine) -> bool:
-        """Tells whether `other` is part of a title, or the outline, shadow or gaps of `line`."""
-        if line.height > _HEIGHT_FRACTIONS[1] * max(brightness.shape):
-            return other.is_within(line)
-        dark, light = (line, other) if line.is_dark else (other, line)
-        is_dark_longer = dark.right - dark.left > _MAX_SIZE_RATIO * (light.right - light.left)
-        return line.is_dark == is_dark_longer != other.is_dark and other.is_within(line)
+    # A title has short letters too. An outline, a shadow and the gaps between letters form lines.
+    titles = [x for x in lines if x.height > _HEIGHT_FRACTIONS[1] * max(brightness.shape)]
 
-    return [other for other in lines if not any(hides(line, other) for line in lines)]
+    def is_hidden(line: TextLine) -> bool:
+        longer = [x for x in lines + rejected if x.length > _MAX_SIZE_RATIO * line.length]
+        light = [x for x in lines if line.is_dark and _MAX_SIZE_RATIO * x.length >= line.length]
+        opposite = [other for other in longer + light if other.is_dark != line.is_dark]
+        return any(map(line.is_within, titles + opposite))
+
+    return [line for line in lines if not is_hidden(line)]
 
 
 def trace_strokes(channel: ImageUint8, line: TextLine) -> tuple[AnyArray, AnyArray]:
@@ -134,7 +168,7 @@ def trace_strokes(channel: ImageUint8, line: TextLine) -> tuple[AnyArray, AnyArr
     of little contrast belong to it. Wider or softer things, and things that cross it, do not.
     """
     rows, columns = _trace_band(channel, line)
-    if len(rows) and np.ptp(columns) > line.right - line.left + line.height:
+    if len(rows) and np.ptp(columns) > line.length + line.height:
         # The few letters that have revealed the line may not show its direction.
         left, right, row, slope, _ = _fit_band(rows, columns)
         return _trace_band(channel, line._replace(left=left, right=right, row=row, slope=slope))
@@ -288,7 +322,7 @@ def _fit_band(rows: AnyArray, columns: AnyArray) -> tuple[int, int, float, float
 
 def _is_text(line: TextLine, chain: Sequence[_Shape], image: ImageUint8) -> bool:
     """Returns whether a chain is long, flat in colour, straight, intricate, and no pattern."""
-    length = (line.right - line.left) / line.height
+    length = line.length / line.height
     if length < _MAX_SIZE_RATIO or line.level < _MIN_GREY_LEVELS[1]:
         return False
     evidence = length, sum(shape.ink for shape in chain) - _MIN_INK_PX
@@ -323,12 +357,3 @@ def _measure_hull(shape: _Shape) -> int:
     """Returns the area of a shape's convex hull, in pixels."""
     hull = cv2.convexHull(cv2.findNonZero(shape.pixels))
     return cv2.countNonZero(cv2.fillConvexPoly(shape.pixels.copy(), hull, 1))
-
-
-def _is_word_of(word: TextLine, line: TextLine) -> bool:
-    """Returns whether a chain of shapes has the place and the lettering of another frame's line."""
-    # A word without ascenders and descenders is half as tall as a line with both.
-    is_tall = 1 / _MAX_SIZE_RATIO**2 < word.height / line.height < _MAX_SIZE_RATIO
-    is_as_bold = 1 / _MAX_SIZE_RATIO < word.stroke_width / line.stroke_width < _MAX_SIZE_RATIO
-    is_as_light = word.level > line.level - _MIN_STEP_GREY_LEVELS / 4
-    return is_tall and is_as_bold and is_as_light and word.is_within(line)
