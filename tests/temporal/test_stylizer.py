@@ -241,6 +241,9 @@ def test_static_video_follows_style_schedule() -> None:
         def select(self, indices):
             return [0, 1], self
 
+        def list_paint(self, indices):
+            return [1.0] * len(indices)
+
         def at(self, frame: Frame) -> StyleBlend:
             return StyleBlend((1.0, 0.0) if frame.index < 1 else (0.0, 1.0))
 

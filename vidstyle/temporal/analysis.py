@@ -20,7 +20,7 @@ from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.ops.tiling import crop
 from vidstyle.ops.warp import invert_flow, sample
 from vidstyle.progress import timed
-from vidstyle.shots.noise import NOISE_GAP_FRAMES, Noise
+from vidstyle.shots.noise import Noise
 from vidstyle.shots.normalization import NormalizedFrame
 from vidstyle.shots.shot_state import Painting, ShotState
 from vidstyle.subjects.skin_hue import match_skin_hue
@@ -115,8 +115,8 @@ def create_describer(
 ) -> Callable[[list[NormalizedFrame], StyleBlend], Described]:
     """Returns a function that analyses a shot's frames in order, except for the optical flow.
 
-    The function takes a list of a frame and the frames that follow, in which noise and captions
-    are measured, and the frame's style weights and masks.
+    The function takes a list of a frame and the next `NOISE_GAP_FRAMES` frames, and the frame's
+    style weights and masks.
 
     Args:
         shot: the measurements of the shot before the first frame to analyse.
@@ -129,12 +129,8 @@ def create_describer(
     def describe(window: list[NormalizedFrame], blend: StyleBlend) -> Described:
         nonlocal shot, stylizer, previous
         frame, earlier = window[0], shot
-        filmed = [later.filmed for later in window[: NOISE_GAP_FRAMES + 1]]
-        noise, captions = shot.noise.follow(frame.position, filmed, size), shot.captions
-        for later in window if stylizer.settings.keeps_subjects else ():
-            if later.position >= captions.next_position:
-                captions = captions.follow(later.position, later.rgb)
-        shot = shot.follow(frame, context.settings)._replace(noise=noise, captions=captions)
+        noise = shot.noise.follow(frame.position, [later.filmed for later in window], size)
+        shot = shot.follow(frame, context.settings)._replace(noise=noise)
         if shot.reference.image is not earlier.reference.image:
             stylizer = context.create_stylizer(shot.reference.image)
         painted = None

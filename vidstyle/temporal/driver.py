@@ -21,17 +21,13 @@ from vidstyle.nst.schedule import MIN_SIDE_PX
 from vidstyle.ops.resize import size_of
 from vidstyle.ops.style_blend import StyleBlend
 from vidstyle.progress import Step
+from vidstyle.shots.noise import NOISE_GAP_FRAMES
 from vidstyle.shots.normalization import NormalizedFrame, normalize_frames
 from vidstyle.shots.scan import ShotScan
 from vidstyle.shots.shot_state import ShotState, analyze_shot
 from vidstyle.subjects.captions import SEARCH_INTERVAL_FRAMES
 from vidstyle.temporal import propagation, ruder
-from vidstyle.temporal.analysis import (
-    FrameAnalysis,
-    FrameContent,
-    add_flow,
-    create_describer,
-)
+from vidstyle.temporal.analysis import FrameAnalysis, FrameContent, add_flow, create_describer
 from vidstyle.temporal.context import ShotContext
 from vidstyle.temporal.frame_optimizer import FrameOptimizer
 from vidstyle.temporal.intervals import Interval, split_into_intervals
@@ -205,7 +201,7 @@ def _analyze_frames(
     checkpoint: Checkpoint | None,
     context: ShotContext,
 ) -> Generator[FrameAnalysis]:
-    """Yields the content and the flow of each frame, which threads compute one interval ahead.
+    """Yields the content, flow and captions of each frame, which are computed one interval ahead.
 
     Args:
         shot: the measurements of the shot before the first of `frames`.
@@ -220,16 +216,28 @@ def _analyze_frames(
         # The occlusion mask of the published method needs the flow in both directions.
         pool.submit(add_flow, context.flow_estimator, mode.is_published, described)
 
-    windows = ((window, context.schedule.at(window[0].original)) for window in _look_ahead(frames))
-    submitted = parallel_map(submit, windows, mode.interval_frames, threads=1)
+    def read_windows() -> Iterator[tuple[list[NormalizedFrame], StyleBlend]]:
+        for window in _look_ahead(frames):
+            upcoming.append(window[0])
+            yield window, context.schedule.at(window[0].original)
+
+    upcoming: deque[NormalizedFrame] = deque()
+    captions, reach = shot.captions, 2 * SEARCH_INTERVAL_FRAMES
+    submitted = parallel_map(submit, read_windows(), max(mode.interval_frames, reach), threads=1)
     with pool, closing(submitted):
         for _ in submitted:
-            yield next(pool.results())
+            frame = next(pool.results())
+            while upcoming and upcoming[0].position <= frame.source.position + reach:
+                later = upcoming.popleft()
+                is_due = later.position >= captions.next_position
+                if is_due and frame.stylizer.settings.keeps_subjects:
+                    captions = captions.follow(later.position, later.rgb)
+            yield frame._replace(shot=frame.shot._replace(captions=captions))
 
 
 def _look_ahead(frames: Iterator[NormalizedFrame]) -> Iterator[list[NormalizedFrame]]:
-    """Yields for each frame a list of it and the following frames for two caption searches."""
-    window = [*islice(frames, 2 * SEARCH_INTERVAL_FRAMES + 1)]
+    """Yields a list for each frame: the frame, and up to `NOISE_GAP_FRAMES` following frames."""
+    window = [*islice(frames, NOISE_GAP_FRAMES + 1)]
     while window:
         yield window
         window = [*window[1:], *islice(frames, 1)]
