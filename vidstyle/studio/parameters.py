@@ -49,7 +49,7 @@ class Parameters:
     preserve_skin: float = 1.0
     """Fraction of their own colours that skin and hair keep, in [0, 1]."""
     preserve_faces: float = 1.0
-    """How much faces and skin are spared the style's strokes, in [0, 1]."""
+    """Fraction of their usual protection from strokes that faces and skin get, in [0, 1]."""
     size: int = 0
     """Longest side of the output in pixels. 0 keeps the size of the input."""
     preset: str = "balanced"

@@ -165,7 +165,7 @@ def trace_strokes(channel: ImageUint8, line: TextLine) -> tuple[AnyArray, AnyArr
     """Returns the rows and columns of all strokes of a line, in one channel of a frame, (H, W).
 
     The line goes on as far as shapes of its lettering follow. Dots, accents and letters on a ground
-    of little contrast belong to it. Wider or softer things, and things that cross it, do not.
+    of little contrast belong to it. Wider, softer or crossing shapes do not.
     """
     rows, columns = _trace_band(channel, line)
     if len(rows) and np.ptp(columns) > line.length + line.height:

@@ -110,7 +110,7 @@ class StyleSchedule:
         return StyleBlend(shown, masks)
 
     def _read_masks(self, frame: Frame) -> torch.Tensor:
-        """Returns a frame's masks, (N, 1, H, W), with that of a background style."""
+        """Returns a frame's masks, (N, 1, H, W), including the mask of a background style."""
         masks = np.stack([read(frame) for read in self._readers])
         masks = masks.clip(0, 1)  # an enlarged mask overshoots, and no weight may be negative
         if self._settings.mask_invert:
