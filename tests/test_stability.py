@@ -157,13 +157,3 @@ def test_batch_error_has_the_outputs_and_the_failures(files, capsys):
     assert isinstance(error.failures.pop(Path("clips/b.mp4")), vidstyle.MediaError)
     assert not error.failures
     assert "0% starting" in capsys.readouterr().err
-
-
-@pytest.mark.parametrize(("old", "new"), [("first-iterations", "iterations"), ("weights", "model")])
-def test_old_name_is_refused_with_its_successor(old, new):
-    with pytest.raises(vidstyle.UsageError, match=rf"did you mean --{new}\?"):
-        parse(["clip.mp4", f"--{old}", "5"])
-    with pytest.raises(vidstyle.UsageError, match=rf"did you mean --{new}\?"):
-        parse(["clip.mp4", f"--{old}=5"])
-    with pytest.raises(vidstyle.UsageError, match=rf"did you mean {new}\?"):
-        Settings.load(**{old.replace("-", "_"): 5})

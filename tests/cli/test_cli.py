@@ -167,6 +167,7 @@ USAGE_ERRORS = {
     "clip.mp4 style.jpg -o a.mp4 --workspace notes.txt": "--workspace: cannot write to notes.txt",
     "clip.mp4 notes.txt -o a.mp4": "notes.txt: a style must be an image",
     "clip.mp4 style.jpg -o a.mp4 --sise 32": "unknown flag --sise; did you mean --size?",
+    "clip.mp4 style.jpg -o a.mp4 --sise=32": "unknown flag --sise; did you mean --size?",
     "clip.mp4 style.jpg -o a.mp4 --invert-mask": "did you mean --mask-invert?",
     "studio clip.mpf": "clip.mpf: no such file; check the path",
     "clip.mp4 style.jpg -o style.jpg": "style.jpg is also an input of this job",

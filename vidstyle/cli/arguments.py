@@ -20,7 +20,6 @@ from vidstyle.config.flags import (
     list_flags,
 )
 from vidstyle.config.loading import presets
-from vidstyle.config.parsing import RENAMED_SETTINGS
 from vidstyle.config.sections import FLAG_TABLE, SourceSettings
 from vidstyle.config.settings import Settings
 from vidstyle.console import (
@@ -174,8 +173,6 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
             raise UsageError(f"{flag}: input and style need no flag; use {parser.usage}")
         flags = {_sort_words(known): known for known in parser._option_string_actions}
         closest = flags[difflib.get_close_matches(_sort_words(flag), flags, cutoff=0)[0]]
-        if successor := RENAMED_SETTINGS.get(flag.lstrip("-").replace("-", "_")):
-            closest = f"--{successor}"
         raise UsageError(f"unknown flag {flag}; did you mean {closest}? See --help-all")
     _check_files_not_taken(arguments)
     given = [name for name, value in vars(arguments).items() if value != parser.get_default(name)]

@@ -20,8 +20,6 @@ from vidstyle.config.values import NO_STYLE, Position, ShotEntry
 from vidstyle.errors import UsageError
 from vidstyle.paths import expand_path, is_path
 
-RENAMED_SETTINGS = {"first_iterations": "iterations", "weights": "model", "settings": "preset"}
-"""Keyword before 1.0 → its successor, where the most similar keyword would be a wrong hint."""
 _JOB_KEYWORDS = ("preset", "overwrite", "fresh", "keep_workspace", "progress", "workers")
 """Keywords of `stylize` that are no settings, but are suggested for a misspelt keyword too."""
 
@@ -32,7 +30,6 @@ def check_keyword(keyword: str) -> None:
         raise UsageError(f"{keyword} is no setting; only the command and `stylize` take it")
     if keyword not in FLAG_TABLE:
         closest = difflib.get_close_matches(keyword, [*FLAG_TABLE, *_JOB_KEYWORDS], cutoff=0)[0]
-        closest = RENAMED_SETTINGS.get(keyword, closest)
         raise UsageError(f"unknown setting {keyword}; did you mean {closest}?")
 
 
