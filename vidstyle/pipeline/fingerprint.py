@@ -69,6 +69,14 @@ def _keeps_border(paintings: Paintings, path: Path) -> bool:
     return crop_border(style) is not style and paintings.is_painting(style)
 
 
+def _open_schedule(source: Source, settings: Settings, style_count: int) -> StyleSchedule:
+    """Returns the style weights of a look in all frames of a source, without masks."""
+    info = source.info
+    return StyleSchedule(
+        settings, style_count, rate=info.rate, start=info.start, times=source.times
+    )
+
+
 class Fingerprinter:
     """Describes the shots of a job. Creating it downloads the models, which may fail.
 
@@ -81,6 +89,7 @@ class Fingerprinter:
         self._source = source
         self._looks = job.list_looks()
         self._keeps_border = cache(partial(_keeps_border, job.paintings))
+        self._open_schedule = cache(partial(_open_schedule, source))
         self._look_values = [self._describe_look(look.settings) for look in self._looks]
 
     def describe_shots(self, scanned: Sequence[tuple[ScannedShot, int]]) -> list[StoredShot]:
@@ -178,10 +187,6 @@ class Fingerprinter:
             "style": make_key([styles[style] for style in shown]),
             "weights of the styles": make_key(weights) if len(shown) > 1 else "",
         }
-
-    def _open_schedule(self, settings: Settings, style_count: int) -> StyleSchedule:
-        info, times = self._source.info, self._source.times
-        return StyleSchedule(settings, style_count, rate=info.rate, start=info.start, times=times)
 
     def _describe_style(self, path: Path, settings: Settings) -> str:
         """Returns a digest of a style's file. A style that is a painting keeps its border."""
