@@ -11,7 +11,8 @@ import torch
 
 from vidstyle.ops.filters import grow_mask, max_channel
 from vidstyle.ops.resize import fit_size, resize, shrink, size_of
-from vidstyle.subjects.text_lines import TextLine, find_lines, trace_strokes
+from vidstyle.subjects.text_lines import TextLine, find_lines
+from vidstyle.subjects.text_tracing import trace_strokes
 from vidstyle.types import ImageUint8, Mask, Size, to_float
 
 SEARCH_INTERVAL_FRAMES = 8

@@ -16,23 +16,35 @@ import cv2
 import numpy as np
 
 from vidstyle.ops.filters import grow_mask, shrink_mask
-from vidstyle.types import AnyArray, BoolMask, ImageUint8
+from vidstyle.types import AnyArray, ImageUint8
 
 _HEIGHT_FRACTIONS = 0.006, 0.08
 """Range of a line's height, relative to the frame's longer side. A taller line is a title, which is
 legible among strokes."""
 _MIN_GREY_LEVELS = 170, 200
 """Lowest 8-bit brightness of the edge and of the middle of a light letter's stroke."""
-_MIN_STEP_GREY_LEVELS = 80
-"""Contrast within two pixels, in 8-bit grey levels, from which a letter's outline is sharp. In a
-line that other letters have revealed, half as much is enough."""
-_MIN_SHARP_FRACTION = 0.9
+MIN_STEP_GREY_LEVELS = 80
+"""Contrast within two pixels, in 8-bit grey levels, from which a letter's outline is sharp."""
+_MAX_DIMMING_GREY_LEVELS = MIN_STEP_GREY_LEVELS / 4
+"""Most 8-bit grey levels by which a line may be dimmer than a line of the same lettering."""
+_LEVEL_QUANTILE = 0.75
+"""Quantile of a line's pixels that gives the line's grey level. The edges of strokes are dimmer."""
+MIN_SHARP_FRACTION = 0.9
 """Smallest fraction of a letter's outline that is sharp. Most shadows have a soft side."""
 _MAX_SIZE_RATIO = 2
 """Largest ratio of two sizes that count as similar, such as the heights of neighbouring letters."""
-_MAX_GAP_HEIGHTS = 2
+MAX_GAP_HEIGHTS = 2
 """Largest gap between two neighbouring letters or words, in letter heights."""
-_MIN_OVERLAP_FRACTION = 0.6
+_MAX_OFFSET_HEIGHTS = 0.5
+"""Vertical distance of two lines' middles, in line heights, below which they are one line."""
+_MIN_HEIGHT_STROKE_WIDTHS = 3
+"""Smallest height of a line, in widths of its strokes, as in bold lettering."""
+_SLOPES = np.arange(-100, 101) / 200
+"""The slopes that are tried for a line, in rows per column: up to 27° either way."""
+_MAX_TILTED_HEIGHT_RATIO = 0.8
+"""Ratio of a tilted band's height to the horizontal band's, below which a line counts as tilted.
+Ascenders and descenders alone suggest a slight tilt, which must not win."""
+MIN_OVERLAP_FRACTION = 0.6
 """Fraction of a pixel that a stroke must cover, and of a letter that must lie in the line."""
 _MIN_INK_PX = 125
 """Smallest total length of a line's strokes, in pixels. Gaps in foliage line up by chance in fewer
@@ -78,7 +90,8 @@ class TextLine(NamedTuple):
     def is_within(self, other: TextLine) -> bool:
         """Returns whether this line continues another line, or lies on it."""
         gap = max(self.left - other.right, other.left - self.right)
-        return self._measure_offset(other) < 0.5 and gap < _MAX_GAP_HEIGHTS * other.height
+        is_aligned = self._measure_offset(other) < _MAX_OFFSET_HEIGHTS
+        return is_aligned and gap < MAX_GAP_HEIGHTS * other.height
 
     def adjoins(self, other: TextLine) -> bool:
         """Returns whether this line lies right above or below another line, as in one subtitle."""
@@ -86,7 +99,7 @@ class TextLine(NamedTuple):
         return (
             overlaps
             and self.slope == other.slope
-            and 0.5 < self._measure_offset(other) < _MAX_GAP_HEIGHTS
+            and _MAX_OFFSET_HEIGHTS < self._measure_offset(other) < MAX_GAP_HEIGHTS
         )
 
     def is_alike(self, other: TextLine) -> bool:
@@ -94,7 +107,7 @@ class TextLine(NamedTuple):
         # A word without ascenders and descenders is half as tall as a line with both.
         is_tall = _MAX_SIZE_RATIO**-2 < self.height / other.height < _MAX_SIZE_RATIO
         is_bold = 1 / _MAX_SIZE_RATIO < self.stroke_width / other.stroke_width < _MAX_SIZE_RATIO
-        is_light = self.level > other.level - _MIN_STEP_GREY_LEVELS / 4
+        is_light = self.level > other.level - _MAX_DIMMING_GREY_LEVELS
         return is_tall and is_bold and is_light and self.is_dark == other.is_dark
 
     def _measure_offset(self, other: TextLine) -> float:
@@ -161,54 +174,6 @@ def find_lines(
     return [line for line in lines if not is_hidden(line)]
 
 
-def trace_strokes(channel: ImageUint8, line: TextLine) -> tuple[AnyArray, AnyArray]:
-    """Returns the rows and columns of all strokes of a line, in one channel of a frame, (H, W).
-
-    The line goes on as far as shapes of its lettering follow. Dots, accents and letters on a ground
-    of little contrast belong to it. Wider, softer or crossing shapes do not.
-    """
-    rows, columns = _trace_band(channel, line)
-    if len(rows) and np.ptp(columns) > line.length + line.height:
-        # The few letters that have revealed the line may not show its direction.
-        left, right, row, slope, _ = _fit_band(rows, columns)
-        return _trace_band(channel, line._replace(left=left, right=right, row=row, slope=slope))
-    return rows, columns
-
-
-def _trace_band(channel: ImageUint8, line: TextLine) -> tuple[AnyArray, AnyArray]:
-    """Returns the result of `trace_strokes` within the straight band of a line."""
-    columns = np.arange(channel.shape[1])
-    rows = line.list_rows(columns, len(channel))
-    band = ~channel[rows, columns] if line.is_dark else channel[rows, columns]
-    mask = _find_strokes(band, line).view(np.uint8)
-    labels, stats, sharpness = _label_shapes(mask, grow_mask(band, 1), band, step_fraction=0.5)
-    lefts, tops, widths, heights, areas = stats.T
-    rights, quarter = lefts + widths, len(band) // 4
-    core_areas = np.bincount(labels[quarter:-quarter].ravel(), minlength=len(stats))
-    is_central = core_areas > _MIN_OVERLAP_FRACTION * areas
-    # A thin stroke is nearly all edge, and has the line's own level in only a few pixels.
-    is_full = band > line.level - _MIN_STEP_GREY_LEVELS / 6
-    is_opaque = np.bincount(labels[is_full], minlength=len(stats)) > areas / 7
-    is_sharp = is_opaque & (sharpness > _MIN_SHARP_FRACTION)
-    is_letter = is_sharp & is_central & (np.maximum(heights, widths) > quarter / 2)
-
-    left, right, gap = line.left, line.right, _MAX_GAP_HEIGHTS * line.height
-    while True:
-        is_near = is_letter & (lefts < right + gap) & (rights > left - gap)
-        ends = lefts[is_near].min(initial=left), rights[is_near].max(initial=right)
-        if ends == (left, right):
-            break
-        left, right = ends
-    # Within the line, a letter may touch something of its own colour.
-    is_member = is_opaque & is_central & (sharpness > _MIN_SHARP_FRACTION**2)
-    is_member &= (lefts < right + quarter) & (rights > left - quarter)
-    is_beside = cv2.dilate(is_member[labels].view(np.uint8), np.ones((quarter | 1, 3))) > 0
-    is_accent = is_sharp & np.isin(range(len(stats)), labels[is_beside])
-    is_accent &= (tops > 0) & (tops + heights < len(band))
-    is_kept = (is_member | is_accent)[labels]
-    return rows[is_kept], np.nonzero(is_kept)[1]
-
-
 def _merge_bands(lines: Sequence[TextLine], row_count: int) -> list[slice]:
     """Returns separate ranges of rows that hold the bands of some lines."""
     is_held = np.zeros(row_count, bool)
@@ -219,27 +184,19 @@ def _merge_bands(lines: Sequence[TextLine], row_count: int) -> list[slice]:
     return [slice(*pair) for pair in ends.reshape(-1, 2).tolist()]
 
 
-def _remove_strokes(image: ImageUint8, radius: float) -> AnyArray:
+def remove_strokes(image: ImageUint8, radius: float) -> AnyArray:
     """Returns an image without the light structures that are thinner than twice `radius` pixels."""
     return grow_mask(shrink_mask(image, round(radius)), round(radius))
 
 
-def _find_strokes(image: ImageUint8, line: TextLine) -> BoolMask:
-    """Returns the pixels of an image that have the grey level and the width of a line's strokes."""
-    ground = _remove_strokes(image, line.stroke_width + 1).astype(np.float32)
-    contrast = np.maximum(line.level - ground, _MIN_STEP_GREY_LEVELS / 2)
-    is_covered = image - ground > _MIN_OVERLAP_FRACTION * contrast
-    return np.asarray(is_covered & (image > line.level - _MIN_STEP_GREY_LEVELS))
-
-
-def _label_shapes(
-    mask: ImageUint8, peaks: ImageUint8, image: ImageUint8, step_fraction: float = 1
+def label_shapes(
+    mask: ImageUint8, peaks: ImageUint8, image: ImageUint8, min_step: float
 ) -> tuple[AnyArray, AnyArray, AnyArray]:
     """Labels the connected parts of a mask, (H, W) of 0 and 1, and measures how sharp they are.
 
     Args:
         peaks: the grey levels, (H, W), from which `image` has to drop beside an outline.
-        step_fraction: the size of a sharp drop, as a fraction of `_MIN_STEP_GREY_LEVELS`.
+        min_step: the smallest drop that is sharp, in 8-bit grey levels.
 
     Returns:
         The labels, OpenCV's statistics of each label, and the sharp fraction of each outline.
@@ -248,7 +205,7 @@ def _label_shapes(
     labels = np.asarray(components, np.int32)
     outline = np.flatnonzero(mask > shrink_mask(mask, 1))
     steps = peaks.flat[outline] - shrink_mask(image, 2).flat[outline]
-    is_sharp = steps >= step_fraction * _MIN_STEP_GREY_LEVELS
+    is_sharp = steps >= min_step
     sharp_px, outline_px = (np.bincount(labels.flat[outline], x, count) for x in (is_sharp, None))
     return labels, stats, sharp_px / outline_px.clip(1)
 
@@ -257,14 +214,14 @@ def _find_shapes(image: ImageUint8, rows: slice) -> Iterator[_Shape]:
     """Yields the light, thin and sharp shapes of a letter's size in some rows of an image."""
     lowest_px, highest_px = np.multiply(_HEIGHT_FRACTIONS, max(image.shape))
     image = image[rows]
-    ground = _remove_strokes(image, highest_px / 6)  # a bold stroke has a third of the height
-    is_thin = cv2.subtract(image, ground) >= _MIN_STEP_GREY_LEVELS
+    ground = remove_strokes(image, highest_px / (2 * _MIN_HEIGHT_STROKE_WIDTHS))
+    is_thin = cv2.subtract(image, ground) >= MIN_STEP_GREY_LEVELS
     mask = (is_thin & (image >= _MIN_GREY_LEVELS[0])).view(np.uint8)
-    labels, stats, sharpness = _label_shapes(mask, image, image)
+    labels, stats, sharpness = label_shapes(mask, image, image, MIN_STEP_GREY_LEVELS)
     _, tops, _, heights, _ = stats.T
     is_whole = (tops > 0) & (tops + heights < len(image))
     has_size = (lowest_px <= heights) & (heights <= _MAX_SIZE_RATIO * highest_px)  # titles too
-    for label in np.flatnonzero(is_whole & has_size & (sharpness > _MIN_SHARP_FRACTION)):
+    for label in np.flatnonzero(is_whole & has_size & (sharpness > MIN_SHARP_FRACTION)):
         left, top, width, height, area = stats[label].tolist()
         pixels = (labels[top : top + height, left : left + width] == label).view(np.uint8)
         across, along = (2 * (area - np.count_nonzero(x[1:] & x[:-1])) for x in (pixels, pixels.T))
@@ -285,8 +242,8 @@ def _chain_shapes(shapes: Sequence[_Shape]) -> Iterator[list[_Shape]]:
             overlaps = np.minimum(bottoms, bottoms[index]) - np.maximum(tops, tops[index])
             ratios = np.exp(abs(log_sizes - log_sizes[:, [index]]).max(axis=0))
             is_linked = is_free & (ratios < _MAX_SIZE_RATIO)
-            is_linked &= gaps < _MAX_GAP_HEIGHTS * np.maximum(heights, heights[index])
-            is_linked &= overlaps > _MIN_OVERLAP_FRACTION * np.minimum(heights, heights[index])
+            is_linked &= gaps < MAX_GAP_HEIGHTS * np.maximum(heights, heights[index])
+            is_linked &= overlaps > MIN_OVERLAP_FRACTION * np.minimum(heights, heights[index])
             is_free &= ~is_linked
             chain += np.flatnonzero(is_linked).tolist()
         yield sorted((shapes[index] for index in chain), key=lambda shape: shape.left)
@@ -303,21 +260,19 @@ def _fit_line(chain: Sequence[_Shape], image: ImageUint8, is_dark: bool) -> Text
     """Returns the narrowest straight line that holds a chain of shapes."""
     rows, columns = _list_pixels(chain)
     stroke_width = len(rows) / sum(shape.ink for shape in chain)
-    level = float(np.quantile(image[rows, columns], 0.75))
-    return TextLine(is_dark, *_fit_band(rows, columns), stroke_width, level)
+    level = float(np.quantile(image[rows, columns], _LEVEL_QUANTILE))
+    return TextLine(is_dark, *fit_band(rows, columns), stroke_width, level)
 
 
-def _fit_band(rows: AnyArray, columns: AnyArray) -> tuple[int, int, float, float, float]:
+def fit_band(rows: AnyArray, columns: AnyArray) -> tuple[int, int, float, float, float]:
     """Returns the fields from `TextLine.left` to `height` of a narrow band around some pixels."""
     corners = cv2.convexHull(np.stack([columns, rows], axis=1).astype(np.int32))[:, 0]
-    slopes = np.arange(-100, 101) / 200
-    offsets = corners[:, 1] - slopes[:, None] * corners[:, 0]
+    offsets = corners[:, 1] - _SLOPES[:, None] * corners[:, 0]
     heights = np.ptp(offsets, axis=1) + 1
-    # Ascenders and descenders alone suggest a slight tilt, which must not win.
-    best = np.argmin(np.where(slopes == 0, 0.8 * heights, heights))
+    best = np.argmin(np.where(_SLOPES == 0, _MAX_TILTED_HEIGHT_RATIO * heights, heights))
     row = offsets[best].min() + (heights[best] - 1) / 2
     left, right = int(columns.min()), int(columns.max()) + 1
-    return left, right, float(row), float(slopes[best]), float(heights[best])
+    return left, right, float(row), float(_SLOPES[best]), float(heights[best])
 
 
 def _is_text(line: TextLine, chain: Sequence[_Shape], image: ImageUint8) -> bool:
@@ -347,7 +302,7 @@ def _measure_repetition(line: TextLine, image: ImageUint8) -> float:
     band = (band - band.mean(axis=1, keepdims=True)).astype(np.float32)  # text repeats its rows
     correlations = []
     for left in range(0, len(columns) - side - side // 2, side):
-        following = band[:, left + side // 2 : left + (_MAX_GAP_HEIGHTS + 2) * side]
+        following = band[:, left + side // 2 : left + (MAX_GAP_HEIGHTS + 2) * side]
         square = band[:, left : left + side]
         correlations.append(cv2.matchTemplate(following, square, cv2.TM_CCOEFF_NORMED).max())
     return float(np.median(correlations))
